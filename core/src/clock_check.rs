@@ -8,12 +8,13 @@
 use crate::{
     api::event::Lane,
     id::MemberId,
+    id_map::IdSet,
     links::Outbox,
     seed::Rng,
     time::{Mono, Now, Wall},
     wire::Frame,
 };
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 /// How many members vote. If a tenth of all are faulty, they have a majority of four in one of 370 votes.
@@ -93,7 +94,7 @@ impl ClockCheck {
     /// are live.
     pub(crate) fn ask(
         &mut self,
-        neighbours: &BTreeSet<MemberId>,
+        neighbours: &IdSet,
         live: usize,
         out: &mut Outbox,
         rng: &mut Rng,

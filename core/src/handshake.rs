@@ -5,6 +5,7 @@ use crate::{
     crypto::{self, Hash},
     dissemination::frames,
     id::MemberId,
+    id_map::IdMap,
     links::Outbox,
     membership::{Ix, Membership},
     records::accusation::Accusation,
@@ -12,7 +13,7 @@ use crate::{
     time::{Mono, Now},
     wire::{Frame, Hello},
 };
-use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
+use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
 /// This build's minor version of the protocol. WIRE.md says what a later one may add, and that this build ignores it. No
@@ -26,7 +27,7 @@ const CLOCKS_PER_DELTA: u32 = 8;
 /// The state of the handshake with each linked peer.
 #[derive(Debug)]
 pub(crate) struct Handshakes {
-    peers: BTreeMap<MemberId, Peer>,
+    peers: IdMap<Peer>,
     minor: u16,
     /// The certificate was renewed during this run, so older links may have shown the previous one.
     is_renewed: bool,
@@ -49,7 +50,7 @@ struct Peer {
 
 impl Handshakes {
     pub(crate) fn new() -> Self {
-        Self { peers: BTreeMap::new(), minor: MINOR, is_renewed: false }
+        Self { peers: IdMap::default(), minor: MINOR, is_renewed: false }
     }
 
     /// For tests of mixed versions: announces another minor version from now on.

@@ -20,13 +20,11 @@ use crate::{
     api::config::RecoveryPolicy,
     detector::{Answers, Detector},
     id::MemberId,
+    id_map::{IdMap, IdSet},
     limits::{STRAIN_REPORT_MAX_AGE, STRAIN_REPORTS_MIN, STRAIN_SHARED_MIN},
     time::Mono,
 };
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The report of a member that knows too little.
@@ -85,7 +83,7 @@ pub(crate) struct Health {
     probation: Duration,
     recovered: Option<Mono>,
     /// What peers last reported of their own links, and when.
-    reports: BTreeMap<MemberId, (u8, Mono)>,
+    reports: IdMap<(u8, Mono)>,
 }
 
 /// A time of bad links.
@@ -108,7 +106,7 @@ impl Health {
             good_since: None,
             probation: config.first,
             recovered: None,
-            reports: BTreeMap::new(),
+            reports: IdMap::default(),
         }
     }
 
@@ -144,7 +142,7 @@ impl Health {
     fn judge(
         &mut self,
         answers: Answers,
-        neighbours: &BTreeSet<MemberId>,
+        neighbours: &IdSet,
         epoch: u64,
         after: Duration,
         now: Mono,
@@ -182,7 +180,7 @@ impl Health {
     }
 
     /// The median of what ring neighbours last reported; none from fewer than 3.
-    fn median(&self, neighbours: &BTreeSet<MemberId>, now: Mono) -> Option<u8> {
+    fn median(&self, neighbours: &IdSet, now: Mono) -> Option<u8> {
         let recent = |id: &MemberId| {
             let (percent, at) = self.reports.get(id)?;
             (now.since(*at) <= STRAIN_REPORT_MAX_AGE).then_some(*percent)
@@ -214,7 +212,7 @@ mod tests {
 
     /// Judges once a second, while three neighbours report `median`. Gives the seconds at which something changed.
     fn judge(health: &mut Health, own: Answers, median: Option<u8>, seconds: Range<u64>) -> Vec<u64> {
-        let neighbours = BTreeSet::from([1, 2, 3].map(|n| MemberId([n; 32])));
+        let neighbours = IdSet::from_iter([1, 2, 3].map(|n| MemberId([n; 32])));
         let mut has_changed = |now: &u64| {
             let reports = neighbours.iter().zip(median.into_iter().cycle());
             reports.for_each(|(id, median)| health.on_report(*id, median, at(*now)));

@@ -1,6 +1,6 @@
 //! Ids of members and networks.
 
-use core::{fmt, str::FromStr};
+use core::{cmp::Ordering, fmt, str::FromStr};
 use data_encoding::BASE32_NOPAD;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
@@ -15,8 +15,24 @@ const SHORT_LEN: usize = 8;
 ///
 /// Printed as `m-` and 52 lower-case base32 characters, which [`FromStr`] accepts. With serde it is this text in formats for people, such
 /// as JSON, and 32 bytes in others.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct MemberId(pub [u8; 32]);
+
+/// The order of the bytes. The first eight nearly always decide it, with one instruction.
+impl Ord for MemberId {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let lead = |id: &Self| u64::from_be_bytes(id.prefix());
+        lead(self).cmp(&lead(other)).then_with(|| self.0.cmp(&other.0))
+    }
+}
+
+impl PartialOrd for MemberId {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 /// The first 8 bytes of an id, used on the wire. Nobody can cause collisions, because the CA draws ids at random.
 pub(crate) type IdPrefix = [u8; 8];

@@ -146,6 +146,7 @@ mod detector;
 mod dissemination;
 mod handshake;
 mod health;
+mod id_map;
 mod intake;
 mod join_burst;
 mod links;

@@ -28,6 +28,7 @@ pub use statistics::{RoundTrip, Watched};
 
 use crate::{
     id::MemberId,
+    id_map::{IdMap, IdSet},
     limits::{LATE_PONGS_MAX, MEDIAN_OTHERS_MIN},
     membership::{Ix, Membership, Touched},
     params::Params,
@@ -70,15 +71,15 @@ pub(crate) struct Answers {
 #[derive(Debug)]
 pub(crate) struct Detector {
     me: MemberId,
-    targets: BTreeMap<MemberId, Target>,
+    targets: IdMap<Target>,
     /// When each target is due next.
     queue: BTreeSet<(Mono, MemberId)>,
     /// Loss of pings to each target, in ppm.
-    losses: BTreeMap<MemberId, u32>,
+    losses: IdMap<u32>,
     /// The token of the last ping.
     token: u64,
-    neighbours: BTreeSet<MemberId>,
-    successors: BTreeSet<MemberId>,
+    neighbours: IdSet,
+    successors: IdSet,
     has_new_successors: bool,
     /// All members that the last survey passed, sorted. While none of them changes, the survey is up to date.
     met: Vec<Ix>,
@@ -132,12 +133,12 @@ impl Detector {
     pub(crate) fn new(me: MemberId, is_reachable: bool, now: Mono) -> Self {
         Self {
             me,
-            targets: BTreeMap::new(),
+            targets: IdMap::default(),
             queue: BTreeSet::new(),
-            losses: BTreeMap::new(),
+            losses: IdMap::default(),
             token: 0,
-            neighbours: BTreeSet::new(),
-            successors: BTreeSet::new(),
+            neighbours: IdSet::default(),
+            successors: IdSet::default(),
             has_new_successors: true,
             met: Vec::new(),
             schedule: Schedule::new(is_reachable, now),
@@ -152,7 +153,7 @@ impl Detector {
 
     /// The members with whom this one gossips: on each ring the closest live one before and after it, and accused and degraded ones on
     /// the way there.
-    pub(crate) fn neighbours(&self) -> &BTreeSet<MemberId> {
+    pub(crate) fn neighbours(&self) -> &IdSet {
         &self.neighbours
     }
 
@@ -192,7 +193,7 @@ impl Detector {
                 (target.rings, target.enabled, target.epoch) == (*rings, note.mask(), note.epoch())
             })
         };
-        let same = |seen: &[Ix], held: &BTreeSet<MemberId>| {
+        let same = |seen: &[Ix], held: &IdSet| {
             seen.len() == held.len() && seen.iter().all(|ix| held.contains(&members.id(*ix)))
         };
         same(&survey.neighbours, &self.neighbours)
@@ -228,7 +229,7 @@ impl Detector {
                 in_time: None,
                 round_trip: RoundTrip::default(),
             };
-            let target = self.targets.entry(id).or_insert_with(fresh);
+            let target = self.targets.get_or_insert_with(id, fresh);
             let before = target.at();
             target.is_degraded = note.degraded();
             if target.epoch != note.epoch() {
@@ -339,7 +340,7 @@ impl Detector {
     }
 
     fn add_sample(&mut self, id: &MemberId, is_lost: bool, params: &Params) {
-        let loss = self.losses.entry(*id).or_insert(params.loss_ppm);
+        let loss = self.losses.get_or_insert_with(*id, || params.loss_ppm);
         let new = if is_lost { 1_000_000 } else { 0 };
         *loss = *loss - (*loss >> LOSS_SHIFT) + (new >> LOSS_SHIFT);
     }
@@ -474,7 +475,7 @@ impl Detector {
     /// R4: this process was stalled. Everything that waits for an answer waits longer by `stretch`.
     pub(crate) fn on_stall(&mut self, stretch: Duration) {
         self.queue.clear();
-        for (id, target) in &mut self.targets {
+        for (id, target) in self.targets.iter_mut() {
             if let Some(pending) = &mut target.pending {
                 pending.missed_at = pending.missed_at + stretch;
             }

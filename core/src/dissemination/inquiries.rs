@@ -10,13 +10,13 @@ use crate::{
     api::event::Lane,
     detector::Detector,
     id::MemberId,
+    id_map::IdSet,
     limits::WANT_MAX,
     membership::Ix,
     time::Mono,
     wire::{Frame, Want},
 };
 use alloc::{collections::BTreeSet, vec::Vec};
-use core::ops::Bound;
 
 /// Turns in which all ring neighbours are asked: fewer than the answer time has quarters.
 const TURNS: usize = 3;
@@ -63,9 +63,9 @@ impl Inquiries {
     }
 
     /// The neighbours whose turn it is: all have had theirs after [`TURNS`].
-    fn next_neighbours(&mut self, all: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
-        let after = self.last.map_or(Bound::Unbounded, Bound::Excluded);
-        let turn = all.range((after, Bound::Unbounded)).chain(all).take(all.len().div_ceil(TURNS));
+    fn next_neighbours(&mut self, all: &IdSet) -> BTreeSet<MemberId> {
+        let after = all.iter().skip_while(|id| Some(**id) <= self.last);
+        let turn = after.chain(all.iter()).take(all.len().div_ceil(TURNS));
         let turn: Vec<MemberId> = turn.copied().collect();
         self.last = turn.last().copied();
         turn.into_iter().collect()
@@ -79,11 +79,11 @@ mod tests {
     #[test]
     fn r13_all_neighbours_are_asked_within_three_turns() {
         for count in 1..20 {
-            let all: BTreeSet<MemberId> = (0..count).map(|n| MemberId([n; 32])).collect();
+            let all: IdSet = (0..count).map(|n| MemberId([n; 32])).collect();
             let mut inquiries = Inquiries::default();
             let asked: BTreeSet<MemberId> =
                 (0..TURNS).flat_map(|_| inquiries.next_neighbours(&all)).collect();
-            assert_eq!(asked, all);
+            assert!(asked.iter().eq(all.iter()));
         }
     }
 }

@@ -9,19 +9,20 @@
 use crate::{
     api::event::Lane,
     id::MemberId,
+    id_map::IdMap,
     links::{Out, Outbox},
     membership::Membership,
     records::revocation::{ListVersion, Revocations},
     time::Mono,
     wire::Frame,
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 use core::cmp::Ordering;
 
 /// Which lists this member and its peers have shown each other.
 #[derive(Debug, Default)]
 pub(crate) struct ListExchange {
-    peers: BTreeMap<MemberId, Shown>,
+    peers: IdMap<Shown>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]

@@ -15,12 +15,13 @@
 use crate::{
     crypto::ShortHash,
     id::MemberId,
+    id_map::IdMap,
     limits::{WALK_SPACING_MAX, WALK_SPACING_MIN, WALKS_FREE, WALKS_WAITING, WANTS_WAITING},
     merkle::Prefix,
     time::Mono,
 };
 use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     vec::Vec,
 };
 use core::time::Duration;
@@ -34,7 +35,7 @@ pub(crate) type Nodes = Vec<(Prefix, ShortHash)>;
 /// The comparisons with all peers.
 #[derive(Debug, Default)]
 pub(crate) struct Sync {
-    peers: BTreeMap<MemberId, Peer>,
+    peers: IdMap<Peer>,
     /// Peers with a comparison under way. Those whose comparison or link has ended stay until [`Sync::poll`].
     running: BTreeSet<MemberId>,
     /// Peers whose digest differed, and that wait for their turn.

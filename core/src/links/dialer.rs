@@ -3,17 +3,17 @@
 use super::{Out, Outbox};
 use crate::{
     id::MemberId,
+    id_map::IdMap,
     limits::{DIAL_WAIT_MAX, DIAL_WAIT_MIN},
     membership::Membership,
     time::Mono,
 };
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 /// The dials to each member, and their results.
 #[derive(Debug, Default)]
 pub(crate) struct Dialer {
-    members: BTreeMap<MemberId, Dial>,
+    members: IdMap<Dial>,
     /// Whether this member leaves. Then it dials nobody.
     is_stopped: bool,
 }
@@ -96,7 +96,7 @@ impl Dialer {
 
     /// Requests a dial if one is allowed now. Returns the number of the address to try.
     fn begin(&mut self, member: MemberId, now: Mono) -> Option<usize> {
-        let dial = self.members.entry(member).or_insert_with(|| Dial::new(now));
+        let dial = self.members.get_or_insert_with(member, || Dial::new(now));
         planted!(Redials => dial.next = now);
         if dial.stage != Stage::Idle || dial.next > now {
             return None;
@@ -131,7 +131,7 @@ impl Dialer {
 
     /// If this member never dialled the other one, lets the other one dial first: no dial before `until`.
     pub(crate) fn let_peer_dial(&mut self, member: MemberId, until: Mono) {
-        self.members.entry(member).or_insert_with(|| Dial::new(until));
+        self.members.get_or_insert_with(member, || Dial::new(until));
     }
 
     /// When the current dial to `member` began, if that was after its current note came.

@@ -12,17 +12,14 @@ pub(crate) use work::{WorkBudget, price};
 
 use crate::{
     id::MemberId,
+    id_map::{IdMap, IdSet},
     limits::STRANGER_LINKS_MAX,
     membership::Membership,
     params::Params,
     records::certificate::Certificate,
     time::{Mono, Now, Wall},
 };
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    vec::Vec,
-};
+use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
 /// A new link is kept for this many Δ, even if nobody needs it.
@@ -31,7 +28,7 @@ const KEEP_DELTAS: u32 = 16;
 /// The members with a link, and what is known of each link.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
-    links: BTreeMap<MemberId, Link>,
+    links: IdMap<Link>,
 }
 
 #[derive(Debug)]
@@ -134,14 +131,14 @@ impl Links {
     // ---- which links end ------------------------------------------------------------------------------------------
 
     /// R5: ring neighbours always have room. Strangers share [`STRANGER_LINKS_MAX`] links.
-    pub(crate) fn is_crowded_for(&self, member: &MemberId, neighbours: &BTreeSet<MemberId>) -> bool {
+    pub(crate) fn is_crowded_for(&self, member: &MemberId, neighbours: &IdSet) -> bool {
         !neighbours.contains(member)
             && self.len() > STRANGER_LINKS_MAX
             && self.strangers(neighbours) > STRANGER_LINKS_MAX
     }
 
     /// The number of links to members that are not ring neighbours.
-    pub(crate) fn strangers(&self, neighbours: &BTreeSet<MemberId>) -> usize {
+    pub(crate) fn strangers(&self, neighbours: &IdSet) -> usize {
         self.peers().filter(|id| !neighbours.contains(*id)).count()
     }
 
@@ -151,7 +148,7 @@ impl Links {
     /// ones. The peer that was useless for longest goes first.
     pub(crate) fn least_needed(
         &self,
-        neighbours: &BTreeSet<MemberId>,
+        neighbours: &IdSet,
         is_served: impl Fn(&MemberId, bool) -> bool,
         silence: Duration,
         now: Mono,
@@ -190,7 +187,7 @@ impl Links {
     /// R14: marks certificates of links as issued by the former root, which is trusted until `until`: all of them, or
     /// those that were marked before.
     pub(crate) fn rotate_root(&mut self, until: Wall, all: bool, params: &Params, now: Now) {
-        for link in self.links.values_mut().filter(|link| all || link.certificate.is_of_former()) {
+        for (_, link) in self.links.iter_mut().filter(|(_, link)| all || link.certificate.is_of_former()) {
             link.certificate = Arc::new(link.certificate.of_former(until));
             link.expires = expiry(&link.certificate, params, now);
         }

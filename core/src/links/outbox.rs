@@ -8,13 +8,11 @@ use crate::{
         event::Lane,
     },
     id::MemberId,
+    id_map::IdMap,
     limits::LANE_QUEUE_MAX,
     time::Mono,
 };
-use alloc::{
-    collections::{BTreeMap, VecDeque},
-    vec::Vec,
-};
+use alloc::{collections::VecDeque, vec::Vec};
 use core::net::SocketAddr;
 
 /// An action that owns its bytes.
@@ -43,7 +41,7 @@ pub(crate) struct Outbox {
     bytes: usize,
     tally: Tally,
     /// Bytes of frames on their way to each peer with a link, per lane.
-    lanes: BTreeMap<MemberId, [usize; Lane::ALL.len()]>,
+    lanes: IdMap<[usize; Lane::ALL.len()]>,
     quota: UploadQuota,
 }
 

@@ -2,10 +2,11 @@
 
 use crate::{
     id::MemberId,
+    id_map::{IdMap, IdSet},
     limits::{BULK_MIN, SERVED_MIN, SERVED_RATE, SERVED_RATE_STRANGER},
     time::Mono,
 };
-use alloc::collections::{BTreeMap, BTreeSet};
+
 use core::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -16,15 +17,15 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// `view` is always the approximate size of the whole view on the wire.
 #[derive(Debug, Default)]
 pub(crate) struct UploadQuota {
-    members: BTreeMap<MemberId, (u64, Mono)>,
-    neighbours: BTreeSet<MemberId>,
+    members: IdMap<(u64, Mono)>,
+    neighbours: IdSet,
     /// What all of them got lately, and when older bytes were last subtracted.
     all: (u64, Mono),
 }
 
 impl UploadQuota {
     /// The ring neighbours may have changed.
-    pub(crate) fn set_neighbours(&mut self, neighbours: &BTreeSet<MemberId>) {
+    pub(crate) fn set_neighbours(&mut self, neighbours: &IdSet) {
         if self.neighbours != *neighbours {
             self.neighbours.clone_from(neighbours);
         }
@@ -42,7 +43,7 @@ impl UploadQuota {
     /// exceed the quota. Otherwise a peer that always requests too much would never use up its quota, and each answer
     /// would be prepared for nothing.
     pub(crate) fn spend(&mut self, member: MemberId, bytes: usize, now: Mono) {
-        let (served, since) = self.members.entry(member).or_insert((0, now));
+        let (served, since) = self.members.get_or_insert_with(member, || (0, now));
         if now.since(*since) >= HOUR {
             (*served, *since) = (0, now);
         }
@@ -83,7 +84,7 @@ mod tests {
         assert!(!quota.is_spent(&PEER, 0, at(1)), "there is something left");
         quota.spend(PEER, SERVED_MIN as usize, at(1));
         assert!(quota.is_spent(&PEER, 0, at(60)), "more than was left is counted too");
-        quota.set_neighbours(&[PEER].into());
+        quota.set_neighbours(&[PEER].into_iter().collect());
         assert!(!quota.is_spent(&PEER, 0, at(120)), "a ring neighbour gets more");
         assert!(!quota.is_spent(&PEER, 0, at(3_600)));
     }

@@ -13,11 +13,11 @@
 
 use crate::{
     id::MemberId,
+    id_map::IdMap,
     limits::{FRAME_WORK, WORK_BURST, WORK_PER_SECOND},
     time::Mono,
     wire::pack::unpacked_len,
 };
-use alloc::collections::BTreeMap;
 
 /// The price of a frame, computed without unpacking it.
 pub(crate) fn price(frame: &[u8]) -> u64 {
@@ -28,18 +28,22 @@ pub(crate) fn price(frame: &[u8]) -> u64 {
 #[derive(Debug, Default)]
 pub(crate) struct WorkBudget {
     /// What each peer owed, and when. Peers that are not listed owe nothing.
-    peers: BTreeMap<MemberId, (u64, Mono)>,
+    peers: IdMap<(u64, Mono)>,
     /// All work since the start.
     total: u64,
+}
+
+/// What is left now of a debt.
+fn left((owed, at): (u64, Mono), links: usize, now: Mono) -> u64 {
+    let paid =
+        now.since(at).as_nanos() * u128::from(WORK_PER_SECOND) / (1_000_000_000 * links.max(1) as u128);
+    owed.saturating_sub(u64::try_from(paid).unwrap_or(u64::MAX))
 }
 
 impl WorkBudget {
     /// What `peer` owes now. `links`: how many peers share the budget.
     fn owed(&self, peer: &MemberId, links: usize, now: Mono) -> u64 {
-        let Some((owed, at)) = self.peers.get(peer) else { return 0 };
-        let paid = u128::from(now.since(*at).as_nanos() as u64) * u128::from(WORK_PER_SECOND)
-            / (1_000_000_000 * links.max(1) as u128);
-        owed.saturating_sub(u64::try_from(paid).unwrap_or(u64::MAX))
+        self.peers.get(peer).map_or(0, |debt| left(*debt, links, now))
     }
 
     /// Whether no more frames of `peer` are accepted for now.
@@ -60,9 +64,7 @@ impl WorkBudget {
 
     /// Forgets those that owe nothing.
     pub(crate) fn sweep(&mut self, links: usize, now: Mono) {
-        let over: alloc::vec::Vec<MemberId> =
-            self.peers.keys().filter(|peer| self.owed(peer, links, now) == 0).copied().collect();
-        over.iter().for_each(|peer| _ = self.peers.remove(peer));
+        self.peers.retain(|_, debt| left(*debt, links, now) > 0);
     }
 }
 

@@ -22,6 +22,7 @@ use crate::{
     },
     crypto::{Hash, ShortHash, Signer, hash},
     id::MemberId,
+    id_map::IdSet,
     limits::{
         BULK, VALUES_BURST, VALUES_CHANGE, VALUES_LANE_MAX, VALUES_MAX, VALUES_RATE, VALUES_REMOVED_MAX,
         VALUES_WALK_BURST, VALUES_WALK_RATE, WALK_MAX,
@@ -86,7 +87,7 @@ struct Walk {
 pub(crate) struct Surroundings<'a> {
     pub(crate) me: MemberId,
     pub(crate) members: &'a Membership,
-    pub(crate) neighbours: &'a BTreeSet<MemberId>,
+    pub(crate) neighbours: &'a IdSet,
     pub(crate) out: &'a mut Outbox,
     pub(crate) now: Mono,
 }
