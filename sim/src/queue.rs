@@ -1,54 +1,53 @@
 //! A queue in order of time.
 
 use ifrit_core::time::Mono;
-use std::{cmp::Reverse, collections::BinaryHeap};
+use std::collections::{BTreeMap, VecDeque};
+
+/// Nanoseconds in a slot of time: less than most packets take, so that few events are planned for the present slot.
+const SLOT: u64 = 1 << 18;
 
 /// Planned events, in order of time. Events for the same moment keep the order in which they were planned.
+///
+/// A large world has a million of them, and a heap would read memory all over the place for each. So they are only
+/// appended to their slot of time, which is sorted when it begins.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
-    order: BinaryHeap<Reverse<(Mono, u64, u32)>>,
-    /// The events are here, so that the heap moves only keys.
-    slots: Vec<Option<T>>,
-    free: Vec<u32>,
-    sequence: u64,
+    /// The number of the present slot, and all events until its end, in order.
+    slot: u64,
+    soon: VecDeque<(Mono, T)>,
+    later: BTreeMap<u64, Vec<(Mono, T)>>,
 }
 
 impl<T> Default for Queue<T> {
     fn default() -> Self {
-        Self { order: BinaryHeap::new(), slots: Vec::new(), free: Vec::new(), sequence: 0 }
+        Self { slot: 0, soon: VecDeque::new(), later: BTreeMap::new() }
     }
 }
 
 impl<T> Queue<T> {
     pub(crate) fn push(&mut self, at: Mono, event: T) {
-        let slot = self.free.pop().unwrap_or_else(|| {
-            if self.slots.len() == self.slots.capacity() {
-                // By an eighth, because large worlds have millions of events at once.
-                let more = self.slots.len() / 8 + 64;
-                self.slots.reserve_exact(more);
-                self.order.reserve_exact(more);
-            }
-            self.slots.push(None);
-            u32::try_from(self.slots.len() - 1).expect("fewer than 2³² events wait")
-        });
-        self.slots[slot as usize] = Some(event);
-        self.order.push(Reverse((at, self.sequence, slot)));
-        self.sequence += 1;
+        if at.0 / SLOT > self.slot {
+            self.later.entry(at.0 / SLOT).or_default().push((at, event));
+        } else {
+            self.soon.insert(self.soon.partition_point(|(other, _)| *other <= at), (at, event));
+        }
     }
 
     /// Takes the next event, if it is planned for `limit` or earlier.
     pub(crate) fn pop(&mut self, limit: Mono) -> Option<(Mono, T)> {
-        let Reverse((at, ..)) = self.order.peek()?;
-        if *at > limit {
-            return None;
+        if self.soon.is_empty() {
+            let next = self.later.first_entry().filter(|next| *next.key() <= limit.0 / SLOT)?;
+            let (slot, mut events) = next.remove_entry();
+            events.sort_by_cached_key(|(at, _)| *at);
+            (self.slot, self.soon) = (slot, events.into());
         }
-        let Reverse((at, _, slot)) = self.order.pop()?;
-        self.free.push(slot);
-        Some((at, self.slots[slot as usize].take().expect("a slot in the heap is full")))
+        self.soon.front().filter(|(at, _)| *at <= limit)?;
+        self.soon.pop_front()
     }
 
     pub(crate) fn next_at(&self) -> Option<Mono> {
-        self.order.peek().map(|Reverse((at, ..))| *at)
+        let later = || self.later.values().next()?.iter().map(|(at, _)| *at).min();
+        self.soon.front().map(|(at, _)| *at).or_else(later)
     }
 }
 
@@ -60,13 +59,14 @@ mod tests {
     fn order_is_time_then_sequence() {
         let mut queue = Queue::default();
         for (at, name) in [(5, "c"), (1, "a"), (5, "d"), (1, "b"), (9, "e")] {
-            queue.push(Mono(at), name);
+            queue.push(Mono(at * SLOT / 4), name);
         }
-        let until_five: Vec<_> = std::iter::from_fn(|| queue.pop(Mono(5))).map(|(_, name)| name).collect();
+        let until_five: Vec<_> =
+            std::iter::from_fn(|| queue.pop(Mono(5 * SLOT / 4))).map(|(_, name)| name).collect();
         assert_eq!(until_five, ["a", "b", "c", "d"]);
-        queue.push(Mono(9), "f");
-        assert_eq!(queue.pop(Mono::NEVER), Some((Mono(9), "e")));
-        assert_eq!(queue.pop(Mono::NEVER), Some((Mono(9), "f")));
+        queue.push(Mono(9 * SLOT / 4), "f");
+        assert_eq!(queue.pop(Mono::NEVER), Some((Mono(9 * SLOT / 4), "e")));
+        assert_eq!(queue.pop(Mono::NEVER), Some((Mono(9 * SLOT / 4), "f")));
         assert_eq!(queue.next_at(), None);
     }
 }

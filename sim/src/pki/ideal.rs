@@ -1,6 +1,7 @@
 //! Ideal signatures: nobody can forge one, and signing and checking cost one hash each.
 
-use ifrit_core::crypto::{Hash, P256Verifier, PublicKey, Signature, Signer, Verifier};
+use ifrit_core::crypto::{Hash, PublicKey, Signature, Signer, Verifier};
+use ifrit_node::crypto::RingVerifier;
 use sha2::{Digest, Sha256};
 use std::{
     collections::HashMap,
@@ -53,7 +54,7 @@ impl Ideal {
         let check = Sha256::new().chain_update(ca.0).chain_update(signature.0).chain_update(message);
         let mut checked = self.checked.lock().expect("no check panics");
         let key = check.finalize().into();
-        *checked.entry(key).or_insert_with(|| P256Verifier.verify(ca, message, signature))
+        *checked.entry(key).or_insert_with(|| RingVerifier.verify(ca, message, signature))
     }
 }
 
