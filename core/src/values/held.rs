@@ -1,7 +1,7 @@
 //! The newest known set of each member, with a Merkle trie over all sets.
 
-use super::budget::{Budget, Limit};
 use crate::{
+    budget::{Budget, Limit},
     crypto::Hash,
     id::MemberId,
     merkle::{

@@ -10,7 +10,6 @@
 //! only to ring neighbours, and only they are answered; other peers can exchange only their own sets. Received sets are
 //! processed when no records are waiting, so values delay neither accusations nor rebuttals.
 
-mod budget;
 mod held;
 mod own;
 mod requests;
@@ -20,6 +19,7 @@ use crate::{
         action::Misbehaviour,
         event::{Lane, Refused, SetValue},
     },
+    budget::{Budget, Limit},
     crypto::{Hash, ShortHash, Signer, hash},
     id::MemberId,
     id_map::IdSet,
@@ -43,7 +43,6 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
-use budget::{Budget, Limit};
 use held::Held;
 use own::Own;
 use requests::{Answer, Requests};

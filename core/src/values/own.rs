@@ -1,8 +1,8 @@
 //! This member's own values, and when to sign them (R21, R23).
 
-use super::budget::{Budget, Limit};
 use crate::{
     api::event::{Refused, SetValue},
+    budget::{Budget, Limit},
     limits::{VALUE_KEY_MAX, VALUES_MAX},
     records::values::PAIR_OVERHEAD,
     time::Mono,

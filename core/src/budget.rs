@@ -5,12 +5,12 @@ use core::time::Duration;
 
 /// One of several equal shares of a rate.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limit {
+pub(crate) struct Limit {
     /// Bytes per second of all shares together.
-    pub(super) rate: u64,
-    pub(super) shares: u64,
+    pub(crate) rate: u64,
+    pub(crate) shares: u64,
     /// Bytes that may be spent in a burst.
-    pub(super) burst: u64,
+    pub(crate) burst: u64,
 }
 
 impl Limit {
@@ -23,25 +23,25 @@ impl Limit {
 
 /// The bytes spent, stored as the time at which they are earned back.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Budget(Mono);
+pub(crate) struct Budget(Mono);
 
 impl Budget {
     /// Spends bytes, even if fewer are left. Then the next ones have to wait longer.
-    pub(super) fn spend(&mut self, bytes: usize, limit: Limit, now: Mono) {
+    pub(crate) fn spend(&mut self, bytes: usize, limit: Limit, now: Mono) {
         self.0 = self.0.max(now) + limit.time(bytes as u64);
     }
 
     /// The time from which bytes are available. It may be in the past.
-    pub(super) fn free_at(&self, limit: Limit) -> Mono {
+    pub(crate) fn free_at(&self, limit: Limit) -> Mono {
         self.0 - limit.time(limit.burst)
     }
 
-    pub(super) fn is_spent(&self, limit: Limit, now: Mono) -> bool {
+    pub(crate) fn is_spent(&self, limit: Limit, now: Mono) -> bool {
         self.free_at(limit) > now
     }
 
     /// Whether everything is earned back.
-    pub(super) fn is_full(&self, now: Mono) -> bool {
+    pub(crate) fn is_full(&self, now: Mono) -> bool {
         self.0 <= now
     }
 }
