@@ -17,6 +17,7 @@ fn together(world: &World, ca: &Ca, names: &[&str]) -> Vec<Agent> {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn r14_a_member_revoked_through_one_agent_is_removed_by_all() {
     let world = World::new();
     let ca = Ca::init(&world, "ca").serve(&world);
@@ -104,6 +105,7 @@ fn revoke_names_the_invite_that_is_still_valid() {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn r14_agents_fetch_revocations_from_the_ca() {
     let world = World::new();
     let ca = Ca::init(&world, "ca").serve(&world);

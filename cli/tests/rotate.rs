@@ -15,6 +15,7 @@ fn waiting(world: &World, ca: &Ca) -> usize {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn r14_the_root_can_be_rotated_while_all_members_run() {
     let world = World::new();
     let mut ca = Ca::init(&world, "ca").serve(&world);

@@ -170,6 +170,7 @@ fn eventful(world: &World) -> (Vec<Agent>, u16, String) {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn the_page_shows_members_rings_trouble_and_traffic_light_and_dark() {
     let world = World::new();
     let (agents, port, url) = eventful(&world);

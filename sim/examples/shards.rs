@@ -126,6 +126,7 @@ fn main() {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn a_seed_shows_the_bug_and_none_without_it() {
     main();
 }

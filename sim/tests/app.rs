@@ -98,6 +98,7 @@ fn a_crash_ends_all_tasks_of_a_member_and_a_restart_brings_it_back() {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn a_cut_separates_and_heals() {
     let mut net = Network::new(3);
     let members = net.start(5, echo);

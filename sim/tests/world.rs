@@ -448,6 +448,7 @@ fn a_warm_world_is_the_same_every_time() {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn members_do_the_same_whether_they_share_records_or_not() {
     let run = |is_sharing| {
         let mut world = World::converged(Setup { is_sharing, ..Setup::new(300, 7) });

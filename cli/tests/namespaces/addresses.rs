@@ -68,6 +68,7 @@ fn members_can_swap_addresses_and_networks_do_not_mix() {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn containers_with_the_same_address_say_what_to_set() {
     let Some(mut site) = Site::new(3) else { return };
     let containers: Vec<_> = (0..3).map(|host| site.lab.container(host, INNER)).collect();

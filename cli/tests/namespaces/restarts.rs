@@ -55,6 +55,7 @@ fn a_copied_identity_is_reported_and_harms_nobody() {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn newcomers_find_live_members_after_many_have_left() {
     const CROWD: u16 = 18; // more than the CA names to a newcomer
     let Some(mut site) = Site::joined(2) else { return };

@@ -60,6 +60,7 @@ fn r5_a_crashed_member_goes_down_everywhere() {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn r11_no_correct_member_is_held_back_when_many_come_or_go_at_once() {
     let mut world = World::bootstrap(Setup::new(100, 1));
     world.run_for(s(1) / 5);

@@ -43,6 +43,7 @@ fn healthy_removals(world: &World, since: Mono, sick: &[usize]) -> Vec<(Mono, us
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn r8_a_member_with_bad_links_becomes_degraded_and_comes_back_once() {
     for (members, seed) in [(20, 1), (50, 2), (100, 3)] {
         let mut world = converged(members, 23, seed);
@@ -117,6 +118,7 @@ fn r8_liars_strain_reports_degrade_nobody_and_keep_nobody_from_it() {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn r8_neither_a_restart_nor_a_heal_degrades_anybody() {
     let halves = |n: usize| vec![(0..n / 2).collect::<Vec<_>>()];
     let cases = [

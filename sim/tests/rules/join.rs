@@ -47,6 +47,7 @@ fn r16_a_boot_is_fed_by_all_not_by_its_first_member() {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn r13_whoever_is_fed_walks_in_turn() {
     let world = booted();
     let walks = (0..100).map(|node| world.member(node).counters().syncs).sum::<u64>() / 100;
@@ -98,6 +99,7 @@ fn r5_whoever_cannot_be_dialled_dials() {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn r16_two_hundred_members_live_for_a_minute_without_a_removal() {
     let mut world = converged(200, 23, 2);
     world.run_for(s(60));

@@ -18,6 +18,7 @@ fn conspire(world: &mut World, name: &str, liars: &[usize]) {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn r1_chain_accuser_removes_nobody() {
     for (members, rings, seed) in [(20, 7, 1), (50, 23, 2)] {
         let mut world = converged(members, rings, seed);

@@ -35,6 +35,7 @@ fn heal_after_halves_at_several_sizes() {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn heal_after_two_minutes_of_halves() {
     let mut world = converged(40, 23, 1);
     part(&mut world, &[(0..20).collect(), (20..40).collect()], s(120));

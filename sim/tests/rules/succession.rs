@@ -56,6 +56,7 @@ fn is_renewed(world: &World, observer: usize, node: usize) -> bool {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn r14_another_root_is_believed_everywhere_at_once_and_nobody_is_interrupted() {
     let mut world = converged(40, 7, 1);
     let since = world.now();

@@ -203,6 +203,7 @@ fn r19_of_two_sets_with_one_number_all_keep_the_same() {
 
 /// A tenth of the members change all their values as fast as they can.
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn r21_liars_that_change_their_values_all_the_time_cost_a_stated_bound() {
     let (members, liars, span) = (50, [4, 11, 25, 38, 43], 300);
     let mut world = World::converged(Setup::new(members, 1).rings(9));

@@ -11,6 +11,7 @@ use ifrit_node::client::Event;
 const MEMBERS: usize = 64;
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn members_that_start_together_see_all_others_and_report_nobody_down() {
     OnTokio::run(async {
         let mut cluster = Cluster::of(&Wish::default());

@@ -90,6 +90,7 @@ fn open(disk: &Disk, dir: &Path) -> Result<Ca, CaError> {
 }
 
 #[test]
+#[ignore = "long: .ci/run runs it"]
 fn what_the_ca_has_answered_survives_a_crash_and_another_one_during_the_recovery() {
     let dir = tempfile::tempdir().expect("a directory");
     drop(Ca::init(dir.path(), &Wish::default(), NOW).expect("it is made"));
