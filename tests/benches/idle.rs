@@ -1,0 +1,45 @@
+//! Measures what idle members cost if they share a process: CPU time, and how often a thread is woken. Needs Linux.
+//!
+//! `cargo bench -p ifrit-tests --bench idle [-- MEMBERS [SECONDS] [smol]]`. The preset is `local`: each member
+//! sends four pings a second.
+#![expect(clippy::unwrap_used, reason = "a bench that cannot go on should say where")]
+
+use ifrit_node::{driver::Runtime, testing::network};
+use std::{collections::BTreeMap, env, fs, path::PathBuf, time::Duration};
+
+/// Time for the work that follows a start: links, saves, and the first call of each member at the CA.
+const SETTLE: Duration = Duration::from_secs(50);
+
+/// For each thread of this process: nanoseconds that it has run and waited, and how often it began to run.
+fn threads() -> BTreeMap<PathBuf, Vec<f64>> {
+    let read = |path: PathBuf| {
+        let line = fs::read_to_string(path.join("schedstat")).ok()?;
+        Some((path, line.split_whitespace().map(|word| word.parse().unwrap()).collect()))
+    };
+    fs::read_dir("/proc/self/task").unwrap().filter_map(|thread| read(thread.ok()?.path())).collect()
+}
+
+async fn measure(runtime: impl Runtime, members: u32, seconds: u32) {
+    let network = network(runtime.clone(), members as usize, |_, builder| builder).await.unwrap();
+    runtime.sleep_until(runtime.now() + SETTLE).await;
+    let before = threads();
+    runtime.sleep_until(runtime.now() + Duration::from_secs(seconds.into())).await;
+    let after = threads();
+    let rate = |column: usize| {
+        let more =
+            after.iter().map(|(id, now)| now[column] - before.get(id).map_or(0.0, |then| then[column]));
+        more.sum::<f64>() / f64::from(members * seconds)
+    };
+    println!("per member: {:.1} ms of CPU a minute, {:.1} wake-ups a second", rate(0) * 60.0 / 1e6, rate(2));
+    network.stop().await;
+}
+
+fn main() {
+    let mut numbers = env::args().filter_map(|arg| arg.parse().ok());
+    let (members, seconds) = (numbers.next().unwrap_or(32), numbers.next().unwrap_or(30));
+    if env::args().any(|arg| arg == "smol") {
+        smol::block_on(measure(ifrit_smol::Smol, members, seconds));
+    } else {
+        tokio::runtime::Runtime::new().unwrap().block_on(measure(ifrit_tokio::Tokio, members, seconds));
+    }
+}
