@@ -25,6 +25,8 @@ pub struct MemberFacts {
     /// When its last pause ends that the network's patience forgives. That is no disturbance, but until then it cannot notice
     /// anything.
     pub paused: Mono,
+    /// When that pause began.
+    pub paused_from: Mono,
     /// When the last partition that names it ends. Partitions excuse nothing between members on the same side.
     pub cut: Mono,
     /// Its side of the present partition; all are on side 0 without one.
@@ -78,6 +80,7 @@ impl GroundTruth {
             left: None,
             trouble: Mono(0),
             paused: Mono(0),
+            paused_from: Mono(0),
             cut: Mono(0),
             group: 0,
             revoked: None,
@@ -115,6 +118,15 @@ impl GroundTruth {
             && self.is_well(observer, now)
             && self.is_well(subject, now)
             && self.are_together(observer, subject, now)
+            && !self.was_cut_while_paused(subject, now)
+    }
+
+    /// Whether a partition began or ended during a recent pause of `member`. It may have cut all links over which the
+    /// answer would travel, also within a side, and the pause has used up the time to make new ones.
+    fn was_cut_while_paused(&self, member: usize, now: Mono) -> bool {
+        let MemberFacts { paused_from, paused, .. } = self.facts[member];
+        self.lasts(paused, now)
+            && self.former.iter().any(|(changed, _)| (paused_from..=paused).contains(changed))
     }
 
     /// Correct, running, and without a disturbance of its own. A partition does not count: on its side all is

@@ -63,7 +63,8 @@ impl Runner<'_> {
                     let until = self.state.world.now() + *span;
                     for member in &members {
                         self.chooser.release(*member);
-                        self.state.truth.facts[*member].paused = until;
+                        let fact = &mut self.state.truth.facts[*member];
+                        (fact.paused_from, fact.paused) = (self.state.world.now(), until);
                     }
                     members
                 } else {
