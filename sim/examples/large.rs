@@ -1,6 +1,8 @@
 //! Measures what a crash costs the simulator in a large network: time and memory.
 //!
-//! `cargo run --release -p ifrit-sim --example large -- MEMBERS CRASHED`
+//! `cargo run --release -p ifrit-sim --example large -- MEMBERS CRASHED [--no-sharing]`
+//!
+//! With `--no-sharing`, each member keeps its own copy of new records. The digest must be the same.
 
 use ifrit_core::view::State;
 use ifrit_sim::{Setup, World};
@@ -23,11 +25,12 @@ fn report(what: &str, begun: Instant) {
 
 #[expect(clippy::disallowed_methods, reason = "the figure of wall time")]
 fn main() {
-    let mut numbers = env::args().skip(1).map(|number| number.parse().expect("a number"));
+    let (flags, numbers): (Vec<_>, Vec<_>) = env::args().skip(1).partition(|arg| arg == "--no-sharing");
+    let mut numbers = numbers.iter().map(|number| number.parse().expect("a number"));
     let (members, crashed): (usize, usize) =
         (numbers.next().unwrap_or(10_000), numbers.next().unwrap_or(100));
     let begun = Instant::now();
-    let mut world = World::converged(Setup::new(members, 1));
+    let mut world = World::converged(Setup { is_sharing: flags.is_empty(), ..Setup::new(members, 1) });
     report(&format!("{members} members are linked"), begun);
     world.run_for(Duration::from_secs(1));
     report("one virtual second later", begun);
@@ -35,4 +38,5 @@ fn main() {
     let all_know = |world: &World| (0..crashed).all(|member| world.all_see(member, State::Down));
     let took = world.run_until_condition(LIMIT, all_know).expect("all crashes are noticed");
     report(&format!("all know of {crashed} crashes {:.1} s later", took.as_secs_f64()), begun);
+    println!("digest {:016x}", world.digest());
 }
