@@ -390,7 +390,9 @@ impl fmt::Display for Event {
                     "a round trip to {} took {rtt_ms} ms, more than half of this network's Delta: ",
                     name(member)
                 )?;
-                f.write_str("if neither machine is overloaded, the network needs a longer one")
+                f.write_str(
+                    "if neither machine is overloaded, the network needs more patience or the preset `wan`",
+                )
             }
             Self::EpochOverrun { .. } => f.write_str("the disk is too slow or full"),
             Self::SeedsUnreachable => f.write_str("no seed answers; this member keeps trying"),

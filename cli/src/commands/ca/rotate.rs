@@ -85,10 +85,15 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
         }
         (None, None) => "Agents fetch it from `ifrit ca serve` within a minute.".to_owned(),
     };
+    let patience = args
+        .patience
+        .map(|patience| format!(", and a patience of {}", humantime::format_duration(patience)))
+        .unwrap_or_default();
     out.print(
         &json!({ "fingerprint": hex(&fingerprint), "until_ms": until_ms, "notified": args.notify.is_some() }),
         format!(
-            "The network has a new root, {}.\nCertificates of the old one are valid until {}. Agents renew theirs before that.\n{}",
+            "The network has a new root, {}{patience}.\nCertificates of the old one are valid until {}. Agents renew theirs before that.\n\
+             Root and patience cannot change again before that.\n{}",
             paint(BOLD, hex(&fingerprint)),
             paint(BOLD, when(until_ms)),
             paint(DIM, format!("{next}\nTo see who has not renewed yet: ifrit ca list --dir {dir} --previous-root"))
