@@ -135,13 +135,13 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
             key: "sync_bytes_per_hour",
             value: json!(SERVED_MIN),
             text: format!("{} KiB", SERVED_MIN / 1024),
-            what: "records that a member can request from another per hour",
+            what: "records that a newcomer can request from a member per hour",
         },
         Derived {
             key: "sync_bytes_per_s",
             value: json!(SERVED_RATE),
-            text: format!("{} kB/s", SERVED_RATE / 1000),
-            what: "rate of further records",
+            text: format!("{SERVED_RATE} B/s"),
+            what: "rate of further records for each ring neighbour",
         },
     ]
 }

@@ -1,4 +1,4 @@
-//! Rate limits in bytes.
+//! Rate limits, mostly in bytes.
 
 use crate::time::Mono;
 use core::time::Duration;
@@ -38,6 +38,17 @@ impl Budget {
 
     pub(crate) fn is_spent(&self, limit: Limit, now: Mono) -> bool {
         self.free_at(limit) > now
+    }
+
+    /// How many bytes are not earned back yet. That may be more than a burst.
+    pub(crate) fn owed(&self, limit: Limit, now: Mono) -> u64 {
+        let us = self.0.0.saturating_sub(now.0) / 1000;
+        us.saturating_mul(limit.rate) / (limit.shares * 1_000_000)
+    }
+
+    /// How many bytes may be spent now.
+    pub(crate) fn left(&self, limit: Limit, now: Mono) -> u64 {
+        limit.burst.saturating_sub(self.owed(limit, now))
     }
 
     /// Whether everything is earned back.

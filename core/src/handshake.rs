@@ -2,7 +2,7 @@
 
 use crate::{
     api::event::Lane,
-    crypto::{self, Hash},
+    crypto::{self, ShortHash},
     dissemination::frames,
     id::MemberId,
     id_map::IdMap,
@@ -36,16 +36,16 @@ pub(crate) struct Handshakes {
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
     minor: Option<u16>,
-    /// When this member last sent it something that is limited to once per Δ.
-    told: Option<Mono>,
-    /// When it last got the time because it asked.
-    clock: Option<Mono>,
+    /// When this member may next send it something that is limited to once per Δ.
+    next_told: Mono,
+    /// When it may next get the time because it asks.
+    next_clock: Mono,
     /// The epoch for which it was last notified that it is down here.
     told_down: u64,
     /// The epoch at which it sees this member as down; 0 if it does not.
     sees_down: u64,
     /// The hash of the accusations against it that were sent last.
-    shown: Option<Hash>,
+    shown: Option<ShortHash>,
 }
 
 impl Handshakes {
@@ -110,7 +110,9 @@ impl Handshakes {
         out.send(peer, Lane::Urgent, Frame::Records(alloc::vec![mine]).encode());
         let down_at = down_at(&peer, members);
         match self.peers.get_mut(&peer) {
-            Some(known) if down_at > 0 => (known.told, known.told_down) = (Some(now), down_at),
+            Some(known) if down_at > 0 => {
+                (known.next_told, known.told_down) = (now + members.delta(), down_at)
+            }
             _ => self.show_accusations(peer, members, out, now),
         }
     }
@@ -123,11 +125,11 @@ impl Handshakes {
         let held: Vec<Arc<Accusation>> =
             suspicion.slots.iter().map(|slot| Arc::clone(&slot.accusation)).collect();
         let hashes: Vec<&[u8]> = held.iter().map(|held| &held.hash()[..]).collect();
-        let all = crypto::hash(HASH_CHARGES, &hashes);
+        let all = crypto::hash(HASH_CHARGES, &hashes).into();
         let Some(known) = self.peers.get_mut(&peer).filter(|known| known.shown != Some(all)) else { return };
         for accusation in held {
             // R13: otherwise a peer that is down could get them all again with each new link.
-            if out.is_spent(&peer, members.wire_size(), now) {
+            if out.is_spent(&peer, now) {
                 return;
             }
             out.upload(peer, Lane::Urgent, frames::accusation(members, &accusation, true, now), now);
@@ -161,9 +163,9 @@ impl Handshakes {
 
     fn may_tell(&mut self, peer: &MemberId, members: &Membership, now: Mono) -> bool {
         let Some(known) = self.peers.get_mut(peer) else { return false };
-        let may = known.told.is_none_or(|told| now.since(told) >= members.delta());
+        let may = known.next_told <= now;
         if may {
-            known.told = Some(now);
+            known.next_told = now + members.delta();
         }
         may
     }
@@ -183,13 +185,13 @@ impl Handshakes {
         out: &mut Outbox,
         now: Mono,
     ) {
-        if !out.is_spent(&peer, members.wire_size(), now) {
+        if !out.is_spent(&peer, now) {
             out.upload(peer, Lane::Urgent, frames::note(members, me, now), now);
         }
     }
 
     /// Sends the new note directly to all peers that see this member as down at `epoch`. They may be down here too, and
-    /// pushes skip members that are down.
+    /// pushes skip members that are down. It happens once per note, and needs no quota.
     pub(crate) fn show_note_to_all(
         &self,
         epoch: u64,
@@ -199,7 +201,7 @@ impl Handshakes {
         now: Mono,
     ) {
         let see_down = self.peers.iter().filter(|(_, known)| known.sees_down == epoch);
-        see_down.for_each(|(peer, _)| self.show_note(*peer, me, members, out, now));
+        see_down.for_each(|(peer, _)| out.send(*peer, Lane::Urgent, frames::note(members, me, now)));
     }
 
     /// R15: sends a peer its own newest note, because it has sent an old one and so does not know its last epoch.
@@ -221,8 +223,8 @@ impl Handshakes {
     /// vote needs all answers.
     pub(crate) fn answer_clock(&mut self, peer: MemberId, delta: Duration, out: &mut Outbox, now: Now) {
         let Some(known) = self.peers.get_mut(&peer) else { return };
-        if known.clock.is_none_or(|at| now.mono.since(at) >= delta / CLOCKS_PER_DELTA) {
-            known.clock = Some(now.mono);
+        if known.next_clock <= now.mono {
+            known.next_clock = now.mono + delta / CLOCKS_PER_DELTA;
             out.send(peer, Lane::Urgent, Frame::Clock(now.wall.0).encode());
         }
     }

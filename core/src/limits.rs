@@ -91,12 +91,27 @@ pub const WALKS_FREE: u8 = 3;
 pub const WALKS_WAITING: usize = 3;
 /// First wait after these walks, doubling up to [`WALK_SPACING_MAX`] (R13).
 pub const WALK_SPACING_MIN: Duration = Duration::from_secs(1);
-/// Bytes that a peer can get per hour: this much, or twice the view if that is more (R13).
-pub const SERVED_MIN: u64 = 1024 * 1024;
-/// Bytes that a ring neighbour can get per second after that (R13).
-pub const SERVED_RATE: u64 = 10_000;
-/// The same for other peers (R13). In a large network nearly all liars are among these, and correct members ask them for little.
-pub const SERVED_RATE_STRANGER: u64 = 500;
+/// The least bytes per hour for a newcomer, and for a member from each of its suppliers (R13); in large networks, 1.5 KiB
+/// per member. Also the least reserve of all peers together; in large networks, 1 KiB per member.
+pub const SERVED_MIN: u64 = 512 * 1024;
+/// Bytes per second by which that reserve grows again (R13): a view of 1000 members in about twenty minutes.
+pub const RESERVE_RATE: u64 = 500;
+/// For how long a member counts as a newcomer (R13). Joining takes seconds.
+pub const NEWCOMER_TIME: Duration = Duration::from_secs(60);
+/// For how long a peer can get records that were announced to it, whatever else it got (R13). It asks within 2Δ.
+pub const OFFER_TIME: Duration = Duration::from_secs(30);
+/// Bytes that each ring neighbour can get at once (R13): enough to compare two views of 1000 members that differ
+/// everywhere.
+pub const SERVED_BURST: u64 = 128 * 1024;
+/// So many of these are kept for rebuttals and a revocation list (R13). A comparison begins only with twice as many left.
+pub const SERVED_URGENT: u64 = 48 * 1024;
+/// Bytes per second that a ring neighbour earns (R13): a comparison with a few differences after each of its pings.
+pub const SERVED_RATE: u64 = 250;
+/// Bytes that each other peer can get at once (R13): a comparison with a few differences. In a large network nearly all
+/// liars are among these peers.
+pub const SERVED_BURST_STRANGER: u64 = 4 * 1024;
+/// Bytes per second after that (R13): as much again in about a quarter of an hour.
+pub const SERVED_RATE_STRANGER: u64 = 4;
 /// Bytes per Δ for all peers together, or twice the view if that is more. Beyond, newcomers are referred to other
 /// members (R16).
 pub const BULK_MIN: u64 = 256 * 1024;

@@ -110,6 +110,7 @@ mod on {
             WaitsStay: "R12: a successful handshake does not reset the backoff of dials",
             FirstOfEpoch: "R12: of two notes with one epoch the first is kept, not the one with the lower hash",
             NewsCharged: "R13: walks that bring new records count as useless",
+            SupplyAll: "R13: every peer gets the whole view from every member",
             EmptyLeaf: "R13: the digest does not cover accusations",
             ForgedList: "R14: a revocation list needs no signature of the CA",
             AnySuccessor: "R14: a new root needs no signature of the old one",

@@ -260,8 +260,8 @@ fn r7_order() {
     let mut transcript = Transcript::new(
         &world,
         "R7: what is pushed, and in which order",
-        "An accusation is pushed whole, behind what it rests on: the notes and accusations of those between, the accuser's
-         note, the accused's note. All else is announced, and asked for by whoever lacks it.",
+        "An accusation is pushed whole, behind the records on which it rests, unless everybody has had time to get them.
+         All else is announced, and asked for by whoever lacks it.",
     );
     transcript
         .include_messages(&mut world, |_, words| words.contains("accuses") && !words.starts_with("asks"));

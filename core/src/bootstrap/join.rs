@@ -42,7 +42,7 @@ impl Exchange<'_> {
     }
 
     fn is_idle(&self, contact: &MemberId) -> bool {
-        !self.is_running(contact) && self.inboxes.is_empty_of(contact)
+        !self.is_running(contact) && self.inboxes.is_empty_of(contact) && !self.requests.is_fallback(contact)
     }
 }
 
@@ -79,7 +79,7 @@ impl Bootstrap {
             (false, true) => mark!(R16Confirmed),
             (false, false) => mark!(R16Unconfirmed),
         }
-        (self.has_joined, self.is_confirmed) = (true, is_confirmed);
+        (self.joined, self.is_confirmed) = (Some(now), is_confirmed);
         if is_confirmed {
             self.pool = None;
         }
@@ -188,7 +188,7 @@ impl Bootstrap {
             found = self.use_substitutes(exchange, rng);
         }
         self.next_draw = now + exchange.members.delta() * 2;
-        self.draw(rng);
+        self.draw(self.contacts, rng);
         found
     }
 
@@ -211,7 +211,7 @@ impl Bootstrap {
             return false;
         }
         if self.is_settled(exchange, now) {
-            self.draw(rng);
+            self.draw(self.contacts, rng);
         }
         true
     }

@@ -45,7 +45,8 @@ pub(crate) struct Bootstrap {
     burst: JoinBurst,
     /// When the last comparison with a contact began.
     sync_begun: Mono,
-    has_joined: bool,
+    /// When this member joined.
+    joined: Option<Mono>,
     /// Whether the view was compared with enough contacts, by this run or by the one that saved it.
     is_confirmed: bool,
     /// How many other members exist, if the CA, the operator or an earlier run has said so.
@@ -98,7 +99,7 @@ impl Bootstrap {
             synced: BTreeSet::new(),
             burst: JoinBurst::default(),
             sync_begun: now,
-            has_joined: false,
+            joined: None,
             is_confirmed: false,
             others: seeds.others,
             contacts,
@@ -116,16 +117,22 @@ impl Bootstrap {
             self.others = is_confirmed.then_some(others as u32);
         }
         self.is_confirmed = is_confirmed;
-        let view = || Snapshot::of(members, is_confirmed);
-        self.pool = is_confirmed.then(|| Pool { view: view(), drawn: BTreeSet::new(), left: others });
+
         self.next_draw = self.next_draw + members.delta() * 2;
-        self.draw(rng);
+        if is_confirmed {
+            // R13: its suppliers come first. They are as random as others, and liars cannot use up what they serve it.
+            let drawn = BTreeSet::from_iter(members.suppliers(&self.me));
+            self.known.extend(drawn.iter().map(|ix| (members.id(*ix), Known::default())));
+            let view = Snapshot::of(members, is_confirmed);
+            self.pool = Some(Pool { view, left: others - drawn.len(), drawn });
+            self.draw(self.contacts - self.known.len(), rng);
+        }
     }
 
-    /// Makes more members of the earlier view contacts, drawn at random: as many as are needed.
-    fn draw(&mut self, rng: &mut Rng) {
+    /// Makes more members of the earlier view contacts, drawn at random.
+    fn draw(&mut self, count: usize, rng: &mut Rng) {
         let Some(pool) = &mut self.pool else { return };
-        for _ in 0..self.contacts.min(pool.left) {
+        for _ in 0..count.min(pool.left) {
             let id = pool.draw(&self.me, rng);
             id.into_iter().for_each(|id| _ = self.known.insert(id, Known::default()));
         }
@@ -135,12 +142,16 @@ impl Bootstrap {
     }
 
     pub(crate) fn has_joined(&self) -> bool {
-        self.has_joined
+        self.joined.is_some()
+    }
+
+    pub(crate) fn joined(&self) -> Option<Mono> {
+        self.joined
     }
 
     /// Whether it has joined, but with fewer contacts than the promise needs.
     pub(crate) fn is_unconfirmed(&self) -> bool {
-        self.has_joined && !self.is_confirmed
+        self.has_joined() && !self.is_confirmed
     }
 
     /// Whether the view was compared with enough contacts. Before this member has joined, that is about the earlier
@@ -192,7 +203,7 @@ impl Bootstrap {
 
     /// A contact names other members to ask instead of itself.
     pub(crate) fn on_referral(&mut self, from: MemberId, named: impl Iterator<Item = IdPrefix>) {
-        if !self.has_joined && self.is_contact(&from) {
+        if !self.has_joined() && self.is_contact(&from) {
             named.for_each(|named| self.referred.add(from, named));
         }
     }
@@ -259,7 +270,7 @@ impl Bootstrap {
         let is_found = |member: &MemberId| {
             out.is_connected(member) || members.ix(member).is_some_and(|ix| members.is_live(ix))
         };
-        if self.has_joined && self.is_confirmed && self.seeds.is_any_found(is_found) {
+        if self.has_joined() && self.is_confirmed && self.seeds.is_any_found(is_found) {
             return None;
         }
         let (due, next) = self.seeds.poll(is_found, members.params(), rng, now);
@@ -307,9 +318,9 @@ impl Bootstrap {
             known.was_tried = true;
         }
         self.referred.on_tried(member);
-        // A seed that is a live member needs no link to count as found.
+        // A seed that is a live member needs no link to count as found, unless the join still needs its view.
         let is_live = members.ix(member).is_some_and(|ix| members.is_live(ix));
-        if !(self.has_joined && is_live) {
+        if !(self.has_joined() && is_live && (self.is_confirmed || self.synced.contains(member))) {
             self.seeds.on_lost(member, members.params(), rng, now);
         }
         self.wake(now);

@@ -4,10 +4,8 @@
 //! that got its records from them has joined `unconfirmed`, and keeps asking its contacts. By then its view equals
 //! theirs, and a comparison that finds equal digests is never refused.
 //!
-//! Liars may use up what a member serves: with its hourly quota ([`SERVED_MIN`](crate::limits::SERVED_MIN), or twice
-//! the view), each liar keeps a member busy for one to four Δ. Newcomers that arrive meanwhile are `unconfirmed` until
-//! they can compare views with their contacts: for 0.3 s with 4 liars among 40 members. If all members that their
-//! contacts name are liars too, it takes until the liars' quotas are used up.
+//! Liars can keep a member busy only for as long as their quotas last (R13). They can use up its reserve for longer. That
+//! matters to a member that has lost its disk: it is no newcomer, so it gets the view from its suppliers.
 
 use crate::{
     id::{IdPrefix, MemberId},

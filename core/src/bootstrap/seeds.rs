@@ -91,7 +91,7 @@ impl Seeds {
         }
     }
 
-    /// The link to a seed that is not a live member has ended.
+    /// The link to a seed that is still needed has ended.
     pub(super) fn on_lost(&mut self, member: &MemberId, params: &Params, rng: &mut Rng, now: Mono) {
         if let Some(at) = self.place_of(member) {
             self.put_off(at, params, rng, now);

@@ -93,6 +93,9 @@ impl Detector {
             self.missing_links(out).partition(|id| **id > self.me);
         missing.extend(before);
         for member in missing {
+            if dialer.queued() >= DIALS_AHEAD {
+                break;
+            }
             self.dial_neighbour(member, dialer, members, out, now);
         }
     }
@@ -119,8 +122,7 @@ impl Detector {
 
     /// Whether this member is the next live one after `member` on some ring.
     fn follows(&self, member: &MemberId, members: &Membership) -> bool {
-        let before = |ring| members.predecessor(ring, &self.me).map(|ix| members.id(ix));
-        (0..members.params().rings).any(|ring| before(ring) == Some(*member))
+        members.ix(member).is_some_and(|ix| self.predecessors.contains(&ix))
     }
 
     /// R5: a ping is due, but there is no link, so a dial takes its place. If it fails or takes too long, that is a

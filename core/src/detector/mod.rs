@@ -74,12 +74,12 @@ pub(crate) struct Detector {
     targets: IdMap<Target>,
     /// When each target is due next.
     queue: BTreeSet<(Mono, MemberId)>,
-    /// Loss of pings to each target, in ppm.
-    losses: IdMap<u32>,
+
     /// The token of the last ping.
     token: u64,
     neighbours: IdSet,
     successors: IdSet,
+    predecessors: Vec<Ix>,
     has_new_successors: bool,
     /// All members that the last survey passed, sorted. While none of them changes, the survey is up to date.
     met: Vec<Ix>,
@@ -109,6 +109,8 @@ struct Target {
     /// The last ping that was acknowledged before its pong came, if it came at all.
     acked: Option<u64>,
     misses: u32,
+    /// Loss of pings in ppm; `None` before the first one.
+    loss: Option<u32>,
     /// Whether it says that it is degraded (R8). Then its silence leads to no accusation.
     is_degraded: bool,
     /// Whether a ping was missed, and no pong came since.
@@ -135,10 +137,11 @@ impl Detector {
             me,
             targets: IdMap::default(),
             queue: BTreeSet::new(),
-            losses: IdMap::default(),
+
             token: 0,
             neighbours: IdSet::default(),
             successors: IdSet::default(),
+            predecessors: Vec::new(),
             has_new_successors: true,
             met: Vec::new(),
             schedule: Schedule::new(is_reachable, now),
@@ -175,7 +178,7 @@ impl Detector {
             self.has_new_successors = true;
             self.on_links_changed();
             self.watch(members, &survey.watched, now);
-            (self.met, self.owed) = (survey.met, survey.owed);
+            (self.met, self.owed, self.predecessors) = (survey.met, survey.owed, survey.predecessors);
         } else {
             debug_assert!(self.is_current(members), "a member nearby changed unnoticed");
         }
@@ -198,6 +201,7 @@ impl Detector {
         };
         same(&survey.neighbours, &self.neighbours)
             && same(&survey.successors, &self.successors)
+            && survey.predecessors == self.predecessors
             && survey.watched.len() == self.targets.len()
             && survey.watched.iter().all(is_watched)
     }
@@ -208,7 +212,6 @@ impl Detector {
         for id in gone {
             let target = self.targets.remove(&id).expect("it was just listed");
             self.queue.remove(&(target.at(), id));
-            self.losses.remove(&id);
         }
         for (ix, (rings, behind)) in watched {
             let (id, note) = (members.id(*ix), &members.peer(*ix).note);
@@ -224,6 +227,7 @@ impl Detector {
                 missed: VecDeque::new(),
                 acked: None,
                 misses: 0,
+                loss: None,
                 is_degraded: false,
                 is_escalated: false,
                 in_time: None,
@@ -314,10 +318,10 @@ impl Detector {
     /// the loss to the accused.
     fn misses_needed(&self, accused: &MemberId, params: &Params) -> u32 {
         planted!(OwnLoss => {
-            return params.misses(self.losses.get(accused).copied().unwrap_or(params.loss_ppm));
+            return params.misses(self.targets.get(accused).and_then(|target| target.loss).unwrap_or(params.loss_ppm));
         });
-        let others = self.losses.iter().filter(|(id, _)| *id != accused);
-        let others: Vec<u32> = others.map(|(_, loss)| *loss).collect();
+        let others = self.targets.iter().filter(|(id, _)| *id != accused);
+        let others: Vec<u32> = others.filter_map(|(_, target)| target.loss).collect();
         if others.len() < MEDIAN_OTHERS_MIN {
             return params.misses(params.loss_ppm);
         }
@@ -340,7 +344,8 @@ impl Detector {
     }
 
     fn add_sample(&mut self, id: &MemberId, is_lost: bool, params: &Params) {
-        let loss = self.losses.get_or_insert_with(*id, || params.loss_ppm);
+        let Some(target) = self.targets.get_mut(id) else { return };
+        let loss = target.loss.get_or_insert(params.loss_ppm);
         let new = if is_lost { 1_000_000 } else { 0 };
         *loss = *loss - (*loss >> LOSS_SHIFT) + (new >> LOSS_SHIFT);
     }

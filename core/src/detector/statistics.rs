@@ -75,7 +75,7 @@ impl Detector {
             rings: target.rings,
             round_trip: target.round_trip,
             misses: target.misses,
-            loss_ppm: self.losses.get(id).copied().unwrap_or(assumed_ppm),
+            loss_ppm: target.loss.unwrap_or(assumed_ppm),
         })
     }
 }

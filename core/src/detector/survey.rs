@@ -19,6 +19,8 @@ pub(super) struct Survey {
     pub(super) neighbours: Vec<Ix>,
     /// Those of them that are after this one.
     pub(super) successors: Vec<Ix>,
+    /// The closest live member before this one, on each ring that has one.
+    pub(super) predecessors: Vec<Ix>,
     /// All members that were passed, sorted. While none of them changes, another look gives the same result.
     pub(super) met: Vec<Ix>,
 }
@@ -72,9 +74,13 @@ impl Survey {
     }
 
     fn look_back(&mut self, members: &Membership, me: &MemberId, ring: u8) {
+        let mut is_closest = true;
         for ix in members.predecessors(ring, me) {
             self.met.push(ix);
             let is_live = members.is_live(ix);
+            if is_live && core::mem::take(&mut is_closest) {
+                self.predecessors.push(ix);
+            }
             if is_live || is_degraded(members, ix) {
                 self.neighbours.push(ix);
             }

@@ -1,6 +1,6 @@
 //! Announces changed records to some neighbours, which request what they lack (R7).
 
-use super::frames::summary;
+use super::frames::{announced_len, summary};
 use crate::{
     api::event::Lane,
     id::MemberId,
@@ -22,6 +22,9 @@ pub(crate) struct Announcements {
     changed: BTreeMap<MemberId, Option<MemberId>>,
     /// Nothing is sent before this time, so that many changes are announced together.
     next: Mono,
+    /// The same while no change `is_urgent`.
+    next_batch: Mono,
+    is_urgent: bool,
     /// When to announce members that got accusations on further rings: all accusations of a member at once.
     later: BTreeSet<(Mono, MemberId)>,
     scheduled: BTreeSet<MemberId>,
@@ -31,6 +34,12 @@ impl Announcements {
     /// A member's records changed, because of what `from` sent: announces them soon, but not to `from`.
     pub(crate) fn add(&mut self, id: MemberId, from: Option<MemberId>) {
         self.changed.insert(id, from);
+        self.is_urgent = true;
+    }
+
+    /// Announces a member's records with the next other change, or within Δ/8.
+    pub(crate) fn add_to_batch(&mut self, id: MemberId) {
+        self.changed.insert(id, None);
     }
 
     /// Announces a member's records after Δ, together with all that is due in the same half of Δ. Otherwise each of
@@ -50,13 +59,17 @@ impl Announcements {
             self.scheduled.remove(&id);
             if members.ix(&id).is_some_and(|ix| members.suspicion(ix).is_some()) {
                 mark!(R7Later);
-                self.add(id, None);
+                self.add_to_batch(id);
             }
         }
     }
 
     pub(crate) fn is_due(&self, now: Mono) -> bool {
-        !self.changed.is_empty() && self.next <= now
+        self.due().is_some_and(|at| at <= now)
+    }
+
+    fn due(&self) -> Option<Mono> {
+        (!self.changed.is_empty()).then_some(if self.is_urgent { self.next } else { self.next_batch })
     }
 
     /// Sends the announcements, and sets a pause in which the next ones are collected: the time of one hop after a
@@ -70,23 +83,23 @@ impl Announcements {
             few if few < BULK => (params.delta / 16).max(params.gather),
             _ => params.delta / 8,
         };
-        self.next = now + pause;
-        let shown = |(id, from)| (from, members.ix(&id).map(|ix| summary(members, ix)));
-        let changed: Vec<(Option<MemberId>, Option<Summary>)> = changed.into_iter().map(shown).collect();
+        (self.next, self.next_batch, self.is_urgent) = (now + pause, now + params.delta / 8, false);
+        let known = changed.into_iter().filter_map(|(id, from)| Some((from, members.ix(&id)?)));
+        let changed: Vec<_> =
+            known.map(|(from, ix)| (from, summary(members, ix), announced_len(members, ix, now))).collect();
         for peer in to {
-            let news = changed.iter().filter(|(from, _)| *from != Some(peer));
-            let news: Vec<Option<Summary>> = news.map(|(_, summary)| *summary).collect();
+            let news = changed.iter().filter(|(from, ..)| *from != Some(peer));
+            out.quota().offer(peer, news.clone().map(|(.., len)| len).sum(), now);
+            let news: Vec<Summary> = news.map(|(_, summary, _)| *summary).collect();
             for chunk in news.chunks(ANNOUNCE_MAX) {
-                let known = chunk.iter().flatten().copied().collect();
-                out.send(peer, Lane::Records, Frame::Announce(known).encode());
+                out.send(peer, Lane::Records, Frame::Announce(chunk.to_vec()).encode());
             }
         }
     }
 
     pub(crate) fn next(&self) -> Option<Mono> {
         let later = self.later.first().map(|(at, _)| *at);
-        let soon = (!self.changed.is_empty()).then_some(self.next);
-        later.into_iter().chain(soon).min()
+        later.into_iter().chain(self.due()).min()
     }
 }
 

@@ -4,18 +4,27 @@ use super::frames;
 use crate::{
     api::event::Lane,
     id::MemberId,
-    links::Outbox,
+    limits::PAGE,
+    links::{Outbox, Purpose},
     membership::Membership,
     time::Mono,
     wire::{Frame, Want, pack::pack},
 };
 use alloc::vec::Vec;
 
-/// Sends `to` the records that it requested. Check [`Outbox::is_spent`] before.
-pub(crate) fn answer(to: MemberId, wants: &[Want], members: &Membership, out: &mut Outbox, now: Mono) {
+/// Sends `to` the records that it requested, while its quota lasts. Returns whether it lasted.
+pub(crate) fn answer(
+    to: MemberId,
+    wants: &[Want],
+    purpose: Purpose,
+    members: &Membership,
+    out: &mut Outbox,
+    now: Mono,
+) -> bool {
     let (mut wants, mut no_news) = (wants.iter(), Vec::new());
-    while !out.is_spent(&to, members.wire_size(), now) {
-        let page = frames::next_page(members, &mut wants, &mut no_news, now);
+    loop {
+        let room = out.quota().left(&to, purpose, now).min(PAGE as u64) as usize;
+        let page = frames::next_page(members, &mut wants, room, &mut no_news, now);
         if page.bundles.is_empty() {
             break;
         }
@@ -25,6 +34,7 @@ pub(crate) fn answer(to: MemberId, wants: &[Want], members: &Membership, out: &m
     if !no_news.is_empty() {
         out.send(to, Lane::Records, Frame::NoNews(no_news).encode());
     }
+    wants.len() == 0
 }
 
 /// R7: whether a peer requests a note of the member `me` that is newer than the current one, of `epoch`. Then the peer

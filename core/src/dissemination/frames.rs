@@ -46,6 +46,12 @@ fn len(bundle: &Bundle<'_>) -> usize {
         + bundle.accusations.iter().map(|bytes| bytes.len() + 2).sum::<usize>()
 }
 
+/// About how many bytes a peer requests if a member's records are announced to it.
+pub(crate) fn announced_len(members: &Membership, ix: Ix, now: Mono) -> usize {
+    let accusations: Vec<&Accusation> = members.valid_accusations(ix).collect();
+    len(&bundle(members, ix, has_new_certificate(members, ix, now), true, &accusations))
+}
+
 /// A member's note, with its certificate if that may be unknown.
 pub(crate) fn note(members: &Membership, ix: Ix, now: Mono) -> Vec<u8> {
     let certificate = has_new_certificate(members, ix, now);
@@ -60,6 +66,11 @@ pub(crate) fn accusation(
     certificates: bool,
     now: Mono,
 ) -> Vec<u8> {
+    let may_lack = |ix: &Ix| {
+        certificates
+            || has_new_certificate(members, *ix, now)
+            || now.since(members.peer(*ix).note_since) < members.params().answer_time
+    };
     let mut bundles = Vec::new();
     for ix in members.between(accusation).filter(|ix| !members.is_old_news(*ix, now)) {
         let suspicion = members.suspicion(ix);
@@ -71,12 +82,18 @@ pub(crate) fn accusation(
             break; // anti-entropy brings the rest
         }
     }
-    if let Some(ix) = members.ix(&accusation.accuser) {
+    if let Some(ix) = members.ix(&accusation.accuser).filter(may_lack) {
         let certificate = certificates || has_new_certificate(members, ix, now);
         bundles.push(bundle(members, ix, certificate, true, &[]));
     }
     if let Some(ix) = members.ix(&accusation.accused) {
-        bundles.push(bundle(members, ix, has_new_certificate(members, ix, now), true, &[accusation]));
+        bundles.push(bundle(
+            members,
+            ix,
+            has_new_certificate(members, ix, now),
+            may_lack(&ix),
+            &[accusation],
+        ));
     }
     planted!(AccusationsFirst => bundles.reverse());
     Frame::Records(bundles).encode()
@@ -119,15 +136,16 @@ pub(crate) struct Page<'a> {
     pub(crate) bytes: usize,
 }
 
-/// Collects the requested records until a page is full. Members without anything new go to `no_news`.
+/// Collects the requested records until they fill `room`. Members without anything new go to `no_news`.
 pub(crate) fn next_page<'a>(
     members: &'a Membership,
     wants: &mut Iter<'_, Want>,
+    room: usize,
     no_news: &mut Vec<IdPrefix>,
     now: Mono,
 ) -> Page<'a> {
     let mut page = Page { bundles: Vec::new(), bytes: 0 };
-    while page.bytes < PAGE
+    while page.bytes < room
         && let Some(want) = wants.next()
     {
         match answer(members, want, now) {

@@ -48,13 +48,15 @@ impl Push<'_> {
     /// Pushes an accusation, with the records on which it depends.
     pub(crate) fn accusation(&mut self, accusation: &Accusation, now: Mono) {
         let frame = frames::accusation(self.members, accusation, false, now);
-        let mut to = self.targets(accusation.hash(), None);
+        let to = self.targets(accusation.hash(), None);
         // R3: the accuser may have no link to the accused. So some members that have one also send it to the accused.
         let accused = accusation.accused;
         if self.out.is_connected(&accused) && !to.contains(&accused) {
             let chance = self.rng.below(self.detector.neighbours().len().max(1) as u64);
             let fan_out = self.members.params().fan_out as u64;
-            to.extend((chance < 2 * fan_out).then_some(accused));
+            if chance < 2 * fan_out {
+                self.out.send(accused, Lane::Urgent, frames::accusation(self.members, accusation, true, now));
+            }
         }
         to.into_iter().for_each(|peer| self.out.send(peer, Lane::Urgent, frame.clone()));
     }

@@ -2,7 +2,7 @@
 //!
 //! A peer that is not a ring neighbour gets the names of those that it should have. A peer may also want to compare
 //! views when this member has already served as much as it serves per Δ. Then it gets "not now", with the records and
-//! names of a few members that it should have as neighbours. It compares views with these, and comes back when few
+//! names of a few of its suppliers. It compares views with these, and comes back when few
 //! records are still missing. So a thousand members that start together through one seed supply each other.
 
 use super::frames::{bundle, summaries};
@@ -12,7 +12,6 @@ use crate::{
     limits::INTRODUCED_MAX,
     links::Outbox,
     membership::Membership,
-    merkle::walk::Tell,
     seed::Rng,
     time::Mono,
     wire::{Frame, pack::pack},
@@ -35,10 +34,10 @@ impl Referrals {
         self.peers.get(peer).is_some_and(|at| *at <= since)
     }
 
-    /// Whether the peer may get names now: once per Δ.
+    /// Whether the peer may get names now: once per Δ. If its quota is used up, once per link.
     fn may_refer(&mut self, peer: MemberId, members: &Membership, out: &Outbox, now: Mono) -> bool {
-        let is_recent = self.peers.get(&peer).is_some_and(|at| now.since(*at) < members.delta());
-        if is_recent || !out.is_connected(&peer) {
+        let has_enough = |at: &Mono| now.since(*at) < members.delta() || out.is_spent(&peer, now);
+        if self.peers.get(&peer).is_some_and(has_enough) || !out.is_connected(&peer) {
             return false;
         }
         self.peers.insert(peer, now);
@@ -51,12 +50,12 @@ impl Referrals {
             mark!(R13Redirect);
             let neighbours = members.all_predecessors(&peer);
             let frame = Frame::Redirect(summaries(members, &neighbours)).encode();
-            out.send(peer, Lane::Records, frame);
+            out.upload(peer, Lane::Records, frame, now);
         }
     }
 
-    /// R16: tells a peer "not now", and whom to ask instead.
-    pub(crate) fn put_off(
+    /// R16: tells a peer whom to ask instead of this member.
+    pub(crate) fn name_suppliers(
         &mut self,
         peer: MemberId,
         me: &MemberId,
@@ -65,18 +64,17 @@ impl Referrals {
         rng: &mut Rng,
         now: Mono,
     ) {
-        out.send(peer, Lane::Sync, Frame::Tell(Tell { nodes: Vec::new() }).encode());
         if !self.may_refer(peer, members, out, now) {
             return;
         }
-        let others = members.all_predecessors(&peer);
-        let mut others: Vec<MemberId> = others.into_iter().filter(|id| id != me).collect();
+        let others = members.suppliers(&peer).into_iter().map(|ix| members.id(ix));
+        let mut others: Vec<MemberId> = others.filter(|id| id != me).collect();
         let take = INTRODUCED_MAX.min(others.len());
         rng.draw(&mut others, take);
         // Whole records, and before the names: so the peer does not need this link any longer.
         let known = others.iter().filter_map(|id| members.ix(id));
         let records = known.map(|ix| bundle(members, ix, true, true, &[])).collect();
-        out.send(peer, Lane::Records, pack(Frame::Records(records).encode()));
+        out.upload(peer, Lane::Records, pack(Frame::Records(records).encode()), now);
         out.send(peer, Lane::Records, Frame::Redirect(summaries(members, &others)).encode());
     }
 }

@@ -108,6 +108,11 @@ impl Requests {
         self.peers.get(peer).is_some_and(|queue| queue.asked > 0)
     }
 
+    /// Whether this peer has records of an unknown member that were requested from another one, and have not arrived.
+    pub(crate) fn is_fallback(&self, peer: &MemberId) -> bool {
+        self.pending.values().any(|pending| pending.want.certificate && pending.others.contains_key(peer))
+    }
+
     /// Whether no request to anybody was sent or waits.
     pub(crate) fn is_empty(&self) -> bool {
         self.pending.is_empty() && !self.is_waiting
@@ -149,8 +154,14 @@ impl Requests {
         while queue.asked < ASKED_MAX
             && let Some((want, shown)) = queue.waiting.pop_front()
         {
-            let is_full = self.pending.len() >= PULLS_MAX;
-            if is_full || self.pending.contains_key(&want.id) || has_come(&want, shown, members) {
+            if let Some(pending) = self.pending.get_mut(&want.id) {
+                // R16: a comparison is not over before the unknown members that it found have arrived.
+                if want.certificate && shown.is_none() && pending.from != peer {
+                    pending.others.insert(peer, None);
+                }
+                continue;
+            }
+            if self.pending.len() >= PULLS_MAX || has_come(&want, shown, members) {
                 continue;
             }
             queue.asked += 1;
@@ -246,9 +257,11 @@ impl Requests {
         unanswered
     }
 
-    /// The link to a peer has ended: what was requested from it may be requested from others.
-    pub(crate) fn on_link_down(&mut self, peer: &MemberId) {
-        self.peers.remove(peer);
+    /// A peer has no link or no time: what was requested from it may be requested from others.
+    pub(crate) fn give_up_on(&mut self, peer: &MemberId) {
+        if self.peers.remove(peer).is_none() {
+            return;
+        }
         for pending in self.pending.values_mut().filter(|pending| pending.from == *peer) {
             pending.until = Mono(0);
         }

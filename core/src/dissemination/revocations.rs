@@ -22,6 +22,7 @@ use core::cmp::Ordering;
 /// Which lists this member and its peers have shown each other.
 #[derive(Debug, Default)]
 pub(crate) struct ListExchange {
+    /// Empty while nobody has a list.
     peers: IdMap<Shown>,
 }
 
@@ -34,10 +35,6 @@ struct Shown {
 }
 
 impl ListExchange {
-    pub(crate) fn on_link_up(&mut self, peer: MemberId) {
-        self.peers.insert(peer, Shown::default());
-    }
-
     pub(crate) fn on_link_down(&mut self, peer: &MemberId) {
         self.peers.remove(peer);
     }
@@ -45,7 +42,7 @@ impl ListExchange {
     /// Tells a peer which list this member has, if the peer may have an older one.
     pub(crate) fn show(&self, peer: MemberId, members: &Membership, out: &mut Outbox) {
         let mine = members.list_version();
-        if self.peers.get(&peer).is_some_and(|shown| shown.theirs < mine) {
+        if self.peers.get(&peer).copied().unwrap_or_default().theirs < mine {
             out.send(peer, Lane::Urgent, Frame::Holds(mine).encode());
         }
     }
@@ -68,20 +65,19 @@ impl ListExchange {
         }
     }
 
-    /// A peer is known to have this list.
+    /// A peer with a link is known to have this list.
     pub(crate) fn on_known(&mut self, peer: &MemberId, theirs: ListVersion) {
-        if let Some(shown) = self.peers.get_mut(peer) {
-            shown.theirs = shown.theirs.max(theirs);
-        }
+        let shown = self.peers.get_or_insert_with(*peer, Shown::default);
+        shown.theirs = shown.theirs.max(theirs);
     }
 
     /// Sends the list, the same one at most once per Δ.
     pub(crate) fn send(&mut self, to: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
-        let Some(list) = members.revocations() else { return };
-        let Some(shown) = self.peers.get_mut(&to) else { return };
+        let Some(list) = members.revocations().filter(|_| out.is_connected(&to)) else { return };
+        let shown = self.peers.get_or_insert_with(to, Shown::default);
         let version = list.version();
         let was_sent = |(sent, at): (ListVersion, Mono)| sent == version && now.since(at) < members.delta();
-        if out.is_spent(&to, members.wire_size(), now) || shown.sent.is_some_and(was_sent) {
+        if out.is_spent(&to, now) || shown.sent.is_some_and(was_sent) {
             return;
         }
         shown.sent = Some((version, now));
@@ -92,7 +88,7 @@ impl ListExchange {
     /// forever.
     pub(crate) fn send_last(&self, to: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
         if let Some(list) = members.revocations()
-            && !out.is_spent(&to, members.wire_size(), now)
+            && !out.is_spent(&to, now)
         {
             let bytes = frame(list);
             out.quota().spend(to, bytes.len(), now);

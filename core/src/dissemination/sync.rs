@@ -21,6 +21,7 @@ use crate::{
     time::Mono,
 };
 use alloc::{
+    boxed::Box,
     collections::{BTreeSet, VecDeque},
     vec::Vec,
 };
@@ -47,7 +48,7 @@ pub(crate) struct Sync {
 
 #[derive(Debug, Default)]
 struct Peer {
-    comparison: Option<Comparison>,
+    comparison: Option<Box<Comparison>>,
     /// Whether the last comparison was completed, and all records that it found have arrived.
     is_complete: bool,
     /// Comparisons in a row that brought nothing new.
@@ -153,17 +154,18 @@ impl Sync {
             peer.next = now + (WALK_SPACING_MIN * (1 << doublings)).min(WALK_SPACING_MAX);
         }
         peer.is_complete = false;
-        peer.comparison = Some(Comparison { frontier: VecDeque::new(), deadline: now + delta * 2 });
+        peer.comparison = Some(Box::new(Comparison { frontier: VecDeque::new(), deadline: now + delta * 2 }));
         self.running.insert(id);
         (self.begun, self.news_then) = (now, news);
         mark!(R13Walk);
         true
     }
 
-    /// The peer has no time now. Ends the comparison with it.
+    /// The peer has no time now. Ends the comparison with it. One that has ended does not count, because the peer will not
+    /// send all records that it found.
     pub(crate) fn on_busy(&mut self, from: &MemberId, delta: Duration, now: Mono) {
-        if let Some(peer) = self.peers.get_mut(from).filter(|peer| peer.comparison.is_some()) {
-            (peer.is_busy, peer.comparison) = (true, None);
+        if let Some(peer) = self.peers.get_mut(from) {
+            (peer.is_busy, peer.is_complete, peer.comparison) = (true, false, None);
             peer.next = peer.next.max(now + delta / 8);
         }
     }

@@ -58,8 +58,9 @@ pub(crate) enum Refusal {
 pub(crate) struct NewNote {
     pub(crate) certificate: Arc<Certificate>,
     pub(crate) note: Note,
-    /// Whether its owner signs notes all the time (R7).
-    pub(crate) is_frequent: bool,
+    /// Whether it is pushed even if it ends no accusation here: its flags ask for that, and its owner does not sign such
+    /// notes all the time (R7).
+    pub(crate) is_pushed: bool,
 }
 
 /// Checks records.
@@ -198,12 +199,16 @@ impl Intake<'_> {
         if !self.trust.verify(&certificate.key(), note.signed()) {
             return Err(Refusal::Misbehaviour(Misbehaviour::BadSignature));
         }
-        let is_frequent = !is_free && self.notes.is_frequent(&id, now, refill);
+        let is_flagged = note.answers() || note.leaving() || note.degraded();
+        let is_pushed = is_free
+            || is_flagged
+                && !self.notes.is_frequent(&id, now, refill)
+                && self.notes.on_flagged(id, self.members.params().rings, now);
         self.notes.spend(id, now);
         if is_free {
             self.notes.on_free_will(id, now);
         }
-        Ok(NewNote { certificate, note, is_frequent })
+        Ok(NewNote { certificate, note, is_pushed })
     }
 
     fn parse_note(&self, bundle: &PendingBundle) -> Result<Note, Refusal> {

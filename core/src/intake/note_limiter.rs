@@ -2,9 +2,10 @@
 
 use super::PendingBundle;
 use crate::{
+    budget::{Budget, Limit},
     crypto::{Hash, Signed},
     id::MemberId,
-    limits::{NOTE_BUCKET, WAITING_NOTES_MAX, WILL_EVERY, WILL_FREE_EVERY, WILLS_AT_ONCE},
+    limits::{NOTE_BUCKET, RING_BACK_MIN, WAITING_NOTES_MAX, WILL_EVERY, WILL_FREE_EVERY, WILLS_AT_ONCE},
     time::Mono,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -26,6 +27,8 @@ pub(crate) struct NoteLimiter {
     buckets: BTreeMap<MemberId, (u8, Mono)>,
     notes: BTreeMap<(MemberId, MemberId), (u64, PendingBundle)>,
     refill: Duration,
+    /// The notes with a flag of each member (R7). Full budgets are dropped.
+    flagged: BTreeMap<MemberId, Budget>,
     /// When full buckets were last dropped.
     swept: Mono,
     /// When the last will of each member passed without a limit (R25). Old times are dropped.
@@ -79,6 +82,19 @@ impl NoteLimiter {
         self.buckets.contains_key(owner)
     }
 
+    /// R7: counts a note whose flags ask for a push. Returns whether a correct member may need that many: two answers on each
+    /// ring in ten minutes (R3), and a few others.
+    pub(crate) fn on_flagged(&mut self, owner: MemberId, rings: u8, now: Mono) -> bool {
+        let notes = 2 * u64::from(rings) + u64::from(NOTE_BUCKET);
+        let limit = Limit { rate: notes, shares: RING_BACK_MIN.as_secs(), burst: notes };
+        let budget = self.flagged.entry(owner).or_default();
+        let is_usual = !budget.is_spent(limit, now);
+        if is_usual {
+            budget.spend(1, limit, now);
+        }
+        is_usual
+    }
+
     /// Takes a token. Only notes with a good signature cost one.
     pub(crate) fn spend(&mut self, owner: MemberId, now: Mono) {
         let (tokens, _) = self.buckets.entry(owner).or_insert((NOTE_BUCKET, now));
@@ -95,6 +111,7 @@ impl NoteLimiter {
         let refill = self.refill;
         self.buckets.retain(|_, (_, since)| now.since(*since) < refill * u32::from(NOTE_BUCKET));
         self.free_wills.retain(|_, last| now.since(*last) < WILL_FREE_EVERY);
+        self.flagged.retain(|_, budget| !budget.is_full(now));
         self.swept = now;
     }
 

@@ -7,7 +7,7 @@ mod work;
 
 pub(crate) use dialer::Dialer;
 pub(crate) use outbox::{Out, Outbox, Tally};
-pub(crate) use quota::UploadQuota;
+pub(crate) use quota::{Purpose, UploadQuota};
 pub(crate) use work::{WorkBudget, price};
 
 use crate::{
@@ -139,7 +139,7 @@ impl Links {
 
     /// The number of links to members that are not ring neighbours.
     pub(crate) fn strangers(&self, neighbours: &IdSet) -> usize {
-        self.peers().filter(|id| !neighbours.contains(*id)).count()
+        self.peers().filter(|id| !neighbours.contains(id)).count()
     }
 
     /// R16: the stranger whose link is closed to make room for a new one. Either its link is no longer new, or it got
@@ -156,7 +156,7 @@ impl Links {
         let may_go = |(id, link): &(&MemberId, &Link)| {
             !link.dialed
                 && (link.keep_until <= now || is_served(id, link.heard <= now - silence))
-                && !neighbours.contains(*id)
+                && !neighbours.contains(id)
         };
         self.links.iter().filter(may_go).min_by_key(|(_, link)| link.useful).map(|(id, _)| *id)
     }

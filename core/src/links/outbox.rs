@@ -1,6 +1,6 @@
 //! Actions that wait for the driver, how much waits on each lane of each link, and the quota of each peer.
 
-use super::UploadQuota;
+use super::{Purpose, UploadQuota};
 use crate::{
     api::{
         action::{Action, DisconnectReason, Notification, Persist, WaitReason},
@@ -29,7 +29,7 @@ pub(crate) enum Out {
 
 /// The capacity that an empty queue keeps: enough for most events. After a restart with a full view there is one action
 /// per member.
-const KEPT: usize = 64;
+const KEPT: usize = 8;
 
 /// A FIFO of actions. What one event adds is bounded, and events are refused above
 /// [`OUTBOX_HIGH_WATER`](crate::limits::OUTBOX_HIGH_WATER), so the whole is bounded.
@@ -105,10 +105,10 @@ impl Outbox {
         self.push(Out::Frame { to, lane, bytes });
     }
 
-    /// R13: whether a peer has used up its quota (see [`UploadQuota::is_spent`]). Check this before preparing anything
+    /// R13: whether a peer has used up its quota (see [`UploadQuota::left`]). Check this before preparing anything
     /// for it.
-    pub(crate) fn is_spent(&self, peer: &MemberId, view: u64, now: Mono) -> bool {
-        self.quota.is_spent(peer, view, now)
+    pub(crate) fn is_spent(&self, peer: &MemberId, now: Mono) -> bool {
+        self.quota.left(peer, Purpose::Urgent, now) == 0
     }
 
     /// Sends a frame that counts against the peer's quota.

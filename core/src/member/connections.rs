@@ -37,7 +37,7 @@ impl Member {
         self.links.open(member, certificate, dialed, self.membership.params(), now);
         self.out.link_up(member);
         self.handshakes.on_link_up(member);
-        self.lists.on_link_up(member);
+
         self.sync.on_link_up(member, now.mono);
         self.detector.on_links_changed();
         self.detector.on_link_up(&member, now.mono);
@@ -120,7 +120,7 @@ impl Member {
         self.out.link_down(member);
         self.inboxes.on_link_down(member);
         self.notes.on_link_down(member);
-        self.requests.on_link_down(member);
+        self.requests.give_up_on(member);
         self.sync.on_link_down(member);
         self.handshakes.on_link_down(member);
         self.lists.on_link_down(member);

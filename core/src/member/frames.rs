@@ -12,7 +12,7 @@ use crate::{
     },
     id::{IdPrefix, MemberId},
     limits::ANNOUNCE_MAX,
-    links::{Out, price},
+    links::{Out, Purpose, price},
     merkle::{
         Prefix,
         walk::{Ask, Tell},
@@ -37,7 +37,7 @@ impl Member {
             Ok(Frame::Records(bundles)) => self.on_records(from, &bundles, now.mono),
             Ok(Frame::Announce(summaries)) => self.on_announce(from, &summaries, now.mono),
             Ok(Frame::Redirect(summaries)) => self.on_referral(from, lane, &summaries),
-            Ok(Frame::Want(wants)) => self.on_want(from, &wants, now.mono),
+            Ok(Frame::Want(wants)) => self.on_want(from, lane, &wants, now.mono),
             Ok(Frame::Ask(ask)) => self.on_ask(from, &ask, now.mono),
             Ok(Frame::Tell(tell)) => self.on_tell(from, &tell, now.mono),
             Ok(Frame::Clock(wall)) => self.on_clock(from, wall, now),
@@ -131,14 +131,18 @@ impl Member {
     fn on_answer_from_down(&mut self, member: MemberId, now: Mono) {
         let was_told = self.handshakes.show_down(member, &self.membership, &mut self.out, now);
         // A quarantined member was not cut off (R6), so it is only informed.
-        let is_quarantined = self.membership.ix(&member).is_some_and(|ix| self.membership.is_quarantined(ix));
-        if !was_told || is_quarantined {
+        if !was_told || !self.membership.is_cut_off(&member) {
             return;
         }
+        self.on_network_back(member, now);
+        self.sync_after_heal(member, now);
+    }
+
+    /// A member that is down here, but still has a link, is alive. Others may be too.
+    pub(super) fn on_network_back(&mut self, member: MemberId, now: Mono) {
         let others = self.heal.on_answer(&member, &self.membership, &self.out, now);
         others.into_iter().for_each(|other| self.ping(other, now));
         self.membership.on_reconnected(now);
-        self.sync_after_heal(member, now);
     }
 
     /// The first frame on a link, repeated to a member that is down. It says whether the peer sees this member as down.
@@ -200,10 +204,7 @@ impl Member {
         }
     }
 
-    fn on_want(&mut self, from: MemberId, wants: &[Want], now: Mono) {
-        if self.out.is_spent(&from, self.membership.wire_size(), now) {
-            return;
-        }
+    fn on_want(&mut self, from: MemberId, lane: Lane, wants: &[Want], now: Mono) {
         // R7: the peer asks for a newer note than the current one, so it holds an accusation of this member. Ask for
         // that accusation, unless an answer is due anyway.
         if answers::asks_for_newer(wants, &self.me, self.own.epoch())
@@ -213,7 +214,24 @@ impl Member {
             let want = want_newer(&self.membership, &self.notes, self.my_ix);
             self.out.send(from, Lane::Urgent, Frame::Want(alloc::vec![want]).encode());
         }
-        answers::answer(from, wants, &self.membership, &mut self.out, now);
+        let purpose = if lane == Lane::Urgent { Purpose::Urgent } else { Purpose::Other };
+        if !answers::answer(from, wants, purpose, &self.membership, &mut self.out, now) {
+            self.put_off(from, now);
+        }
+    }
+
+    /// Tells a peer "not now". If it may be joining, also whom to ask instead (R16).
+    fn put_off(&mut self, peer: MemberId, now: Mono) {
+        self.out.send(peer, Lane::Sync, Frame::Tell(Tell { nodes: Vec::new() }).encode());
+        if !self.is_settled(&peer, now) {
+            let Self { referrals, membership, out, rng, .. } = self;
+            referrals.name_suppliers(peer, &self.me, membership, out, rng, now);
+        }
+    }
+
+    /// Whether a peer is a ring neighbour that has been linked for a while.
+    fn is_settled(&self, peer: &MemberId, now: Mono) -> bool {
+        self.detector.is_neighbour(peer) && self.links.is_older(peer, self.membership.delta(), now)
     }
 
     /// `from` has sent records of a member, or says that it has none that are new.
@@ -264,25 +282,37 @@ impl Member {
             // R14: what differs may be the revocation list.
             self.lists.show(from, &self.membership, &mut self.out);
         }
-        let size = self.membership.wire_size();
-        if self.out.is_spent(&from, size, now) {
-            return;
-        }
-        // R16: ring neighbours that have been linked for a while are always served.
-        let delta = self.membership.delta();
         let differs = root.is_some_and(|(_, theirs)| *theirs != self.membership.tree_root());
-        let is_settled = self.detector.is_neighbour(&from) && self.links.is_older(&from, delta, now);
-        if differs && !is_settled && self.out.quota().is_busy(size, delta, now) {
-            let Self { referrals, membership, out, rng, .. } = self;
-            return referrals.put_off(from, &self.me, membership, out, rng, now);
+        if root.is_some() && !differs && ask.nodes.len() == 1 {
+            // "The same" is shorter than the question, and needs no quota.
+            return self.out.send(from, Lane::Sync, Frame::Tell(self.membership.answer(ask)).encode());
+        }
+        let delta = self.membership.delta();
+        if self.supplies(&from) {
+            self.out.quota().supply(from, now);
+        }
+        // R16: ring neighbours that have been linked for a while are served even if this member is busy.
+        let is_settled = self.is_settled(&from, now);
+        let purpose = if differs { Purpose::NewComparison } else { Purpose::Other };
+        let quota = self.out.quota();
+        if quota.left(&from, purpose, now) == 0 || differs && !is_settled && quota.is_busy(delta, now) {
+            return self.put_off(from, now);
         }
         let frame = Frame::Tell(self.membership.answer(ask)).encode();
         self.out.upload(from, Lane::Sync, frame, now);
     }
 
+    /// R13: whether a peer may have the whole view: it is a newcomer, or this member is one of its suppliers.
+    fn supplies(&self, peer: &MemberId) -> bool {
+        planted!(SupplyAll => return true);
+        self.bootstrap.joined().is_some_and(|joined| self.membership.is_newcomer(peer, joined, self.now))
+            || self.membership.suppliers(peer).contains(&self.my_ix)
+    }
+
     fn on_tell(&mut self, from: MemberId, tell: &Tell, now: Mono) {
         let delta = self.membership.delta();
         if tell.nodes.is_empty() {
+            self.requests.give_up_on(&from);
             return self.sync.on_busy(&from, delta, now);
         }
         if !self.sync.on_answer(&from) {
@@ -304,7 +334,11 @@ impl Member {
             self.want(from, want, None);
         }
         for chunk in mine.chunks(ANNOUNCE_MAX) {
-            self.out.send(from, Lane::Sync, Frame::Redirect(summaries(&self.membership, chunk)).encode());
+            // A short answer can claim that the peer lacks thousands of members.
+            if self.out.quota().left(&from, Purpose::Other, now) > 0 {
+                let frame = Frame::Redirect(summaries(&self.membership, chunk)).encode();
+                self.out.upload(from, Lane::Sync, frame, now);
+            }
         }
         match self.sync.go_on(&from, differences.deeper, delta, now) {
             Some(SyncStep::Ask(nodes)) => self.out.send(from, Lane::Sync, Frame::Ask(Ask { nodes }).encode()),

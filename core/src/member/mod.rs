@@ -92,7 +92,6 @@ pub struct Member {
 
     inboxes: Inboxes,
     notes: NoteLimiter,
-
     announcements: Announcements,
     requests: Requests,
     sync: Sync,
@@ -266,6 +265,7 @@ impl Member {
         }
         let Self { membership, trust, .. } = &mut member;
         let is_confirmed = membership.restore(&stored.records, &id, trust.root(), trust.store(), now);
+        member.membership.add_newcomers(mono);
         member.bootstrap.remember(&member.membership, is_confirmed, &mut member.rng);
         member.turn(now);
         Ok(member)
@@ -439,6 +439,7 @@ impl Member {
         while let Some(changes) = self.membership.take_changes() {
             self.own.wake(now.mono);
             self.bootstrap.wake(now.mono);
+            self.out.quota().set_view(self.membership.wire_size());
             if self.bootstrap.has_joined() {
                 self.detector.on_changes(&changes, &self.membership, now);
                 self.out.quota().set_neighbours(self.detector.neighbours());

@@ -208,7 +208,7 @@ impl Member {
     }
 
     fn apply_note(&mut self, from: MemberId, new: NewNote, now: Now) -> Result<(), Refusal> {
-        let NewNote { certificate, note, is_frequent } = new;
+        let NewNote { certificate, note, is_pushed } = new;
         let (member, epoch) = (note.id(), note.epoch());
         let held = self.membership.by_id(&member).map(|peer| Arc::clone(&peer.note));
         if let Some(held) = held.as_ref().filter(|held| held.epoch() == epoch) {
@@ -220,14 +220,17 @@ impl Member {
             }
         }
         self.dialer.renewed(&member);
+        // R6: this note may come before any pong, and begins the quarantines of others.
+        if note.answers() && self.membership.is_cut_off(&member) && self.links.contains(&member) {
+            self.on_network_back(member, now.mono);
+        }
         let is_last_will = self.membership.is_last_will(&note);
         let note = self.trust.keep_note(note);
         let (ix, adopted) = self.membership.apply_note(certificate, Arc::clone(&note), now);
         if held.is_none() {
             self.burst.came(now.mono, self.membership.delta());
         }
-        let is_flagged = note.answers() || note.leaving() || note.degraded();
-        let is_urgent = adopted == Adopted::Rebutted || is_flagged && !is_frequent;
+        let is_urgent = adopted == Adopted::Rebutted || is_pushed;
         self.spread_note(ix, &note, is_urgent, Some(from), now);
         if is_last_will {
             // R25: if its owner lives, it must learn of the will to answer it.
@@ -244,8 +247,14 @@ impl Member {
             return self.on_accusation_of_me(accusation, now);
         }
         let accusation = intake!(self, now).accusation(accusation)?;
+        // R7: the first accusation is pushed. Further ones have waited at their accusers. If they waited Δ at each hop, views
+        // would differ for seconds, and comparisons would bring them at several times the cost.
+        if self.membership.ix(&accused).is_some_and(|ix| self.membership.is_suspected(ix)) {
+            self.announcements.add_to_batch(accused);
+        } else {
+            self.announcements.add_later(accused, self.membership.delta(), now.mono);
+        }
         self.membership.accuse(accusation, now.mono);
-        self.announcements.add_later(accused, self.membership.delta(), now.mono);
         Ok(())
     }
 

@@ -73,9 +73,6 @@ impl Membership {
             suspicion.rank = None;
             suspicion.quarantined_until = None;
             suspicion.is_reported = false;
-            // Accusations that are still valid only supported each other in a circle (R2). Their age starts now.
-            let running = suspicion.slots.iter_mut().filter(|slot| slot.since.is_some());
-            running.for_each(|slot| slot.since = Some(now));
             let (member, epoch) = (self.id(ix), self.roster[ix].note.epoch());
             self.set_standing(ix, Standing::Live, now);
             self.notifications.push(Notification::Up { member, epoch });

@@ -27,7 +27,7 @@ use crate::{
     api::action::Notification,
     crypto::{self, Hash, ShortHash},
     id::{IdPrefix, MemberId},
-    limits::{BULK, OUTAGE_SHARE},
+    limits::{BULK, NEWCOMER_TIME, OUTAGE_SHARE},
     merkle::{
         Trie,
         walk::{self, Ask, Differences, Tell},
@@ -36,6 +36,7 @@ use crate::{
     records::{
         accusation::Accusation,
         certificate::Certificate,
+        mask::Mask,
         note::Note,
         revocation::{ListVersion, Revocations},
     },
@@ -67,6 +68,8 @@ pub(crate) struct Membership {
     /// When each of them was first revoked here.
     revoked_since: BTreeMap<MemberId, Mono>,
     suspicions: BTreeMap<Ix, Suspicion>,
+    /// The rings on which an accusation may be over somebody. On the others, none depends on who is live.
+    spanned: Mask,
     /// Live members with a valid accusation. They follow from `suspicions`, and are read often.
     suspects: BTreeSet<Ix>,
     /// Members that are down, and since when.
@@ -127,6 +130,7 @@ impl Membership {
             revoked: None,
             revoked_since: BTreeMap::new(),
             suspicions: BTreeMap::new(),
+            spanned: Mask::default(),
             suspects: BTreeSet::new(),
             downs: BTreeMap::new(),
             doubts: BTreeMap::new(),
@@ -277,6 +281,32 @@ impl Membership {
         rings.filter_map(|ring| self.predecessor(ring, of)).map(|ix| self.id(ix)).collect()
     }
 
+    /// R13: the members from which `of` can get the whole view once per hour: its closest live successors on the first rings,
+    /// as many as a newcomer has contacts. Nobody chooses them, so one of them is correct (R16).
+    pub(crate) fn suppliers(&self, of: &MemberId) -> Vec<Ix> {
+        let mut suppliers = Vec::new();
+        let successor = |ring| self.successors(ring, of).find(|ix| self.is_live(*ix));
+        for ix in (0..self.params.rings).filter_map(successor) {
+            if !suppliers.contains(&ix) {
+                suppliers.push(ix);
+            }
+            if suppliers.len() == self.params.contacts {
+                break;
+            }
+        }
+        suppliers
+    }
+
+    /// R13: whether a member has just become known, with a new note, after this one had `joined`. It stays known for
+    /// the lease of that note, so it cannot be a newcomer again and again.
+    pub(crate) fn is_newcomer(&self, id: &MemberId, joined: Mono, now: Now) -> bool {
+        self.by_id(id).is_some_and(|peer| {
+            peer.known_since > joined
+                && now.mono.since(peer.known_since) < NEWCOMER_TIME
+                && now.wall.since(peer.note.issued()) < NEWCOMER_TIME + self.params.allowance
+        })
+    }
+
     /// Whether `a` is a closer predecessor of `of` on `ring` than `b`.
     pub(crate) fn is_closer(&self, ring: u8, of: &MemberId, a: &MemberId, b: &MemberId) -> bool {
         self.rings.is_closer(ring, of, a, b)
@@ -364,6 +394,7 @@ impl Membership {
             since: now,
             until,
             known_since: now,
+            note_since: now,
             certificate_since: now,
             renewed: false,
         });
@@ -390,7 +421,7 @@ impl Membership {
         let newcomers = core::mem::take(&mut self.newcomers);
         self.rings.insert_batch(&self.roster, &newcomers);
         // They may stand between accusers and accused now.
-        newcomers.into_iter().for_each(|ix| self.invalidate_dependents(ix));
+        newcomers.into_iter().for_each(|ix| self.invalidate_on(Mask::all(self.params.rings), ix));
         self.judge_pending(now);
     }
 
@@ -410,7 +441,7 @@ impl Membership {
         if certificate.der() != peer.certificate.der() {
             (peer.certificate_since, peer.renewed) = (now, true);
         }
-        (peer.certificate, peer.note) = (certificate, note);
+        (peer.certificate, peer.note, peer.note_since) = (certificate, note, now);
         self.set_expiry(ix, until, now);
         if self.is_in_doubt(ix, now) {
             self.doubts.insert(ix, now);

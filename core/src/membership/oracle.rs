@@ -52,7 +52,8 @@ impl Membership {
             self.suspicions.keys().filter(|ix| self.suspicions[*ix].rank.is_some()).eq(self.downs.keys())
         );
         assert_eq!(self.timers.len(), self.suspicions.values().filter(|case| case.timer.is_some()).count());
-        assert_eq!(self.down().collect::<BTreeSet<_>>(), self.least_fixpoint(), "R2: no circular support");
+        let supported: BTreeSet<_> = self.down().filter(|ix| !self.is_quarantined(*ix)).collect();
+        assert_eq!(supported, self.least_fixpoint(), "R2: no circular support");
     }
 
     fn valid_from_nothing(&self, accused: Ix, ring: u8) -> bool {
@@ -66,7 +67,7 @@ impl Membership {
         accused.mask().enabled(ring) && self.roster.iter().all(|(id, ix)| !between(id) || !self.is_live(ix))
     }
 
-    /// R2's definition: the smallest set with every member that is down and quarantined, or has a valid accusation over
+    /// R2's definition: the smallest set with every member that is down and has a valid accusation over
     /// nobody but members of this set and members that left or are degraded.
     fn least_fixpoint(&self) -> BTreeSet<Ix> {
         let candidates: BTreeSet<Ix> = self.down().collect();
@@ -75,11 +76,7 @@ impl Membership {
             let out = |ix: &Ix| !self.is_live(*ix) && (!candidates.contains(ix) || least.contains(ix));
             let joins = |ix: &&Ix| {
                 let case = &self.suspicions[*ix];
-                case.quarantined_until.is_some()
-                    || case
-                        .slots
-                        .iter()
-                        .any(|slot| slot.valid && self.between(&slot.accusation).all(|ix| out(&ix)))
+                case.slots.iter().any(|slot| slot.valid && self.between(&slot.accusation).all(|ix| out(&ix)))
             };
             let more: BTreeSet<Ix> = candidates.iter().filter(joins).copied().collect();
             if more == least {

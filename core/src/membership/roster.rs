@@ -51,6 +51,8 @@ pub(crate) struct Peer {
     pub(crate) until: Mono,
     /// When it became known here.
     pub(super) known_since: Mono,
+    /// When its note was received.
+    pub(crate) note_since: Mono,
     /// When its certificate was received.
     pub(crate) certificate_since: Mono,
     /// Whether the certificate replaced another one (R14): peers that have all other records may lack it.

@@ -5,19 +5,24 @@
 //! derivation. Its *support* is a valid accusation over members of lower rank only, so no two members keep each other
 //! down. If a member loses its support but still has valid accusations, the fixpoint is computed again. That is rare,
 //! because most accusations are over nobody.
+//!
+//! A member that is down without support is quarantined, and supports nobody. Otherwise three members with accusations
+//! over each other would go down and come back in turns, forever.
 
 use super::{Ix, Membership, Suspicion};
-use crate::time::Mono;
+use crate::{id::MemberId, time::Mono};
 use alloc::{collections::BTreeSet, vec::Vec};
+use core::time::Duration;
+
+/// The rank of quarantined members: above all others, so they support nobody.
+const UNSUPPORTED: u64 = u64::MAX;
 
 impl Membership {
     /// Whether a member that is down must be looked at again: it may have lost its support, or no longer need its
     /// quarantine.
     pub(super) fn lacks_support(&self, ix: Ix, suspicion: &Suspicion) -> bool {
         let Some(rank) = suspicion.rank else { return false };
-        let is_quarantined = suspicion.quarantined_until.is_some();
-        is_quarantined == suspicion.is_valid()
-            || suspicion.is_valid() && !self.is_supported(ix, suspicion, rank)
+        suspicion.quarantined_until.is_some() == self.is_supported(ix, suspicion, rank)
     }
 
     /// Whether a valid accusation is only over members that went down for reasons derived before `rank`.
@@ -32,21 +37,10 @@ impl Membership {
     /// R2: computes the least fixpoint over all members that are down. Members outside it are quarantined (R6).
     pub(super) fn recompute_support(&mut self, now: Mono) {
         mark!(R2Refound);
-        // Quarantined members without a valid accusation stay down. The others may depend on them.
-        let needs_support =
-            |suspicion: &Suspicion| suspicion.quarantined_until.is_none() || suspicion.is_valid();
-        let (mut unsupported, mut waiting) = (BTreeSet::new(), Vec::new());
-        for (ix, suspicion) in self.suspicions.iter_mut().filter(|(_, suspicion)| suspicion.rank.is_some()) {
-            if needs_support(suspicion) {
-                unsupported.insert(*ix);
-                waiting.push(*ix);
-            } else {
-                suspicion.rank = Some(0);
-            }
-        }
+        let mut unsupported: BTreeSet<Ix> = self.down().collect();
         loop {
             let supported = |ix: &Ix| self.is_supported_without(*ix, &unsupported);
-            let supported: Vec<Ix> = waiting.iter().copied().filter(supported).collect();
+            let supported: Vec<Ix> = unsupported.iter().copied().filter(supported).collect();
             if supported.is_empty() {
                 break;
             }
@@ -61,9 +55,8 @@ impl Membership {
                     }
                 }
             }
-            waiting.retain(|ix| unsupported.contains(ix));
         }
-        for ix in waiting {
+        for ix in unsupported {
             self.quarantine(ix, now);
         }
         self.down().collect::<Vec<_>>().into_iter().for_each(|ix| self.update_timer(ix));
@@ -80,23 +73,27 @@ impl Membership {
     /// Within 4Δ after a partition healed, it stays down for 4Δ only, the time in which views are compared. A member
     /// that was cut off alone sees nearly all others as down, and most of them never learn that.
     fn quarantine(&mut self, ix: Ix, now: Mono) {
-        let comparing = self.params.delta * 4;
-        let is_healing = self.reconnected.is_some_and(|at| now.since(at) <= comparing);
-        let lasts = if is_healing { comparing } else { self.params.detection + self.params.delta * 2 };
+        let (short, long) = (self.params.delta * 4, self.params.detection + self.params.delta * 2);
+        let lasts = if self.has_reconnected(short, now) { short } else { long };
         if let Some(suspicion) = self.suspicions.get_mut(&ix) {
-            suspicion.rank = Some(0);
+            suspicion.rank = Some(UNSUPPORTED);
             if suspicion.quarantined_until.is_none() {
                 mark!(R6Hold);
                 suspicion.quarantined_until = Some(planted!(NoHold => now, else now + lasts));
                 self.invalidate_dependents(ix);
+                self.mark_changed(ix);
             }
         }
-        self.mark_changed(ix);
     }
 
     /// R6: whether only a quarantine keeps a member down.
     pub(crate) fn is_quarantined(&self, ix: Ix) -> bool {
         self.suspicion(ix).is_some_and(|suspicion| suspicion.quarantined_until.is_some())
+    }
+
+    /// Whether a member is down, and not only by a quarantine: if it is alive, it was cut off.
+    pub(crate) fn is_cut_off(&self, id: &MemberId) -> bool {
+        self.is_down(id) && self.ix(id).is_some_and(|ix| !self.is_quarantined(ix))
     }
 
     /// R6: a member that was down here was reached.
@@ -105,7 +102,7 @@ impl Membership {
     }
 
     /// Whether a member that was down was reached within the last `span`.
-    pub(crate) fn has_reconnected(&self, span: core::time::Duration, now: Mono) -> bool {
+    pub(crate) fn has_reconnected(&self, span: Duration, now: Mono) -> bool {
         self.reconnected.is_some_and(|at| now.since(at) <= span)
     }
 }

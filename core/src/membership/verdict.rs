@@ -39,7 +39,12 @@
 //! ring no liar can restart the age.
 
 use super::{Ix, Membership, Slot, Standing, Suspicion};
-use crate::{api::action::Notification, id::MemberId, records::accusation::Accusation, time::Mono};
+use crate::{
+    api::action::Notification,
+    id::MemberId,
+    records::{accusation::Accusation, mask::Mask},
+    time::Mono,
+};
 use alloc::{sync::Arc, vec::Vec};
 
 /// The result of all checks on an accusation before that of its signature.
@@ -175,6 +180,9 @@ impl Membership {
         else {
             return;
         };
+        if self.suspicions.is_empty() {
+            self.spanned = Mask::default();
+        }
         let suspicion = self.suspicions.entry(accused).or_default();
         let ring = accusation.ring;
         let at = suspicion.slots.partition_point(|slot| slot.ring < ring);
@@ -186,7 +194,10 @@ impl Membership {
                 slot.valid = held.valid;
                 *held = slot;
             }
-            None => suspicion.slots.insert(at, slot),
+            None => {
+                suspicion.slots.reserve_exact(1); // few follow, and they are kept for long
+                suspicion.slots.insert(at, slot);
+            }
         }
         self.unjudged.insert(accused);
         self.judge_pending(now);
@@ -210,12 +221,17 @@ impl Membership {
     /// Marks the accusations whose validity depends on whether `ix` is live: on each ring, those that are over it. A
     /// valid accusation is only over members that are not live, so the search ends at the first live one.
     pub(super) fn invalidate_dependents(&mut self, ix: Ix) {
+        self.invalidate_on(self.spanned, ix);
+    }
+
+    /// The same on these rings.
+    pub(super) fn invalidate_on(&mut self, rings: Mask, ix: Ix) {
         if self.suspicions.is_empty() {
             return;
         }
         let id = self.id(ix);
         let mut nearer = Vec::new();
-        for ring in 0..self.params.rings {
+        for ring in (0..self.params.rings).filter(|ring| rings.enabled(*ring)) {
             // The accusations of these members are not over `ix`: they are `ix` itself, or between it and the accused.
             nearer.clear();
             nearer.push(ix);
@@ -265,6 +281,9 @@ impl Membership {
         for at in 0..suspicion.slots.len() {
             if !core::mem::take(&mut suspicion.slots[at].unjudged) {
                 continue;
+            }
+            if self.between_slot(ix, &suspicion.slots[at]).next().is_some() {
+                self.spanned.enable(suspicion.slots[at].ring);
             }
             let valid = self.is_valid(ix, &suspicion.slots[at]);
             let is_ageing = valid && self.is_ageing(ix, &suspicion.slots[at], now);

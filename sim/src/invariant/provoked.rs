@@ -5,26 +5,29 @@
 //! runs without disturbances, in which no correct member has more than t Byzantine ones directly before it.
 
 use super::{Findings, Invariant, note_rate::are_rings_kept};
-use crate::snapshot::Snapshot;
+use crate::{snapshot::Snapshot, world::Observation};
 use ifrit_core::{
-    limits::{SERVED_MIN, SERVED_RATE, SERVED_RATE_STRANGER},
+    action::Notification,
+    limits::{
+        NOTE_BUCKET, RESERVE_RATE, RING_BACK_MIN, SERVED_BURST, SERVED_BURST_STRANGER, SERVED_MIN,
+        SERVED_RATE, SERVED_RATE_STRANGER,
+    },
     params::FAN_OUT,
     time::Mono,
 };
 
 /// Bytes per second that do not depend on the number of Byzantine members: comparisons of views, questions for newer
-/// notes of accused members, and what an idle member sends.
+/// notes of accused members, values, and what an idle member sends.
 const ALWAYS: f64 = 5_000.0;
-/// An accusation and its answer, pushed whole to all neighbours that get a push (R7).
-const PUSHED: f64 = 450.0 * FAN_OUT as f64;
-/// The largest note and an accusation with it, announced and sent once: so travel the notes of members that sign them all
-/// the time.
-const ANNOUNCED: f64 = 1_250.0;
+/// A note with all the tags that it may have, pushed to four members (R7).
+const RECORD: f64 = 750.0 * FAN_OUT as f64;
 
 #[derive(Debug, Default)]
 pub(super) struct Provoked {
-    /// The beginning, and what all correct members had sent before.
-    start: Option<(Mono, u64)>,
+    /// The beginning, and the [`totals`] before it.
+    start: Option<(Mono, (u64, u64))>,
+    /// Whether members joined during the run. Newcomers may get the view from everybody.
+    has_newcomers: bool,
 }
 
 impl Invariant for Provoked {
@@ -32,8 +35,12 @@ impl Invariant for Provoked {
         "provoked"
     }
 
+    fn on_notice(&mut self, _: &Snapshot<'_>, what: &Observation, _: &mut Findings) {
+        self.has_newcomers |= matches!(what.notice, Notification::Joined { .. });
+    }
+
     fn on_second(&mut self, snapshot: &Snapshot<'_>, _: &mut Findings) {
-        self.start.get_or_insert_with(|| (snapshot.now(), sent(snapshot)));
+        self.start.get_or_insert_with(|| (snapshot.now(), totals(snapshot)));
     }
 
     fn on_end(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
@@ -45,15 +52,27 @@ impl Invariant for Provoked {
             return;
         };
         let span = snapshot.now().since(start).as_secs_f64();
-        let for_each = 2.0 / snapshot.params.delta.as_secs_f64() * ANNOUNCED;
-        let answers = 2.0 * f64::from(snapshot.params.rings) * PUSHED;
-        // R13: what each of them gets at once and then, from members whose ring neighbour it is and from others.
-        let members = snapshot.truth.facts.len() as f64;
-        let at_once = (SERVED_MIN as f64).max(2.0 * 1024.0 * members);
-        let neighbours = (2.0 * f64::from(snapshot.params.rings) / members).min(1.0);
-        let served = SERVED_RATE as f64 * neighbours + SERVED_RATE_STRANGER as f64;
-        let allowed = span * ALWAYS + liars as f64 * (at_once + answers + span * (for_each + served));
-        let mean = sent(snapshot).saturating_sub(before) as f64 / correct.max(1) as f64;
+        let (params, members) = (snapshot.params, snapshot.truth.facts.len() as f64);
+        let per_member = |total: u64| total as f64 / correct.max(1) as f64;
+        let budget = |burst: u64, rate: u64| burst as f64 + span * rate as f64;
+        let (sent, records) = totals(snapshot);
+
+        // R13: what each of them gets from its suppliers, its ring neighbours and all others.
+        let [supply, reserve] = [1536, 1024].map(|each| SERVED_MIN.max(each * members as u64));
+        let suppliers = if self.has_newcomers { 1.0 } else { per_member(params.contacts as u64) };
+        let neighbours = per_member(2 * u64::from(params.rings)).min(1.0);
+        let served = suppliers * supply as f64 * (span / 3600.0).ceil()
+            + neighbours * budget(SERVED_BURST, SERVED_RATE)
+            + budget(SERVED_BURST_STRANGER, SERVED_RATE_STRANGER);
+        // R3, R12: its own notes and the answers to it, each with an accusation. Only those count that it did cause.
+        let notes = f64::from(NOTE_BUCKET) + span / params.note_refill().as_secs_f64();
+        let answers = 2.0 * f64::from(params.rings) * (span / RING_BACK_MIN.as_secs_f64()).ceil();
+        let records =
+            per_member(records.saturating_sub(before.1)).min(liars as f64 * 2.0 * (notes + answers));
+
+        let shared = span * ALWAYS + budget(reserve, RESERVE_RATE);
+        let allowed = shared + liars as f64 * served + records * RECORD;
+        let mean = per_member(sent.saturating_sub(before.0));
         if mean > allowed {
             let detail = format!(
                 "with {liars} liars each member sent {mean:.0} bytes in {span:.0} s, {allowed:.0} are the bound"
@@ -63,9 +82,14 @@ impl Invariant for Provoked {
     }
 }
 
-/// What all correct members have sent.
-fn sent(snapshot: &Snapshot<'_>) -> u64 {
+/// The bytes that all correct members have sent, and the records that they have accepted.
+fn totals(snapshot: &Snapshot<'_>) -> (u64, u64) {
     let members = (0..snapshot.world.len()).filter(|member| snapshot.correct_view(*member).is_some());
-    let counters = members.map(|member| snapshot.world.member(member).counters().sent);
-    counters.flat_map(|sent| sent.each()).map(|(_, bytes)| bytes).sum()
+    members.map(|member| snapshot.world.member(member).counters()).fold(
+        (0, 0),
+        |(bytes, records), counters| {
+            let sent: u64 = counters.sent.each().into_iter().map(|(_, bytes)| bytes).sum();
+            (bytes + sent, records + counters.new_records)
+        },
+    )
 }

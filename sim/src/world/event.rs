@@ -78,10 +78,8 @@ pub(super) enum LinkEvent {
         link: Link,
         lane: Lane,
     },
-    /// Has the link been silent for too long?
-    IdleCheck {
-        link: Link,
-    },
+    /// Has a link been silent for too long?
+    IdleCheck,
     /// The dialer sends the next flight of a handshake.
     Dial(Box<Dial>),
     /// The last flight reaches the acceptor.

@@ -94,9 +94,9 @@ impl World {
                     self.tell(node, Event::Written { member, lane, bytes });
                 }
             }
-            LinkEvent::IdleCheck { link } => {
-                if net.is_timed_out(schedule, node, link) {
-                    self.lose_link(node, link.peer);
+            LinkEvent::IdleCheck => {
+                if let Some(peer) = net.timed_out(schedule, node) {
+                    self.lose_link(node, peer);
                 }
             }
             LinkEvent::Dial(dial) => self.continue_dial(node, *dial),

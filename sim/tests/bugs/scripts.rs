@@ -35,6 +35,7 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::AgesBeforeJoin, "a_contact_that_drips", a_contact_that_drips),
     (Bug::OwnLoss, "trained_patience", trained_patience),
     (Bug::NoLinkNoMiss, "gone_without_links", gone_without_links),
+    (Bug::DownUntold, "down_and_pinging", down_and_pinging),
     (Bug::AccusationsFirst, "order_of_pushes", order_of_pushes),
     (Bug::ParkedKept, "parked", parked),
     (Bug::PastLease, "past_lease", past_lease),
@@ -332,9 +333,14 @@ fn order_of_pushes() -> Result<(), String> {
     let heard = Listens::default();
     let frames = Arc::clone(&heard.0);
     world.corrupt(3, Box::new(heard));
-    let gone = [world.along(0, 3, 5), world.along(0, 3, 6)];
-    gone.iter().for_each(|node| world.crash(*node));
-    world.run_for(world.params().detection + world.params().delta * 4);
+
+    // Only new notes travel with an accusation.
+    world
+        .command(world.along(0, 3, 4), Command::SetTags(b"new".to_vec()))
+        .map_err(|refused| refused.to_string())?;
+    world.run_for(world.params().delta);
+    world.accuse_to_all(world.along(0, 3, 4), world.along(0, 3, 5), 0);
+    world.run_for(world.params().delta);
     let pushed: Vec<_> =
         frames.lock().expect("one thread").iter().copied().filter(|(bundles, _)| *bundles > 1).collect();
     check(!pushed.is_empty(), "nothing was pushed")?;
@@ -352,6 +358,22 @@ impl Interceptor for Unanswering {
         let own = |bundle: &Bundle| bundle.id == ctx.id && bundle.note.is_some();
         !read_records(frame).is_some_and(|bundles| bundles.iter().any(own))
     }
+}
+
+/// R3: a member that is down, but still pings, is notified over its old links.
+fn down_and_pinging() -> Result<(), String> {
+    let mut world = converged(20, 1);
+    world.corrupt(3, Box::new(Unanswering));
+    let linked = world.linked(3);
+    world.accuse_to_all(world.along(0, 3, -1), 3, 0);
+    let since = world.now();
+    world.record_messages();
+    world.run_for(world.params().answer_time * 3);
+    let mut frames = world
+        .messages_since(since)
+        .iter()
+        .filter(|sent| sent.frame && sent.to == 3 && linked.contains(&sent.from));
+    check(frames.any(|sent| sent.bytes[0] == ifrit_core::tags::FRAME_HELLO), "it got no hello")
 }
 
 /// R7: the accused receives a parked accusation at once.

@@ -28,6 +28,7 @@ use std::{
 /// The scripts, by the bug that each catches.
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::RenewalsShared, "told_that_it_is_out", told_that_it_is_out),
+    (Bug::NoHeal, "down_without_links", down_without_links),
     (Bug::PushAll, "further_rings", further_rings),
     (Bug::StallHides, "announces_and_stalls", announces_and_stalls),
     (Bug::ClockExpires, "a_year_ahead", a_year_ahead),
@@ -50,6 +51,16 @@ fn told_that_it_is_out() -> Result<(), String> {
     let heard = (0..5).filter(|_| tell(&mut world, peers[0])).count();
     check(heard == 2, format!("one liar had {heard} renewals"))?;
     check(tell(&mut world, peers[1]), "another says so, and it does not renew its note")
+}
+
+/// A member that is down is dialled when its links have ended.
+fn down_without_links() -> Result<(), String> {
+    let mut world = converged(20, 1);
+    world.crash(3);
+    world.run_for(s(70));
+    let dials = |world: &World| (0..20).map(|node| world.dials(node, 3)).sum::<u64>();
+    let before = dials(&world);
+    check(world.run_until_condition(s(60), |world| dials(world) > before).is_some(), "nobody dials it")
 }
 
 /// Counts the pushed frames with accusations of one member.

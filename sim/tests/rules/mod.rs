@@ -13,6 +13,7 @@ mod patience;
 mod revoked;
 mod rings;
 mod succession;
+mod traffic;
 mod values;
 mod wills;
 mod withheld;

@@ -43,11 +43,10 @@ fn heal_after_two_minutes_of_halves() {
     println!("healed in {took:?}");
 }
 
-/// The links outlive the partition, so nobody needs to dial. After 15 s alone, one of 40 members needed up to 6.5 s in one of
-/// four runs.
+/// The links outlive the partition, so nobody needs to dial.
 #[test]
 #[ignore = "long: .ci/run runs it"]
-fn heal_after_a_short_cut_takes_seconds() {
+fn heal_after_a_short_cut_takes_5_s() {
     for (members, rings) in [(2, 3), (4, 5), (12, 7), (40, 23)] {
         for cut in [6, 15] {
             for side in [1, members / 2] {
@@ -57,10 +56,22 @@ fn heal_after_a_short_cut_takes_seconds() {
                 world.heal();
                 let took = world.run_until_condition(s(30), World::has_converged);
                 println!("{side} of {members}, {cut} s: {took:?}");
-                let limit = if (members, cut, side) == (40, 15, 1) { s(8) } else { s(5) };
-                assert!(took.is_some_and(|took| took <= limit), "{side} of {members}, {cut} s: {took:?}");
+                assert!(took.is_some_and(|took| took <= s(5)), "{side} of {members}, {cut} s: {took:?}");
             }
         }
+    }
+}
+
+/// In about a quarter of all runs, the notes of the others arrive before their pongs.
+#[test]
+#[ignore = "long: .ci/run runs it"]
+fn r6_quarantines_are_short_whatever_shows_first_that_the_network_is_back() {
+    for seed in 6..22 {
+        let mut world = converged(40, 23, seed);
+        world.partition(&[vec![0]], false);
+        world.run_for(s(15));
+        world.heal();
+        world.converge_within(s(5));
     }
 }
 

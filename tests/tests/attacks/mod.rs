@@ -13,7 +13,8 @@ use ifrit_core::{
     action::Notification,
     event::{Event, Lane, Refused},
     limits::{
-        CHECK_WORK, FRAME_MAX, INBOX_BYTES_MAX, LANE_QUEUE_MAX, SERVED_MIN, WORK_BURST, WORK_PER_SECOND,
+        CHECK_WORK, FRAME_MAX, INBOX_BYTES_MAX, LANE_QUEUE_MAX, SERVED_BURST_STRANGER, SERVED_MIN,
+        WORK_BURST, WORK_PER_SECOND,
     },
     seed::Seed,
 };
@@ -67,10 +68,17 @@ fn a_peer_that_never_reads_costs_a_bounded_queue() {
     }
     assert!(victim.sent_to(&liar) <= 3 * (LANE_QUEUE_MAX + 64 * 1024), "{}", victim.sent_to(&liar));
     victim.pass(Duration::from_secs(5));
-    let other = victim.liar(2001);
+    let other = victim.neighbours(1).remove(0);
     victim.link(&other);
     victim.frame(&other, &want(1..=20)).expect("taken");
-    assert!(victim.sent_to(&other) > 5000, "others are served");
+    assert!(victim.sent_to(&other) > 5000, "neighbours are served");
+    let stranger = victim.liar(2001);
+    victim.link(&stranger);
+    victim.frame(&stranger, &want(1..=20)).expect("taken");
+    assert!(
+        victim.sent_to(&stranger) as u64 > SERVED_BURST_STRANGER / 2,
+        "strangers get their share, packed"
+    );
 }
 
 /// R11: valid records that arrive faster than the victim can verify them must wait. The bytes that wait are
@@ -263,7 +271,8 @@ fn r13_what_a_peer_is_not_served_is_not_looked_up_either() {
     let served = victim.read_by(&liar);
     (0..100).for_each(|_| victim.insist(&liar, &want(1..=1)));
     victim.read(&liar);
-    assert_eq!(victim.read_by(&liar), served, "nothing is left for one record either");
+    // Each request gets two bytes that say "not now". The reserve grows by at most one record meanwhile.
+    assert!(victim.read_by(&liar) - served <= 100 * 2 + 500, "nothing is left for single records either");
 }
 
 /// Flips, cuts, repeats and splices bytes.

@@ -7,7 +7,7 @@
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
     rng::Rng,
-    wire::{Bundle, want},
+    wire::{Bundle, ask_root, want},
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
@@ -20,6 +20,7 @@ const PARAMS: &[Param] = &[
     ("every", "\"450ms\"", "between two rounds"),
     ("notes", "true", "whether it signs notes"),
     ("accuse", "true", "whether it accuses its successors"),
+    ("wait", "\"0s\"", "the mean time before each accusation, so that answers travel one by one"),
     ("ask", "true", "whether it asks for records"),
     ("links", "false", "whether it keeps a link to everybody, not only to its ring neighbours"),
 ];
@@ -34,11 +35,13 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
         every: input.span(PARAMS, "every")?,
         notes: input.flag(PARAMS, "notes")?,
         accuse: input.flag(PARAMS, "accuse")?,
+        wait: input.span(PARAMS, "wait")?,
         ask: input.flag(PARAMS, "ask")?,
         links: input.flag(PARAMS, "links")?,
         ids: input.ids.to_vec(),
         epoch: 0,
         accused: BTreeMap::new(),
+        compared: BTreeSet::new(),
         round: 0,
         rng: Rng(input.seed),
     }))
@@ -49,12 +52,15 @@ struct TrafficMaker {
     every: Duration,
     notes: bool,
     accuse: bool,
+    wait: Duration,
     ask: bool,
     links: bool,
     ids: Vec<MemberId>,
     epoch: u64,
     /// By member: the epoch at which it was accused last.
     accused: BTreeMap<MemberId, u64>,
+    /// The peers with which it has begun a comparison of views.
+    compared: BTreeSet<MemberId>,
     round: u64,
     rng: Rng,
 }
@@ -76,7 +82,8 @@ impl TrafficMaker {
         let mut bundles = Vec::new();
         for accused in ctx.neighbours() {
             let Some(seen) = ctx.sees(&accused) else { continue };
-            if self.accused.insert(accused, seen.epoch) == Some(seen.epoch) {
+            let waits = self.rng.below(self.wait.as_millis() as usize + 1) > self.every.as_millis() as usize;
+            if waits || self.accused.insert(accused, seen.epoch) == Some(seen.epoch) {
                 continue;
             }
             let ring = ctx.rings_before(&accused).into_iter().find(|ring| seen.mask.enabled(*ring));
@@ -90,6 +97,10 @@ impl TrafficMaker {
         let some: BTreeSet<_> = (0..ASKED).filter_map(|_| self.rng.pick(&self.ids).copied()).collect();
         let frame = want(&some.into_iter().collect::<Vec<_>>());
         for to in ctx.peers {
+            if self.compared.insert(*to) {
+                // Its suppliers serve more to a peer that compares views.
+                ctx.send_frame(*to, Lane::Sync, ask_root());
+            }
             ctx.send_frame(*to, Lane::Records, frame.clone());
         }
     }

@@ -17,6 +17,8 @@ pub(super) struct Endpoint {
     pub(super) dialing: BTreeSet<MemberId>,
     /// Members that dials will probably not reach.
     pub(super) doubtful: BTreeSet<usize>,
+    /// Whether a look for silent links is planned.
+    pub(super) is_checked: bool,
     /// Bytes sent, headers included.
     pub(super) sent: u64,
 }
@@ -51,6 +53,11 @@ impl LinkEnds {
         self.peers.iter().map(|peer| *peer as usize)
     }
 
+    /// The link that has been silent for longest: since when, and its peer.
+    pub(super) fn most_silent(&self) -> Option<(Mono, usize)> {
+        self.ends.iter().map(|end| end.heard).zip(self.peers()).min()
+    }
+
     pub(super) fn get(&self, peer: usize) -> Option<&LinkEnd> {
         self.find(peer).ok().map(|at| &self.ends[at])
     }
@@ -63,6 +70,9 @@ impl LinkEnds {
         match self.find(peer) {
             Ok(at) => self.ends[at] = end,
             Err(at) => {
+                if self.ends.len() == self.ends.capacity() {
+                    self.ends.reserve_exact(self.ends.len() / 8 + 4);
+                }
                 self.peers.insert(at, peer as u32);
                 self.ends.insert(at, end);
             }

@@ -129,7 +129,9 @@ impl Net {
     pub(super) fn open(&mut self, schedule: &mut Schedule, node: usize, link: Link, peer_id: &MemberId) {
         let now = schedule.now();
         self.endpoints[node].links.insert(link.peer, LinkEnd::new(link.generation, now));
-        plan(schedule, node, now + IDLE_TIMEOUT, LinkEvent::IdleCheck { link });
+        if !core::mem::replace(&mut self.endpoints[node].is_checked, true) {
+            plan(schedule, node, now + IDLE_TIMEOUT, LinkEvent::IdleCheck);
+        }
         self.endpoints[node].dialing.remove(peer_id);
         self.endpoints[node].doubtful.remove(&link.peer);
     }
@@ -162,15 +164,14 @@ impl Net {
         deliver(schedule, link.peer, at, other_end(node, link), packet);
     }
 
-    /// Whether the link has been silent for so long that it is gone. If not, plans the next check.
-    pub(super) fn is_timed_out(&mut self, schedule: &mut Schedule, node: usize, link: Link) -> bool {
-        let Some(end) = self.end(node, link) else { return false };
-        let ends_at = end.heard + IDLE_TIMEOUT;
-        if ends_at > schedule.now() {
-            plan(schedule, node, ends_at, LinkEvent::IdleCheck { link });
-            return false;
-        }
-        true
+    /// A peer whose link has been silent for so long that it is gone. Plans the next check, while there are links.
+    pub(super) fn timed_out(&mut self, schedule: &mut Schedule, node: usize) -> Option<usize> {
+        let most_silent = self.endpoints[node].links.most_silent();
+        self.endpoints[node].is_checked = most_silent.is_some();
+        let (heard, peer) = most_silent?;
+        let (ends_at, now) = (heard + IDLE_TIMEOUT, schedule.now());
+        plan(schedule, node, ends_at.max(now), LinkEvent::IdleCheck);
+        (ends_at <= now).then_some(peer)
     }
 
     /// Sends a datagram. `false`: there is no link.

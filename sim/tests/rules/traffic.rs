@@ -1,0 +1,83 @@
+//! What news and requests cost, and what still works when liars have used up the budgets (R7, R13).
+
+use super::{converged, s};
+use ifrit_core::{action::Notification, config::PersistedState, event::Lane};
+use ifrit_sim::{
+    World,
+    wire::{Bundle, want},
+};
+
+#[test]
+fn r7_further_accusations_need_few_comparisons_to_spread() {
+    let mut world = converged(200, 19, 1);
+    let syncs = |world: &World| (1..200).map(|node| world.member(node).counters().syncs).sum::<u64>();
+    let before = syncs(&world);
+    world.crash(0);
+    world.run_for(s(8));
+    assert!(world.has_converged());
+    assert!(syncs(&world) - before < 100, "{}", syncs(&world) - before);
+}
+
+#[test]
+fn r7_an_accusation_travels_without_notes_that_everybody_has() {
+    let mut world = converged(60, 19, 1);
+    (0..19).for_each(|ring| {
+        world.accuse_to_all(0, world.along(ring, 0, 1), ring);
+        world.run_for(s(1));
+    });
+    let counters = || (0..60).map(|node| world.member(node).counters());
+    let (bytes, new): (u64, u64) =
+        (counters().map(|all| all.sent.records).sum(), counters().map(|all| all.new_records).sum());
+    println!("{} bytes per record", bytes / new);
+    assert!(bytes / new < 1100, "{bytes} bytes for {new} records");
+}
+
+#[test]
+fn r7_notes_that_answer_nothing_are_not_pushed_without_end() {
+    let mut world = converged(30, 7, 1);
+    world.pause(0, s(60));
+    let teller = world.linked(0)[0];
+    let sent = |world: &World| (1..30).map(|node| world.member(node).counters().sent.records).sum::<u64>();
+    let mut costs = Vec::new();
+    for above in 1..40 {
+        let note = world.note(0, above, |note| (note.degraded, note.tags) = (true, (0..=255).collect()));
+        let before = sent(&world);
+        world.send_records_to_all(teller, &[Bundle::of(world.id(0)).note(&note)]);
+        world.run_for(s(1));
+        costs.push(sent(&world) - before);
+    }
+    assert!(costs[38] < costs[1] / 2, "{costs:?}");
+}
+
+#[test]
+fn r13_a_member_without_its_disk_joins_when_a_liar_has_used_up_the_reserves() {
+    (1..=4).for_each(join_without_reserves);
+}
+
+fn join_without_reserves(seed: u64) {
+    let mut world = converged(100, 9, seed);
+    world.crash(99);
+    world.run_for(s(5));
+    let strangers =
+        |node: &usize| (0..9).all(|ring| [-1, 1].iter().all(|step| world.along(ring, 99, *step) != *node));
+    let seeds: Vec<usize> =
+        world.linked(0).into_iter().filter(strangers).take(world.params().contacts).collect();
+    assert_eq!(seeds.len(), world.params().contacts);
+    let all = want(&(0..100).map(|node| world.id(node)).collect::<Vec<_>>());
+    for to in world.linked(0) {
+        (0..40).for_each(|_| world.inject_frame(0, to, Lane::Records, &all));
+    }
+    world.run_for(s(1));
+    let start = world.now();
+    world.set_seeds(99, seeds);
+    world.restart_with_disk(99, PersistedState::default());
+    let is_confirmed = |world: &World| {
+        world
+            .observations_since(start)
+            .iter()
+            .any(|seen| matches!(seen.notice, Notification::Joined { unconfirmed: false }))
+    };
+    let took = world.run_until_condition(s(30), is_confirmed);
+    assert!(took.is_some_and(|took| took <= s(5)), "seed {seed}: {took:?}");
+    assert_eq!(world.live_view(99).len(), 100);
+}
