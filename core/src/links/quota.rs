@@ -7,7 +7,8 @@
 //! 1. **Offered**: what this member has announced to it.
 //! 2. **Supplied**: the whole view once per hour, if it is new in the network, or if this member is one of its few suppliers.
 //! 3. **Its own budget**, which is small.
-//! 4. **The reserve**, which all peers share. Liars can use it up, so nothing depends on it but speed.
+//! 4. **The reserve**, which all peers share. Liars can use it up. Then joins and comparisons take longer, and
+//!    a member without its disk may stay unconfirmed.
 
 use crate::{
     budget::{Budget, Limit},

@@ -282,7 +282,7 @@ impl Membership {
     }
 
     /// R13: the members from which `of` can get the whole view once per hour: its closest live successors on the first rings,
-    /// as many as a newcomer has contacts. Nobody chooses them, so one of them is correct (R16).
+    /// as many as a newcomer has contacts. Nobody chooses them, so one of them is very probably correct (R16).
     pub(crate) fn suppliers(&self, of: &MemberId) -> Vec<Ix> {
         let mut suppliers = Vec::new();
         let successor = |ring| self.successors(ring, of).find(|ix| self.is_live(*ix));
