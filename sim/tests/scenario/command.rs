@@ -38,6 +38,23 @@ fn one_seed_gives_one_digest_in_every_process() {
 }
 
 #[test]
+fn readme_commands_record_and_replay_a_scenario() {
+    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
+    let readme = std::fs::read_to_string(root.join("README.md")).unwrap();
+    let commands = readme.lines().filter_map(|line| line.strip_prefix("cargo run --release --bin ifrit-sim -- "));
+    let dir = tempfile::tempdir().unwrap();
+    let mut printed = String::new();
+    for command in commands {
+        let resolve = |arg: &str| if arg.ends_with(".toml") { root.join(arg) } else { arg.into() };
+        let mut sim = Command::new(env!("CARGO_BIN_EXE_ifrit-sim"));
+        let output = sim.args(command.split(' ').map(resolve)).current_dir(&dir).output().unwrap();
+        assert!(output.status.success(), "{command}: {output:?}");
+        printed = String::from_utf8(output.stdout).unwrap();
+    }
+    assert!(printed.starts_with("equal: "), "the last command is a replay: {printed}");
+}
+
+#[test]
 fn exit_codes_tell_a_failure_from_bad_input() {
     let file = scenario("crash.toml");
     let passes = ifrit_sim(&["run", &file, "--members", "10", "--seed", "1"]);

@@ -111,6 +111,7 @@ pub(crate) async fn a_loop_of_ones_own_is_a_member_like_any_other<D: Driver>() {
 /// The core over a transport that is not ours. The example ends by itself after a crash and a return.
 #[test]
 fn the_core_runs_over_pipes() {
+    assert!(include_str!("../../../README.md").contains("cargo run -p ifrit-node --example core_only\n"));
     let program = Program::start("core_only", &[]);
     for words in ["sees it up", "sees it down: accused by", "is started again", "sees it up"] {
         program.says(words);
