@@ -1,10 +1,15 @@
 //! Deterministic randomness: one seed, with a labelled stream for each part.
 
 use alloc::vec::Vec;
+use chacha20::{
+    ChaCha12Rng,
+    rand_core::{Rng as _, SeedableRng},
+};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// 32 bytes that determine all random choices of a member. Not secret: traces contain it.
+/// 32 bytes that determine all random choices of a member. Draw them from the operating system: whoever knows a seed can
+/// predict these choices. A recording contains the seed of the core, from which that of the transport cannot be derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed(pub [u8; 32]);
 
@@ -20,24 +25,19 @@ impl Seed {
 
     /// A generator over this seed.
     pub fn rng(&self) -> Rng {
-        let mut state = [0; 8];
-        state.copy_from_slice(&self.0[..8]);
-        Rng(u64::from_le_bytes(state))
+        Rng(ChaCha12Rng::from_seed(self.0))
     }
 }
 
-/// SplitMix64 (Steele, Lea, Flood 2014): small and fast, not for secrets.
-#[derive(Clone, Debug)]
-pub struct Rng(u64);
+/// A cryptographic generator (ChaCha12): its earlier outputs reveal nothing about later ones. Peers see many of them, such
+/// as QUIC connection ids and the targets of pushes.
+#[derive(Debug)]
+pub struct Rng(ChaCha12Rng);
 
 impl Rng {
     /// 64 random bits.
     pub fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.0.next_u64()
     }
 
     /// A number below `bound`; 0 if `bound` is 0. The bias is below `bound` / 2⁶⁴.
@@ -53,5 +53,22 @@ impl Rng {
             all.swap(at, other);
         }
         all.truncate(count);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The test vector of ChaCha12 for a zero key (draft-strombergson-chacha-test-vectors-01, TC1). Recordings depend on it.
+    #[test]
+    fn generator_is_chacha12_keyed_by_the_whole_seed() {
+        assert_eq!(
+            Seed([0; 32]).rng().next_u64().to_le_bytes(),
+            [0x9b, 0xf4, 0x9a, 0x6a, 0x07, 0x55, 0xf9, 0x53]
+        );
+        let mut other = Seed([0; 32]);
+        other.0[31] = 1;
+        assert_ne!(other.rng().next_u64(), Seed([0; 32]).rng().next_u64());
     }
 }

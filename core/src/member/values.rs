@@ -18,8 +18,8 @@ use alloc::vec::Vec;
 impl Member {
     /// Values, and what they see of the other parts.
     fn values(&mut self, now: Mono) -> (&mut Values, Surroundings<'_>) {
-        let Self { me, values, membership: members, detector, out, .. } = self;
-        (values, Surroundings { me: *me, members, neighbours: detector.neighbours(), out, now })
+        let Self { me, values, membership: members, detector, out, rng, .. } = self;
+        (values, Surroundings { me: *me, members, neighbours: detector.neighbours(), out, rng, now })
     }
 
     pub(super) fn set_values(&mut self, changes: Vec<SetValue>, now: Mono) {
@@ -81,8 +81,8 @@ impl Member {
         let (from, id) = (received.from, received.set.head().owner());
         let Some(key) = self.membership.by_id(&id).map(|peer| peer.certificate.key()) else { return };
         if !self.trust.verify(&key, received.set.head().signed()) {
-            let (values, around) = self.values(now);
-            values.on_forged(received, &around);
+            let (values, mut around) = self.values(now);
+            values.on_forged(received, &mut around);
             return self.on_misbehaviour(from, Misbehaviour::BadSignature, now);
         }
         let hash = *received.set.head().hash();
@@ -95,8 +95,8 @@ impl Member {
 
     fn publish_values(&mut self, now: Mono) {
         let epoch = self.own.epoch();
-        let Self { me, values, membership: members, detector, out, trust, signer, .. } = self;
-        let around = Surroundings { me: *me, members, neighbours: detector.neighbours(), out, now };
+        let Self { me, values, membership: members, detector, out, rng, trust, signer, .. } = self;
+        let around = Surroundings { me: *me, members, neighbours: detector.neighbours(), out, rng, now };
         if let Some(hash) = values.publish(epoch, trust.network(), &mut **signer, &around) {
             self.counters.signed += 1;
             let to = self.push().targets(&hash, None);

@@ -35,6 +35,7 @@ use crate::{
     },
     params::NetworkParams,
     records::values::{Change, Head, HeadError, SetVersion, ValueSet},
+    seed::Rng,
     tags::HASH_VALUES_SHOWN,
     time::Mono,
     wire::{Frame, ShownSet, ValuesDigest},
@@ -88,6 +89,7 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) members: &'a Membership,
     pub(crate) neighbours: &'a IdSet,
     pub(crate) out: &'a mut Outbox,
+    pub(crate) rng: &'a mut Rng,
     pub(crate) now: Mono,
 }
 
@@ -215,15 +217,20 @@ impl Values {
     ///
     /// R22: a correct member uses only half of its limit. If more was used, somebody may be sending old sets of it, one
     /// after the other. So another neighbour is asked first, and most of them have the newest set.
-    fn add_request(&mut self, id: MemberId, from: MemberId, is_announced: bool, around: &Surroundings<'_>) {
+    fn add_request(
+        &mut self,
+        id: MemberId,
+        from: MemberId,
+        is_announced: bool,
+        around: &mut Surroundings<'_>,
+    ) {
         let (is_known, limit, now) = (around.members.ix(&id).is_some(), around.owner(), around.now);
         if !is_known || self.held.is_spent(&id, limit, now) || self.requests.is_mute(&from, now) {
             return;
         }
         if self.held.is_spent(&id, Limit { burst: limit.burst / 2, ..limit }, now) {
             let others = around.neighbours.iter().filter(|peer| **peer != from);
-            // No peer can time its messages so well that it chooses the neighbour.
-            let at = now.0 / 1_000 % around.neighbours.len().max(1) as u64;
+            let at = around.rng.below(around.neighbours.len() as u64);
             others
                 .cycle()
                 .nth(at as usize)
@@ -342,12 +349,12 @@ impl Values {
     }
 
     /// A peer has sent garbage. Requests the set from the others that announced it.
-    fn ask_others(&mut self, id: MemberId, others: Vec<MemberId>, around: &Surroundings<'_>) {
+    fn ask_others(&mut self, id: MemberId, others: Vec<MemberId>, around: &mut Surroundings<'_>) {
         others.into_iter().for_each(|peer| self.add_request(id, peer, true, around));
     }
 
     /// The signature was wrong.
-    pub(crate) fn on_forged(&mut self, received: Received, around: &Surroundings<'_>) {
+    pub(crate) fn on_forged(&mut self, received: Received, around: &mut Surroundings<'_>) {
         self.ask_others(received.set.head().owner(), received.others, around);
     }
 

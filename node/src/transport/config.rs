@@ -32,6 +32,8 @@ pub(super) struct EndpointSetup {
     transport: Arc<TransportConfig>,
     keys: Keys,
     seed: Seed,
+    /// Outlives certificates: a new generator would repeat the ids that peers have seen.
+    initial_cids: Arc<Mutex<Rng>>,
 }
 
 impl EndpointSetup {
@@ -45,7 +47,8 @@ impl EndpointSetup {
         let (root, me) = (identity.root.clone(), identity.certificate.id);
         let tls = Tls::new(root, me, private_key(&scalar), clock.clone(), provider)?;
         let transport = Arc::new(transport());
-        Ok(Self { tls, clock, transport, keys: Keys::derive(&scalar), seed })
+        let initial_cids = Arc::new(Mutex::new(seed.child("quic initial cid").rng()));
+        Ok(Self { tls, clock, transport, keys: Keys::derive(&scalar), seed, initial_cids })
     }
 
     pub(super) fn endpoint(&self) -> EndpointConfig {
@@ -61,7 +64,7 @@ impl EndpointSetup {
 
     pub(super) fn client(&self, certificate: &[u8]) -> Result<ClientConfig, rustls::Error> {
         let mut config = ClientConfig::new(Arc::new(self.tls.client(certificate)?));
-        let cids = Mutex::new(self.seed.child("quic initial cid").rng());
+        let cids = Arc::clone(&self.initial_cids);
         let draw = move || {
             let mut cids = cids.lock().unwrap_or_else(PoisonError::into_inner);
             ConnectionId::new(&cids.next_u64().to_le_bytes()[..INITIAL_CID_LEN])

@@ -41,7 +41,8 @@ fn one_seed_gives_one_digest_in_every_process() {
 fn readme_commands_record_and_replay_a_scenario() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
     let readme = std::fs::read_to_string(root.join("README.md")).unwrap();
-    let commands = readme.lines().filter_map(|line| line.strip_prefix("cargo run --release --bin ifrit-sim -- "));
+    let commands =
+        readme.lines().filter_map(|line| line.strip_prefix("cargo run --release --bin ifrit-sim -- "));
     let dir = tempfile::tempdir().unwrap();
     let mut printed = String::new();
     for command in commands {
