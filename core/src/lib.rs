@@ -102,7 +102,7 @@
 //! | R18 | the values of a member are one set, under one signature | `records::values` | here: `r18_a_set_is_one_byte_string_under_one_signature`, `r18_what_is_too_large_is_refused_before_any_effect` |
 //! | R19 | of two sets of one member the same counts everywhere | `records::values` | here: `r19_the_higher_number_counts_then_the_lower_hash`; sim: `r19_of_two_sets_with_one_number_all_keep_the_same` |
 //! | R20 | only changed values travel; who is wrong if they do not fit | `records::values`, `values` | here: `r20_changes_make_the_owner_s_set_of_any_older_one`; sim: `r20_a_change_reaches_all_and_nothing_else_travels`, `r20_relays_hide_and_change_nothing` |
-//! | R21 | how much a member may cost others by changing its values | `budget`, `values::own` | here: `r21_nobody_spends_more_than_the_burst_and_its_share`; sim: `r21_liars_that_change_their_values_all_the_time_cost_a_stated_bound` |
+//! | R21 | how much a member may cost others by changing its values | `rate_limit`, `values::own` | here: `r21_nobody_spends_more_than_the_burst_and_its_share`; sim: `r21_liars_that_change_their_values_all_the_time_cost_a_stated_bound` |
 //! | R22 | how values spread, after all else | `values`, `values::requests`, `values::held` | here: `r22_who_announces_and_sends_nothing_is_not_asked_for_a_while`; sim: `r22_a_newcomer_gets_the_values_of_all`, `r22_values_delay_neither_a_crash_nor_a_rebuttal` |
 //! | R23 | the owner's present values replace those of earlier runs | `values::own` | sim: `r23_after_a_restart_only_what_the_new_run_publishes_is_left` |
 //! | R24 | when values are forgotten | `values` | sim: `r24_values_are_forgotten_with_their_owner` |
@@ -133,6 +133,7 @@ pub mod limits;
 pub mod member;
 pub mod merkle;
 pub mod params;
+pub mod rate_limit;
 pub mod recorder;
 pub mod rings;
 pub mod seed;
@@ -141,7 +142,6 @@ pub mod time;
 
 mod api;
 mod bootstrap;
-mod budget;
 mod clock_check;
 mod detector;
 mod dissemination;

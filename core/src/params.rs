@@ -1,6 +1,6 @@
 //! The parameters of a network, and all periods, bounds and quotas that follow from them.
 
-use crate::id::NetworkId;
+use crate::{id::NetworkId, limits::NOTE_BUCKET, rate_limit::RateLimit};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -463,6 +463,11 @@ impl Params {
     /// The time between two notes accepted from one member (R12): correct ones sign no more often (R3).
     pub fn note_refill(&self) -> Duration {
         self.delta / 2
+    }
+
+    /// The rate limit for the notes of one member (R12).
+    pub(crate) fn note_limit(&self) -> RateLimit {
+        RateLimit::every(NOTE_BUCKET.into(), self.note_refill())
     }
 
     /// Longer round trips cause [`Notification::Slow`](crate::action::Notification::Slow): above Δ/2, the network's Δ may be too

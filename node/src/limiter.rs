@@ -1,6 +1,9 @@
 //! Rate limits per client, in bounded memory.
 
-use ifrit_core::time::Mono;
+use ifrit_core::{
+    rate_limit::{RateLimit, TokenBucket},
+    time::Mono,
+};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Clients remembered. Beyond that, all unknown ones share one bucket, so a flood of addresses costs no
@@ -10,56 +13,34 @@ const SOURCES_MAX: usize = 4096;
 /// Each client has `burst` requests at once, and one more per `refill`.
 #[derive(Debug)]
 pub(crate) struct Limiter<Asker> {
-    burst: u32,
-    refill: Duration,
-    askers: BTreeMap<Asker, Bucket>,
-    others: Bucket,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Bucket {
-    used: u32,
-    since: Mono,
-}
-
-impl Bucket {
-    fn refill(&mut self, every: Duration, now: Mono) {
-        let grants = now.since(self.since).as_nanos() / every.as_nanos();
-        let grants = u32::try_from(grants).unwrap_or(u32::MAX);
-        self.used = self.used.saturating_sub(grants);
-        self.since = if self.used == 0 { now } else { self.since + every * grants };
-    }
+    limit: RateLimit,
+    askers: BTreeMap<Asker, TokenBucket>,
+    others: TokenBucket,
 }
 
 impl<Asker: Ord> Limiter<Asker> {
     pub(crate) fn new(burst: u32, refill: Duration) -> Self {
-        Self { burst, refill, askers: BTreeMap::new(), others: Bucket::default() }
+        Self {
+            limit: RateLimit::every(burst.into(), refill),
+            askers: BTreeMap::new(),
+            others: TokenBucket::default(),
+        }
     }
 
     /// Whether this client may send a request now.
-    pub(crate) fn admits(&mut self, asker: &Asker, now: Mono) -> bool {
-        let has_room = self.askers.len() < SOURCES_MAX;
-        let bucket = match self.askers.get_mut(asker) {
-            Some(bucket) => bucket,
-            None if has_room => return true,
-            None => &mut self.others,
-        };
-        bucket.refill(self.refill, now);
-        bucket.used < self.burst
+    pub(crate) fn admits(&self, asker: &Asker, now: Mono) -> bool {
+        let shared = (self.askers.len() >= SOURCES_MAX).then_some(&self.others);
+        self.askers.get(asker).or(shared).is_none_or(|bucket| bucket.has(1, self.limit, now))
     }
 
     /// Counts a request.
     pub(crate) fn charge(&mut self, asker: Asker, now: Mono) {
         if !self.askers.contains_key(&asker) && self.askers.len() >= SOURCES_MAX {
-            self.askers.retain(|_, bucket| {
-                bucket.refill(self.refill, now);
-                bucket.used > 0
-            });
+            self.askers.retain(|_, bucket| !bucket.is_full(now));
         }
         let room = self.askers.len() < SOURCES_MAX || self.askers.contains_key(&asker);
         let bucket = if room { self.askers.entry(asker).or_default() } else { &mut self.others };
-        bucket.refill(self.refill, now);
-        bucket.used = bucket.used.saturating_add(1);
+        bucket.take(1, self.limit, now);
     }
 }
 

@@ -184,11 +184,11 @@ impl Intake<'_> {
                 known.ok_or_else(|| Refusal::Needs(Want::stranger(id.prefix(), true)))?
             }
         };
-        let (refill, now) = (self.members.params().note_refill(), self.now.mono);
-        planted!(GarbageSpends => self.notes.spend(id, now));
+        let (limit, now) = (self.members.params().note_limit(), self.now.mono);
+        planted!(GarbageSpends => self.notes.spend(id, limit, now));
         // R25: a crash is news, whatever the member did before.
         let is_free = self.members.is_last_will(&note) && self.notes.is_will_free(&id, now);
-        if !is_urgent && !is_free && !self.notes.has_token(&id, now, refill) {
+        if !is_urgent && !is_free && !self.notes.has_token(&id, limit, now) {
             mark!(R12Waits);
             return Err(match self.notes.wait(from, bundle.without_accusations(), note.epoch()) {
                 Ok(()) => Refusal::Waits,
@@ -202,9 +202,9 @@ impl Intake<'_> {
         let is_flagged = note.answers() || note.leaving() || note.degraded();
         let is_pushed = is_free
             || is_flagged
-                && !self.notes.is_frequent(&id, now, refill)
+                && !self.notes.is_frequent(&id, now)
                 && self.notes.on_flagged(id, self.members.params().rings, now);
-        self.notes.spend(id, now);
+        self.notes.spend(id, limit, now);
         if is_free {
             self.notes.on_free_will(id, now);
         }

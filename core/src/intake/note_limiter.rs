@@ -2,14 +2,16 @@
 
 use super::PendingBundle;
 use crate::{
-    budget::{Budget, Limit},
     crypto::{Hash, Signed},
     id::MemberId,
     limits::{NOTE_BUCKET, RING_BACK_MIN, WAITING_NOTES_MAX, WILL_EVERY, WILL_FREE_EVERY, WILLS_AT_ONCE},
+    rate_limit::{RateLimit, TokenBucket},
     time::Mono,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
-use core::{ops::Bound, time::Duration};
+use core::ops::Bound;
+
+const WILLS: RateLimit = RateLimit::every(WILLS_AT_ONCE as u64, WILL_EVERY);
 
 /// Why a note cannot wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,18 +25,17 @@ pub(crate) enum NoPlace {
 /// R12: a bucket of tokens for each member, and the notes that wait for a token: the highest epoch for each link.
 #[derive(Debug, Default)]
 pub(crate) struct NoteLimiter {
-    /// The tokens left, and when the last one was added. Full buckets are not kept.
-    buckets: BTreeMap<MemberId, (u8, Mono)>,
+    /// Full buckets are dropped.
+    buckets: BTreeMap<MemberId, TokenBucket>,
     notes: BTreeMap<(MemberId, MemberId), (u64, PendingBundle)>,
-    refill: Duration,
     /// The notes with a flag of each member (R7). Full budgets are dropped.
-    flagged: BTreeMap<MemberId, Budget>,
+    flagged: BTreeMap<MemberId, TokenBucket>,
     /// When full buckets were last dropped.
     swept: Mono,
     /// When the last will of each member passed without a limit (R25). Old times are dropped.
     free_wills: BTreeMap<MemberId, Mono>,
-    /// When all wills from strangers so far have been paid for (R25).
-    wills: Mono,
+    /// Signature checks of wills from unknown senders (R25).
+    wills: TokenBucket,
 }
 
 impl NoteLimiter {
@@ -45,12 +46,12 @@ impl NoteLimiter {
 
     /// R25: whether the signature of a will from a stranger may be checked.
     pub(crate) fn admits_will(&self, now: Mono) -> bool {
-        self.wills <= now + WILL_EVERY * (WILLS_AT_ONCE - 1)
+        self.wills.has(1, WILLS, now)
     }
 
     /// R25: it is checked.
     pub(crate) fn on_will(&mut self, now: Mono) {
-        self.wills = self.wills.max(now) + WILL_EVERY;
+        self.wills.take(1, WILLS, now);
     }
 
     /// R25: whether a will passes without a limit.
@@ -62,56 +63,44 @@ impl NoteLimiter {
         self.free_wills.insert(owner, now);
     }
 
-    pub(crate) fn has_token(&mut self, owner: &MemberId, now: Mono, refill: Duration) -> bool {
-        self.refill = refill;
-        let Some((tokens, since)) = self.buckets.get_mut(owner) else { return true };
-        while *tokens < NOTE_BUCKET && now.since(*since) >= refill {
-            (*tokens, *since) = (*tokens + 1, *since + refill);
-        }
-        if *tokens == NOTE_BUCKET {
-            self.buckets.remove(owner);
-            return true;
-        }
-        *tokens > 0
+    fn bucket(&self, owner: &MemberId) -> TokenBucket {
+        self.buckets.get(owner).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn has_token(&self, owner: &MemberId, limit: RateLimit, now: Mono) -> bool {
+        self.bucket(owner).has(1, limit, now)
     }
 
     /// Whether its last notes came so fast that its bucket is not full. Then a further one is pushed whole only if
     /// necessary (R7).
-    pub(crate) fn is_frequent(&mut self, owner: &MemberId, now: Mono, refill: Duration) -> bool {
-        self.has_token(owner, now, refill);
-        self.buckets.contains_key(owner)
+    pub(crate) fn is_frequent(&self, owner: &MemberId, now: Mono) -> bool {
+        !self.bucket(owner).is_full(now)
     }
 
     /// R7: counts a note whose flags ask for a push. Returns whether a correct member may need that many: two answers on each
     /// ring in ten minutes (R3), and a few others.
     pub(crate) fn on_flagged(&mut self, owner: MemberId, rings: u8, now: Mono) -> bool {
         let notes = 2 * u64::from(rings) + u64::from(NOTE_BUCKET);
-        let limit = Limit { rate: notes, shares: RING_BACK_MIN.as_secs(), burst: notes };
-        let budget = self.flagged.entry(owner).or_default();
-        let is_usual = !budget.is_spent(limit, now);
-        if is_usual {
-            budget.spend(1, limit, now);
-        }
-        is_usual
+        let limit = RateLimit { burst: notes, tokens: notes, period: RING_BACK_MIN };
+        self.flagged.entry(owner).or_default().try_take(limit, now)
     }
 
-    /// Takes a token. Only notes with a good signature cost one.
-    pub(crate) fn spend(&mut self, owner: MemberId, now: Mono) {
-        let (tokens, _) = self.buckets.entry(owner).or_insert((NOTE_BUCKET, now));
-        *tokens = tokens.saturating_sub(1);
+    /// Takes a token. Only notes with a good signature cost one. A note that bypasses the limit leaves no debt, which would
+    /// delay the next note by more than one refill.
+    pub(crate) fn spend(&mut self, owner: MemberId, limit: RateLimit, now: Mono) {
+        self.buckets.entry(owner).or_default().try_take(limit, now);
         // At most once per refill: a newcomer receives thousands of notes at once, and no bucket is full again between
         // them.
-        if self.buckets.len() > WAITING_NOTES_MAX && now.since(self.swept) >= self.refill {
+        if self.buckets.len() > WAITING_NOTES_MAX && now.since(self.swept) >= limit.period {
             self.sweep(now);
         }
     }
 
-    /// Drops buckets that are certainly full again: 2Δ after their last change.
+    /// Drops full buckets.
     pub(crate) fn sweep(&mut self, now: Mono) {
-        let refill = self.refill;
-        self.buckets.retain(|_, (_, since)| now.since(*since) < refill * u32::from(NOTE_BUCKET));
+        self.buckets.retain(|_, bucket| !bucket.is_full(now));
         self.free_wills.retain(|_, last| now.since(*last) < WILL_FREE_EVERY);
-        self.flagged.retain(|_, budget| !budget.is_full(now));
+        self.flagged.retain(|_, bucket| !bucket.is_full(now));
         self.swept = now;
     }
 
@@ -129,9 +118,8 @@ impl NoteLimiter {
     }
 
     /// A waiting note whose owner has a token again: of the owner's notes, the one with the highest epoch.
-    pub(crate) fn pop_due(&mut self, now: Mono, refill: Duration) -> Option<(MemberId, PendingBundle)> {
-        let owners: Vec<MemberId> = self.owners().collect();
-        let owner = owners.into_iter().find(|owner| self.has_token(owner, now, refill))?;
+    pub(crate) fn pop_due(&mut self, limit: RateLimit, now: Mono) -> Option<(MemberId, PendingBundle)> {
+        let owner = self.owners().find(|owner| self.has_token(owner, limit, now))?;
         let key = self.about(&owner).max_by_key(|(_, (epoch, _))| *epoch).map(|(key, _)| *key)?;
         self.notes.remove(&key).map(|(_, queued)| (key.1, queued))
     }
@@ -169,11 +157,8 @@ impl NoteLimiter {
     }
 
     /// When the first waiting note may be processed.
-    pub(crate) fn next(&self) -> Option<Mono> {
-        // A bucket that is not kept is full.
-        let due =
-            |owner: &MemberId| self.buckets.get(owner).map_or(Mono(0), |(_, since)| *since + self.refill);
-        self.owners().map(|owner| due(&owner)).min()
+    pub(crate) fn next(&self, limit: RateLimit) -> Option<Mono> {
+        self.owners().map(|owner| self.bucket(&owner).ready_at(1, limit)).min()
     }
 
     pub(crate) fn on_link_down(&mut self, from: &MemberId) {
@@ -184,23 +169,24 @@ impl NoteLimiter {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use core::time::Duration;
 
     #[test]
     fn r12_four_notes_are_accepted_at_once_and_then_one_per_refill() {
-        let (owner, refill) = (MemberId([7; 32]), Duration::from_millis(400));
+        let (owner, limit) = (MemberId([7; 32]), RateLimit::every(4, Duration::from_millis(400)));
         let at = |ms: u64| Mono(ms * 1_000_000);
         let mut notes = NoteLimiter::default();
-        assert!(!notes.is_frequent(&owner, at(0), refill));
+        assert!(!notes.is_frequent(&owner, at(0)));
         let mut accepted = Vec::new();
         for ms in 0..1_500 {
-            if notes.has_token(&owner, at(ms), refill) {
-                notes.spend(owner, at(ms));
+            if notes.has_token(&owner, limit, at(ms)) {
+                notes.spend(owner, limit, at(ms));
                 accepted.push(ms);
             }
         }
         assert_eq!(accepted, [0, 1, 2, 3, 400, 800, 1_200]);
-        assert!(notes.is_frequent(&owner, at(1_600), refill), "its notes are announced, not pushed (R7)");
-        assert!(!notes.is_frequent(&owner, at(2_800), refill), "until it was quiet for four refills");
+        assert!(notes.is_frequent(&owner, at(1_600)), "its notes are announced, not pushed (R7)");
+        assert!(!notes.is_frequent(&owner, at(2_800)), "until it was quiet for four refills");
     }
 
     #[test]

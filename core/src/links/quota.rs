@@ -11,28 +11,28 @@
 //!    a member without its disk may stay unconfirmed.
 
 use crate::{
-    budget::{Budget, Limit},
     id::MemberId,
     id_map::{IdMap, IdSet},
     limits::{
         BULK_MIN, OFFER_TIME, RESERVE_RATE, SERVED_BURST, SERVED_BURST_STRANGER, SERVED_MIN, SERVED_RATE,
         SERVED_RATE_STRANGER, SERVED_URGENT,
     },
+    rate_limit::{RateLimit, TokenBucket},
     time::Mono,
 };
 use core::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3600);
-const NEIGHBOUR: Limit = Limit { rate: SERVED_RATE, shares: 1, burst: SERVED_BURST };
-const STRANGER: Limit = Limit { rate: SERVED_RATE_STRANGER, shares: 1, burst: SERVED_BURST_STRANGER };
+const NEIGHBOUR: RateLimit = RateLimit::per_second(SERVED_BURST, SERVED_RATE);
+const STRANGER: RateLimit = RateLimit::per_second(SERVED_BURST_STRANGER, SERVED_RATE_STRANGER);
 
 /// What a peer is supplied with per hour: enough also if all notes are as large as they can be.
 fn supply(view: u64) -> u64 {
     SERVED_MIN.max(view * 3 / 2)
 }
 
-fn reserve(view: u64) -> Limit {
-    Limit { rate: RESERVE_RATE, shares: 1, burst: SERVED_MIN.max(view) }
+fn reserve(view: u64) -> RateLimit {
+    RateLimit::per_second(SERVED_MIN.max(view), RESERVE_RATE)
 }
 
 /// What bytes are for. A ring neighbour that has few left gets them only for what matters most.
@@ -51,7 +51,7 @@ pub(crate) enum Purpose {
 pub(crate) struct UploadQuota {
     accounts: IdMap<Account>,
     neighbours: IdSet,
-    reserve: Budget,
+    reserve: TokenBucket,
     /// The approximate size of the whole view on the wire.
     view: u64,
     /// What all of them got lately, and when older bytes were last subtracted.
@@ -62,8 +62,8 @@ pub(crate) struct UploadQuota {
 struct Account {
     offered: Grant,
     supplied: Grant,
-    as_neighbour: Budget,
-    as_stranger: Budget,
+    as_neighbour: TokenBucket,
+    as_stranger: TokenBucket,
 }
 
 /// Bytes that expire.
@@ -122,8 +122,8 @@ impl UploadQuota {
             false => (account.as_stranger, STRANGER, 0),
         };
         // Its debt counts against the reserve. Otherwise each byte by which that grows would allow a whole answer.
-        let budgets =
-            (limit.burst + self.reserve.left(reserve(self.view), now)).saturating_sub(own.owed(limit, now));
+        let budgets = (limit.burst + self.reserve.available(reserve(self.view), now))
+            .saturating_sub(own.used(limit, now));
         let grants = account.offered.left(now) + account.supplied.left(now);
         match purpose {
             Purpose::Urgent => grants + budgets,
@@ -144,10 +144,10 @@ impl UploadQuota {
             false => (&mut account.as_stranger, STRANGER, 0),
         };
         // What the reserve does not have is the peer's own debt.
-        let beyond = rest.saturating_sub(own.left(limit, now).saturating_sub(kept));
-        let shared = beyond.min(self.reserve.left(reserve(self.view), now));
-        self.reserve.spend(shared as usize, reserve(self.view), now);
-        own.spend((rest - shared) as usize, limit, now);
+        let beyond = rest.saturating_sub(own.available(limit, now).saturating_sub(kept));
+        let shared = beyond.min(self.reserve.available(reserve(self.view), now));
+        self.reserve.take(shared, reserve(self.view), now);
+        own.take(rest - shared, limit, now);
     }
 
     /// R16: whether all peers together got more within the last Δ than this member serves in that time: [`BULK_MIN`],

@@ -15,6 +15,7 @@ use crate::{
     id::MemberId,
     id_map::IdMap,
     limits::{FRAME_WORK, WORK_BURST, WORK_PER_SECOND},
+    rate_limit::{RateLimit, TokenBucket},
     time::Mono,
     wire::pack::unpacked_len,
 };
@@ -24,37 +25,36 @@ pub(crate) fn price(frame: &[u8]) -> u64 {
     FRAME_WORK + unpacked_len(frame) as u64
 }
 
-/// The debt of each peer, in units of work.
+const LIMIT: RateLimit = RateLimit::per_second(WORK_BURST, WORK_PER_SECOND);
+
+/// The work that each peer has caused.
 #[derive(Debug, Default)]
 pub(crate) struct WorkBudget {
-    /// What each peer owed, and when. Peers that are not listed owe nothing.
-    peers: IdMap<(u64, Mono)>,
+    /// Full buckets are dropped.
+    peers: IdMap<TokenBucket>,
+    /// The virtual clock of the buckets, and the real time at which it was last advanced. It runs slower by the number of
+    /// links, as in fair queueing. So a debt stays the same amount of work when that number changes.
+    clock: (Mono, Mono),
     /// All work since the start.
     total: u64,
 }
 
-/// What is left now of a debt.
-fn left((owed, at): (u64, Mono), links: usize, now: Mono) -> u64 {
-    let paid =
-        now.since(at).as_nanos() * u128::from(WORK_PER_SECOND) / (1_000_000_000 * links.max(1) as u128);
-    owed.saturating_sub(u64::try_from(paid).unwrap_or(u64::MAX))
-}
-
 impl WorkBudget {
-    /// What `peer` owes now. `links`: how many peers share the budget.
-    fn owed(&self, peer: &MemberId, links: usize, now: Mono) -> u64 {
-        self.peers.get(peer).map_or(0, |debt| left(*debt, links, now))
+    /// The virtual time. `links`: how many peers share the budget.
+    fn virtual_time(&self, links: usize, now: Mono) -> Mono {
+        let (virtual_time, advanced) = self.clock;
+        virtual_time + now.since(advanced) / u32::try_from(links.max(1)).unwrap_or(u32::MAX)
     }
 
     /// Whether no more frames of `peer` are accepted for now.
     pub(crate) fn is_over(&self, peer: &MemberId, links: usize, now: Mono) -> bool {
-        self.owed(peer, links, now) > WORK_BURST
+        self.peers.get(peer).is_some_and(|bucket| !bucket.has(1, LIMIT, self.virtual_time(links, now)))
     }
 
     /// Charges `peer` for work that it causes now.
     pub(crate) fn charge(&mut self, peer: MemberId, work: u64, links: usize, now: Mono) {
-        let owed = self.owed(&peer, links, now) + work;
-        self.peers.insert(peer, (owed, now));
+        self.clock = (self.virtual_time(links, now), now);
+        self.peers.get_or_insert_with(peer, TokenBucket::default).take(work, LIMIT, self.clock.0);
         self.total += work;
     }
 
@@ -62,9 +62,10 @@ impl WorkBudget {
         self.total
     }
 
-    /// Forgets those that owe nothing.
+    /// Drops full buckets.
     pub(crate) fn sweep(&mut self, links: usize, now: Mono) {
-        self.peers.retain(|_, debt| left(*debt, links, now) > 0);
+        let now = self.virtual_time(links, now);
+        self.peers.retain(|_, bucket| !bucket.is_full(now));
     }
 }
 

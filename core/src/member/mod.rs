@@ -459,10 +459,10 @@ impl Member {
     /// Sends what the turn has collected.
     fn flush(&mut self, now: Mono) {
         for accusation in self.membership.take_pushes() {
-            let (accused, params) = (accusation.accused, self.membership.params());
+            let accused = accusation.accused;
             self.detector.on_accused(&accused, &self.membership, self.now);
             // R7: otherwise a few liars that sign notes all the time make everybody push.
-            if self.notes.is_frequent(&accused, now, params.note_refill()) {
+            if self.notes.is_frequent(&accused, now) {
                 self.announcements.add(accused, None);
             } else {
                 self.push().accusation(&accusation, now);
@@ -526,7 +526,7 @@ impl Member {
             (self.announcements.next(), WaitReason::Gossip),
             (self.requests.next(), WaitReason::Gossip),
             (self.inquiries.next(), WaitReason::Gossip),
-            (self.notes.next(), WaitReason::Gossip),
+            (self.notes.next(params.note_limit()), WaitReason::Gossip),
             (self.sync.next(params.delta), WaitReason::Gossip),
             (values, WaitReason::Gossip),
             (self.bootstrap.next(), WaitReason::Contact),

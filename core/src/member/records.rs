@@ -52,9 +52,9 @@ impl Member {
 
     /// Processes what was queued, the most important first, while the budget lasts.
     pub(super) fn process_inboxes(&mut self, now: Now) {
-        let refill = self.membership.params().note_refill();
+        let limit = self.membership.params().note_limit();
         while !self.trust.is_spent()
-            && let Some((from, bundle)) = self.notes.pop_due(now.mono, refill)
+            && let Some((from, bundle)) = self.notes.pop_due(limit, now.mono)
         {
             self.process_waiting_note(from, &bundle, false, now);
         }

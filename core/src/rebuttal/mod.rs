@@ -3,7 +3,7 @@
 //! A rebuttal is a new note with a higher epoch. It answers every accusation with a good signature that may be valid
 //! for somebody else, even if it is not valid here: [`LocalNote::must_answer`] decides. [`rings`] decides which rings
 //! the note switches off, and [`epochs`] makes sure that no epoch repeats (R15). R12 limits how often a member signs
-//! notes: others accept [`NOTE_BUCKET`] at once, and then one per Δ/2.
+//! notes: others accept [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) at once, and then one per Δ/2.
 //!
 //! **Late accusations.** A valid accusation of the previous epoch may arrive within Δ after the note that answers it.
 //! It switches off its ring too, with the next note. Otherwise a liar accuses this member on many rings, and the
@@ -32,9 +32,10 @@ mod rings;
 
 use crate::{
     id::MemberId,
-    limits::{NOTE_BUCKET, NOTE_BUCKET_REBUTTALS, RENEW_FOR_PEER, RENEWALS_AT_ONCE},
+    limits::{NOTE_BUCKET_REBUTTALS, RENEW_FOR_PEER, RENEWALS_AT_ONCE},
     membership::Membership,
     params::Params,
+    rate_limit::TokenBucket,
     records::{
         accusation::Accusation,
         note::{Fields, Note},
@@ -76,9 +77,8 @@ pub(crate) struct LocalNote {
     next: Option<Mono>,
     /// When the lease is renewed.
     renew_at: Mono,
-    /// How many notes may still be signed at once (R12), and when the last one was added to them.
-    tokens: u8,
-    refilled: Mono,
+    /// Mirrors the rate limit that other members apply to its notes (R12).
+    notes: TokenBucket,
     last: Option<Mono>,
     /// How often each peer that sees this member as down caused a new note, and until when that counts.
     renewals: BTreeMap<MemberId, (u8, Mono)>,
@@ -128,8 +128,7 @@ impl LocalNote {
             is_shown_down: false,
             next: Some(now),
             renew_at: Mono::NEVER,
-            tokens: NOTE_BUCKET,
-            refilled: now,
+            notes: TokenBucket::default(),
             last: None,
             renewals: BTreeMap::new(),
         }
@@ -311,16 +310,15 @@ impl LocalNote {
 
     /// R12: notes are at least Δ/2 apart. Others accept only a few at once, so the last of these are kept for
     /// rebuttals.
-    fn due(&mut self, members: &Membership, now: Mono) -> Option<Mono> {
-        let half = members.delta() / 2;
-        self.refill(half, now);
-        let apart = planted!(SlowAnswer => half * 8, else half);
+    fn due(&self, members: &Membership, now: Mono) -> Option<Mono> {
+        let limit = members.params().note_limit();
+        let apart = planted!(SlowAnswer => limit.period * 8, else limit.period);
         let free = self.last.map_or(now, |last| last + apart);
         if self.must_answer(members, now) {
-            return Some(free.max(if self.tokens > 0 { now } else { self.refilled + half }));
+            return Some(free.max(self.notes.ready_at(1, limit)));
         }
-        let can_spare = self.tokens > NOTE_BUCKET_REBUTTALS || self.is_leaving;
-        let later = if can_spare { free } else { self.refilled + half };
+        let reserved = if self.is_leaving { 0 } else { u64::from(NOTE_BUCKET_REBUTTALS) };
+        let later = free.max(self.notes.ready_at(reserved + 1, limit));
         if self.is_stale {
             return Some(self.epochs.next_jump().map_or(later, |jump| later.max(jump)));
         }
@@ -329,16 +327,6 @@ impl LocalNote {
         }
         let timed = self.rings.next().into_iter().chain([self.renew_at]).min();
         timed.filter(|at| *at != Mono::NEVER).map(|at| at.max(later))
-    }
-
-    fn refill(&mut self, half: Duration, now: Mono) {
-        while self.tokens < NOTE_BUCKET && now.since(self.refilled) >= half {
-            self.tokens += 1;
-            self.refilled = self.refilled + half;
-        }
-        if self.tokens == NOTE_BUCKET {
-            self.refilled = now;
-        }
     }
 
     /// Creates the next note. The caller signs it, applies it and spreads it.
@@ -365,7 +353,7 @@ impl LocalNote {
         // Accusations of older epochs have been answered.
         self.accusations.clear();
         (self.is_stale, self.is_shown_down) = (false, false);
-        self.tokens = self.tokens.saturating_sub(1);
+        self.notes.take(1, members.params().note_limit(), now.mono);
         self.last = Some(now.mono);
         self.renew_at = now.mono + renewal(members.params(), rng);
         Draft { fields: self.fields(answers), reservation, previous, was_accused }

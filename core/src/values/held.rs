@@ -1,13 +1,13 @@
 //! The newest known set of each member, with a Merkle trie over all sets.
 
 use crate::{
-    budget::{Budget, Limit},
     crypto::Hash,
     id::MemberId,
     merkle::{
         Trie,
         walk::{self, Ask, Differences, Tell},
     },
+    rate_limit::{RateLimit, TokenBucket},
     records::values::{SetVersion, ValueSet},
     time::Mono,
 };
@@ -28,7 +28,7 @@ struct Entry {
     place: u32,
     set: ValueSet,
     /// What its owner has spent on changes (R21).
-    spent: Budget,
+    spent: TokenBucket,
 }
 
 impl Held {
@@ -49,12 +49,12 @@ impl Held {
     }
 
     /// R21: whether a member has used up its rate limit for changes.
-    pub(super) fn is_spent(&self, id: &MemberId, limit: Limit, now: Mono) -> bool {
-        self.sets.get(id).is_some_and(|entry| entry.spent.is_spent(limit, now))
+    pub(super) fn is_spent(&self, id: &MemberId, limit: RateLimit, now: Mono) -> bool {
+        self.sets.get(id).is_some_and(|entry| !entry.spent.has(1, limit, now))
     }
 
     /// Stores a set, and charges `cost` bytes to its owner.
-    pub(super) fn put(&mut self, id: MemberId, set: ValueSet, cost: usize, limit: Limit, now: Mono) {
+    pub(super) fn put(&mut self, id: MemberId, set: ValueSet, cost: usize, limit: RateLimit, now: Mono) {
         let Self { sets, ids, free, tree, bytes } = self;
         *bytes += set.size();
         let leaf = *set.head().hash();
@@ -62,7 +62,7 @@ impl Held {
             Some(entry) => {
                 *bytes -= entry.set.size();
                 entry.set = set;
-                entry.spent.spend(cost, limit, now);
+                entry.spent.take(cost as u64, limit, now);
                 entry.place
             }
             None => {
@@ -71,8 +71,8 @@ impl Held {
                     ids.len() as u32 - 1
                 });
                 ids[place as usize] = id;
-                let mut spent = Budget::default();
-                spent.spend(cost, limit, now);
+                let mut spent = TokenBucket::default();
+                spent.take(cost as u64, limit, now);
                 sets.insert(id, Entry { place, set, spent });
                 place
             }

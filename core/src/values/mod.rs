@@ -19,7 +19,6 @@ use crate::{
         action::Misbehaviour,
         event::{Lane, Refused, SetValue},
     },
-    budget::{Budget, Limit},
     crypto::{Hash, ShortHash, Signer, hash},
     id::MemberId,
     id_map::IdSet,
@@ -34,6 +33,7 @@ use crate::{
         walk::{Ask, Tell},
     },
     params::NetworkParams,
+    rate_limit::{RateLimit, TokenBucket},
     records::values::{Change, Head, HeadError, SetVersion, ValueSet},
     seed::Rng,
     tags::HASH_VALUES_SHOWN,
@@ -44,6 +44,7 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
+use core::time::Duration;
 use held::Held;
 use own::Own;
 use requests::{Answer, Requests};
@@ -60,9 +61,9 @@ pub(crate) struct Values {
     /// The peer of the last complete comparison, while requests that follow from it are in progress.
     compared: Option<MemberId>,
     /// Bytes spent on comparisons.
-    walked: Budget,
+    walked: TokenBucket,
     /// Bytes sent to each peer.
-    served: BTreeMap<MemberId, Budget>,
+    served: BTreeMap<MemberId, TokenBucket>,
     /// Peers that have the same sets as this member, or none that it still requests. At most as many as a join needs
     /// contacts (R16).
     agreeing: BTreeSet<MemberId>,
@@ -95,28 +96,36 @@ pub(crate) struct Surroundings<'a> {
 
 impl Surroundings<'_> {
     /// R21: how much others accept from one member.
-    fn owner(&self) -> Limit {
-        Limit { rate: VALUES_RATE, shares: self.members.liars(), burst: VALUES_BURST }
+    fn owner(&self) -> RateLimit {
+        RateLimit {
+            burst: VALUES_BURST,
+            tokens: VALUES_RATE,
+            period: Duration::from_secs(self.members.liars()),
+        }
     }
 
     /// R21: how much this member publishes.
-    fn own(&self) -> Limit {
+    fn own(&self) -> RateLimit {
         let owner = self.owner();
-        Limit { rate: owner.rate / 2, burst: owner.burst / 2, ..owner }
+        RateLimit { tokens: owner.tokens / 2, burst: owner.burst / 2, ..owner }
     }
 
     /// R22: how much a peer can get: everything twice, and then four times its share of what correct members may
     /// change.
-    fn peer(&self, held: usize) -> Limit {
+    fn peer(&self, held: usize) -> RateLimit {
         let members = self.members.len() as u64;
         let shares = self.members.liars() * self.neighbours.len().max(1) as u64;
-        Limit { rate: VALUES_RATE * 2 * members, shares, burst: VALUES_BURST + held as u64 * 2 }
+        RateLimit {
+            tokens: VALUES_RATE * 2 * members,
+            period: Duration::from_secs(shares),
+            burst: VALUES_BURST + held as u64 * 2,
+        }
     }
 
     /// R22: how much comparisons may cost.
-    fn walk(&self) -> Limit {
+    fn walk(&self) -> RateLimit {
         let burst = VALUES_BURST + VALUES_WALK_BURST * self.members.len() as u64;
-        Limit { rate: VALUES_WALK_RATE, shares: 1, burst }
+        RateLimit::per_second(burst, VALUES_WALK_RATE)
     }
 }
 
@@ -228,7 +237,7 @@ impl Values {
         if !is_known || self.held.is_spent(&id, limit, now) || self.requests.is_mute(&from, now) {
             return;
         }
-        if self.held.is_spent(&id, Limit { burst: limit.burst / 2, ..limit }, now) {
+        if self.held.is_spent(&id, RateLimit { burst: limit.burst / 2, ..limit }, now) {
             let others = around.neighbours.iter().filter(|peer| **peer != from);
             let at = around.rng.below(around.neighbours.len() as u64);
             others
@@ -256,7 +265,7 @@ impl Values {
     fn may_serve(&self, to: MemberId, around: &Surroundings<'_>) -> bool {
         let limit = around.peer(self.held.bytes());
         let has_room = around.out.queued(&to, Lane::Sync) < VALUES_LANE_MAX;
-        has_room && self.served.get(&to).is_none_or(|served| !served.is_spent(limit, around.now))
+        has_room && self.served.get(&to).is_none_or(|served| served.has(1, limit, around.now))
     }
 
     fn send(&mut self, to: MemberId, frame: Vec<u8>, around: &mut Surroundings<'_>) {
@@ -264,7 +273,7 @@ impl Values {
         if !self.served.contains_key(&to) {
             self.served.retain(|_, served| !served.is_full(now));
         }
-        self.served.entry(to).or_default().spend(frame.len(), limit, now);
+        self.served.entry(to).or_default().take(frame.len() as u64, limit, now);
         around.out.send(to, Lane::Sync, frame);
     }
 
@@ -410,7 +419,7 @@ impl Values {
         }
         let is_equal = shown == ValuesDigest::default() || shown == mine;
         let may_walk =
-            !self.walked.is_spent(around.walk(), around.now) && !self.requests.is_mute(&from, around.now);
+            self.walked.has(1, around.walk(), around.now) && !self.requests.is_mute(&from, around.now);
         if !is_equal && !is_busy && may_walk {
             self.walks_until = around.now + around.members.delta() * 4;
             self.compared = None;
@@ -431,7 +440,7 @@ impl Values {
         let nodes = walk.frontier.split_off(walk.frontier.len().saturating_sub(WALK_MAX));
         walk.left = walk.left.saturating_sub(nodes.len());
         let frame = Frame::ValuesAsk(Ask { nodes }).encode();
-        self.walked.spend(frame.len(), around.walk(), around.now);
+        self.walked.take(frame.len() as u64, around.walk(), around.now);
         around.out.send(walk.peer, Lane::Sync, frame);
         self.walk = Some(walk);
     }
@@ -452,7 +461,7 @@ impl Values {
         around: &mut Surroundings<'_>,
     ) {
         let Some(mut walk) = self.walk.take_if(|walk| walk.peer == from) else { return };
-        self.walked.spend(bytes, around.walk(), around.now);
+        self.walked.take(bytes as u64, around.walk(), around.now);
         let differences = self.held.compare(tell);
         differences.members.iter().for_each(|id| self.add_request(*id, from, false, around));
         walk.frontier.extend(differences.deeper);

@@ -2,8 +2,8 @@
 
 use crate::{
     api::event::{Refused, SetValue},
-    budget::{Budget, Limit},
     limits::{VALUE_KEY_MAX, VALUES_MAX},
+    rate_limit::{RateLimit, TokenBucket},
     records::values::PAIR_OVERHEAD,
     time::Mono,
 };
@@ -18,7 +18,7 @@ pub(super) struct Own {
     is_stale: bool,
     /// The highest number of a set that this run did not sign; 0 if there is none.
     foreign: u64,
-    spent: Budget,
+    spent: TokenBucket,
 }
 
 #[derive(Debug)]
@@ -84,14 +84,14 @@ impl Own {
         (self.foreign > 0 && self.foreign >= last).then_some(self.foreign)
     }
 
-    pub(super) fn is_due(&self, limit: Limit, now: Mono) -> bool {
-        self.is_stale && !self.spent.is_spent(limit, now)
+    pub(super) fn is_due(&self, limit: RateLimit, now: Mono) -> bool {
+        self.is_stale && self.spent.has(1, limit, now)
     }
 
     /// The current pairs were signed, at this cost in bytes.
-    pub(super) fn on_signed(&mut self, cost: usize, limit: Limit, now: Mono) {
+    pub(super) fn on_signed(&mut self, cost: usize, limit: RateLimit, now: Mono) {
         self.is_stale = false;
-        self.spent.spend(cost, limit, now);
+        self.spent.take(cost as u64, limit, now);
     }
 
     /// The current pairs are the same as in the last signed set.
@@ -100,8 +100,8 @@ impl Own {
     }
 
     /// When there is something to do.
-    pub(super) fn next(&self, limit: Limit) -> Option<Mono> {
-        let signs = self.is_stale.then(|| self.spent.free_at(limit));
+    pub(super) fn next(&self, limit: RateLimit) -> Option<Mono> {
+        let signs = self.is_stale.then(|| self.spent.ready_at(1, limit));
         self.expires.into_iter().chain(signs).min()
     }
 

@@ -174,7 +174,7 @@ impl Relay {
         }
         let neighbour = Neighbour { link, own: RelayStream::default(), theirs: RelayStream::default() };
         self.neighbours.insert(id, neighbour);
-        self.broadcasts.up(io.now.mono, id);
+        self.broadcasts.up(id);
     }
 
     /// Accepts a stream of a neighbour; `None` refuses it. It replaces an earlier one.

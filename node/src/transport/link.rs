@@ -9,7 +9,12 @@ use crate::limits::{
     PINGS_BURST, PINGS_PER_SECOND, SEND_WINDOW, STREAM_WINDOW,
 };
 use bytes::Bytes;
-use ifrit_core::{event::Lane, id::MemberId};
+use ifrit_core::{
+    event::Lane,
+    id::MemberId,
+    rate_limit::{RateLimit, TokenBucket},
+    time::Mono,
+};
 use quinn_proto::{Connection, ConnectionHandle, Dir, StreamId, Transmit, VarInt};
 use std::time::{Duration, Instant};
 
@@ -69,9 +74,8 @@ pub(super) struct Link {
     pub(super) heard: Instant,
     /// Whether a ping or pong came in this turn.
     pub(super) was_pinged: bool,
-    /// How many pings the peer may send at once, and the time for which that was computed.
-    pings_left: u32,
-    pings_since: Instant,
+    /// Limits the pings and pongs of the peer, on a clock that begins at `started`.
+    pings: TokenBucket,
     /// When to send a QUIC ping, while requests are open.
     pub(super) keep_alive: Option<Instant>,
     pub(super) lanes_out: [LaneOut; 3],
@@ -112,8 +116,7 @@ impl Link {
             ping_acks: None,
             heard: started,
             was_pinged: false,
-            pings_left: PINGS_BURST,
-            pings_since: started,
+            pings: TokenBucket::default(),
             keep_alive: None,
             lanes_out: Default::default(),
             lanes_in: Default::default(),
@@ -198,16 +201,8 @@ impl Link {
 
     /// Accepts a ping or pong of the peer, unless it sends too many.
     pub(super) fn admits_ping(&mut self, now: Instant) -> bool {
-        let since = now.saturating_duration_since(self.pings_since);
-        let more = since.as_millis() * u128::from(PINGS_PER_SECOND) / 1000;
-        if more > 0 {
-            self.pings_since = now;
-            let left = u128::from(self.pings_left) + more;
-            self.pings_left = u32::try_from(left).unwrap_or(u32::MAX).min(PINGS_BURST);
-        }
-        let admitted = self.pings_left > 0;
-        self.pings_left = self.pings_left.saturating_sub(1);
-        admitted
+        let limit = RateLimit::per_second(PINGS_BURST.into(), PINGS_PER_SECOND.into());
+        self.pings.try_take(limit, Mono(0) + now.saturating_duration_since(self.started))
     }
 
     /// If the peer has acknowledged anything since the last ping, the time there and back. Once per ping.

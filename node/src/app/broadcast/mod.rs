@@ -30,7 +30,6 @@
 //!
 //! This is a state machine without links or clocks: [`RelayFrame`]s go in and out.
 
-mod bucket;
 mod fetch;
 mod frame;
 mod peer;
@@ -41,7 +40,6 @@ mod tests;
 
 pub(crate) use self::frame::{FrameReader, RelayFrame};
 use self::{
-    bucket::TokenBucket,
     fetch::{BodyRequest, Fetch, Offer},
     peer::{PeerState, Upload},
     store::MessageStore,
@@ -52,6 +50,7 @@ use ifrit_core::{
     crypto::{Signature, Signed},
     id::MemberId,
     params::NetworkParams,
+    rate_limit::{RateLimit, TokenBucket},
     time::{Mono, Now, Wall},
 };
 use std::{
@@ -59,6 +58,11 @@ use std::{
     ops::Range,
     time::Duration,
 };
+
+/// Bytes accepted from one author.
+const AUTHOR_LIMIT: RateLimit = RateLimit::per_second(BROADCAST_BURST, BROADCAST_RATE);
+/// Bytes sent to one neighbour.
+const UPLOAD_LIMIT: RateLimit = RateLimit::per_second(BROADCAST_GIVEN_BURST, BROADCAST_GIVEN_RATE);
 
 /// Time between two searches for broadcasts that were kept long enough.
 const TIDY_PERIOD: Duration = Duration::from_secs(10);
@@ -173,10 +177,10 @@ impl BroadcastState {
     ) -> Result<u64, Mono> {
         let of = *self.mine.get_or_insert(RunId { author: self.me, run });
         let quota = self.store.quota(now, self.me);
-        if !quota.has_some(now) {
-            return Err(quota.ready_at());
+        if !quota.has(1, AUTHOR_LIMIT, now) {
+            return Err(quota.ready_at(1, AUTHOR_LIMIT));
         }
-        quota.take(now, bytes.len() + BROADCAST_OVERHEAD);
+        quota.take((bytes.len() + BROADCAST_OVERHEAD) as u64, AUTHOR_LIMIT, now);
         // If this ends an earlier run of this member, nothing is lost.
         self.open(now, of);
         let sequence = self.store.range(of).0.end;
@@ -201,11 +205,11 @@ impl BroadcastState {
     }
 
     /// A neighbour is connected.
-    pub(crate) fn up(&mut self, now: Mono, id: MemberId) {
+    pub(crate) fn up(&mut self, id: MemberId) {
         if self.peers.contains_key(&id) {
             return;
         }
-        let mut peer = PeerState::new(now);
+        let mut peer = PeerState::new();
         if let Some(uploaded) = self.spent.remove(&id) {
             peer.uploaded = uploaded;
         }
@@ -217,7 +221,7 @@ impl BroadcastState {
     /// A neighbour is disconnected. Its open requests go to others.
     pub(crate) fn down(&mut self, now: Mono, id: &MemberId, validator: &impl Validator) {
         let lost = self.forsake(id);
-        if let Some(mut peer) = self.peers.remove(id)
+        if let Some(peer) = self.peers.remove(id)
             && !peer.uploaded.is_full(now)
         {
             self.spent.insert(*id, peer.uploaded);
@@ -302,8 +306,8 @@ impl BroadcastState {
     pub(crate) fn next_content(&mut self, now: Mono, to: &MemberId) -> Option<RelayFrame> {
         loop {
             let peer = self.peers.get_mut(to)?;
-            if peer.wants_content() && !peer.uploaded.has_some(now) {
-                self.timers.insert((peer.uploaded.ready_at(), Due::Peer(*to)));
+            if peer.wants_content() && !peer.uploaded.has(1, UPLOAD_LIMIT, now) {
+                self.timers.insert((peer.uploaded.ready_at(1, UPLOAD_LIMIT), Due::Peer(*to)));
                 return None;
             }
             let unnamed = peer.take_unnamed();
@@ -311,7 +315,7 @@ impl BroadcastState {
                 unnamed.into_iter().map(|of| self.store.range(of)).filter(|(range, _)| !range.is_empty());
             let tips: Vec<_> = kept.map(|(_, tip)| tip).collect();
             if !tips.is_empty() {
-                peer.uploaded.take(now, tips.as_flattened().len());
+                peer.uploaded.take(tips.as_flattened().len() as u64, UPLOAD_LIMIT, now);
                 return Some(RelayFrame::Tips(tips));
             }
             if let Some(of) = peer.next_untold() {
@@ -320,20 +324,20 @@ impl BroadcastState {
                 if range.is_empty() || offer.is_some_and(|offer| offer.range.end >= range.end) {
                     continue;
                 }
-                peer.uploaded.take(now, RelayFrame::RANGE_BYTES);
+                peer.uploaded.take(RelayFrame::RANGE_BYTES as u64, UPLOAD_LIMIT, now);
                 return Some(RelayFrame::Range { of, first: range.start, next: range.end, tip });
             }
             let (of, sequence) = match peer.uploads.pop_front()? {
                 Upload::Body(of, sequence) => (of, sequence),
                 Upload::Range(of) => {
                     let (range, tip) = self.store.range(of);
-                    peer.uploaded.take(now, BROADCAST_OVERHEAD);
+                    peer.uploaded.take(BROADCAST_OVERHEAD as u64, UPLOAD_LIMIT, now);
                     return Some(RelayFrame::Range { of, first: range.start, next: range.end, tip });
                 }
             };
             match self.store.get(of, sequence) {
                 Some(message) => {
-                    peer.uploaded.take(now, message.signed().bytes().len());
+                    peer.uploaded.take(message.signed().bytes().len() as u64, UPLOAD_LIMIT, now);
                     return Some(RelayFrame::Body(message.signed().bytes().to_vec()));
                 }
                 None => {
@@ -438,7 +442,11 @@ impl BroadcastState {
             return self.plan(now, of, validator);
         }
         self.peers.get_mut(&from).into_iter().for_each(|peer| peer.gave(now));
-        self.store.quota(now, of.author).take(now, message.bytes().len() + BROADCAST_OVERHEAD);
+        self.store.quota(now, of.author).take(
+            (message.bytes().len() + BROADCAST_OVERHEAD) as u64,
+            AUTHOR_LIMIT,
+            now,
+        );
         if let Some(fetch) = self.fetches.get_mut(&of) {
             self.waiting += message.signed().bytes().len();
             fetch.waiting.insert(sequence, message);

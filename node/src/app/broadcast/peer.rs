@@ -1,11 +1,8 @@
 //! One neighbour: what to send to it, and what was requested from it.
 
-use super::{
-    bucket::TokenBucket,
-    frame::{TIPS_MAX, Tip},
-};
+use super::frame::{TIPS_MAX, Tip};
 use crate::limits::*;
-use ifrit_core::{broadcast::RunId, time::Mono};
+use ifrit_core::{broadcast::RunId, rate_limit::TokenBucket, time::Mono};
 use std::{
     collections::{BTreeSet, VecDeque},
     time::Duration,
@@ -88,14 +85,14 @@ pub(super) struct PeerState {
 }
 
 impl PeerState {
-    pub(super) fn new(now: Mono) -> Self {
+    pub(super) fn new() -> Self {
         Self {
             untold: Runs::default(),
             unnamed: Runs::default(),
             is_pinged: false,
             unknown: Vec::new(),
             uploads: VecDeque::new(),
-            uploaded: TokenBucket::new(now, BROADCAST_GIVEN_RATE, BROADCAST_GIVEN_BURST),
+            uploaded: TokenBucket::default(),
             pulls: VecDeque::new(),
             again: false,
             overflowed: false,

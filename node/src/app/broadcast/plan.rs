@@ -1,6 +1,6 @@
 //! How a run continues: deliver what is next, skip what nobody has, and request the rest.
 
-use super::{BroadcastEvent, BroadcastState, Due, Validator, fetch::Fetch, peer::PeerState};
+use super::{AUTHOR_LIMIT, BroadcastEvent, BroadcastState, Due, Validator, fetch::Fetch, peer::PeerState};
 use crate::limits::*;
 use ifrit_core::{broadcast::RunId, id::MemberId, time::Mono};
 use std::time::Duration;
@@ -118,7 +118,8 @@ impl BroadcastState {
         };
         let since = *fetch.blocked.get_or_insert(now);
         // While this member may not send requests, the neighbours' silence does not count.
-        let may_ask = self.asked < BROADCAST_PULLS_MAX && self.store.quota(now, of.author).has_some(now);
+        let may_ask =
+            self.asked < BROADCAST_PULLS_MAX && self.store.quota(now, of.author).has(1, AUTHOR_LIMIT, now);
         let trusted = |peer: &MemberId| self.peers.get(peer).is_some_and(PeerState::is_trusted);
         let offers = |peer: &MemberId| fetch.offers[peer].range.contains(&next) && trusted(peer);
         if !may_ask && fetch.offers.keys().any(|peer| offers(peer) && !fetch.was_asked(next, peer)) {
@@ -163,8 +164,8 @@ impl BroadcastState {
                 break;
             }
             let quota = self.store.quota(now, of.author);
-            if late.is_none() && !quota.has_some(now) {
-                again = again.min(quota.ready_at());
+            if late.is_none() && !quota.has(1, AUTHOR_LIMIT, now) {
+                again = again.min(quota.ready_at(1, AUTHOR_LIMIT));
                 break;
             }
             let Some(id) = self.choose(fetch, sequence, first) else { continue };

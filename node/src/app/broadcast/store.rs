@@ -1,10 +1,11 @@
 //! Delivered broadcasts: the position in each run, and the bodies kept for others.
 
-use super::{Validator, bucket::TokenBucket, frame::Tip};
+use super::{Validator, frame::Tip};
 use crate::limits::*;
 use ifrit_core::{
     broadcast::{Message, RunId},
     id::MemberId,
+    rate_limit::TokenBucket,
     time::Mono,
 };
 use std::{
@@ -78,7 +79,7 @@ impl MessageStore {
             floor: 0,
             runs: BTreeMap::new(),
             bytes: 0,
-            quota: TokenBucket::new(now, BROADCAST_RATE, BROADCAST_BURST),
+            quota: TokenBucket::default(),
             heard: now,
         })
     }

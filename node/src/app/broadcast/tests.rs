@@ -161,8 +161,7 @@ fn a_flooding_author_is_held_to_its_quota_and_hurts_nobody() {
     for n in 0..40u64 {
         for _ in 0..20 {
             let end = net.ends.get_mut(&0).expect("there");
-            *end.casts.store.quota(net.now, id(0)) =
-                bucket::TokenBucket::new(net.now, BROADCAST_RATE, BROADCAST_BURST);
+            *end.casts.store.quota(net.now, id(0)) = TokenBucket::default();
             net.say(0, &large);
             said += 1;
         }

@@ -22,7 +22,7 @@ fn body(message: &Message) -> RelayFrame {
 /// A member with these neighbours, which send nothing by themselves.
 fn among(neighbours: Range<u8>) -> BroadcastState {
     let mut casts = BroadcastState::new(network(), id(0), BROADCAST_KEPT_BYTES);
-    neighbours.for_each(|n| casts.up(Mono(MS), id(n)));
+    neighbours.for_each(|n| casts.up(id(n)));
     casts
 }
 
@@ -49,7 +49,7 @@ fn what_a_liar_offers_and_never_gives_is_not_its_authors_to_pay() {
         }
     }
     assert!(
-        casts.store.quota(Mono(MS), id(10)).has_some(Mono(MS)),
+        casts.store.quota(Mono(MS), id(10)).has(1, AUTHOR_LIMIT, Mono(MS)),
         "its own broadcasts are asked for at once"
     );
 }
@@ -110,7 +110,7 @@ fn what_a_neighbour_is_given_is_bounded_however_often_it_comes_anew() {
     let mut uploaded = 0;
     for _ in 0..100 {
         casts.down(Mono(MS), &id(1), &Known(u8::MAX));
-        casts.up(Mono(MS), id(1));
+        casts.up(id(1));
         casts.receive(Mono(MS), id(1), RelayFrame::Pull { of, from: 0, count: 60 }, &Known(u8::MAX));
         let content = std::iter::from_fn(|| casts.next_content(Mono(MS), &id(1)));
         uploaded += content.map(|frame| frame.encode().len() as u64).sum::<u64>();

@@ -208,7 +208,7 @@ impl Net {
         self.sent += 1;
         self.links.insert((a.min(b), a.max(b)), self.sent);
         for (from, to) in [(a, b), (b, a)] {
-            self.ends.get_mut(&from).expect("there").casts.up(self.now, id(to));
+            self.ends.get_mut(&from).expect("there").casts.up(id(to));
         }
         self.settle();
     }

@@ -1,0 +1,127 @@
+//! The token bucket behind every rate limit of the core and the transport.
+//!
+//! ```
+//! use core::time::Duration;
+//! use ifrit_core::{rate_limit::{RateLimit, TokenBucket}, time::Mono};
+//!
+//! let (limit, start) = (RateLimit::every(2, Duration::from_secs(1)), Mono(0));
+//! let mut bucket = TokenBucket::default();
+//! assert!(bucket.try_take(limit, start) && bucket.try_take(limit, start));
+//! assert!(!bucket.try_take(limit, start));
+//! assert_eq!(bucket.ready_at(1, limit), start + Duration::from_secs(1));
+//! ```
+
+use crate::time::Mono;
+use core::time::Duration;
+
+/// The capacity and refill rate of a [`TokenBucket`]. A token is whatever is limited: a byte, a note, a handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RateLimit {
+    /// The capacity, in tokens.
+    pub burst: u64,
+    /// Tokens added per `period`; 0 counts as 1.
+    pub tokens: u64,
+    /// See `tokens`.
+    pub period: Duration,
+}
+
+impl RateLimit {
+    /// `burst` tokens at once, then `tokens` per second.
+    pub const fn per_second(burst: u64, tokens: u64) -> Self {
+        Self { burst, tokens, period: Duration::from_secs(1) }
+    }
+
+    /// `burst` tokens at once, then one per `period`.
+    pub const fn every(burst: u64, period: Duration) -> Self {
+        Self { burst, tokens: 1, period }
+    }
+
+    /// The time in which `tokens` are refilled.
+    fn refill_time(self, tokens: u64) -> Duration {
+        let ns = u128::from(tokens).saturating_mul(self.period.as_nanos()) / u128::from(self.tokens.max(1));
+        Duration::from_nanos(u64::try_from(ns).unwrap_or(u64::MAX))
+    }
+}
+
+/// A token bucket, stored as the time at which it is full again (the generic cell rate algorithm, ITU-T I.371). The
+/// default is full.
+///
+/// The limit is an argument, so a bucket takes 8 bytes, and many buckets can share a limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TokenBucket {
+    full_at: Mono,
+}
+
+impl TokenBucket {
+    /// Takes tokens, even if fewer are available: the debt delays later ones. For costs that are known only afterwards.
+    pub fn take(&mut self, tokens: u64, limit: RateLimit, now: Mono) {
+        self.full_at = self.full_at.max(now) + limit.refill_time(tokens);
+    }
+
+    /// Takes one token if there is one. Returns whether there was.
+    pub fn try_take(&mut self, limit: RateLimit, now: Mono) -> bool {
+        let has_token = self.has(1, limit, now);
+        if has_token {
+            self.take(1, limit, now);
+        }
+        has_token
+    }
+
+    /// Whether this many tokens are available.
+    pub fn has(self, tokens: u64, limit: RateLimit, now: Mono) -> bool {
+        self.ready_at(tokens, limit) <= now
+    }
+
+    /// When this many tokens, at most a burst, are available. It may be in the past.
+    pub fn ready_at(self, tokens: u64, limit: RateLimit) -> Mono {
+        self.full_at - limit.refill_time(limit.burst.saturating_sub(tokens))
+    }
+
+    /// How many tokens are not refilled yet. After [`TokenBucket::take`] that may be more than a burst.
+    pub fn used(self, limit: RateLimit, now: Mono) -> u64 {
+        let used = self.full_at.since(now).as_nanos() * u128::from(limit.tokens.max(1));
+        u64::try_from(used.div_ceil(limit.period.as_nanos().max(1))).unwrap_or(u64::MAX)
+    }
+
+    /// How many tokens are available.
+    pub fn available(self, limit: RateLimit, now: Mono) -> u64 {
+        limit.burst.saturating_sub(self.used(limit, now))
+    }
+
+    /// Whether the bucket is full. Then it equals a new one, and need not be stored.
+    pub fn is_full(self, now: Mono) -> bool {
+        self.full_at <= now
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn r21_nobody_spends_more_than_the_burst_and_its_share() {
+        let limit = RateLimit::per_second(5_000, 20);
+        let (mut bucket, mut spent) = (TokenBucket::default(), 0);
+        let start = Mono(1_000_000_000_000);
+        for second in 0..1_000 {
+            let now = start + Duration::from_secs(second);
+            while bucket.has(1, limit, now) {
+                bucket.take(900, limit, now);
+                spent += 900;
+            }
+        }
+        assert!((25_000..=26_800).contains(&spent), "{spent} bytes in 1000 s at 20 B/s");
+        assert!(!bucket.is_full(start) && bucket.is_full(start + Duration::from_secs(2_000)));
+    }
+
+    #[test]
+    fn debt_delays_the_next_token_and_idle_time_refills_one_burst() {
+        let at = |ms: u64| Mono(ms * 1_000_000);
+        let (limit, mut bucket) = (RateLimit::per_second(50, 1000), TokenBucket::default());
+        bucket.take(80, limit, at(0));
+        assert_eq!((bucket.used(limit, at(0)), bucket.available(limit, at(0))), (80, 0));
+        assert_eq!(bucket.ready_at(1, limit), at(31));
+        assert!(!bucket.try_take(limit, at(30)) && bucket.has(1, limit, at(31)));
+        assert_eq!(bucket.available(limit, at(10_000)), 50);
+    }
+}
