@@ -106,6 +106,7 @@ mod on {
             FailedBody: "R10: after a bad signature the same body is refused with a good one too",
             RefusalBlamed: "R10: accusations that the view refuses count as misbehaviour",
             GarbageSpends: "R12: invalid notes use up the rate limit of their owner and its place in the queue",
+            TwinsUnordered: "R12: of queued notes with one epoch, the one from the highest link gets the token",
             Redials: "R12: dials have no backoff",
             WaitsStay: "R12: a successful handshake does not reset the backoff of dials",
             FirstOfEpoch: "R12: of two notes with one epoch the first is kept, not the one with the lower hash",

@@ -2,7 +2,6 @@
 
 use crate::{
     id::{IdPrefix, MemberId},
-    intake::NoteLimiter,
     limits::{CERTIFICATE_NEWS, PAGE},
     membership::{Ix, Membership},
     records::{accusation::Accusation, note::Note},
@@ -112,14 +111,12 @@ pub(crate) fn summaries<'a>(
     ids.into_iter().filter_map(|id| members.ix(id)).map(|ix| summary(members, ix)).collect()
 }
 
-/// A request for everything about a member that is newer than what is held. A note that waits for its owner's limit
-/// (R12) counts as held.
-pub(crate) fn want_newer(members: &Membership, notes: &NoteLimiter, ix: Ix) -> Want {
+/// A request for everything about a member that is newer than what is held. Queued notes (R12) do not count: they are
+/// unverified, so a forged one would suppress the request.
+pub(crate) fn want_newer(members: &Membership, ix: Ix) -> Want {
     let peer = members.peer(ix);
-    let id = &peer.certificate.id;
-    let waiting = notes.newest(id).filter(|(epoch, _)| *epoch > peer.note.epoch());
-    let (epoch, hash) = waiting.unwrap_or_else(|| (peer.note.epoch(), *peer.note.hash()));
-    let [a, b, c, d, e, f, g, h, ..] = hash;
+    let (id, epoch) = (&peer.certificate.id, peer.note.epoch());
+    let [a, b, c, d, e, f, g, h, ..] = *peer.note.hash();
     let accusations = members.valid_accusations(ix).map(|accusation| held(accusation.hash())).collect();
     Want {
         id: id.prefix(),

@@ -34,7 +34,7 @@ impl Inquiries {
     }
 
     pub(crate) fn poll(&mut self, detector: &Detector, asker: &mut Asker<'_>, now: Mono) {
-        let Asker { members, notes, out, rng } = asker;
+        let Asker { members, out, rng } = asker;
         if members.suspects().len() == 0 {
             self.next = None;
             return;
@@ -48,7 +48,7 @@ impl Inquiries {
         // If they do not fit one frame, a random part of them is next.
         let skip = rng.below(members.suspects().len().div_ceil(WANT_MAX) as u64) as usize;
         let accused: Vec<Ix> = members.suspects().skip(skip * WANT_MAX).take(WANT_MAX).collect();
-        let newer = |ix: &Ix| Want { accusations: None, ..want_newer(members, notes, *ix) };
+        let newer = |ix: &Ix| Want { accusations: None, ..want_newer(members, *ix) };
         let wants: Vec<Want> = accused.iter().map(newer).collect();
         // Each accused member is asked only for its own note: when many crash at once, most of them do not answer.
         for (ix, want) in accused.iter().zip(&wants) {

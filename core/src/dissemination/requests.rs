@@ -4,7 +4,6 @@ use super::frames::{summary, want_newer};
 use crate::{
     api::event::Lane,
     id::{IdPrefix, MemberId},
-    intake::NoteLimiter,
     limits::{ANNOUNCE_MAX, ASKED_MAX, PULLS_MAX, WANT_MAX, WANTS_WAITING},
     links::Outbox,
     membership::Membership,
@@ -213,7 +212,7 @@ impl Requests {
     /// would hide what a third one has.
     fn ask_another(&mut self, pending: Pending, asker: Asker<'_>, now: Mono) {
         planted!(StallHides => return);
-        let Asker { members, notes, out, rng } = asker;
+        let Asker { members, out, rng } = asker;
         let mut others = pending.others;
         others.retain(|other, shown| out.is_connected(other) && !has_come(&pending.want, *shown, members));
         if others.is_empty() {
@@ -224,7 +223,7 @@ impl Requests {
         let Some(from) = others.keys().nth(at).copied() else { return };
         others.remove(&from);
         let want = match members.ix_by_prefix(&pending.want.id) {
-            Some(ix) => want_newer(members, notes, ix),
+            Some(ix) => want_newer(members, ix),
             None => pending.want,
         };
         self.peers.entry(from).or_default().asked += 1;
@@ -275,13 +274,12 @@ impl Requests {
 #[derive(Debug)]
 pub(crate) struct Asker<'a> {
     pub(crate) members: &'a Membership,
-    pub(crate) notes: &'a NoteLimiter,
     pub(crate) out: &'a mut Outbox,
     pub(crate) rng: &'a mut Rng,
 }
 
 impl Asker<'_> {
     fn reborrow(&mut self) -> Asker<'_> {
-        Asker { members: self.members, notes: self.notes, out: self.out, rng: self.rng }
+        Asker { members: self.members, out: self.out, rng: self.rng }
     }
 }

@@ -4,6 +4,8 @@ use crate::{
     id::MemberId,
     limits::{INBOX_BYTES_MAX, QUEUE_PER_LINK, RECORD_MAX},
     membership::Membership,
+    params::NetworkParams,
+    records::accusation::Accusation,
     time::Mono,
     wire::Bundle,
 };
@@ -57,13 +59,29 @@ pub(crate) fn is_too_large(bundles: &[Bundle<'_>], rings: u8) -> bool {
     bundles.iter().any(|bundle| bundle.accusations.len() > usize::from(rings) || is_long(bundle))
 }
 
-/// How many bundles, from the front, are accepted from a peer that is no ring neighbour and was not asked: its own
-/// records, and accusations of `me` with the records on which they depend, which come before them.
-pub(crate) fn accepted(bundles: &[Bundle<'_>], from: &MemberId, me: &MemberId) -> usize {
-    let own = bundles.iter().take_while(|bundle| bundle.id == *from).count();
-    planted!(StrangersRefused => return own);
-    let accuses_me = |bundle: &Bundle<'_>| bundle.id == *me && !bundle.accusations.is_empty();
-    own.max(bundles.iter().rposition(accuses_me).map_or(0, |last| last + 1))
+/// Selects what is accepted from a peer that is no ring neighbour and was not asked: its own records, accusations of `me`,
+/// and, if the accusation is of the current epoch, the records of its accuser and of the members that it is over.
+pub(crate) fn stranger_filter<'a>(
+    bundles: &[Bundle<'_>],
+    (from, me): (MemberId, MemberId),
+    members: &'a Membership,
+    network: &NetworkParams,
+) -> impl Fn(&Bundle<'_>) -> bool + use<'a> {
+    let epoch = members.by_id(&me).map_or(0, |own| own.note.epoch());
+    let first = bundles.iter().find(|bundle| bundle.id == me).and_then(|bundle| bundle.accusations.first());
+    let current =
+        first.and_then(|bytes| Accusation::parse(bytes, network).ok()).filter(|it| it.epoch >= epoch);
+    move |bundle| {
+        planted!(StrangersRefused => return bundle.id == from);
+        let depends = |it: &Accusation| {
+            bundle.id == it.accuser || members.is_closer(it.ring, &me, &bundle.id, &it.accuser)
+        };
+        if bundle.id == me {
+            !bundle.accusations.is_empty()
+        } else {
+            bundle.id == from || current.as_ref().is_some_and(depends)
+        }
+    }
 }
 
 /// R11: the order in which records are checked: notes of accused members, accusations of this one, other notes, other accusations.
@@ -243,6 +261,29 @@ mod tests {
         assert_eq!(inbox.bytes, 200);
         assert_eq!(inbox.pop().map(|queued| queued.id), Some(MemberId([2; 32])), "the most important first");
         assert!(inbox.pop().is_some() && inbox.is_empty() && inbox.bytes == 0);
+    }
+
+    #[test]
+    fn r13_stranger_may_send_only_what_a_current_accusation_depends_on() {
+        let network = network(RINGS);
+        let members = world(&network);
+        let [near, accuser, beyond, from, ..] = before(&members, 0, 0)[..] else { panic!("six others") };
+        let accepted = |epoch| {
+            let accusation = accuse(&network, accuser, 0, 0, epoch);
+            let note =
+                |of| Bundle { id: id(of), certificate: None, note: Some(&[1]), accusations: Vec::new() };
+            let of_me =
+                Bundle { accusations: alloc::vec![accusation.signed().bytes()], note: None, ..note(0) };
+            let bundles = [note(from), note(beyond), note(near), note(accuser), of_me];
+            let is_accepted = stranger_filter(&bundles, (id(from), id(0)), &members, &network);
+            bundles
+                .iter()
+                .filter(|bundle| is_accepted(bundle))
+                .map(|bundle| bundle.id.0[0])
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(accepted(1), [from, near, accuser, 0]);
+        assert_eq!(accepted(0), [from, 0], "a stale accusation carries nothing else");
     }
 
     #[test]

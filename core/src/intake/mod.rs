@@ -11,7 +11,7 @@
 mod inbox;
 mod note_limiter;
 
-pub(crate) use inbox::{Inboxes, PendingBundle, accepted, is_too_large};
+pub(crate) use inbox::{Inboxes, PendingBundle, is_too_large, stranger_filter};
 pub(crate) use note_limiter::NoteLimiter;
 
 use crate::{
@@ -32,7 +32,7 @@ use crate::{
     wire::Want,
 };
 use alloc::sync::Arc;
-use note_limiter::NoPlace;
+use note_limiter::{NotQueued, Precedence};
 
 /// Why a record is not accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -190,11 +190,13 @@ impl Intake<'_> {
         let is_free = self.members.is_last_will(&note) && self.notes.is_will_free(&id, now);
         if !is_urgent && !is_free && !self.notes.has_token(&id, limit, now) {
             mark!(R12Waits);
-            return Err(match self.notes.wait(from, bundle.without_accusations(), note.epoch()) {
-                Ok(()) => Refusal::Waits,
-                Err(NoPlace::Lower) => Refusal::Duplicate,
-                Err(NoPlace::Full) => Refusal::Refused,
-            });
+            return Err(
+                match self.notes.enqueue(from, bundle.without_accusations(), Precedence::of(&note)) {
+                    Ok(()) => Refusal::Waits,
+                    Err(NotQueued::Superseded) => Refusal::Duplicate,
+                    Err(NotQueued::Full) => Refusal::Refused,
+                },
+            );
         }
         if !self.trust.verify(&certificate.key(), note.signed()) {
             return Err(Refusal::Misbehaviour(Misbehaviour::BadSignature));

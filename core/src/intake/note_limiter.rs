@@ -1,33 +1,56 @@
-//! Limits how often a member's notes are accepted (R12). Notes above the limit wait here.
+//! Rate limit for the notes of each member (R12). Notes above the limit are queued here, unverified.
+//!
+//! The proof in `membership::verdict` relies on one property: **a queued note, or one that supersedes it, is processed
+//! within one refill, whatever other peers send.** Each link has its own slot for each owner, the note with the highest
+//! [`Precedence`] gets the next token, and an invalid signature costs none.
 
 use super::PendingBundle;
 use crate::{
-    crypto::{Hash, Signed},
+    crypto::Hash,
     id::MemberId,
+    id_map::IdMap,
     limits::{NOTE_BUCKET, RING_BACK_MIN, WAITING_NOTES_MAX, WILL_EVERY, WILL_FREE_EVERY, WILLS_AT_ONCE},
     rate_limit::{RateLimit, TokenBucket},
+    records::note::Note,
     time::Mono,
 };
-use alloc::{collections::BTreeMap, vec::Vec};
-use core::ops::Bound;
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use core::{cmp::Reverse, ops::Bound};
 
 const WILLS: RateLimit = RateLimit::every(WILLS_AT_ONCE as u64, WILL_EVERY);
 
-/// Why a note cannot wait.
+/// Of two notes of one owner, the greater one supersedes the other: the higher epoch, then the lower hash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Precedence(u64, Reverse<Hash>);
+
+impl Precedence {
+    pub(crate) fn of(note: &Note) -> Self {
+        planted!(TwinsUnordered => return Self(note.epoch(), Reverse([0; 32])));
+        Self(note.epoch(), Reverse(*note.hash()))
+    }
+}
+
+/// Why a note is not queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NoPlace {
-    /// One with the same or a higher epoch waits already, from the same link.
-    Lower,
-    /// Too many wait.
+pub(crate) enum NotQueued {
+    /// The same link has queued this note, or one that supersedes it.
+    Superseded,
+    /// The queue is full, and this link has the most notes in it.
     Full,
 }
 
-/// R12: a bucket of tokens for each member, and the notes that wait for a token: the highest epoch for each link.
+/// R12: a bucket of tokens for each member, and the notes that wait for a token: the best one from each link.
 #[derive(Debug, Default)]
 pub(crate) struct NoteLimiter {
     /// Full buckets are dropped.
     buckets: BTreeMap<MemberId, TokenBucket>,
-    notes: BTreeMap<(MemberId, MemberId), (u64, PendingBundle)>,
+    /// By owner and link.
+    notes: BTreeMap<(MemberId, MemberId), (Precedence, PendingBundle)>,
+    /// The owners of the notes that each link has queued.
+    by_link: IdMap<BTreeSet<MemberId>>,
     /// The notes with a flag of each member (R7). Full budgets are dropped.
     flagged: BTreeMap<MemberId, TokenBucket>,
     /// When full buckets were last dropped.
@@ -104,24 +127,44 @@ impl NoteLimiter {
         self.swept = now;
     }
 
-    /// Keeps a note until there is a token, unless one with the same or a higher epoch waits from this link.
-    pub(crate) fn wait(&mut self, from: MemberId, queued: PendingBundle, epoch: u64) -> Result<(), NoPlace> {
-        let key = (queued.id, planted!(GarbageSpends => queued.id, else from));
-        if self.notes.get(&key).is_some_and(|(held, _)| *held >= epoch) {
-            return Err(NoPlace::Lower);
+    /// Queues a note until its owner has a token. If the queue is full, evicts a note of the link that has queued the most,
+    /// so no peer can take another one's share.
+    pub(crate) fn enqueue(
+        &mut self,
+        from: MemberId,
+        bundle: PendingBundle,
+        precedence: Precedence,
+    ) -> Result<(), NotQueued> {
+        let (owner, link) = (bundle.id, planted!(GarbageSpends => bundle.id, else from));
+        match self.notes.get(&(owner, link)) {
+            Some((queued, _)) if *queued >= precedence => return Err(NotQueued::Superseded),
+            None if self.notes.len() >= WAITING_NOTES_MAX => self.evict_for(&link)?,
+            Some(_) | None => {}
         }
-        if self.notes.len() >= WAITING_NOTES_MAX && !self.notes.contains_key(&key) {
-            return Err(NoPlace::Full);
-        }
-        self.notes.insert(key, (epoch, queued));
+        self.notes.insert((owner, link), (precedence, bundle));
+        self.by_link.get_or_insert_with(link, BTreeSet::new).insert(owner);
         Ok(())
     }
 
-    /// A waiting note whose owner has a token again: of the owner's notes, the one with the highest epoch.
+    fn evict_for(&mut self, link: &MemberId) -> Result<(), NotQueued> {
+        let own = self.by_link.get(link).map_or(0, BTreeSet::len);
+        let fullest = self.by_link.iter().max_by_key(|(_, owners)| owners.len());
+        let (link, owners) = fullest.filter(|(_, owners)| owners.len() > own + 1).ok_or(NotQueued::Full)?;
+        let key = (*owners.first().ok_or(NotQueued::Full)?, *link);
+        self.remove(key);
+        Ok(())
+    }
+
+    fn remove(&mut self, (owner, link): (MemberId, MemberId)) -> Option<(MemberId, PendingBundle)> {
+        self.by_link.get_mut(&link)?.remove(&owner);
+        self.notes.remove(&(owner, link)).map(|(_, bundle)| (link, bundle))
+    }
+
+    /// The best queued note of an owner that has a token again, and its link.
     pub(crate) fn pop_due(&mut self, limit: RateLimit, now: Mono) -> Option<(MemberId, PendingBundle)> {
         let owner = self.owners().find(|owner| self.has_token(owner, limit, now))?;
-        let key = self.about(&owner).max_by_key(|(_, (epoch, _))| *epoch).map(|(key, _)| *key)?;
-        self.notes.remove(&key).map(|(_, queued)| (key.1, queued))
+        let (_, key) = self.about(&owner).max()?;
+        self.remove(key)
     }
 
     /// The owners of waiting notes, each once. This jumps from owner to owner: it is called every turn, and there may
@@ -135,25 +178,17 @@ impl NoteLimiter {
         })
     }
 
-    /// Epoch and hash of the newest waiting note of a member.
-    pub(crate) fn newest(&self, owner: &MemberId) -> Option<(u64, Hash)> {
-        let (epoch, queued) = self.about(owner).map(|(_, note)| note).max_by_key(|(epoch, _)| *epoch)?;
-        let signed = Signed::from_bytes(queued.note.as_deref()?)?;
-        Some((*epoch, signed.hash()))
+    /// Precedence and key of each queued note of an owner.
+    fn about(&self, owner: &MemberId) -> impl Iterator<Item = (Precedence, (MemberId, MemberId))> {
+        let notes = self.notes.range((*owner, MemberId([0; 32]))..=(*owner, MemberId([255; 32])));
+        notes.map(|(key, (precedence, _))| (*precedence, *key))
     }
 
-    fn about(
-        &self,
-        owner: &MemberId,
-    ) -> impl Iterator<Item = (&(MemberId, MemberId), &(u64, PendingBundle))> {
-        self.notes.range((*owner, MemberId([0; 32]))..=(*owner, MemberId([255; 32])))
-    }
-
+    /// All queued notes of an owner, the best first.
     pub(crate) fn take_about(&mut self, owner: &MemberId) -> Vec<(MemberId, PendingBundle)> {
-        let keys: Vec<_> = self.about(owner).map(|(key, _)| *key).collect();
-        keys.into_iter()
-            .filter_map(|key| self.notes.remove(&key).map(|(_, queued)| (key.1, queued)))
-            .collect()
+        let mut keys: Vec<_> = self.about(owner).collect();
+        keys.sort_unstable();
+        keys.into_iter().rev().filter_map(|(_, key)| self.remove(key)).collect()
     }
 
     /// When the first waiting note may be processed.
@@ -162,7 +197,9 @@ impl NoteLimiter {
     }
 
     pub(crate) fn on_link_down(&mut self, from: &MemberId) {
-        self.notes.retain(|(_, link), _| link != from);
+        for owner in self.by_link.remove(from).unwrap_or_default() {
+            self.notes.remove(&(owner, *from));
+        }
     }
 }
 
@@ -187,6 +224,57 @@ mod tests {
         assert_eq!(accepted, [0, 1, 2, 3, 400, 800, 1_200]);
         assert!(notes.is_frequent(&owner, at(1_600)), "its notes are announced, not pushed (R7)");
         assert!(!notes.is_frequent(&owner, at(2_800)), "until it was quiet for four refills");
+    }
+
+    const OWNER: MemberId = MemberId([7; 32]);
+    const LIMIT: RateLimit = RateLimit::every(4, Duration::from_millis(400));
+
+    /// Notes by rising precedence: three with one epoch, and a forged one with a higher epoch.
+    const NOTES: [Precedence; 4] = [
+        Precedence(1, Reverse([3; 32])),
+        Precedence(1, Reverse([2; 32])),
+        Precedence(1, Reverse([1; 32])),
+        Precedence(2, Reverse([9; 32])),
+    ];
+    const FORGED: u8 = 3;
+
+    /// Each of three links queues any of the notes: all sequences of five.
+    #[test]
+    fn r12_next_token_goes_to_the_best_valid_note_in_all_small_cases() {
+        let sends: Vec<(u8, u8)> = (0..3).flat_map(|link| (0..4).map(move |note| (link, note))).collect();
+        for case in 0..sends.len().pow(5) {
+            let mut limiter = NoteLimiter::default();
+            (0..4).for_each(|_| limiter.spend(OWNER, LIMIT, Mono(0)));
+            let sent: Vec<(u8, u8)> =
+                (0..5).map(|at| sends[case / sends.len().pow(at) % sends.len()]).collect();
+            for (link, note) in &sent {
+                let bundle = PendingBundle::of_note(OWNER, &[*note], Mono(0));
+                limiter.enqueue(MemberId([*link; 32]), bundle, NOTES[usize::from(*note)]).ok();
+            }
+            let due = limiter.next(LIMIT).expect("a note is queued");
+            assert_eq!(due, Mono(0) + LIMIT.period);
+            assert!(limiter.pop_due(LIMIT, Mono(due.0 - 1)).is_none());
+            // A forged note ends its link and costs no token.
+            let popped = core::iter::from_fn(|| limiter.pop_due(LIMIT, due));
+            let first = popped.filter_map(|(_, bundle)| Some(bundle.note?[0])).find(|note| *note != FORGED);
+            let from_correct = sent.iter().filter(|(link, _)| !sent.contains(&(*link, FORGED)));
+            assert_eq!(first, from_correct.map(|(_, note)| *note).max(), "{sent:?}");
+        }
+    }
+
+    #[test]
+    fn r12_links_that_fill_the_queue_do_not_displace_another_link() {
+        let mut limiter = NoteLimiter::default();
+        let mut enqueue = |link: u8, number: usize| {
+            let mut owner = OWNER;
+            owner.0[..8].copy_from_slice(&(number as u64).to_le_bytes());
+            limiter.enqueue(MemberId([link; 32]), PendingBundle::of_note(owner, &[], Mono(0)), NOTES[0])
+        };
+        (0..WAITING_NOTES_MAX).for_each(|number| _ = enqueue(1, number));
+        assert!((0..100).all(|number| enqueue(2, number).is_ok()));
+        assert_eq!(enqueue(1, WAITING_NOTES_MAX), Err(NotQueued::Full));
+        limiter.on_link_down(&MemberId([1; 32]));
+        assert_eq!(limiter.len(), 100);
     }
 
     #[test]

@@ -34,7 +34,7 @@ impl Member {
         let unpacked = unpack(bytes).ok_or(FrameError::Malformed);
         match unpacked.as_deref().map_err(|error| *error).and_then(Frame::decode) {
             Ok(Frame::Hello(hello)) => self.on_hello(from, hello, now.mono),
-            Ok(Frame::Records(bundles)) => self.on_records(from, &bundles, now.mono),
+            Ok(Frame::Records(bundles)) => self.on_records(from, bundles, now.mono),
             Ok(Frame::Announce(summaries)) => self.on_announce(from, &summaries, now.mono),
             Ok(Frame::Redirect(summaries)) => self.on_referral(from, lane, &summaries),
             Ok(Frame::Want(wants)) => self.on_want(from, lane, &wants, now.mono),
@@ -189,7 +189,7 @@ impl Member {
         for theirs in summaries.iter().filter(|theirs| theirs.id != me) {
             let want = match self.membership.ix_by_prefix(&theirs.id) {
                 Some(ix) if summary(&self.membership, ix) == *theirs => continue,
-                Some(ix) => want_newer(&self.membership, &self.notes, ix),
+                Some(ix) => want_newer(&self.membership, ix),
                 None => Want::stranger(theirs.id, true),
             };
             self.want(from, want, Some(theirs.leaf));
@@ -211,7 +211,7 @@ impl Member {
             && !self.own.must_answer(&self.membership, now)
         {
             mark!(R7AskedAfter);
-            let want = want_newer(&self.membership, &self.notes, self.my_ix);
+            let want = want_newer(&self.membership, self.my_ix);
             self.out.send(from, Lane::Urgent, Frame::Want(alloc::vec![want]).encode());
         }
         let purpose = if lane == Lane::Urgent { Purpose::Urgent } else { Purpose::Other };
@@ -236,8 +236,8 @@ impl Member {
 
     /// `from` has sent records of a member, or says that it has none that are new.
     pub(super) fn on_answered(&mut self, id: &IdPrefix, from: &MemberId, is_news: bool, now: Mono) {
-        let Self { membership: members, notes, out, rng, .. } = self;
-        let asker = Asker { members, notes, out, rng };
+        let Self { membership: members, out, rng, .. } = self;
+        let asker = Asker { members, out, rng };
         let was_asked = self.requests.on_answer(id, from, is_news, asker, now);
         if was_asked && !self.bootstrap.has_joined() && self.requests.is_idle(from) {
             self.bootstrap.wake(now); // this may have been the last missing record
@@ -248,8 +248,8 @@ impl Member {
 
     pub(super) fn poll_dissemination(&mut self, now: Mono) {
         self.announcements.poll(&self.membership, now);
-        let Self { membership: members, notes, out, rng, .. } = self;
-        let mut asker = Asker { members, notes, out, rng };
+        let Self { membership: members, out, rng, .. } = self;
+        let mut asker = Asker { members, out, rng };
         for peer in self.requests.poll(&mut asker, now) {
             self.sync.on_unanswered(&peer);
         }
@@ -327,7 +327,7 @@ impl Member {
                     if differences.lacked.binary_search(id).is_ok() {
                         continue;
                     }
-                    want_newer(&self.membership, &self.notes, ix)
+                    want_newer(&self.membership, ix)
                 }
                 None => Want::stranger(id.prefix(), true),
             };

@@ -9,7 +9,7 @@ use crate::{
     },
     dissemination::frames::{self, want_newer},
     id::MemberId,
-    intake::{Intake, NewNote, PendingBundle, Refusal, accepted, is_too_large},
+    intake::{Intake, NewNote, PendingBundle, Refusal, is_too_large, stranger_filter},
     limits::RECORD_MAX,
     membership::Adopted,
     rebuttal::Reaction,
@@ -18,7 +18,7 @@ use crate::{
     time::{Mono, Now},
     wire::Bundle,
 };
-use alloc::sync::Arc;
+use alloc::{sync::Arc, vec::Vec};
 
 macro_rules! intake {
     ($member:ident, $now:expr) => {
@@ -35,17 +35,21 @@ macro_rules! intake {
 
 impl Member {
     /// Queues records until there is time to check their signatures (R11).
-    pub(super) fn on_records(&mut self, from: MemberId, bundles: &[Bundle<'_>], now: Mono) {
-        if is_too_large(bundles, self.trust.network().rings) {
+    pub(super) fn on_records(&mut self, from: MemberId, mut bundles: Vec<Bundle<'_>>, now: Mono) {
+        if is_too_large(&bundles, self.trust.network().rings) {
             return self.on_misbehaviour(from, Misbehaviour::TooLarge, now);
         }
         let is_welcome = self.detector.is_neighbour(&from)
             || !self.bootstrap.has_joined()
             || self.requests.is_asked(&from)
             || self.sync.is_running(&from);
-        let accepted = if is_welcome { bundles.len() } else { accepted(bundles, &from, &self.me) };
-        self.inboxes.put(from, &bundles[..accepted], &self.me, &self.membership, now);
-        if accepted < bundles.len() {
+        let received = bundles.len();
+        if !is_welcome {
+            let filter = stranger_filter(&bundles, (from, self.me), &self.membership, self.trust.network());
+            bundles.retain(filter);
+        }
+        self.inboxes.put(from, &bundles, &self.me, &self.membership, now);
+        if bundles.len() < received {
             self.referrals.refer(from, &self.membership, &mut self.out, now);
         }
     }
@@ -162,7 +166,7 @@ impl Member {
                 self.handshakes.show_own_note(from, &self.membership, &mut self.out, now);
             }
             Refusal::Needs(want) => self.want(from, want, None),
-            Refusal::NeedsNewer(ix) => self.want(from, want_newer(&self.membership, &self.notes, ix), None),
+            Refusal::NeedsNewer(ix) => self.want(from, want_newer(&self.membership, ix), None),
             Refusal::Misbehaviour(kind) => {
                 mark!(R10Blamed);
                 self.on_misbehaviour(from, kind, now);

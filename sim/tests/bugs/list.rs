@@ -12,6 +12,7 @@ pub(crate) const SCENARIOS: &[(Bug, &[&str])] = &[
     (Bug::TimerSurvives, &["generated:1"]),
     (Bug::AgesStand, &["../../scenarios/two-faced.toml"]),
     (Bug::DatesDecide, &["../../scenarios/fresh-face.toml"]),
+    (Bug::TwinsUnordered, &["../../scenarios/twin-jam.toml"]),
     (Bug::OwnDelta, &["generated:21"]),
     (Bug::FloodSetsBack, &["flood.toml"]),
     (Bug::NoDuty, &["half.toml", "generated:8"]),

@@ -18,6 +18,18 @@ fn equivocator() {
     assert!(world.run_until_condition(s(10), agree).is_some(), "views differ for ever:\n{}", world.explain());
 }
 
+/// R12: the victim gets the note that counts, although a superseded one is repeated to it.
+#[test]
+fn twin_jammer() {
+    let (mut world, victim) = (converged(), 2);
+    let attackers = [-1, -2].map(|step| world.along(0, victim, step));
+    corrupt(&mut world, "twin-jammer", &attackers, "");
+    world.run_for(s(20));
+    unharmed(&world);
+    assert!(told(&world, |notice| matches!(notice, Notification::Equivocation { .. })) > 14);
+    assert!(attackers.into_iter().any(|near| world.all_see(near, State::Degraded)), "{}", world.explain());
+}
+
 #[test]
 fn epoch_pumper() {
     for params in ["", "flap = true", "leap = 1000000000000000000"] {

@@ -35,6 +35,7 @@ mod stale_note_replayer;
 mod stalling_announcer;
 mod sybil;
 mod traffic_maker;
+mod twin_jammer;
 mod two_faced;
 
 use super::Strategy;
@@ -75,6 +76,7 @@ pub const STRATEGIES: &[Strategy] = &[
     stalling_announcer::STRATEGY,
     sybil::STRATEGY,
     traffic_maker::STRATEGY,
+    twin_jammer::STRATEGY,
     two_faced::STRATEGY,
 ];
 
