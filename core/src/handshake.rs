@@ -294,7 +294,7 @@ mod tests {
     fn r3_a_peer_that_is_down_is_told_so_once_per_delta_and_then_why() {
         let (mut members, mut handshakes, mut out) = link_to_accused();
         let delta = members.delta();
-        let down = now(1).mono + members.params().answer_time;
+        let down = members.next_timer().expect("it is accused");
         members.on_timeout(ix(&members, PEER), down);
         let mut answer = |at| {
             handshakes.show_down(id(PEER), &members, &mut out, at);

@@ -388,6 +388,9 @@ pub struct Params {
     pub answer_time: Duration,
     /// Δ.
     pub delta: Duration,
+    /// The time within which any note that one correct member has accepted reaches all of them, even if its owner keeps
+    /// their rate limits exhausted (R12): Δ/2 for each hop.
+    pub note_spread: Duration,
     /// k.
     pub rings: u8,
     /// t.
@@ -435,6 +438,7 @@ impl Params {
             patience,
             answer_time,
             delta,
+            note_spread: delta / 2 * hops(network.members).max(2),
             rings: network.rings,
             tolerance: network.tolerance(),
             byzantine_ppm: network.byzantine_ppm,

@@ -84,6 +84,7 @@ mod on {
             DownUntold: "R3: a member that is down is not notified",
             TimerSurvives: "R4: a rebuttal does not end the accusations and their timer",
             AgesStand: "R4: accusations over a member keep their age when that member signs a new note",
+            AgesAtOnce: "R4: accusations age while rate limits may still delay the notes on which they depend",
             FireFirst: "R4: a timer fires before received records about its member are processed",
             OwnDelta: "R4: a member derives delta from its own round trips",
             FloodSetsBack: "R4: a flooding link can reduce ages without limit",

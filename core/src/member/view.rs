@@ -134,7 +134,7 @@ pub struct HeldAccusation {
     pub accusation: Arc<Accusation>,
     /// Whether it is valid now (R1).
     pub valid: bool,
-    /// The start of its age (R4); `None` while that does not count.
+    /// The start of its age (R4), which may be in the future; `None` while that does not count.
     pub since: Option<Mono>,
 }
 
@@ -393,7 +393,10 @@ impl View<'_> {
             id: peer.note.id(),
             state: self.standing(ix),
             cause: peer.note.cause(),
-            since: members.suspected_since(ix).unwrap_or_else(|| members.standing_since(ix)),
+            since: members
+                .suspected_since(ix)
+                .unwrap_or_else(|| members.standing_since(ix))
+                .min(self.0.now.mono),
             epoch: peer.note.epoch(),
             mask: peer.note.mask(),
             addrs: peer.note.addrs(),

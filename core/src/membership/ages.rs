@@ -4,7 +4,7 @@
 //! the oldest accusation of a member reaches the answer time, [`Membership::on_timeout`] puts the member down. Time in
 //! which this member could not have received an answer does not count.
 
-use super::{Ix, Membership, Standing, Suspicion};
+use super::{Ix, Membership, Slot, Standing, Suspicion};
 use crate::{
     api::action::Notification,
     params::{NetworkParams, Params},
@@ -14,6 +14,17 @@ use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
 impl Membership {
+    /// R4: the earliest start of an accusation's age. Rate limits (R12) may delay what follows a recent note:
+    /// * After a note of the accused, its next one waits for Δ/2, and accusations of it are announced, not pushed.
+    /// * A note of a member that the accusation is over may wait at every hop to the accused, and so may a newer one on
+    ///   the way back.
+    pub(super) fn earliest_age_start(&self, accused: Ix, slot: &Slot) -> Mono {
+        let own = self.roster[accused].note_since + self.params.delta;
+        planted!(AgesAtOnce => return Mono(0));
+        let over = self.between_slot(accused, slot).map(|ix| self.roster[ix].note_since).max();
+        over.map_or(own, |latest| own.max(latest + self.params.note_spread * 2))
+    }
+
     /// Updates a member's timer after its accusations changed.
     pub(super) fn update_timer(&mut self, ix: Ix) {
         let Some(suspicion) = self.suspicions.get(&ix) else { return };
@@ -114,7 +125,7 @@ impl Membership {
         Some(suspicion)
     }
 
-    /// Since when a live member has had a valid accusation.
+    /// The start of the age of a live member's oldest valid accusation. It may be in the future.
     pub(crate) fn suspected_since(&self, ix: Ix) -> Option<Mono> {
         let suspicion = self.suspicion(ix).filter(|_| self.suspects.contains(&ix))?;
         suspicion.oldest().and_then(|slot| slot.since)
@@ -152,7 +163,7 @@ impl Membership {
         for suspicion in self.suspicions.values_mut().filter(|suspicion| suspicion.rank.is_none()) {
             for slot in &mut suspicion.slots {
                 let by = by(&mut slot.waited);
-                slot.since = slot.since.map(|since| (since + by).min(now));
+                slot.since = slot.since.map(|since| (since + by).min(now.max(since)));
             }
         }
         self.update_all_timers();
@@ -168,7 +179,7 @@ impl Membership {
     pub(crate) fn change_patience(&mut self, network: &NetworkParams, now: Mono) {
         let (old, new) = (self.params, Params::derive(network));
         let (delta, answer_time) = (old.delta.min(new.delta), old.answer_time.max(new.answer_time));
-        self.params = Params { delta, answer_time, ..new };
+        self.params = Params { delta, answer_time, note_spread: old.note_spread.max(new.note_spread), ..new };
         self.settles = Some((now + answer_time * 2, new));
         self.update_all_timers();
     }

@@ -7,6 +7,9 @@ use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use core::time::Duration;
 use proptest::prelude::*;
 
+/// A time in ms from which on the first notes delay the age of no accusation.
+const SETTLED: u64 = 10_000;
+
 /// One record as it may reach a view.
 #[derive(Clone, Debug)]
 enum Record {
@@ -195,16 +198,16 @@ fn r1_a_merely_accused_member_is_not_skipped() {
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
     let (near, far) = (chain[0], chain[1]);
-    state.accuse(accuse(&network, far, near, 0, 1), now(1).mono);
+    state.accuse(accuse(&network, far, near, 0, 1), now(SETTLED + 1).mono);
     assert!(state.is_suspected(ix(&state, near)));
     // Parked: held and pushed, but neither valid nor hashed.
     let root = state.rehash();
-    state.accuse(accuse(&network, far, 0, 0, 1), now(1).mono);
+    state.accuse(accuse(&network, far, 0, 0, 1), now(SETTLED + 1).mono);
     assert!(!state.is_suspected(ix(&state, 0)));
     assert_eq!(state.rehash(), root);
     assert_eq!(state.pushes.len(), 2);
     // It becomes valid when the member between is down.
-    let later = now(1 + 2 * half(&network));
+    let later = now(SETTLED + 1 + 2 * half(&network));
     fire_all(&mut state, later);
     assert!(!state.is_live(ix(&state, near)));
     assert!(state.is_suspected(ix(&state, 0)));
@@ -216,18 +219,28 @@ fn r4_a_member_goes_down_after_the_answer_time_and_not_before() {
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
     let answer = 2 * half(&network);
-    state.accuse(accuse(&network, near, 0, 0, 1), now(10).mono);
-    fire_all(&mut state, now(10 + answer - 1));
+    state.accuse(accuse(&network, near, 0, 0, 1), now(SETTLED + 10).mono);
+    fire_all(&mut state, now(SETTLED + 10 + answer - 1));
     assert!(state.is_live(ix(&state, 0)));
-    state.reduce_ages(Duration::from_millis(50), now(10 + answer - 1).mono);
-    fire_all(&mut state, now(10 + answer));
+    state.reduce_ages(Duration::from_millis(50), now(SETTLED + 10 + answer - 1).mono);
+    fire_all(&mut state, now(SETTLED + 10 + answer));
     assert!(state.is_live(ix(&state, 0)), "set back");
-    fire_all(&mut state, now(60 + answer));
+    fire_all(&mut state, now(SETTLED + 60 + answer));
     assert!(!state.is_live(ix(&state, 0)));
     // A newer note brings it back at once.
-    state.apply_note(certificate(0), note(&network, 0, 2, &[], false), now(61 + answer));
+    state.apply_note(certificate(0), note(&network, 0, 2, &[], false), now(SETTLED + 61 + answer));
     assert!(state.is_live(ix(&state, 0)));
     assert_eq!(state.next_timer(), None);
+}
+
+/// Otherwise a pause that begins while the accused waits for its rate limit would have less than the patience.
+#[test]
+fn r4_accusation_ages_from_delta_after_the_last_note() {
+    let network = network(RINGS);
+    let mut state = world(&network);
+    state.accuse(accuse(&network, before(&state, 0, 0)[0], 0, 0, 1), now(10).mono);
+    state.reduce_ages(Duration::from_millis(5), now(20).mono);
+    assert_eq!(state.next_timer(), Some(now(0).mono + state.delta() + state.params.answer_time));
 }
 
 /// Otherwise a peer that keeps this member busy keeps the crashed alive.
@@ -272,7 +285,10 @@ fn r4_an_age_begins_anew_when_a_member_that_it_reaches_over_speaks_again() {
         fire_all(&mut state, now(10 + round * half));
     }
     assert!(state.is_live(ix(&state, 0)) && state.is_suspected(ix(&state, 0)));
-    fire_all(&mut state, now(10 + 21 * half));
+    let spread = 2 * state.params.note_spread.as_millis() as u64;
+    fire_all(&mut state, now(9 + 21 * half + spread));
+    assert!(state.is_live(ix(&state, 0)), "its note may still be on its way");
+    fire_all(&mut state, now(10 + 21 * half + spread));
     assert!(!state.is_live(ix(&state, 0)), "now it was silent for an answer time");
 }
 
@@ -293,18 +309,18 @@ fn r4_an_age_begins_anew_with_all_that_it_rests_on() {
         .expect("seven members");
     let (far, farther) = (before(&state, middle, 0)[1], before(&state, victim, ring)[1]);
     state.apply_note(certificate(liar), note(&network, liar, 2, &[], true), now(5));
-    state.accuse(accuse(&network, far, middle, 0, 1), now(6).mono);
-    fire_all(&mut state, now(6 + 2 * half));
-    state.accuse(accuse(&network, farther, victim, ring, 1), now(7 + 2 * half).mono);
+    state.accuse(accuse(&network, far, middle, 0, 1), now(SETTLED + 6).mono);
+    fire_all(&mut state, now(SETTLED + 6 + 2 * half));
+    state.accuse(accuse(&network, farther, victim, ring, 1), now(SETTLED + 7 + 2 * half).mono);
     assert!(!state.is_live(ix(&state, middle)) && state.is_suspected(ix(&state, victim)));
-    state.apply_note(certificate(liar), note(&network, liar, 3, &[], true), now(6 + 4 * half));
-    fire_all(&mut state, now(7 + 4 * half));
+    state.apply_note(certificate(liar), note(&network, liar, 3, &[], true), now(SETTLED + 6 + 4 * half));
+    fire_all(&mut state, now(SETTLED + 7 + 4 * half));
     assert!(!state.is_live(ix(&state, middle)), "it stays down, and nobody is told otherwise");
     assert!(
         state.is_live(ix(&state, victim)),
         "what is held against this one rests on the liar's last word, too"
     );
-    fire_all(&mut state, now(6 + 6 * half));
+    fire_all(&mut state, now(2 * SETTLED + 6 + 6 * half));
     assert!(!state.is_live(ix(&state, victim)));
 }
 
@@ -335,13 +351,13 @@ fn r6_a_down_member_without_support_is_held_and_then_returns() {
     for is_healing in [false, true] {
         let mut state = world(&network);
         let chain = before(&state, 0, 0);
-        state.accuse(accuse(&network, chain[1], chain[0], 0, 1), now(1).mono);
-        fire_all(&mut state, now(1 + 2 * half));
-        state.accuse(accuse(&network, chain[1], 0, 0, 1), now(2 + 2 * half).mono);
-        fire_all(&mut state, now(2 + 4 * half));
+        state.accuse(accuse(&network, chain[1], chain[0], 0, 1), now(SETTLED + 1).mono);
+        fire_all(&mut state, now(SETTLED + 1 + 2 * half));
+        state.accuse(accuse(&network, chain[1], 0, 0, 1), now(SETTLED + 2 + 2 * half).mono);
+        fire_all(&mut state, now(SETTLED + 2 + 4 * half));
         assert!(!state.is_live(ix(&state, 0)));
         // The member between returns, so the accusation is over a live member now.
-        let back = now(3 + 4 * half);
+        let back = now(SETTLED + 3 + 4 * half);
         if is_healing {
             state.on_reconnected(back.mono);
         }
@@ -376,10 +392,10 @@ fn r2_a_leave_at_an_equal_epoch_counts_before_and_after_the_timer() {
     let (mut late, mut early) = (world(&network), world(&network));
     let near = before(&late, 0, 0)[0];
     late.apply_note(certificate(0), stays, now(5));
-    late.accuse(accuse(&network, near, 0, 0, 2), now(10).mono);
-    fire_all(&mut late, now(20 + 2 * half(&network)));
+    late.accuse(accuse(&network, near, 0, 0, 2), now(SETTLED + 10).mono);
+    fire_all(&mut late, now(SETTLED + 20 + 2 * half(&network)));
     assert!(!late.is_live(ix(&late, 0)));
-    let end = now(30 + 2 * half(&network));
+    let end = now(SETTLED + 30 + 2 * half(&network));
     late.apply_note(certificate(0), Arc::clone(&leaves), end);
     early.apply_note(certificate(0), leaves, end);
     assert_eq!(late.standing(ix(&late, 0)), super::Standing::Left);
@@ -393,11 +409,11 @@ fn r6_ages_run_over_a_held_member_once_it_has_left() {
     let chain = before(&state, 0, 0);
     let half = half(&network);
     // chain[0] goes down by an accusation over chain[1], and is quarantined when chain[1] is back.
-    state.accuse(accuse(&network, chain[2], chain[1], 0, 1), now(1).mono);
-    fire_all(&mut state, now(1 + 2 * half));
-    state.accuse(accuse(&network, chain[2], chain[0], 0, 1), now(2 + 2 * half).mono);
-    fire_all(&mut state, now(2 + 4 * half));
-    let back = now(3 + 4 * half);
+    state.accuse(accuse(&network, chain[2], chain[1], 0, 1), now(SETTLED + 1).mono);
+    fire_all(&mut state, now(SETTLED + 1 + 2 * half));
+    state.accuse(accuse(&network, chain[2], chain[0], 0, 1), now(SETTLED + 2 + 2 * half).mono);
+    fire_all(&mut state, now(SETTLED + 2 + 4 * half));
+    let back = now(SETTLED + 3 + 4 * half);
     state.apply_note(certificate(chain[1]), note(&network, chain[1], 2, &[], false), back);
     assert!(state.suspicion(ix(&state, chain[0])).is_some_and(|case| case.quarantined_until.is_some()));
     // An accusation over it is valid, but does not age. When it leaves, the accusation ages.

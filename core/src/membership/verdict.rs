@@ -14,25 +14,28 @@
 //!   twice that is left of a lease, its owner's accusations do not age, and the accused answers accusations over the
 //!   owner.
 //!
-//! *Claim*: a correct member v that is connected does not go down at a correct member A. *Assumptions*: a record that a
-//! correct member holds, or a newer one of its owner, is everywhere within Δ/2. If it waits for its owner's note limit
-//! (R12), that takes Δ/2 more; these waits run in parallel, because all members received the owner's last note at about
-//! the same time. And v answers within Δ/2 (R3).
+//! *Claim*: a correct member v that is connected does not go down at a correct member A. *Assumptions*: without rate
+//! limits, a record that a correct member holds, or a newer one of its owner, is everywhere within Δ/2. PROTOCOL.md ("The
+//! delay budget") lists what each limit adds. Only the note limit (R12) adds more than a few milliseconds: a note of a
+//! Byzantine member may wait Δ/2 at every hop, so it is everywhere within S
+//! ([`Params::note_spread`](crate::params::Params::note_spread)). The simulator's invariant `spread` checks both times.
 //!
 //! *Proof*: suppose that v goes down at A at time T, by an accusation of accuser L. W is the answer time, at least 2Δ.
-//! Since T - W, nothing on which the accusation depends has changed at A.
-//! 1. At T - W + Δ, v has had each of these records, or a newer one. It has had no newer one: that would have reached A
-//!    by T, and would have ended the accusation or restarted its age.
+//! Since T - W, nothing on which the accusation depends has changed at A. A has had the notes of the members between L
+//! and v since T - W - 2S (`earliest_age_start`).
+//! 1. At T - W - S, v has had each of these notes, or a newer one. It has had no newer one by T - S: that would have
+//!    reached A by T, and would have restarted the age. So the accusations spread unhindered, and v has them at T - W + Δ.
 //! 2. So v has seen what A sees. Take a member m between L and v. If m is down at A, it was accused by T - 2W, and v
 //!    has known that for W. So at v, m is not live either, or it is suspected and v's timer is only behind A's, or an
 //!    accusation of m has been parked for long, because the same is true for the members that this one is over. Or m
 //!    expires soon. v also knows L, whose lease does not end soon. R3 answers in all these cases, and for 2W after
-//!    them.
-//! 3. v signs the answer by T - Δ/2, and it is at A by T. A processes it before the timer fires (R4), and it ends the
-//!    accusation. ∎
+//!    them, or for S if that is longer: so long may a note that ends them be on its way to A.
+//! 3. v's last note is at least Δ old at T - W, so v may sign at once. Its notes are Δ/2 apart, so they wait nowhere. The
+//!    answer is at A by T. A processes it before the timer fires (R4), and it ends the accusation. ∎
 //!
-//! *Pauses*: v may stand still for the network's patience, which is W without the time of a push. All that was sent to
-//! it meanwhile waits for it. So it answers as soon as it continues, and the answer has the time of a push to reach A.
+//! *Pauses*: v may stand still for the network's patience, which is W without the time of a push, after it has run for Δ.
+//! All that was sent to it meanwhile waits for it, so it answers as soon as it continues. The accusation's way to v and
+//! the answer's way back share the time of a push.
 //!
 //! The proof does not need the limit of t liars directly before v. That limit bounds how often v must answer
 //! ([`rebuttal`](crate::rebuttal)). It also makes sure that v is reported down when it has crashed: on at least one
@@ -287,6 +290,8 @@ impl Membership {
             }
             let valid = self.is_valid(ix, &suspicion.slots[at]);
             let is_ageing = valid && self.is_ageing(ix, &suspicion.slots[at], now);
+            let start = || self.earliest_age_start(ix, &suspicion.slots[at]).max(now);
+            let since = is_ageing.then(|| suspicion.slots[at].since.unwrap_or_else(start));
             let slot = &mut suspicion.slots[at];
             match (slot.valid, valid) {
                 (false, false) => mark!(R2Parked),
@@ -299,8 +304,7 @@ impl Membership {
             if slot.valid && !valid {
                 self.mark_changed(ix); // R6: somebody owes an accusation on that ring again
             }
-            slot.valid = valid;
-            slot.since = is_ageing.then(|| slot.since.unwrap_or(now));
+            (slot.valid, slot.since) = (valid, since);
         }
         let is_valid = suspicion.is_valid();
         if was_valid != is_valid {
@@ -407,7 +411,7 @@ impl Membership {
     pub(crate) fn may_be_down_elsewhere(&self, ix: Ix, now: Mono) -> bool {
         !self.is_live(ix)
             || self.is_in_doubt(ix, now)
-            || now.since(self.last_doubt(ix)) <= self.params.answer_time * 2
+            || now.since(self.last_doubt(ix)) <= (self.params.answer_time * 2).max(self.params.note_spread)
             || self.expires_soon(ix, now)
     }
 }

@@ -13,6 +13,7 @@ pub(crate) const SCENARIOS: &[(Bug, &[&str])] = &[
     (Bug::AgesStand, &["../../scenarios/two-faced.toml"]),
     (Bug::DatesDecide, &["../../scenarios/fresh-face.toml"]),
     (Bug::TwinsUnordered, &["../../scenarios/twin-jam.toml"]),
+    (Bug::AgesAtOnce, &["../../scenarios/pause-after-answer.toml"]),
     (Bug::OwnDelta, &["generated:21"]),
     (Bug::FloodSetsBack, &["flood.toml"]),
     (Bug::NoDuty, &["half.toml", "generated:8"]),
