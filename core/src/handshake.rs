@@ -191,7 +191,7 @@ impl Handshakes {
     }
 
     /// Sends the new note directly to all peers that see this member as down at `epoch`. They may be down here too, and
-    /// pushes skip members that are down. It happens once per note, and needs no quota.
+    /// pushes skip members that are down. It counts against their quotas (R13).
     pub(crate) fn show_note_to_all(
         &self,
         epoch: u64,
@@ -201,7 +201,7 @@ impl Handshakes {
         now: Mono,
     ) {
         let see_down = self.peers.iter().filter(|(_, known)| known.sees_down == epoch);
-        see_down.for_each(|(peer, _)| out.send(*peer, Lane::Urgent, frames::note(members, me, now)));
+        see_down.for_each(|(peer, _)| self.show_note(*peer, me, members, out, now));
     }
 
     /// R15: sends a peer its own newest note, because it has sent an old one and so does not know its last epoch.

@@ -152,6 +152,8 @@ pub const STRANGER_LINKS_MAX: usize = 256;
 pub const FRAME_WORK: u64 = 128;
 /// Work for a signature check: 80 µs, twice what a fast core needs.
 pub const CHECK_WORK: u64 = 4096;
+/// Work for finding a member on a ring, or for passing one: about 300 ns for a hash and a search (R11).
+pub const RING_STEP_WORK: u64 = 16;
 /// Work per second for all peers together: about a quarter of a core (R11).
 pub const WORK_PER_SECOND: u64 = 12 * 1024 * 1024;
 /// Work that one peer may cause at once: 40 ms (R11). Correct ones need no more, even when 100 members join at once

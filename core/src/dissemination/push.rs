@@ -13,8 +13,8 @@ use crate::{
     crypto::Hash,
     detector::Detector,
     id::MemberId,
-    limits::BESIDE_MAX,
-    links::Outbox,
+    limits::{BESIDE_MAX, PAGE},
+    links::{Outbox, Purpose},
     membership::{Ix, Membership},
     records::accusation::Accusation,
     seed::Rng,
@@ -55,10 +55,22 @@ impl Push<'_> {
             let chance = self.rng.below(self.detector.neighbours().len().max(1) as u64);
             let fan_out = self.members.params().fan_out as u64;
             if chance < 2 * fan_out {
-                self.out.send(accused, Lane::Urgent, frames::accusation(self.members, accusation, true, now));
+                self.send_to_accused(accusation, now);
             }
         }
         to.into_iter().for_each(|peer| self.out.send(peer, Lane::Urgent, frame.clone()));
+    }
+
+    /// Sends an accusation to the accused. The certificates that it may lack are most of the frame, and count against its
+    /// quota (R13). The accusation itself is never withheld: R12 limits it to one per note of the accused.
+    pub(crate) fn send_to_accused(&mut self, accusation: &Accusation, now: Mono) {
+        let to = accusation.accused;
+        let has_quota = self.out.quota().left(&to, Purpose::NewComparison, now) > PAGE as u64;
+        let frame = frames::accusation(self.members, accusation, has_quota, now);
+        if has_quota && self.out.is_connected(&to) {
+            self.out.quota().spend(to, frame.len(), now);
+        }
+        self.out.send(to, Lane::Urgent, frame);
     }
 
     /// R7: the `FAN_OUT` members to push a record to: the next ones before and after this member on one ring, and

@@ -12,7 +12,7 @@ use crate::{
     wire::{Frame, Want, pack::pack},
 };
 use alloc::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,
 };
 use core::time::Duration;
@@ -23,6 +23,8 @@ pub(crate) struct Requests {
     /// Peers with something waiting or under way.
     peers: BTreeMap<MemberId, Queue>,
     pending: BTreeMap<IdPrefix, Pending>,
+    /// Pending requests whose peer will not answer. They are listed, because a peer must not be able to cause a scan of all.
+    abandoned: Vec<(MemberId, IdPrefix)>,
     /// When pending requests are looked at again.
     next: Option<Mono>,
     /// Whether there may be something to send: a request was added, or a peer has room for another one.
@@ -35,8 +37,8 @@ pub(crate) struct Requests {
 struct Queue {
     /// Requests that wait until there is room, each with the hash of the records that the peer has, if it sent one.
     waiting: VecDeque<(Want, Option<IdPrefix>)>,
-    /// How many requests were sent and not answered yet.
-    asked: u32,
+    /// The requests that were sent and not answered yet.
+    asked: BTreeSet<IdPrefix>,
 }
 
 #[derive(Debug)]
@@ -99,12 +101,12 @@ impl Requests {
 
     /// Whether no request to this peer was sent or waits.
     pub(crate) fn is_idle(&self, peer: &MemberId) -> bool {
-        self.peers.get(peer).is_none_or(|queue| queue.asked == 0 && queue.waiting.is_empty())
+        self.peers.get(peer).is_none_or(|queue| queue.asked.is_empty() && queue.waiting.is_empty())
     }
 
     /// Whether a request to this peer was not answered yet.
     pub(crate) fn is_asked(&self, peer: &MemberId) -> bool {
-        self.peers.get(peer).is_some_and(|queue| queue.asked > 0)
+        self.peers.get(peer).is_some_and(|queue| !queue.asked.is_empty())
     }
 
     /// Whether this peer has records of an unknown member that were requested from another one, and have not arrived.
@@ -127,7 +129,7 @@ impl Requests {
     }
 
     pub(crate) fn next(&self) -> Option<Mono> {
-        self.next
+        if self.abandoned.is_empty() { self.next } else { Some(Mono(0)) }
     }
 
     /// Sends the requests for which there is room.
@@ -135,10 +137,11 @@ impl Requests {
         if !core::mem::take(&mut self.has_room) {
             return;
         }
-        self.peers.retain(|_, queue| queue.asked > 0 || !queue.waiting.is_empty());
+        self.peers.retain(|_, queue| !queue.asked.is_empty() || !queue.waiting.is_empty());
         self.is_waiting = self.peers.values().any(|queue| !queue.waiting.is_empty());
-        let is_ready =
-            |(_, queue): &(&MemberId, &Queue)| !queue.waiting.is_empty() && queue.asked < ASKED_MAX;
+        let is_ready = |(_, queue): &(&MemberId, &Queue)| {
+            !queue.waiting.is_empty() && queue.asked.len() < ASKED_MAX as usize
+        };
         let ready: Vec<MemberId> = self.peers.iter().filter(is_ready).map(|(id, _)| *id).collect();
         for peer in ready {
             for chunk in self.take_next(peer, members, now).chunks(WANT_MAX) {
@@ -150,7 +153,7 @@ impl Requests {
     fn take_next(&mut self, peer: MemberId, members: &Membership, now: Mono) -> Vec<Want> {
         let mut wants = Vec::new();
         let Some(queue) = self.peers.get_mut(&peer) else { return wants };
-        while queue.asked < ASKED_MAX
+        while queue.asked.len() < ASKED_MAX as usize
             && let Some((want, shown)) = queue.waiting.pop_front()
         {
             if let Some(pending) = self.pending.get_mut(&want.id) {
@@ -163,7 +166,7 @@ impl Requests {
             if self.pending.len() >= PULLS_MAX || has_come(&want, shown, members) {
                 continue;
             }
-            queue.asked += 1;
+            queue.asked.insert(want.id);
             let until = now + patience(members);
             let pending = Pending { from: peer, want: want.clone(), until, others: BTreeMap::new() };
             self.pending.insert(want.id, pending);
@@ -177,11 +180,11 @@ impl Requests {
     }
 
     /// The peer has answered, or is no longer waited for. If it still has a link, it may get the next request.
-    fn settle(&mut self, peer: &MemberId, out: &Outbox) {
+    fn settle(&mut self, peer: &MemberId, id: &IdPrefix, out: &Outbox) {
         self.has_room |= out.is_connected(peer);
         let Some(queue) = self.peers.get_mut(peer) else { return };
-        queue.asked = queue.asked.saturating_sub(1);
-        if queue.asked == 0 && queue.waiting.is_empty() {
+        queue.asked.remove(id);
+        if queue.asked.is_empty() && queue.waiting.is_empty() {
             self.peers.remove(peer);
         }
     }
@@ -199,7 +202,7 @@ impl Requests {
         if self.pending.get(id).is_none_or(|pending| pending.from != *from) {
             return false;
         }
-        self.settle(from, asker.out);
+        self.settle(from, id, asker.out);
         if let Some(pending) = self.pending.remove(id)
             && !is_news
         {
@@ -226,7 +229,7 @@ impl Requests {
             Some(ix) => want_newer(members, ix),
             None => pending.want,
         };
-        self.peers.entry(from).or_default().asked += 1;
+        self.peers.entry(from).or_default().asked.insert(want.id);
         let until = now + patience(members);
         self.pending.insert(want.id, Pending { from, want: want.clone(), until, others });
         self.next = self.next.or_else(|| Some(now + impatience(members)));
@@ -236,6 +239,12 @@ impl Requests {
     /// Gives up on peers that do not answer, and asks others. Returns the peers that did not send what they had listed.
     pub(crate) fn poll(&mut self, asker: &mut Asker<'_>, now: Mono) -> Vec<MemberId> {
         let mut unanswered = Vec::new();
+        for (peer, id) in core::mem::take(&mut self.abandoned) {
+            if self.pending.get(&id).is_some_and(|pending| pending.from == peer) {
+                unanswered.push(peer);
+                self.reassign(&id, asker, now);
+            }
+        }
         if self.next.is_none_or(|at| at > now) {
             return unanswered;
         }
@@ -243,30 +252,28 @@ impl Requests {
         let is_slow = |pending: &Pending| pending.until - patience + impatience <= now;
         let is_over =
             |pending: &Pending| pending.until <= now || !pending.others.is_empty() && is_slow(pending);
-        let over = self.pending.iter().filter(|(_, pending)| is_over(pending)).map(|(id, _)| *id);
-        for id in over.collect::<Vec<_>>() {
-            let Some(pending) = self.pending.remove(&id) else { continue };
-            if pending.until <= now {
-                unanswered.push(pending.from);
-            }
-            self.settle(&pending.from, asker.out);
-            self.ask_another(pending, asker.reborrow(), now);
+        let over = self.pending.iter().filter(|(_, pending)| is_over(pending));
+        for (id, peer, until) in
+            over.map(|(id, pending)| (*id, pending.from, pending.until)).collect::<Vec<_>>()
+        {
+            unanswered.extend((until <= now).then_some(peer));
+            self.reassign(&id, asker, now);
         }
         self.next = (!self.pending.is_empty()).then(|| now + impatience);
         unanswered
     }
 
+    /// Ends a pending request, and repeats it to another peer if there is one.
+    fn reassign(&mut self, id: &IdPrefix, asker: &mut Asker<'_>, now: Mono) {
+        let Some(pending) = self.pending.remove(id) else { return };
+        self.settle(&pending.from, id, asker.out);
+        self.ask_another(pending, asker.reborrow(), now);
+    }
+
     /// A peer has no link or no time: what was requested from it may be requested from others.
     pub(crate) fn give_up_on(&mut self, peer: &MemberId) {
-        if self.peers.remove(peer).is_none() {
-            return;
-        }
-        for pending in self.pending.values_mut().filter(|pending| pending.from == *peer) {
-            pending.until = Mono(0);
-        }
-        if !self.pending.is_empty() {
-            self.next = Some(Mono(0));
-        }
+        let asked = self.peers.remove(peer).unwrap_or_default().asked;
+        self.abandoned.extend(asked.into_iter().map(|id| (*peer, id)));
     }
 }
 
@@ -281,5 +288,31 @@ pub(crate) struct Asker<'a> {
 impl Asker<'_> {
     fn reborrow(&mut self) -> Asker<'_> {
         Asker { members: self.members, out: self.out, rng: self.rng }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        membership::fixture::{RINGS, id, network, world},
+        seed::Seed,
+    };
+
+    #[test]
+    fn r11_giving_up_on_a_peer_does_not_scan_the_requests_to_others() {
+        let (members, mut out, mut rng) = (world(&network(RINGS)), Outbox::default(), Seed([0; 32]).rng());
+        let mut requests = Requests::default();
+        for peer in [1, 2] {
+            out.link_up(id(peer));
+            requests.add(id(peer), || true, Want::stranger([100 + peer; 8], true), None, &members);
+        }
+        requests.flush(&members, &mut out, Mono(0));
+        let scan = requests.next;
+        requests.give_up_on(&id(1));
+        assert_eq!((requests.next(), requests.next), (Some(Mono(0)), scan));
+        let mut asker = Asker { members: &members, out: &mut out, rng: &mut rng };
+        assert_eq!(requests.poll(&mut asker, Mono(1)), [id(1)]);
+        assert_eq!((requests.pending(), requests.next()), (1, scan));
     }
 }

@@ -105,6 +105,11 @@ impl UploadQuota {
             Grant { bytes: (offered.left(now) + bytes as u64).min(SERVED_MIN), until: now + OFFER_TIME };
     }
 
+    /// Whether a peer was granted the whole view within the last hour.
+    pub(crate) fn is_supplied(&self, member: &MemberId, now: Mono) -> bool {
+        self.accounts.get(member).is_some_and(|account| account.supplied.until > now)
+    }
+
     /// A peer may need the whole view from this member. Changes nothing if that was so within the last hour.
     pub(crate) fn supply(&mut self, member: MemberId, now: Mono) {
         let supplied = &mut self.accounts.get_or_insert_with(member, Account::default).supplied;

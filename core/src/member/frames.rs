@@ -11,7 +11,7 @@ use crate::{
         frames::{summaries, summary, want_newer},
     },
     id::{IdPrefix, MemberId},
-    limits::ANNOUNCE_MAX,
+    limits::{ANNOUNCE_MAX, RING_STEP_WORK},
     links::{Out, Purpose, price},
     merkle::{
         Prefix,
@@ -288,9 +288,7 @@ impl Member {
             return self.out.send(from, Lane::Sync, Frame::Tell(self.membership.answer(ask)).encode());
         }
         let delta = self.membership.delta();
-        if self.supplies(&from) {
-            self.out.quota().supply(from, now);
-        }
+        self.grant_supply(from, now);
         // R16: ring neighbours that have been linked for a while are served even if this member is busy.
         let is_settled = self.is_settled(&from, now);
         let purpose = if differs { Purpose::NewComparison } else { Purpose::Other };
@@ -302,11 +300,22 @@ impl Member {
         self.out.upload(from, Lane::Sync, frame, now);
     }
 
-    /// R13: whether a peer may have the whole view: it is a newcomer, or this member is one of its suppliers.
-    fn supplies(&self, peer: &MemberId) -> bool {
-        planted!(SupplyAll => return true);
-        self.bootstrap.joined().is_some_and(|joined| self.membership.is_newcomer(peer, joined, self.now))
-            || self.membership.suppliers(peer).contains(&self.my_ix)
+    /// R13: grants a peer the whole view if it is a newcomer, or if this member is one of its suppliers.
+    fn grant_supply(&mut self, peer: MemberId, now: Mono) {
+        if self.out.quota().is_supplied(&peer, now) {
+            return;
+        }
+        // R11: the search visits each ring, and passes the members that are not live.
+        let passed = self.membership.len().div_ceil(self.membership.live().max(1));
+        let steps = u64::from(self.membership.params().rings) * passed as u64;
+        self.work.charge(peer, steps * RING_STEP_WORK, self.links.len(), now);
+        planted!(SupplyAll => return self.out.quota().supply(peer, now));
+        let is_newcomer = |joined| self.membership.is_newcomer(&peer, joined, self.now);
+        if self.bootstrap.joined().is_some_and(is_newcomer)
+            || self.membership.suppliers(&peer).contains(&self.my_ix)
+        {
+            self.out.quota().supply(peer, now);
+        }
     }
 
     fn on_tell(&mut self, from: MemberId, tell: &Tell, now: Mono) {

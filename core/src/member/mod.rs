@@ -17,7 +17,7 @@ use crate::{
         action::{Action, DisconnectReason, Notification, WaitReason},
         config::{Config, ConfigError, LocalIdentity, PersistedState},
         counters::Counters,
-        event::{Event, Lane, Refused},
+        event::{Event, Refused},
     },
     bootstrap::{Bootstrap, ContactStep, Exchange, Heal, Joined, Remembered},
     clock_check::ClockCheck,
@@ -629,8 +629,7 @@ impl Member {
         // R7: the accuser also sends its accusation to the accused, with all records on which it depends, even if
         // another accuser's is pushed. A member that is down is informed when it answers again.
         if self.membership.is_live(accused) {
-            let frame = framed::accusation(&self.membership, &accusation, true, now.mono);
-            self.out.send(accusation.accused, Lane::Urgent, frame);
+            self.push().send_to_accused(&accusation, now.mono);
         }
         self.announcements.add_later(accusation.accused, self.membership.delta(), now.mono);
     }
