@@ -46,7 +46,10 @@ pub(crate) fn preset(preset: Preset) -> &'static str {
 
 /// What the rings achieve.
 pub(crate) fn tolerates(network: &NetworkParams) -> String {
-    format!("a member is safe while liars watch it on at most {} of them", network.tolerance())
+    format!(
+        "a crash is detected while Byzantine members watch the member on at most {} of them",
+        network.tolerance()
+    )
 }
 
 /// A probability as `1 in N`, with two digits.

@@ -197,26 +197,74 @@ impl NetworkParams {
         self.rings / 2
     }
 
-    /// How many liars the rings tolerate while `members` are alive (R17).
+    /// How many Byzantine members cannot hide a crash while `members` are live, except with probability ε (R17).
     pub fn tolerated_liars(&self, members: u32) -> u32 {
-        tolerated_liars(self.rings, members, f64::from(self.epsilon_ppm) / 1e6)
+        tolerated_liars(members, epsilon(self.epsilon_ppm), |liars| self.risk_with(members, liars))
     }
 
-    /// How many of the expected members may lie at one time (R17): the share for which the rings were chosen, or what
-    /// the rings tolerate if the operator chose them.
+    /// An upper bound on the probability that `liars` of `members` could hide the crash of some correct member (R17).
+    pub fn risk_with(&self, members: u32, liars: u32) -> f64 {
+        risk(self.rings, self.ring_policy().disabled_max(members), members, liars.into(), 0)
+    }
+
+    fn ring_policy(&self) -> RingPolicy {
+        let members = self.members.max(SIZED_FOR_MIN);
+        let is_tolerant = risk(self.rings, self.tolerance(), members, 1.0, 0) <= epsilon(self.epsilon_ppm);
+        RingPolicy { rings: self.rings, epsilon_ppm: is_tolerant.then_some(self.epsilon_ppm) }
+    }
+
+    /// How many of the expected members may lie at one time (R17): the share for which the rings were chosen but at
+    /// least two, as far as the rings tolerate them.
     pub fn liars(&self) -> u32 {
-        self.tolerated_liars(self.members).min(liars(self.members, self.byzantine_ppm) as u32)
+        self.tolerated_liars(self.members)
+            .min((liars(self.members, self.byzantine_ppm) as u32).max(SMALL_CLUSTER_LIARS))
     }
 
-    /// An upper bound on the probability that these liars precede some correct member on more than t rings, at any
+    /// An upper bound on the probability that these liars precede some correct member on all its enabled rings, at any
     /// time until `replaced` members have been replaced by others (R17).
     pub fn risk(&self, replaced: u32) -> f64 {
-        risk(self.rings, self.members, self.liars().into(), replaced)
+        let disabled = self.ring_policy().disabled_max(self.members);
+        risk(self.rings, disabled, self.members, self.liars().into(), replaced)
     }
 }
 
+/// Byzantine members that clusters of five or more tolerate, even if that is more than their share p (R17).
+const SMALL_CLUSTER_LIARS: u32 = 2;
+/// Smaller networks get the rings of this size, and disable fewer of them. To disable t, four members would need 99 rings.
+const SIZED_FOR_MIN: u32 = 7;
+
+/// How many rings a member may disable (R3).
+///
+/// Attackers decide which rings that are: they can provoke rebuttals on the rings of correct monitors too. In a small
+/// cluster they precede a member on up to half of its rings, so disabling t could leave it without a correct monitor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RingPolicy {
+    rings: u8,
+    /// ε; `None` if the operator chose so few rings that they tolerate no Byzantine member.
+    epsilon_ppm: Option<u32>,
+}
+
+impl RingPolicy {
+    fn disabled_max(self, live: u32) -> u8 {
+        let tolerance = self.rings / 2;
+        planted!(SmallClusterDisables => return tolerance);
+        let Some(epsilon_ppm) = self.epsilon_ppm else { return tolerance };
+        // Attackers that declare themselves degraded are not counted in `live`, which errs on the safe side.
+        let is_affordable = |disabled: &u8| {
+            live > 2 * SMALL_CLUSTER_LIARS + 1
+                && risk(self.rings, *disabled, live, SMALL_CLUSTER_LIARS.into(), 0) <= epsilon(epsilon_ppm)
+        };
+        (1..=tolerance).rev().find(is_affordable).unwrap_or(0)
+    }
+}
+
+fn epsilon(ppm: u32) -> f64 {
+    f64::from(ppm) / 1e6
+}
+
 /// The least odd k = 2t + 1 that tolerates `byzantine_ppm` of `members`, and at least one liar: at any one time, the
-/// probability that liars precede some correct member on more than t rings is at most ε.
+/// probability that liars precede some correct member on more than t rings is at most ε. Networks of fewer than seven members
+/// get the rings of seven.
 ///
 /// Only the CA calls it, once. Members read k from the root.
 pub fn rings_for(members: u32, byzantine_ppm: u32, epsilon_ppm: u32) -> Result<u8, ParamsError> {
@@ -229,13 +277,14 @@ pub fn rings_for(members: u32, byzantine_ppm: u32, epsilon_ppm: u32) -> Result<u
     if members == 0 {
         return Err(ParamsError::Zero);
     }
-    let epsilon = f64::from(epsilon_ppm) / 1e6;
+    let (epsilon, sized_for) = (epsilon(epsilon_ppm), members.max(SIZED_FOR_MIN));
+    let risk = |rings: u8, liars| risk(rings, rings / 2, sized_for, liars, 0);
     (1..=RINGS_MAX)
         .step_by(2)
-        .find(|rings| risk(*rings, members, liars(members, byzantine_ppm), 0) <= epsilon)
-        .ok_or_else(|| ParamsError::TooManyLiars {
-            members,
-            most: tolerated_liars(RINGS_MAX, members, epsilon),
+        .find(|rings| risk(*rings, liars(sized_for, byzantine_ppm)) <= epsilon)
+        .ok_or_else(|| {
+            let most = tolerated_liars(sized_for, epsilon, |liars| risk(RINGS_MAX, liars.into()));
+            ParamsError::TooManyLiars { members: sized_for, most }
         })
 }
 
@@ -247,38 +296,38 @@ fn liars(members: u32, byzantine_ppm: u32) -> f64 {
     (f64::from(members) * f64::from(byzantine_ppm) / 1e6).max(1.0)
 }
 
-fn tolerated_liars(rings: u8, members: u32, epsilon: f64) -> u32 {
+fn tolerated_liars(members: u32, epsilon: f64, risk: impl Fn(u32) -> f64) -> u32 {
     let (mut tolerated, mut too_many) = (0, members.max(1));
     while too_many - tolerated > 1 {
         let middle = tolerated + (too_many - tolerated) / 2;
-        let tolerates = risk(rings, members, middle.into(), 0) <= epsilon;
+        let tolerates = risk(middle) <= epsilon;
         *(if tolerates { &mut tolerated } else { &mut too_many }) = middle;
     }
     tolerated
 }
 
-/// [`NetworkParams::risk`] for this number of liars.
+/// [`NetworkParams::risk`] for this number of liars, if members disable up to `disabled` rings.
 ///
 /// Ids are random, so on each ring every other member is equally likely to be the predecessor. Each replacement gives
 /// at most k members a new predecessor where one left, k where one joined, and the newcomer itself has k: 2k + 1
 /// draws.
-fn risk(rings: u8, members: u32, liars: f64, replaced: u32) -> f64 {
+fn risk(rings: u8, disabled: u8, members: u32, liars: f64, replaced: u32) -> f64 {
     let share = liars / f64::from(members.max(2) - 1);
-    if share >= 0.5 {
+    if share > 0.5 {
         return 1.0;
     }
     let draws = f64::from(members) - liars + f64::from(replaced) * (2.0 * f64::from(rings) + 1.0);
-    (draws * binomial_tail(rings, share)).min(1.0)
+    (draws * binomial_tail(rings, share, rings - disabled)).min(1.0)
 }
 
-/// P[Binomial(k, p) > k / 2], with each term computed from the last.
-fn binomial_tail(k: u8, p: f64) -> f64 {
+/// P[Binomial(k, p) ≥ least], with each term computed from the last.
+fn binomial_tail(k: u8, p: f64, least: u8) -> f64 {
     let q = 1.0 - p;
     let mut term = (0..k).fold(1.0, |product, _| product * q);
     let mut tail = 0.0;
     for i in 1..=k {
         term *= f64::from(k - i + 1) / f64::from(i) * (p / q);
-        if i > k / 2 {
+        if i >= least {
             tail += term;
         }
     }
@@ -395,6 +444,7 @@ pub struct Params {
     pub rings: u8,
     /// t.
     pub tolerance: u8,
+    pub(crate) ring_policy: RingPolicy,
     /// p, in parts per million.
     pub byzantine_ppm: u32,
     /// The lease of a note (R9).
@@ -441,6 +491,7 @@ impl Params {
             note_spread: delta / 2 * hops(network.members).max(2),
             rings: network.rings,
             tolerance: network.tolerance(),
+            ring_policy: network.ring_policy(),
             byzantine_ppm: network.byzantine_ppm,
             lease: Duration::from_secs(u64::from(network.lease_s)),
             allowance: Duration::from_secs(u64::from(network.allowance_s)),
@@ -457,6 +508,11 @@ impl Params {
             seed_wait: delta.max(Duration::from_millis(500)),
             gather: times.gather,
         }
+    }
+
+    /// How many rings a member may disable while `live` members are live (R3): t in a large cluster, none up to five.
+    pub fn disabled_rings_max(&self, live: usize) -> u8 {
+        self.ring_policy.disabled_max(u32::try_from(live).unwrap_or(u32::MAX))
     }
 
     /// The time between two pings of a member by its monitor on one ring, with all rings enabled (R5).
@@ -550,12 +606,16 @@ mod tests {
                 let liars = u64::from(members) * u64::from(byzantine_ppm) / 1_000_000;
                 let wish = Wish { members, byzantine_ppm, ..Wish::default() };
                 let network = NetworkParams::new(NetworkId([0; 32]), &wish).expect("possible");
-                assert_eq!(u64::from(network.liars()), liars.max(1), "{members} {byzantine_ppm}");
+                assert_eq!(
+                    u64::from(network.liars()),
+                    liars.max(if members < 5 { 1 } else { 2 }),
+                    "{members} {byzantine_ppm}"
+                );
                 assert!(network.risk(0) <= 1e-3, "{members} {byzantine_ppm}");
             }
         }
         for (members, rings) in
-            [(4, 99), (5, 43), (6, 29), (7, 23), (8, 19), (10, 15), (20, 15), (50, 17), (100, 19)]
+            [(1, 23), (3, 23), (6, 23), (7, 23), (8, 19), (10, 15), (20, 15), (50, 17), (100, 19)]
         {
             assert_eq!(rings_for(members, 100_000, 1_000), Ok(rings), "{members}");
         }
@@ -563,9 +623,7 @@ mod tests {
 
     #[test]
     fn r17_what_no_number_of_rings_tolerates_is_refused_with_what_is_possible() {
-        for (members, byzantine_ppm, most) in
-            [(1, 1, 0), (2, 1, 0), (3, 100_000, 0), (6, 400_000, 1), (1_000, 499_000, 356)]
-        {
+        for (members, byzantine_ppm, most) in [(7, 450_000, 2), (1_000, 499_000, 356)] {
             let refused = Err(ParamsError::TooManyLiars { members, most });
             assert_eq!(rings_for(members, byzantine_ppm, 1_000), refused, "{members}");
         }
@@ -575,11 +633,38 @@ mod tests {
     #[test]
     fn r17_fewer_members_tolerate_fewer_liars() {
         let network = NetworkParams::new(NetworkId([0; 32]), &Wish::default()).expect("defaults");
-        for (members, liars) in
-            [(0, 0), (1, 0), (2, 0), (3, 0), (6, 0), (7, 1), (10, 1), (50, 7), (100, 13), (1_000, 108)]
-        {
+        for (members, liars) in [
+            (0, 0),
+            (1, 0),
+            (2, 0),
+            (3, 1),
+            (4, 1),
+            (5, 2),
+            (6, 2),
+            (10, 2),
+            (50, 7),
+            (100, 13),
+            (1_000, 108),
+        ] {
             assert_eq!(network.tolerated_liars(members), liars, "of {members}");
         }
+    }
+
+    #[test]
+    fn r17_default_network_tolerates_one_attacker_from_three_members_and_two_from_five() {
+        let network = NetworkParams::new(NetworkId([0; 32]), &Wish::default()).expect("defaults");
+        let params = Params::derive(&network);
+        for members in 3..=1_000 {
+            let liars = if members < 5 { 1 } else { 2 };
+            let most = if members <= 5 { 4e-7 } else { 1e-3 };
+            assert!(network.risk_with(members, liars) <= most, "{members}");
+            // Attackers that are degraded lower the count of live members, but never raise the limit.
+            assert!(
+                params.disabled_rings_max(members as usize - 1)
+                    <= params.disabled_rings_max(members as usize)
+            );
+        }
+        assert_eq!([5, 6, 10, 14].map(|live| params.disabled_rings_max(live)), [0, 5, 9, 11]);
     }
 
     /// 1000 members, a tenth of them liars. Each replacement draws new predecessors.

@@ -79,6 +79,7 @@ mod on {
             NoDisabling: "R3: rings are never disabled",
             UnanswerableDisables: "R3: accusations that need no rebuttal disable rings",
             ExtraRing: "R3: t+1 rings may be disabled",
+            SmallClusterDisables: "R3: t rings may be disabled however small the cluster is",
             SlowAnswer: "R3: two rebuttals are at least 4Δ apart",
             RenewalsShared: "R3: all peers that see a member as down share one limit for its new notes",
             DownUntold: "R3: a member that is down is not notified",

@@ -129,7 +129,7 @@ impl Plan {
     /// How many liars the same rings tolerate among fewer members.
     fn while_fewer_are_alive(&self) -> Vec<(u32, u32)> {
         let mut sizes: Vec<u32> = [2, 5, 10, 20, 50, 100].iter().map(|part| self.members / part).collect();
-        sizes.extend([10, 7, 6]);
+        sizes.extend([10, 5, 4, 3]);
         sizes.retain(|size| (3..self.members).contains(size));
         sizes.sort_unstable_by(|a, b| b.cmp(a));
         sizes.dedup();
@@ -175,7 +175,7 @@ impl Plan {
             "bytes_per_member": member_bytes(self.params.rings),
             "memory_bytes": self.memory(),
             "with_other_patience": self.with_other_patience().iter().map(|other| json!({ "patience_ms": other.network.patience_ms, "expected_detection_ms": other.expected().as_millis() as u64, "idle_bytes_per_s": other.idle_bytes().round() as u64 })).collect::<Vec<_>>(),
-            "while_fewer_are_alive": self.while_fewer_are_alive().iter().map(|(members, liars)| json!({ "members": members, "liars": liars })).collect::<Vec<_>>(),
+            "while_fewer_are_alive": self.while_fewer_are_alive().iter().map(|(members, liars)| json!({ "members": members, "liars": liars, "risk": self.network.risk_with(*members, *liars) })).collect::<Vec<_>>(),
         });
         for it in parameters::all(&self.network) {
             plan[it.key] = it.value;
@@ -211,7 +211,7 @@ impl Plan {
             row(
                 "risk",
                 parameters::chance(network.risk(0)),
-                "that too many liars watch one member, at any one time".to_owned(),
+                "that they could hide a crash, at any one time".to_owned(),
             ),
             row(
                 "",
@@ -268,23 +268,27 @@ impl Plan {
                 members.to_string(),
                 "members tolerate".to_owned(),
                 liars.to_string(),
-                format!("liars ({share:.1} %)"),
+                format!("Byzantine ({share:.1} %)"),
+                format!("risk {}", parameters::chance(self.network.risk_with(members, liars))),
             ]
         });
         let patience = self.with_other_patience().into_iter().map(|other| {
             let known = format!("a crash is known after {}", span(other.expected()));
             [span(other.params.patience), known, format!("{:.0} B/s idle", other.idle_bytes())]
         });
-        [
-            wish,
-            columns(rows.into_iter()),
-            paint(BOLD, "With another --patience"),
-            columns(patience),
-            paint(BOLD, "While fewer members are live"),
-            columns(fewer),
-            paint(DIM, "Traffic and memory are estimates from measurements on Linux, x86-64."),
-        ]
-        .join("\n\n")
+        let accuracy = "Byzantine members cannot remove a correct member (accuracy), at any size. The numbers \
+                        above limit how many cannot hide a crash (completeness).";
+        let fewer = Some(columns(fewer)).filter(|_| !self.while_fewer_are_alive().is_empty());
+        let fewer = fewer.map(|table| [paint(BOLD, "While fewer members are live"), table]);
+        [wish, columns(rows.into_iter()), paint(BOLD, "With another --patience"), columns(patience)]
+            .into_iter()
+            .chain(fewer.into_iter().flatten())
+            .chain([
+                accuracy.to_owned(),
+                paint(DIM, "Traffic and memory are estimates from measurements on Linux, x86-64."),
+            ])
+            .collect::<Vec<_>>()
+            .join("\n\n")
     }
 }
 
@@ -318,7 +322,8 @@ mod tests {
         let json = plan.json();
         assert_eq!((&json["rings"], &json["tolerance"]), (&json!(23), &json!(11)));
         assert_eq!(json["liars"], json!(100));
-        assert_eq!(json["while_fewer_are_alive"][0], json!({ "members": 500, "liars": 57 }));
+        let half = &json["while_fewer_are_alive"][0];
+        assert_eq!((&half["members"], &half["liars"]), (&json!(500), &json!(57)));
         assert_eq!(json["detection_bound_ms"], json!(plan.params.detection.as_millis() as u64));
         assert!(json["expected_detection_ms"].as_u64() < json["detection_bound_ms"].as_u64());
         // What the table in `tests/BENCHMARKS.md` has: measured, not computed.
@@ -350,13 +355,14 @@ mod tests {
 
     #[test]
     fn a_small_network_tolerates_the_requested_liars() {
-        for (members, byzantine, liars) in [(10, 100_000, 1), (20, 200_000, 4), (4, 10_000, 1)] {
+        for (members, byzantine, liars) in
+            [(10, 100_000, 2), (20, 200_000, 4), (5, 100_000, 2), (4, 10_000, 1), (3, 100_000, 1)]
+        {
             let plan = plan(members, byzantine, None, Preset::Lan).expect("possible");
             assert_eq!(plan.json()["liars"], json!(liars), "{members}");
         }
-        let refused =
-            plan(3, 100_000, None, Preset::Lan).expect_err("two correct members and a liar").to_string();
-        assert!(refused.contains("of 3 members at most 0 may lie"), "{refused}");
+        let text = |members| plan(members, 100_000, None, Preset::Lan).expect("possible").text();
+        assert!(text(5).contains("members tolerate") && !text(3).contains("While fewer"));
     }
 
     #[test]

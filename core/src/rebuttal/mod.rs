@@ -341,6 +341,7 @@ impl LocalNote {
             mark!(R3RingBack);
             self.rings.switch_on(at);
         }
+        self.rings.enforce_limit(members);
         for accusation in &answered {
             self.rings.on_answered(accusation, &self.me, members, now.mono);
         }

@@ -1,7 +1,8 @@
 //! Which rings this member switches off (R3).
 //!
 //! A valid accusation switches off its ring. So do two accusations within 10 min that are not valid. At most t rings
-//! are off. If there are t already, the new one takes the place of the one that has been off for longest without a
+//! are off, and fewer while the cluster is small ([`Params::disabled_rings_max`](crate::params::Params::disabled_rings_max)).
+//! At that limit, the new one takes the place of the one that has been off for longest without a
 //! valid accusation. If all of them had a valid one, it takes the place of the one that has been off for longest, but
 //! only if the new one has a valid accusation too.
 //!
@@ -60,8 +61,18 @@ impl RingSwitches {
 
     /// The ring that comes back now, by its place among those that are off.
     pub(super) fn due(&self, me: &MemberId, members: &Membership, now: Mono) -> Option<usize> {
+        if !self.off.is_empty() && self.off.len() > limit(members) {
+            return Some(0);
+        }
         let has_changed = |off: &Off| off.is_first && predecessor(members, off.ring, me) != off.predecessor;
         self.off.iter().position(|off| off.until <= now || has_changed(off))
+    }
+
+    /// Enables the rings that the cluster has become too small for.
+    pub(super) fn enforce_limit(&mut self, members: &Membership) {
+        while !self.off.is_empty() && self.off.len() > limit(members) {
+            self.switch_on(0);
+        }
     }
 
     pub(super) fn switch_on(&mut self, at: usize) {
@@ -99,7 +110,7 @@ impl RingSwitches {
         now: Mono,
     ) {
         planted!(NoDisabling => return);
-        if !self.make_room(is_proved, usize::from(members.params().tolerance)) {
+        if !self.make_room(is_proved, limit(members)) {
             return;
         }
         let relapses = self.relapses.entry(ring).or_insert(0);
@@ -112,9 +123,8 @@ impl RingSwitches {
         self.off.push(Off { ring, is_proved, is_first, predecessor, until: now + wait });
     }
 
-    /// Makes room for one more ring to be off. Returns whether that is possible: never with t = 0.
-    fn make_room(&mut self, is_proved: bool, tolerance: usize) -> bool {
-        let most = planted!(ExtraRing => tolerance + 1, else tolerance);
+    /// Makes room for one more ring to be off. Returns whether that is possible: never if `most` is 0.
+    fn make_room(&mut self, is_proved: bool, most: usize) -> bool {
         if self.off.len() < most {
             return true;
         }
@@ -125,6 +135,13 @@ impl RingSwitches {
         self.switch_on(at);
         true
     }
+}
+
+/// How many rings may be off.
+fn limit(members: &Membership) -> usize {
+    let most = usize::from(members.params().disabled_rings_max(members.live()));
+    planted!(ExtraRing => return most + 1);
+    most
 }
 
 fn predecessor(members: &Membership, ring: u8, me: &MemberId) -> Option<MemberId> {

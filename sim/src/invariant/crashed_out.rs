@@ -2,7 +2,8 @@
 //! not come back (R5, R6, R14). A revocation counts only on sides of a partition that have the CA's list.
 //!
 //! The bound needs one healthy monitor that stays. If all monitors crashed too, stood still or were replaced by
-//! newcomers, the next ones start from the beginning, and so does the time.
+//! newcomers, the next ones start from the beginning, and so does the time. Byzantine monitors on all enabled rings are
+//! no such excuse, unless there are more Byzantine members than the cluster tolerates.
 
 use super::{Findings, Invariant, overdue::Overdue, ring_order::RingOrder};
 use crate::snapshot::{MemberFacts, Snapshot};
@@ -51,7 +52,7 @@ fn is_gone(fact: &MemberFacts) -> bool {
 }
 
 /// Whether one healthy member has been the subject's monitor during the last bound, on a ring that is enabled in
-/// the observer's view.
+/// the observer's view, or the protocol should have left it such a monitor.
 fn is_watched(order: &RingOrder, snapshot: &Snapshot<'_>, observer: usize, subject: usize) -> bool {
     let (facts, now) = (&snapshot.truth.facts, snapshot.now());
     let is_recent = |at: Mono| now.since(at) <= snapshot.bound();
@@ -66,7 +67,12 @@ fn is_watched(order: &RingOrder, snapshot: &Snapshot<'_>, observer: usize, subje
             && !is_recent(fact.paused)
     };
     let held = snapshot.view(observer).and_then(|view| view.member(&snapshot.world.id(subject)));
-    held.is_none_or(|held| {
-        held.mask.rings().any(|ring| order.before(ring, subject).find(was_there).is_some_and(stayed))
-    })
+    let Some(held) = held else { return true };
+    let monitors = || held.mask.rings().filter_map(|ring| order.before(ring, subject).find(was_there));
+    let is_tolerated = || {
+        let present = (0..facts.len()).filter(|member| *member == subject || was_there(member));
+        let attackers = present.clone().filter(|member| !facts[*member].correct).count();
+        attackers <= snapshot.world.pki().params().tolerated_liars(present.count() as u32) as usize
+    };
+    monitors().any(stayed) || monitors().all(|monitor| !facts[monitor].correct) && is_tolerated()
 }

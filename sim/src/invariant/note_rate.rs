@@ -3,8 +3,8 @@
 //! accusations in ten minutes: two on each ring of each correct member, the second of which disables the
 //! ring.
 //!
-//! It does not judge runs in which a correct member has more than t Byzantine ones directly before it: such a
-//! member may have to answer for ever (R17).
+//! It does not judge runs in which a correct member has Byzantine predecessors on more rings than it may disable:
+//! such a member may have to answer for ever (R17).
 
 use super::{Findings, Invariant, ring_order::RingOrder};
 use crate::snapshot::Snapshot;
@@ -67,12 +67,14 @@ impl Invariant for NoteRate {
     }
 }
 
-/// Whether no correct member has more than t Byzantine ones directly before it.
+/// Whether each correct member may disable all rings on which a Byzantine member is directly before it.
 pub(super) fn are_rings_kept(snapshot: &Snapshot<'_>) -> bool {
     let mut ring_order = RingOrder::default();
     ring_order.fill(snapshot);
     let mut correct = (0..snapshot.world.len()).filter(|member| snapshot.truth.facts[*member].correct);
     correct.all(|member| {
-        ring_order.liars_before(snapshot, member).len() <= usize::from(snapshot.params.tolerance)
+        let live = snapshot.view(member).map_or(usize::MAX, |view| view.live());
+        ring_order.liars_before(snapshot, member).len()
+            <= usize::from(snapshot.params.disabled_rings_max(live))
     })
 }

@@ -64,9 +64,6 @@ pub struct Credentials {
     pub scalar: [u8; 32],
 }
 
-/// The number of rings in networks that are too small to tolerate a Byzantine member.
-const FEW_RINGS: u8 = 11;
-
 impl Pki {
     /// The network that `wish` asks for. Everything random in it follows from `rng`.
     ///
@@ -76,10 +73,7 @@ impl Pki {
         let key = P256Signer::from_scalar(&scalar(rng, CA)).expect("cleared to be below the order");
         let network = NetworkId(rng.bytes(Decision::Identity, CA, 1));
         let before = Wall(WALL_START.0 - 24 * 3600 * 1000);
-        // With fewer than four members, no number of rings follows from the wish.
-        let rings = wish.rings.or_else(|| (wish.members < 4).then_some(FEW_RINGS));
-        let wish = Wish { rings, ..*wish };
-        let authority = Authority::create(key, network, &wish, before, WALL_START + VALIDITY);
+        let authority = Authority::create(key, network, wish, before, WALL_START + VALIDITY);
         let authority = authority.expect("a possible network");
         let next = P256Signer::from_scalar(&scalar(rng, CA - 1)).expect("cleared to be below the order");
         let cas = [authority.root().key, next.public_key()];

@@ -103,7 +103,8 @@ fn most_liars(members: u64, rings: u64) -> u64 {
 }
 
 /// Strategies that came later than the first random stream.
-const LATER: &[&str] = &["freezer", "fresh-face", "late-answerer", "outcast", "twin-jammer", "two-faced"];
+const LATER: &[&str] =
+    &["freezer", "fresh-face", "late-answerer", "outcast", "ring-stripper", "twin-jammer", "two-faced"];
 
 /// One of six scenarios gets something more: new certificates, or a clock that jumps by less than the
 /// allowance. Every second one with room for an adversary gets one of the later strategies. Returns how many

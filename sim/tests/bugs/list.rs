@@ -14,6 +14,7 @@ pub(crate) const SCENARIOS: &[(Bug, &[&str])] = &[
     (Bug::DatesDecide, &["../../scenarios/fresh-face.toml"]),
     (Bug::TwinsUnordered, &["../../scenarios/twin-jam.toml"]),
     (Bug::AgesAtOnce, &["../../scenarios/pause-after-answer.toml"]),
+    (Bug::SmallClusterDisables, &["../../scenarios/ring-stripper.toml"]),
     (Bug::OwnDelta, &["generated:21"]),
     (Bug::FloodSetsBack, &["flood.toml"]),
     (Bug::NoDuty, &["half.toml", "generated:8"]),

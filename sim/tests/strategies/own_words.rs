@@ -30,6 +30,17 @@ fn twin_jammer() {
     assert!(attackers.into_iter().any(|near| world.all_see(near, State::Degraded)), "{}", world.explain());
 }
 
+/// R3: the victim rebuts, but three members cannot afford to disable a ring.
+#[test]
+fn ring_stripper() {
+    let mut world = ifrit_sim::World::converged(ifrit_sim::Setup::new(3, 1).rings(23));
+    corrupt(&mut world, "ring-stripper", &[0], "");
+    world.run_for(s(10));
+    assert!(world.member(1).counters().rebuttals > 2);
+    assert_eq!(world.own_mask(1).unwrap().count(), 23);
+    notices_a_crash(&mut world, 1);
+}
+
 #[test]
 fn epoch_pumper() {
     for params in ["", "flap = true", "leap = 1000000000000000000"] {

@@ -33,7 +33,7 @@ Examples:
 
 All members share these parameters. Later, you can change only --cert-lifetime, and --patience with `ifrit ca \
 rotate`. The defaults are \
-fine for a first try. With 6 members or fewer they tolerate no liar.
+fine for a first try. They tolerate one Byzantine member of 3, and two of 5.
 
 On every ring, one other member watches a member. A member is safe while fewer than half of these are \
 liars. `ca init` takes the smallest number of rings for which this fails with a probability of at most \

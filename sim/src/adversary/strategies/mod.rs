@@ -29,6 +29,7 @@ mod outcast;
 mod patience_trainer;
 mod rebuttal_suppressor;
 mod reflector;
+mod ring_stripper;
 mod signature_racer;
 mod slow_acker;
 mod stale_note_replayer;
@@ -70,6 +71,7 @@ pub const STRATEGIES: &[Strategy] = &[
     patience_trainer::STRATEGY,
     rebuttal_suppressor::STRATEGY,
     reflector::STRATEGY,
+    ring_stripper::STRATEGY,
     signature_racer::STRATEGY,
     slow_acker::STRATEGY,
     stale_note_replayer::STRATEGY,

@@ -1,0 +1,70 @@
+//! Gets a victim to disable the rings of its correct monitors, and then hides its crash. It declares itself degraded, and
+//! keeps the correct members accused, so that the victim must rebut accusations over them. It never accuses the victim
+//! validly, and signs a note every second, which restarts the age of all accusations over it (R4).
+//!
+//! *Gain*: in a small cluster no enabled ring has a correct member directly before the victim. *Stopped by*: a member
+//! disables only as many rings as the size of the cluster affords (R3).
+
+use crate::{
+    adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
+    wire::Bundle,
+    world::interceptor::{AdversaryCtx, Interceptor, Message},
+};
+use core::time::Duration;
+use ifrit_core::id::MemberId;
+
+pub(super) const STRATEGY: Strategy = Strategy { name: "ring-stripper", params: PARAMS, make };
+
+const PARAMS: &[Param] = &[("victim", "1", "the number of the member whose crash it wants to hide")];
+const ROUND: Duration = Duration::from_millis(250);
+const ROUNDS_PER_NOTE: u64 = 4;
+
+fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
+    let victim =
+        input.ids.get(input.number(PARAMS, "victim")? as usize).ok_or("victim: there is no such member")?;
+    let (ids, colluders) = (input.ids.to_vec(), input.colluder_ids());
+    Ok(Box::new(RingStripper { victim: *victim, ids, colluders, rings: None, round: 0 }))
+}
+
+#[derive(Debug)]
+struct RingStripper {
+    victim: MemberId,
+    ids: Vec<MemberId>,
+    colluders: Vec<MemberId>,
+    /// The rings on which a correct member is directly before the victim.
+    rings: Option<Vec<u8>>,
+    round: u64,
+}
+
+impl Interceptor for RingStripper {
+    fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
+        ctx.send_without_own_accusations(to, message) && ctx.send_without_own_note(to, message)
+    }
+
+    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+        !ctx.has_own_note(message)
+    }
+
+    fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
+        ctx.wake_at(ctx.now.mono + ROUND);
+        self.round += 1;
+        if self.round % ROUNDS_PER_NOTE == 1 {
+            let note = ctx.note(|note| (note.epoch, note.degraded) = (note.epoch + 100 * self.round, true));
+            let bundle = note.map(|note| Bundle::of(ctx.id).note(&note));
+            ctx.send_records_to_all(bundle.as_slice(), &[]);
+        }
+        let Self { victim, ids, colluders, rings, .. } = self;
+        let rings = rings.get_or_insert_with(|| {
+            let map = RingMap::new(ids.clone(), ctx.params);
+            let is_correct = |ring: &u8| map.before(*ring, victim).is_some_and(|id| !colluders.contains(&id));
+            (0..map.k()).filter(is_correct).collect()
+        });
+        let others = ctx.neighbours().into_iter().filter(|id| id != victim && !colluders.contains(id));
+        let mut bundles: Vec<Bundle> = others.filter_map(|id| ctx.accusations_of(id)).collect();
+        let accusations = rings.iter().filter_map(|ring| ctx.accuse(*victim, *ring));
+        let of_victim =
+            accusations.fold(Bundle::of(*victim), |bundle, accusation| bundle.accusation(&accusation));
+        bundles.extend(Some(of_victim).filter(|bundle| !bundle.is_empty()));
+        ctx.send_records_to_all(&bundles, &[]);
+    }
+}
