@@ -70,6 +70,21 @@ pub const DIALS_AHEAD: usize = 2;
 pub const MISSES_MAX: u32 = 16;
 /// Missed pings per watched member for which a late pong still counts (R5): as many as can precede an accusation.
 pub const LATE_PONGS_MAX: usize = MISSES_MAX as usize;
+/// The longest delay of accusations under overload decays in this time (R5). On a machine that stalls all the time, that
+/// allows about one false accusation a minute.
+pub const BACKOFF_DECAY: Duration = Duration::from_secs(120);
+/// Other members that a monitor pings before it accuses one (R5). If half of all members pause, nine in ten monitors find
+/// [`WITNESSES_SILENT`] of these silent; if 1 % crash, one in 700.
+pub const WITNESSES: usize = 6;
+/// If this many other watched members are silent too, the cause is probably shared (R5).
+pub const WITNESSES_SILENT: usize = 2;
+/// Witnesses are pinged after this many misses at the latest (R5): one ping in 500 gets there at 20 % packet loss.
+pub const WITNESS_MISSES_MAX: u32 = 6;
+/// If one in this many live members is suspected, and more than [`WITNESSES_SILENT`], the cause is probably shared (R5).
+/// A crash of 1 % stays well below.
+pub const SUSPECTS_SHARE: usize = 32;
+/// Round trips to a member that must all be too long for the preset before that is reported (R5). One may be a stall.
+pub const DISTANT_SAMPLES: u64 = 3;
 /// Other members that a monitor must watch before it uses the median of their losses (R5).
 pub const MEDIAN_OTHERS_MIN: usize = 3;
 /// Ring neighbours that must report late answers before their median counts (R8). With fewer, one liar decides it.

@@ -453,7 +453,7 @@ pub struct Params {
     pub allowance: Duration,
     /// 1/R: the time between two pings of a member by any of its monitors (R5).
     pub ping_period: Duration,
-    /// A ping without an answer in this time is a miss, however long round trips are (R5).
+    /// A ping without an answer in this time is a miss, unless the round trips to that very member are longer (R5).
     pub ping_timeout: Duration,
     /// The same where round trips are short.
     pub ping_timeout_min: Duration,
@@ -501,8 +501,9 @@ impl Params {
             loss_ppm: times.loss_ppm,
             contacts: contacts(network),
             fan_out: FAN_OUT as usize,
-            // The last of at most k monitors pings once in k periods. Then follow fast pings, the push, and the answer time.
-            detection: ping_period * u32::from(network.rings) + probes + delta + answer_time,
+            // The last of at most k monitors pings once in k periods. Then follow fast pings, the longest backoff, the push,
+            // and the answer time.
+            detection: ping_period * u32::from(network.rings) + probes + patience + delta + answer_time,
             degraded_after: (ping_period * u32::from(network.rings)).max(DEGRADED_AFTER_MIN),
             heal_period: delta * 2,
             seed_wait: delta.max(Duration::from_millis(500)),

@@ -387,11 +387,11 @@ impl fmt::Display for Event {
             Self::Slow { member, rtt_ms } => {
                 write!(
                     f,
-                    "a round trip to {} took {rtt_ms} ms, more than half of this network's Delta: ",
+                    "a round trip to {} took {rtt_ms} ms, too long for this network's parameters: ",
                     name(member)
                 )?;
                 f.write_str(
-                    "if neither machine is overloaded, the network needs more patience or the preset `wan`",
+                    "if neither machine is overloaded, create the network with `--preset wan`, or give it more patience",
                 )
             }
             Self::EpochOverrun { .. } => f.write_str("the disk is too slow or full"),

@@ -242,7 +242,8 @@ pub enum Notification {
         /// The median of their clocks minus this one, in ms.
         ahead_ms: i64,
     },
-    /// A round trip took over Δ/2: the network's Δ is too short for it (R4).
+    /// A round trip took over Δ/2: the network's Δ is too short for it (R4). Also reported once per run if all round trips
+    /// to a member exceed the preset's ping timeout (R5).
     Slow {
         /// The peer.
         peer: MemberId,

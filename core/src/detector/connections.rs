@@ -78,6 +78,7 @@ impl Detector {
     ) {
         if core::mem::take(&mut self.has_new_successors) {
             self.schedule.next = now;
+            self.ping_unmeasured(out, now);
         }
         if self.schedule.next > now {
             return;
@@ -98,6 +99,14 @@ impl Detector {
             }
             self.dial_neighbour(member, dialer, members, out, now);
         }
+    }
+
+    /// Pings the linked members whose round trip is unknown. Until then their pings have the longest timeout.
+    fn ping_unmeasured(&mut self, out: &Outbox, now: Mono) {
+        let unmeasured =
+            self.targets.iter().filter(|(_, target)| target.round_trip.count == 0 && target.misses == 0);
+        let linked: Vec<MemberId> = unmeasured.map(|(id, _)| *id).filter(|id| out.is_connected(id)).collect();
+        linked.iter().for_each(|id| self.change(id, |target| target.next = target.next.min(now)));
     }
 
     /// R5: if two members follow each other on some rings, both want the link. The one with the lower id dials first.

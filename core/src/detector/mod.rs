@@ -17,8 +17,13 @@
 //! Otherwise nobody would notice that links are too slow for the network's Δ.
 //!
 //! **Timeouts.** How long a ping may take follows from the round trips to all *other* members too. Where everybody is
-//! slow, such as on a busy machine, monitors wait longer. So does a monitor whose own links are bad.
+//! slow, such as on a busy machine, monitors wait longer. So does a monitor whose own links are bad. A distant member
+//! gets the time of its own round trip, up to Δ/2: by delaying its answers it slows only its own detection.
+//!
+//! **Overload.** An accusation is delayed, by one patience at most, after signs of overload ([`backoff`]), and while many
+//! members are silent or suspected at once. To find that out, a monitor pings a few *witnesses* before it accuses.
 
+mod backoff;
 mod connections;
 mod statistics;
 mod survey;
@@ -29,7 +34,10 @@ pub use statistics::{RoundTrip, Watched};
 use crate::{
     id::MemberId,
     id_map::{IdMap, IdSet},
-    limits::{LATE_PONGS_MAX, MEDIAN_OTHERS_MIN},
+    limits::{
+        LATE_PONGS_MAX, MEDIAN_OTHERS_MIN, MISSES_MAX, SUSPECTS_SHARE, WITNESS_MISSES_MAX, WITNESSES,
+        WITNESSES_SILENT,
+    },
     membership::{Ix, Membership, Touched},
     params::Params,
     records::mask::Mask,
@@ -39,6 +47,7 @@ use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,
 };
+use backoff::Backoff;
 use connections::Schedule;
 use core::time::Duration;
 use survey::Survey;
@@ -92,6 +101,14 @@ pub(crate) struct Detector {
     missed: u64,
     /// Whether the transport reports acknowledgements.
     has_acks: bool,
+    backoff: Backoff,
+    /// When witnesses were last pinged, and when any ping was last answered in time.
+    witnessed: Option<Mono>,
+    answered: Mono,
+    /// Whether many members are suspected at once.
+    has_many_suspects: bool,
+    /// Whether a member was reported as too distant for the preset.
+    has_distant_member: bool,
 }
 
 /// One watched member.
@@ -109,6 +126,12 @@ struct Target {
     /// The last ping that was acknowledged before its pong came, if it came at all.
     acked: Option<u64>,
     misses: u32,
+    /// When the first of these misses occurred.
+    first_miss: Mono,
+    /// When it was last pinged.
+    pinged: Mono,
+    /// Whether it is live. Others are expected to be silent.
+    is_live: bool,
     /// Loss of pings in ppm; `None` before the first one.
     loss: Option<u32>,
     /// Whether it says that it is degraded (R8). Then its silence leads to no accusation.
@@ -149,6 +172,11 @@ impl Detector {
             is_outage: false,
             missed: 0,
             has_acks: false,
+            backoff: Backoff::default(),
+            witnessed: None,
+            answered: now,
+            has_many_suspects: false,
+            has_distant_member: false,
         }
     }
 
@@ -169,6 +197,8 @@ impl Detector {
     /// R6: while many members are down, this member is probably cut off itself, and owes no accusation. Afterwards it
     /// owes all of them.
     pub(crate) fn on_changes(&mut self, changes: &Touched, members: &Membership, now: Now) {
+        let suspects = members.suspects().len();
+        self.has_many_suspects = suspects > WITNESSES_SILENT && suspects * SUSPECTS_SHARE >= members.live();
         let is_outage = members.is_outage();
         let is_over = core::mem::replace(&mut self.is_outage, is_outage) && !is_outage;
         if is_over || changes.any_of(&self.met) {
@@ -227,6 +257,9 @@ impl Detector {
                 missed: VecDeque::new(),
                 acked: None,
                 misses: 0,
+                first_miss: now.mono,
+                pinged: now.mono,
+                is_live: true,
                 loss: None,
                 is_degraded: false,
                 is_escalated: false,
@@ -235,7 +268,7 @@ impl Detector {
             };
             let target = self.targets.get_or_insert_with(id, fresh);
             let before = target.at();
-            target.is_degraded = note.degraded();
+            (target.is_degraded, target.is_live) = (note.degraded(), members.is_live(*ix));
             if target.epoch != note.epoch() {
                 (target.epoch, target.misses) = (note.epoch(), 0);
                 if target.is_escalated {
@@ -297,21 +330,80 @@ impl Detector {
         }
         mark!(R5Miss);
         self.missed += 1;
+        if target.misses == 0 {
+            target.first_miss = now.mono;
+        }
         target.misses += 1;
         target.is_escalated = true;
         target.in_time = target.in_time.filter(|in_time| !in_time);
-        let misses = target.misses;
-        let needed = self.misses_needed(id, params);
+        self.on_miss(id, params, now.mono)
+    }
+
+    /// R5: decides what follows a miss: a fast ping, a delay, or an accusation.
+    fn on_miss(&mut self, id: &MemberId, params: &Params, now: Mono) -> Option<Step> {
+        let timeout = self.ping_timeout(id, params);
+        // All fast pings together take no longer for a distant member than for a near one.
+        let affordable = (params.ping_timeout * MISSES_MAX).as_nanos() / timeout.as_nanos().max(1);
+        let needed = self.misses_needed(id, params).min(u32::try_from(affordable).unwrap_or(u32::MAX));
         self.add_sample(id, true, params);
+        let target = self.targets.get(id)?;
+        if target.is_live && target.misses == needed.saturating_sub(2).clamp(1, WITNESS_MISSES_MAX) {
+            self.ping_witnesses(params, now);
+        }
+        let delay = self.accusation_delay(id, params, now);
         let target = self.targets.get_mut(id)?;
-        if misses < needed {
-            target.next = now.mono + params.ping_timeout;
+        if target.misses < needed {
+            target.next = now + params.ping_timeout;
             return Some(Step::Ping(*id));
         }
         // It is pinged again later, also if it was not accused. Then a single miss is enough.
-        target.misses = needed.saturating_sub(1);
-        target.next = now.mono + params.ping_timeout * 4;
+        target.misses = needed.saturating_sub(1).max(1);
+        target.next = now + params.ping_timeout * 4;
+        let due = target.first_miss + delay;
+        if now < due {
+            mark!(R5Delayed);
+            target.next = target.next.min(due - timeout).max(now);
+            return None;
+        }
         Some(Step::Accuse(*id))
+    }
+
+    /// Pings a few other members at once, those first that were not pinged for longest. Once per Δ, but without a limit
+    /// while none of them answers.
+    fn ping_witnesses(&mut self, params: &Params, now: Mono) {
+        if self.witnessed.is_some_and(|at| now < at + params.delta && self.answered > at) {
+            return;
+        }
+        self.witnessed = Some(now);
+        let is_idle =
+            |target: &Target| target.pending.is_none() && target.misses == 0 && target.round_trip.count > 0;
+        let idle = self.targets.iter().filter(|(_, target)| target.is_live && is_idle(target));
+        let mut idle: Vec<(Mono, MemberId)> = idle.map(|(id, target)| (target.pinged, *id)).collect();
+        idle.sort_unstable();
+        for (_, id) in idle.into_iter().take(WITNESSES) {
+            self.change(&id, |target| target.next = now);
+        }
+    }
+
+    /// R5: how long after the first miss a member may be accused; at most the patience.
+    fn accusation_delay(&self, accused: &MemberId, params: &Params, now: Mono) -> Duration {
+        planted!(NoBackoff => return Duration::ZERO);
+        let others = self.targets.iter().filter(|(id, target)| *id != accused && target.is_live);
+        let silent = others.filter(|(_, target)| target.misses > 0).count();
+        if silent >= WITNESSES_SILENT || self.has_many_suspects {
+            return params.patience;
+        }
+        self.backoff.delay(params, now)
+    }
+
+    /// R5: an accusation was rebutted, so it was false.
+    pub(crate) fn on_rebuttal(&mut self, params: &Params, now: Mono) {
+        self.backoff.raise(params.patience / 2, params, now);
+    }
+
+    /// R5: this member has fallen behind by `lag`, so others may have too.
+    pub(crate) fn on_lag(&mut self, lag: Duration, params: &Params, now: Mono) {
+        self.backoff.raise(lag, params, now);
     }
 
     /// R5: how many misses in a row are enough. Follows from the median loss to all *other* watched members, never from
@@ -331,7 +423,8 @@ impl Detector {
 
     /// R5: how long a ping of a member may take. Follows from the median of the last round trips to all *other* watched
     /// members. If most of them answer late or not at all, the trouble is probably here, and it is the longest time.
-    /// The least and the most are fixed, so a few liars matter little, even if hardly anybody else is watched.
+    /// The least and the most are fixed, so a few liars matter little, even if hardly anybody else is watched. If the
+    /// member's own last round trip needs more, it gets that, up to Δ/2.
     fn ping_timeout(&self, pinged: &MemberId, params: &Params) -> Duration {
         let is_other = |(id, target): &(&MemberId, &Target)| *id != pinged && target.round_trip.count > 0;
         let took = |target: &Target| match target.in_time {
@@ -340,7 +433,10 @@ impl Detector {
         };
         let others = self.targets.iter().filter(is_other).map(|(_, target)| took(target));
         let usual = median(others.collect()).map(|usual| usual * ROUND_TRIPS);
-        usual.map_or(params.ping_timeout, |usual| usual.clamp(params.ping_timeout_min, params.ping_timeout))
+        let usual = usual
+            .map_or(params.ping_timeout, |usual| usual.clamp(params.ping_timeout_min, params.ping_timeout));
+        let own = self.targets.get(pinged).map(|target| target.round_trip).filter(|own| own.count > 0);
+        usual.max(own.map_or(params.ping_timeout, |own| (own.last * 3 / 2).min(params.slow())))
     }
 
     fn add_sample(&mut self, id: &MemberId, is_lost: bool, params: &Params) {
@@ -359,7 +455,7 @@ impl Detector {
     fn on_sent(&mut self, id: &MemberId, now: Mono, timeout: Duration) -> u64 {
         self.token += 1;
         let pending = Pending { token: self.token, sent: now, missed_at: now + timeout, is_alive: false };
-        self.change(id, |target| target.pending = Some(pending));
+        self.change(id, |target| (target.pending, target.pinged) = (Some(pending), now));
         self.token
     }
 
@@ -395,7 +491,10 @@ impl Detector {
         if let Some(at) = target.missed.iter().position(|(missed, _)| *missed == token) {
             let took = target.missed.remove(at).map(|(_, sent)| now.mono.since(sent));
             took.into_iter().for_each(|took| target.round_trip.add(took));
-            self.on_late_answer(id);
+            // Somebody on the path may have held an old pong back, to release it after a crash.
+            if took.is_some_and(|took| took <= params.answer_time) {
+                self.on_late_answer(id);
+            }
             return (true, took);
         }
         if target.acked.take_if(|acked| *acked == token).is_some() {
@@ -431,6 +530,7 @@ impl Detector {
 
     /// The last ping is answered in time.
     fn on_answer(&mut self, id: &MemberId, took: Duration, now: Now, params: &Params) {
+        self.answered = now.mono;
         self.change(id, |target| {
             (target.pending, target.misses) = (None, 0);
             (target.in_time, target.is_escalated) = (Some(!target.is_escalated), false);
@@ -481,6 +581,7 @@ impl Detector {
     pub(crate) fn on_stall(&mut self, stretch: Duration) {
         self.queue.clear();
         for (id, target) in self.targets.iter_mut() {
+            target.first_miss = target.first_miss + stretch;
             if let Some(pending) = &mut target.pending {
                 pending.missed_at = pending.missed_at + stretch;
             }

@@ -1,7 +1,7 @@
 //! What is known of the watched members, and statistics for operators.
 
 use super::{Answers, Detector};
-use crate::{id::MemberId, records::mask::Mask};
+use crate::{id::MemberId, limits::DISTANT_SAMPLES, params::Params, records::mask::Mask};
 use core::time::Duration;
 
 /// The round trips of pings to a member, since this one watches it.
@@ -57,6 +57,14 @@ impl Detector {
     /// Whether it left the last ping unanswered.
     pub(crate) fn is_silent(&self, id: &MemberId) -> bool {
         self.targets.get(id).is_some_and(|target| target.misses > 0)
+    }
+
+    /// Whether this round trip is to be reported: it is over Δ/2, or this is the first member whose round trips are all
+    /// too long for the preset.
+    pub(crate) fn is_slow(&mut self, id: &MemberId, took: Duration, params: &Params) -> bool {
+        let all = self.targets.get(id).map(|target| target.round_trip).unwrap_or_default();
+        let is_distant = all.count >= DISTANT_SAMPLES && all.least > params.ping_timeout;
+        took > params.slow() || is_distant && !core::mem::replace(&mut self.has_distant_member, true)
     }
 
     pub(crate) fn answers(&self) -> Answers {

@@ -28,9 +28,9 @@ fn timeout(usual: u64, late: u64) -> Duration {
     detector.on_changes(&Touched::all(), &members, now(0));
     let watched: Vec<MemberId> = detector.targets.keys().copied().collect();
     assert!(watched.len() > 3, "a liar and a majority");
-    for (place, member) in watched.iter().enumerate().skip(1) {
+    for (place, member) in watched.iter().enumerate() {
         let token = detector.on_ping(member, now(0).mono, members.params());
-        let answered = now(if place == 1 { late } else { usual });
+        let answered = now([1, late].get(place).copied().unwrap_or(usual));
         detector.on_pong(member, token, answered, members.params());
     }
     detector.ping_timeout(&watched[0], members.params())
@@ -43,5 +43,21 @@ fn r5_a_ping_may_take_four_times_the_median_round_trip_and_no_liar_changes_that(
         assert_eq!(timeout(1, late), ms(50), "the least");
         assert_eq!(timeout(30, late), ms(120));
         assert_eq!(timeout(60, late), ms(150), "the most");
+    }
+}
+
+#[test]
+fn r5_pong_that_was_held_back_is_no_sign_of_life() {
+    let members = world(&network(RINGS));
+    let params = members.params();
+    for (delay, is_alive) in [(1_000, true), (5_000, false)] {
+        let mut detector = Detector::new(id(0), true, Mono(0));
+        detector.on_changes(&Touched::all(), &members, now(0));
+        let member = *detector.targets.keys().next().expect("it watches somebody");
+        let token = detector.on_ping(&member, Mono(0), params);
+        while detector.poll(params, now(200)).is_some() {}
+        assert!(detector.is_silent(&member));
+        detector.on_pong(&member, token, now(delay), params);
+        assert_eq!(!detector.is_silent(&member), is_alive, "after {delay} ms");
     }
 }

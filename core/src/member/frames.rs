@@ -117,11 +117,11 @@ impl Member {
         is_answer
     }
 
-    /// R4: reports a round trip that is too long for the network's Δ.
+    /// R4: reports a round trip that is too long for the network's Δ or preset.
     fn on_round_trip(&mut self, peer: MemberId, round_trip: Duration) {
         self.counters.round_trips.add(round_trip);
         planted!(OwnDelta => self.membership.set_delta(round_trip * 4));
-        if round_trip > self.membership.params().slow() {
+        if self.detector.is_slow(&peer, round_trip, self.membership.params()) {
             let rtt_ms = u32::try_from(round_trip.as_millis()).unwrap_or(u32::MAX);
             self.out.notify(Notification::Slow { peer, rtt_ms });
         }

@@ -399,6 +399,7 @@ impl Member {
             self.counters.stalls += 1;
             self.membership.reduce_ages(self.stalls.count(stretch, now.mono), now.mono);
             self.detector.on_stall(stretch);
+            self.detector.on_lag(stretch, self.membership.params(), now.mono);
         }
         if ClockCheck::has_jumped(self.now, now, self.membership.params().allowance) {
             planted!(ClockExpires => {

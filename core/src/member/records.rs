@@ -145,7 +145,9 @@ impl Member {
             return;
         }
         if let Some(stretch) = Stalls::waited(since, delta, now) {
-            self.membership.reduce_ages_for_waiting(self.stalls.count(stretch, now), now);
+            let lag = self.stalls.count(stretch, now);
+            self.membership.reduce_ages_for_waiting(lag, now);
+            self.detector.on_lag(lag, self.membership.params(), now);
         }
     }
 
@@ -233,6 +235,9 @@ impl Member {
         let (ix, adopted) = self.membership.apply_note(certificate, Arc::clone(&note), now);
         if held.is_none() {
             self.burst.came(now.mono, self.membership.delta());
+        }
+        if adopted == Adopted::Rebutted && note.answers() {
+            self.detector.on_rebuttal(self.membership.params(), now.mono);
         }
         let is_urgent = adopted == Adopted::Rebutted || is_pushed;
         self.spread_note(ix, &note, is_urgent, Some(from), now);

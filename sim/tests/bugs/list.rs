@@ -15,6 +15,7 @@ pub(crate) const SCENARIOS: &[(Bug, &[&str])] = &[
     (Bug::TwinsUnordered, &["../../scenarios/twin-jam.toml"]),
     (Bug::AgesAtOnce, &["../../scenarios/pause-after-answer.toml"]),
     (Bug::SmallClusterDisables, &["../../scenarios/ring-stripper.toml"]),
+    (Bug::NoBackoff, &["../../scenarios/short-stalls.toml"]),
     (Bug::OwnDelta, &["generated:21"]),
     (Bug::FloodSetsBack, &["flood.toml"]),
     (Bug::NoDuty, &["half.toml", "generated:8"]),

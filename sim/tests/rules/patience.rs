@@ -86,3 +86,52 @@ fn r14_another_patience_reaches_all_members_at_once_and_removes_nobody() {
         assert!((0..30).all(down), "{before} to {after} ms");
     }
 }
+
+#[test]
+fn r5_attacker_that_maximises_the_backoff_delays_detection_by_one_patience() {
+    let mut world = patient(30, s(2), 1);
+    world.run_for(s(12));
+    for victim in 10..16 {
+        world.accuse_to_all(world.along(0, victim, -1), victim, 0);
+        world.run_for(s(1));
+    }
+    let crashed = world.now();
+    assert_eq!(know_of_crash(&mut world, 7, s(4)), 0, "the backoff is at its cap");
+    world.run_for(MS * 900);
+    assert_eq!(
+        world
+            .observations_since(crashed)
+            .iter()
+            .filter(|seen| matches!(seen.notice, Notification::Down { .. }))
+            .count(),
+        29
+    );
+}
+
+#[test]
+fn r5_pause_of_half_the_members_causes_few_accusations() {
+    let mut world = patient(60, s(2), 1);
+    world.run_for(s(12));
+    (0..30).for_each(|member| world.pause(member, s(1)));
+    world.run_for(s(5));
+    let rebuttals: u64 = (0..60).map(|member| world.member(member).counters().rebuttals).sum();
+    assert!(rebuttals <= 6, "{rebuttals} of 30 paused members had to rebut");
+}
+
+#[test]
+fn r5_distant_members_are_not_accused_and_are_reported_once() {
+    let mut world = World::new(Setup::new(9, 1).rings(23));
+    world.net.conditions.member_delay[7..].fill(MS * 125);
+    for member in 0..9 {
+        world.start(member);
+        world.run_for(s(2));
+    }
+    world.run_for(s(90));
+    assert!(world.has_converged(), "{}", world.explain());
+    for member in 0..7 {
+        let is_slow =
+            |seen: &&Observation| seen.observer == member && matches!(seen.notice, Notification::Slow { .. });
+        assert_eq!(world.observations().iter().filter(is_slow).count(), 1, "{member}");
+        assert_eq!(world.member(member).counters().accusations, 0, "{member}");
+    }
+}
