@@ -129,11 +129,6 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
             params.heal_period,
             "time between two attempts to reach members that are down",
         ),
-        time(
-            "degraded_after_ms",
-            params.degraded_after,
-            "time with bad links after which a member reports itself degraded",
-        ),
         Derived {
             key: "sync_bytes_per_hour",
             value: json!(SERVED_MIN),

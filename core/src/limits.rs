@@ -87,13 +87,18 @@ pub const SUSPECTS_SHARE: usize = 32;
 pub const DISTANT_SAMPLES: u64 = 3;
 /// Other members that a monitor must watch before it uses the median of their losses (R5).
 pub const MEDIAN_OTHERS_MIN: usize = 3;
-/// Ring neighbours that must report late answers before their median counts (R8). With fewer, one liar decides it.
-pub const STRAIN_REPORTS_MIN: usize = 3;
-/// From this median on, in percent, all members have trouble (R8). Twice this is 50 %, so from here on the comparison
-/// with the median decides who is degraded, not the fixed limit of one half.
-pub const STRAIN_SHARED_MIN: u8 = 25;
-/// The maximum age of such a report (R8): six full rounds of pings on a LAN.
-pub const STRAIN_REPORT_MAX_AGE: Duration = Duration::from_secs(60);
+/// Pings in a row that a member must answer after a miss to count as reached again (R8). At 80 % packet loss that happens
+/// once in 400,000 pings.
+pub const REACHED_ANSWERS: u8 = 4;
+/// A member is isolated if it reaches fewer than one in this many of the members that it watches (R8). That is none, if
+/// it watches up to ten. In a larger cluster a few members that share a broken uplink may still reach each other.
+pub const ISOLATED_SHARE: u32 = 10;
+/// Two returns from isolation within this time degrade a member (R8).
+pub const FLAP_MEMORY: Duration = Duration::from_secs(600);
+/// For this many Δ after an isolation, an accusation is attributed to it (R8): links need some round trips to recover.
+pub const ISOLATION_DELTAS: u32 = 8;
+/// A peer that reports this percentage of late answers has trouble too (R8). Packet loss of 20 % stays below it.
+pub const STRAIN_SHARED_MIN: u8 = 40;
 /// First wait between dials of a member (R12), doubling up to [`DIAL_WAIT_MAX`].
 pub const DIAL_WAIT_MIN: Duration = Duration::from_secs(5);
 /// Longest wait between dials of a member (R12).

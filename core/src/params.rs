@@ -334,10 +334,6 @@ fn binomial_tail(k: u8, p: f64, least: u8) -> f64 {
     tail
 }
 
-/// Least time before a member says that it is degraded, however few rings there are (R8). Links take less to return
-/// when a partition heals.
-const DEGRADED_AFTER_MIN: Duration = Duration::from_secs(10);
-
 /// To how many members each receiver of a new record pushes it (R7).
 pub const FAN_OUT: u32 = 4;
 
@@ -465,9 +461,6 @@ pub struct Params {
     pub fan_out: usize,
     /// The longest time from a crash until all members know of it.
     pub detection: Duration,
-    /// How long a member must be accused, and its links bad, before it says that it is degraded (R8). It pings every
-    /// member that it watches at least once in this time, so older answers do not count.
-    pub degraded_after: Duration,
     /// The time between attempts to reach members that are down.
     pub heal_period: Duration,
     /// The first wait between dials of a seed, doubling to 60 s.
@@ -504,7 +497,6 @@ impl Params {
             // The last of at most k monitors pings once in k periods. Then follow fast pings, the longest backoff, the push,
             // and the answer time.
             detection: ping_period * u32::from(network.rings) + probes + patience + delta + answer_time,
-            degraded_after: (ping_period * u32::from(network.rings)).max(DEGRADED_AFTER_MIN),
             heal_period: delta * 2,
             seed_wait: delta.max(Duration::from_millis(500)),
             gather: times.gather,

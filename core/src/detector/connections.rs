@@ -154,9 +154,9 @@ impl Detector {
         });
         if let Some(begun) = dialer.running_since(&member) {
             let left = (begun + timeout * DIAL_PINGS).since(now);
-            self.on_sent(&member, now, left.max(timeout));
+            self.on_sent(&member, true, now, left.max(timeout));
         } else if dialer.has_just_failed(&member, now) {
-            self.on_sent(&member, now, timeout);
+            self.on_sent(&member, true, now, timeout);
         } else if dialer.is_queued(&member) || self.dial_neighbour(member, dialer, members, out, now) {
             // Its timeout starts when the dial begins.
             self.on_withheld(&member, now + members.delta());
@@ -164,7 +164,7 @@ impl Detector {
             // A member without an address must dial, otherwise it would never miss a ping. It gets as much time as
             // other dials.
             let pings = if self.is_silent(&member) { 1 } else { DIAL_PINGS };
-            self.on_sent(&member, now, timeout * pings);
+            self.on_sent(&member, true, now, timeout * pings);
         } else {
             mark!(R12Withheld);
             let again = dialer.next(&member).unwrap_or_else(|| now + members.delta()).max(now + timeout);
@@ -182,7 +182,7 @@ impl Detector {
     ) {
         if dialer.started(member, now) {
             self.schedule.next = now;
-            self.on_sent(member, now, members.params().ping_timeout * DIAL_PINGS);
+            self.on_sent(member, true, now, members.params().ping_timeout * DIAL_PINGS);
         }
     }
 }

@@ -25,18 +25,20 @@
 
 mod backoff;
 mod connections;
+mod isolation;
 mod statistics;
 mod survey;
 mod turns;
 
+pub(crate) use isolation::Isolation;
 pub use statistics::{RoundTrip, Watched};
 
 use crate::{
     id::MemberId,
     id_map::{IdMap, IdSet},
     limits::{
-        LATE_PONGS_MAX, MEDIAN_OTHERS_MIN, MISSES_MAX, SUSPECTS_SHARE, WITNESS_MISSES_MAX, WITNESSES,
-        WITNESSES_SILENT,
+        LATE_PONGS_MAX, MEDIAN_OTHERS_MIN, MISSES_MAX, REACHED_ANSWERS, SUSPECTS_SHARE, WITNESS_MISSES_MAX,
+        WITNESSES, WITNESSES_SILENT,
     },
     membership::{Ix, Membership, Touched},
     params::Params,
@@ -66,16 +68,6 @@ pub(crate) enum Step {
     Accuse(MemberId),
 }
 
-/// The results of the last pings (R8). Degraded members do not count: they are known to answer late.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Answers {
-    pub(crate) watched: u32,
-    /// Of these, those that answered the last ping in time.
-    pub(crate) in_time: u32,
-    /// Those that did not, but showed later that they are alive.
-    pub(crate) late: u32,
-}
-
 /// Watches members.
 #[derive(Debug)]
 pub(crate) struct Detector {
@@ -102,6 +94,7 @@ pub(crate) struct Detector {
     /// Whether the transport reports acknowledgements.
     has_acks: bool,
     backoff: Backoff,
+    isolation: Option<Isolation>,
     /// When witnesses were last pinged, and when any ping was last answered in time.
     witnessed: Option<Mono>,
     answered: Mono,
@@ -128,6 +121,8 @@ struct Target {
     misses: u32,
     /// When the first of these misses occurred.
     first_miss: Mono,
+    /// How many more pings it must answer in a row to count as reached (R8).
+    unproven: u8,
     /// When it was last pinged.
     pinged: Mono,
     /// Whether it is live. Others are expected to be silent.
@@ -150,6 +145,7 @@ struct Pending {
     token: u64,
     sent: Mono,
     missed_at: Mono,
+    is_dial: bool,
     /// Whether a sign of life came, but no answer to this ping.
     is_alive: bool,
 }
@@ -173,6 +169,7 @@ impl Detector {
             missed: 0,
             has_acks: false,
             backoff: Backoff::default(),
+            isolation: None,
             witnessed: None,
             answered: now,
             has_many_suspects: false,
@@ -243,6 +240,7 @@ impl Detector {
             let target = self.targets.remove(&id).expect("it was just listed");
             self.queue.remove(&(target.at(), id));
         }
+        let unproven = if self.is_isolated() { REACHED_ANSWERS } else { 0 };
         for (ix, (rings, behind)) in watched {
             let (id, note) = (members.id(*ix), &members.peer(*ix).note);
             let (rings, enabled) = (*rings, note.mask());
@@ -258,6 +256,7 @@ impl Detector {
                 acked: None,
                 misses: 0,
                 first_miss: now.mono,
+                unproven,
                 pinged: now.mono,
                 is_live: true,
                 loss: None,
@@ -314,6 +313,8 @@ impl Detector {
             target.next = now.mono + params.ping_timeout;
             return Some(Step::Ping(*id));
         };
+        self.on_unreached(id, (!pending.is_dial).then_some(pending.sent), now.mono);
+        let target = self.targets.get_mut(id)?;
         target.missed.push_back((pending.token, pending.sent));
         if target.missed.len() > LATE_PONGS_MAX {
             target.missed.pop_front();
@@ -448,13 +449,14 @@ impl Detector {
 
     /// A ping is sent. Returns its token.
     pub(crate) fn on_ping(&mut self, id: &MemberId, now: Mono, params: &Params) -> u64 {
-        self.on_sent(id, now, self.ping_timeout(id, params))
+        self.on_sent(id, false, now, self.ping_timeout(id, params))
     }
 
     /// A ping is sent, or a dial in its place. It counts as a miss after `timeout`. Returns its token.
-    fn on_sent(&mut self, id: &MemberId, now: Mono, timeout: Duration) -> u64 {
+    fn on_sent(&mut self, id: &MemberId, is_dial: bool, now: Mono, timeout: Duration) -> u64 {
         self.token += 1;
-        let pending = Pending { token: self.token, sent: now, missed_at: now + timeout, is_alive: false };
+        let pending =
+            Pending { token: self.token, sent: now, missed_at: now + timeout, is_dial, is_alive: false };
         self.change(id, |target| (target.pending, target.pinged) = (Some(pending), now));
         self.token
     }
@@ -538,6 +540,7 @@ impl Detector {
             target.round_trip.add(took);
         });
         self.add_sample(id, false, params);
+        self.on_reached(id, now.mono);
     }
 
     /// A sign of life that does not answer the last ping in time.

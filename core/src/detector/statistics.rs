@@ -1,6 +1,6 @@
 //! What is known of the watched members, and statistics for operators.
 
-use super::{Answers, Detector};
+use super::Detector;
 use crate::{id::MemberId, limits::DISTANT_SAMPLES, params::Params, records::mask::Mask};
 use core::time::Duration;
 
@@ -38,7 +38,7 @@ impl RoundTrip {
 pub struct Watched {
     /// The member.
     pub id: MemberId,
-    /// The rings on which it is watched.
+    /// The rings on which it is watched. Empty if it has disabled them all: then it is pinged, but not accused.
     pub rings: Mask,
     /// The round trips of its pings.
     pub round_trip: RoundTrip,
@@ -67,13 +67,14 @@ impl Detector {
         took > params.slow() || is_distant && !core::mem::replace(&mut self.has_distant_member, true)
     }
 
-    pub(crate) fn answers(&self) -> Answers {
-        let counted = self.targets.values().filter(|target| !target.is_degraded);
-        counted.fold(Answers::default(), |answers, target| Answers {
-            watched: answers.watched + 1,
-            in_time: answers.in_time + u32::from(target.in_time == Some(true)),
-            late: answers.late + u32::from(target.in_time == Some(false)),
-        })
+    /// R8: the percentage of late answers among the watched members other than `peer`; `None` if none has answered. Members
+    /// that are degraded, or have fallen silent and may have crashed, do not count.
+    pub(crate) fn late_percent(&self, peer: &MemberId) -> Option<u8> {
+        let others = self.targets.iter().filter(|(id, target)| *id != peer && !target.is_degraded);
+        let answers = others.filter_map(|(_, target)| target.in_time);
+        let (all, late) =
+            answers.fold((0u32, 0), |(all, late), in_time| (all + 1, late + u32::from(!in_time)));
+        u8::try_from((late * 100).checked_div(all)?).ok()
     }
 
     /// The results of the pings of all watched members.

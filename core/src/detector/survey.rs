@@ -50,6 +50,9 @@ impl Survey {
                 self.successors.push(ix);
                 if members.peer(ix).note.mask().enabled(ring) {
                     self.watch(ix, ring, behind);
+                } else {
+                    // R8: a member with bad links gets its rings disabled, and still needs peers to measure them.
+                    self.watched.entry(ix).or_default();
                 }
                 // R5: if a member is accused, the next one is pinged too, at once.
                 if !members.is_suspected(ix) {

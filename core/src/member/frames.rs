@@ -81,7 +81,7 @@ impl Member {
         self.health.on_report(from, datagram.strain, now.mono);
         self.sync.on_digest(&from, datagram.digest);
         if datagram.kind != Kind::Pong {
-            let pong = self.datagram(Kind::Pong, datagram.token);
+            let pong = self.datagram(&from, Kind::Pong, datagram.token);
             let says_nothing_new = pong == Datagram { kind: Kind::Pong, ..datagram };
             // R5: the acknowledgement of the transport may be enough.
             if datagram.kind == Kind::Ping || !says_nothing_new {
@@ -150,9 +150,6 @@ impl Member {
         self.handshakes.on_hello(&from, hello);
         if hello.down_at == 0 {
             return;
-        }
-        if hello.down_at == self.own.epoch() {
-            self.health.on_accused(hello.down_at, now);
         }
         self.own.on_shown_down(from, self.detector.is_neighbour(&from), hello.down_at, now);
         if hello.down_at < self.own.epoch() {

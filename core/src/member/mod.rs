@@ -520,7 +520,7 @@ impl Member {
             (self.leaves, WaitReason::OwnNote),
             (self.clock_check.next(), WaitReason::OwnNote),
             (self.own.next(), WaitReason::OwnNote),
-            (self.health.next(params.degraded_after), WaitReason::OwnNote),
+            (self.health.next(), WaitReason::OwnNote),
             (self.membership.next_timer(), WaitReason::Suspicion),
             (self.detector.next().filter(|_| watches), WaitReason::Monitor),
             (self.detector.next_dial(&self.out).filter(|_| watches), WaitReason::Monitor),
@@ -580,13 +580,13 @@ impl Member {
             && !self.membership.is_down(&member)
             && self.view().has_all_values();
         let kind = if is_acked { Kind::QuietPing } else { Kind::Ping };
-        let bytes = self.encode(&self.datagram(kind, token));
+        let bytes = self.encode(&self.datagram(&member, kind, token));
         self.out.push(Out::Datagram { to: member, token, bytes });
     }
 
     /// A ping or a pong, with this member's digests and a report on its own links (R8).
-    fn datagram(&self, kind: Kind, token: u64) -> Datagram {
-        let strain = health::report(self.detector.answers());
+    fn datagram(&self, to: &MemberId, kind: Kind, token: u64) -> Datagram {
+        let strain = health::report(&self.detector, to, self.membership.params(), self.now.mono);
         let values = self.values.digest(token);
         Datagram { kind, token, digest: self.digest.into(), strain, values }
     }
@@ -640,9 +640,6 @@ impl Member {
     /// Signs and spreads a new note, if one is due.
     fn sign_note(&mut self, now: Now) {
         let Some(draft) = self.own.poll(&self.membership, now, &mut self.rng) else { return };
-        if draft.was_accused {
-            self.health.on_accused(draft.previous, now.mono);
-        }
         if draft.fields.answers {
             mark!(R3Answer);
             self.counters.rebuttals += 1;
@@ -693,8 +690,9 @@ impl Member {
 
     /// R8: checks this member's own links. If it became degraded or recovered, its next note says so.
     fn poll_health(&mut self, now: Mono) {
-        let after = self.membership.params().degraded_after;
-        if self.health.poll(&self.detector, self.own.epoch(), after, now) {
+        self.own.set_isolated(self.detector.is_isolated(), now);
+        let must_answer = || self.own.must_answer(&self.membership, now);
+        if self.health.poll(self.detector.isolation(), must_answer, self.membership.params(), now) {
             let is_degraded = self.health.is_degraded();
             self.counters.degradations += u64::from(is_degraded);
             self.own.set_degraded(is_degraded, now);

@@ -63,6 +63,7 @@ pub(crate) struct LocalNote {
     /// Whether the last note was signed: this member has left, or was revoked.
     has_ended: bool,
     is_degraded: bool,
+    is_isolated: bool,
     epochs: Epochs,
     rings: RingSwitches,
     /// The closest accusation of the current epoch on each ring, whether it needs an answer or not.
@@ -98,10 +99,8 @@ pub(crate) enum Reaction {
 pub(crate) struct Draft {
     pub(crate) fields: Fields,
     pub(crate) reservation: Reservation,
-    /// The epoch of the previous note, and whether an accusation, or a peer that sees this member as down, caused this
-    /// one.
+    /// The epoch of the previous note.
     pub(crate) previous: u64,
-    pub(crate) was_accused: bool,
 }
 
 impl LocalNote {
@@ -120,6 +119,7 @@ impl LocalNote {
             is_leaving: false,
             has_ended: false,
             is_degraded: false,
+            is_isolated: false,
             epochs: Epochs::new(ceiling, now),
             rings: RingSwitches::new(k),
             accusations: BTreeMap::new(),
@@ -157,6 +157,14 @@ impl LocalNote {
     pub(crate) fn set_degraded(&mut self, is_degraded: bool, now: Mono) {
         self.is_degraded = is_degraded;
         self.renew(now);
+    }
+
+    /// R8: an isolated member signs no note only to enable a ring. Its packets may still arrive, and each note would bring it
+    /// back for a moment.
+    pub(crate) fn set_isolated(&mut self, is_isolated: bool, now: Mono) {
+        if core::mem::replace(&mut self.is_isolated, is_isolated) != is_isolated {
+            self.wake(now);
+        }
     }
 
     pub(crate) fn leave(&mut self, now: Mono) {
@@ -322,16 +330,15 @@ impl LocalNote {
         if self.is_stale {
             return Some(self.epochs.next_jump().map_or(later, |jump| later.max(jump)));
         }
-        if self.rings.due(&self.me, members, now).is_some() {
+        if !self.is_isolated && self.rings.due(&self.me, members, now).is_some() {
             return Some(later);
         }
-        let timed = self.rings.next().into_iter().chain([self.renew_at]).min();
+        let timed = self.rings.next().filter(|_| !self.is_isolated).into_iter().chain([self.renew_at]).min();
         timed.filter(|at| *at != Mono::NEVER).map(|at| at.max(later))
     }
 
     /// Creates the next note. The caller signs it, applies it and spreads it.
     pub(crate) fn draft(&mut self, members: &Membership, now: Now, rng: &mut Rng) -> Draft {
-        let was_accused = self.must_answer(members, now.mono);
         let previous = self.epoch();
         let answered = self.answered(members, now.mono);
         let answers = !answered.is_empty() || (self.is_shown_down && !self.is_degraded);
@@ -357,7 +364,7 @@ impl LocalNote {
         self.notes.take(1, members.params().note_limit(), now.mono);
         self.last = Some(now.mono);
         self.renew_at = now.mono + renewal(members.params(), rng);
-        Draft { fields: self.fields(answers), reservation, previous, was_accused }
+        Draft { fields: self.fields(answers), reservation, previous }
     }
 
     /// The accusations that the next note answers.

@@ -324,7 +324,7 @@ pub(crate) struct Datagram {
     pub(crate) token: u64,
     /// The digest of the sender's view.
     pub(crate) digest: ShortHash,
-    /// Percentage of the members watched by the sender whose last answer was late; 255 if unknown (R8).
+    /// Percentage of the other members watched by the sender whose last answer was late; 255 if unknown (R8).
     pub(crate) strain: u8,
     /// Left out at the end of a datagram while nobody publishes values.
     pub(crate) values: ValuesDigest,

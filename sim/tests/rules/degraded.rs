@@ -55,9 +55,9 @@ fn r8_a_member_with_bad_links_becomes_degraded_and_comes_back_once() {
         assert_eq!(degraded(&world, start), [7], "{members} members");
         assert_eq!(healthy_removals(&world, start, &[7]), [], "{members} members");
         assert!(world.all_see(7, State::Live), "{}", world.explain());
-        // In the seconds before it is degraded, an answer may come too late, here at most four times. Then it goes and
+        // In the seconds before it is degraded, an answer may come too late, here at most twice. Then it goes and
         // comes back once.
-        assert!(changes(&world, 7, start) <= 10, "{}", changes(&world, 7, start));
+        assert!(changes(&world, 7, start) <= 6, "{}", changes(&world, 7, start));
         let own = |seen: &&ifrit_sim::world::Observation| {
             seen.observer == 7 && matches!(seen.notice, Notification::Degraded { .. })
         };
@@ -65,6 +65,59 @@ fn r8_a_member_with_bad_links_becomes_degraded_and_comes_back_once() {
         assert_eq!(changes(&world, 7, degraded), 2, "{members} members");
         assert!(degraded.since(start) < s(30), "{members} members");
     }
+}
+
+#[test]
+fn r8_flapping_is_damped_at_every_size_and_ends_within_a_minute_of_recovery() {
+    for (members, is_deaf) in
+        [3, 4, 5, 9, 24].into_iter().flat_map(|members| [(members, false), (members, true)])
+    {
+        let mut world = converged(members, 23, members as u64);
+        let start = world.now();
+        for _ in 0..4 {
+            if is_deaf {
+                world.partition(&[vec![1]], true);
+            } else {
+                world.net.conditions.member_loss_ppm[1] = 800_000;
+            }
+            world.run_for(s(20));
+            world.heal();
+            world.run_for(s(20));
+        }
+        world.net.conditions.member_loss_ppm[1] = 0;
+        let is_live = |world: &World| world.all_see(1, State::Live);
+        assert!(world.run_until_condition(s(60), is_live).is_some(), "{members}, deaf: {is_deaf}");
+        assert_eq!(degraded(&world, start), [1], "{members}, deaf: {is_deaf}");
+        assert!(changes(&world, 1, start) <= 6, "{members}, deaf: {is_deaf}: {}", changes(&world, 1, start));
+    }
+}
+
+#[test]
+fn r8_attackers_cannot_degrade_a_member_that_reaches_one_correct_member() {
+    for members in [3, 5, 8] {
+        let mut world = converged(members, 23, 1);
+        let victim = world.id(0);
+        (2..members).for_each(|attacker| world.corrupt(attacker, Box::new(MuteTo(victim))));
+        for _ in 0..60 {
+            let ring = (0..23)
+                .find(|ring| world.along(*ring, 0, -1) >= 2 && world.own_mask(0).unwrap().enabled(*ring));
+            ring.into_iter().for_each(|ring| world.accuse_to_all(world.along(ring, 0, -1), 0, ring));
+            world.run_for(s(1));
+        }
+        assert!(!degraded(&world, Mono(0)).contains(&0), "{members} members");
+    }
+}
+
+#[test]
+fn r8_repeated_outages_of_the_whole_network_degrade_nobody() {
+    let mut world = converged(9, 23, 1);
+    for _ in 0..3 {
+        world.net.conditions.loss_ppm = 1_000_000;
+        world.run_for(s(15));
+        world.net.conditions.loss_ppm = 0;
+        world.converge_within(s(30));
+    }
+    assert_eq!(degraded(&world, Mono(0)), NOBODY);
 }
 
 /// The predecessors of `victim` on its first rings accuse it every second.
