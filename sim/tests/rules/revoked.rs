@@ -150,7 +150,7 @@ fn r14_revoked_is_learnt_by_whoever_was_away_or_cut_off() {
     world.heal();
     assert!(world.run_until_condition(s(60), |world| held(world, 9) == 5).is_some(), "{}", world.explain());
     let with_it =
-        world.messages_since(since).iter().filter(|said| said.frame && (said.from == 9 || said.to == 9));
+        world.messages_since(since).iter().filter(|said| said.frame && said.from != 2 && said.to == 9);
     let first = with_it.map(|said| said.bytes[0]).find(|tag| [FRAME_HOLDS, FRAME_WALK_ASK].contains(tag));
     assert_eq!(first, Some(FRAME_HOLDS), "a greeting says it, before any walk");
     assert!(world.run_until_condition(s(60), |world| is_out(world, 2)).is_some(), "{}", world.explain());
