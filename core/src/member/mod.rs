@@ -7,6 +7,7 @@ mod clocks;
 mod command;
 mod connections;
 mod frames;
+mod joining;
 pub mod load;
 mod records;
 mod values;
@@ -19,7 +20,7 @@ use crate::{
         counters::Counters,
         event::{Event, Refused},
     },
-    bootstrap::{Bootstrap, ContactStep, Exchange, Heal, Joined, Remembered},
+    bootstrap::{Bootstrap, Heal, Remembered},
     clock_check::ClockCheck,
     crypto::{Hash, Signature, Signer},
     detector::{Detector, Step},
@@ -135,19 +136,6 @@ impl core::fmt::Debug for Member {
             .field("epoch", &self.own.epoch())
             .finish_non_exhaustive()
     }
-}
-
-/// What [`Bootstrap`] needs to know about the exchange of records with contacts.
-macro_rules! exchange {
-    ($member:ident) => {
-        &Exchange {
-            members: &$member.membership,
-            links: &$member.links,
-            sync: &$member.sync,
-            requests: &$member.requests,
-            inboxes: &$member.inboxes,
-        }
-    };
 }
 
 impl Member {
@@ -698,112 +686,6 @@ impl Member {
             self.own.set_degraded(is_degraded, now);
             // After its recovery it signs the accusations that it held back.
             self.membership.mark_all_changed();
-        }
-    }
-
-    // ---- joining and healing --------------------------------------------------------------------------------------
-
-    fn poll_bootstrap(&mut self, now: Mono) {
-        if self.bootstrap.next().is_none_or(|at| at > now) {
-            return;
-        }
-        if self.own.is_leaving() {
-            return self.bootstrap.sleep(None);
-        }
-        if self.heal.paused_until().is_some_and(|until| until <= now) {
-            self.resume_ages(now);
-        }
-        let mut next = [self.heal.paused_until(), None, None, None];
-        if !self.bootstrap.has_joined() {
-            next[1] = self.join(now);
-        } else if self.bootstrap.is_unconfirmed() {
-            next[1] = self.confirm(now);
-        }
-        next[2] = self.bootstrap.dial_seeds(&self.membership, &mut self.out, &mut self.rng, now);
-        if self.bootstrap.has_joined() {
-            next[3] = self.reach_down(now);
-        }
-        self.bootstrap.sleep(next.into_iter().flatten().min());
-    }
-
-    /// Continues to join. Returns when to check again.
-    fn join(&mut self, now: Mono) -> Option<Mono> {
-        self.sync_with_contacts(now);
-        if let Some(joined) = self.bootstrap.poll_join(exchange!(self), now) {
-            self.on_joined(joined, now);
-            return None;
-        }
-        for member in self.bootstrap.find_more(exchange!(self), &mut self.rng, now) {
-            self.links.on_useful(&member, now);
-        }
-        let Self { bootstrap, dialer, membership, out, .. } = self;
-        bootstrap.dial_contacts(dialer, membership, out, now);
-        bootstrap.dial_referred(dialer, membership, out, now);
-        Some(now + self.membership.delta() / 16)
-    }
-
-    fn on_joined(&mut self, joined: Joined, now: Mono) {
-        self.membership.resume_ages(now);
-        self.membership.mark_all_changed();
-        // If this member crashes soon, it must still know its contacts.
-        self.persistence.save_soon(now);
-        self.out.notify(Notification::Joined { unconfirmed: !joined.is_confirmed });
-        self.heal.start(self.membership.params().heal_period, now);
-        // Contacts announce this member to their neighbours. It dials its own when it first watches them.
-        self.announcements.add(self.me, None);
-    }
-
-    /// A member that joined with too few contacts keeps trying. Returns when to check again.
-    fn confirm(&mut self, now: Mono) -> Option<Mono> {
-        self.sync_with_contacts(now);
-        if self.bootstrap.poll_confirmation() {
-            self.out.notify(Notification::Joined { unconfirmed: false });
-            return None;
-        }
-        let has_more = self.bootstrap.draw_more(exchange!(self), &mut self.rng, now);
-        if has_more {
-            let Self { bootstrap, dialer, membership, out, .. } = self;
-            bootstrap.dial_contacts(dialer, membership, out, now);
-        }
-        let goes_on = has_more || self.bootstrap.waits_for_contacts(&self.links);
-        goes_on.then(|| now + self.membership.delta() / 4)
-    }
-
-    fn sync_with_contacts(&mut self, now: Mono) {
-        for contact in self.bootstrap.linked_contacts(&self.links) {
-            if !self.links.contains(&contact) {
-                continue;
-            }
-            match self.bootstrap.poll_contact(&contact, exchange!(self), now) {
-                Some(ContactStep::Compare) => self.start_sync(contact, now),
-                Some(ContactStep::Disconnect) => self.disconnect(contact, DisconnectReason::Idle),
-                None => {}
-            }
-        }
-    }
-
-    /// Tries to reach members that are down. Returns when to try again.
-    fn reach_down(&mut self, now: Mono) -> Option<Mono> {
-        let (attempts, next) = self.heal.poll(&self.membership, &self.out, &mut self.rng, now);
-        if let Some(member) = attempts.dial {
-            self.dialer.dial(member, &self.membership, &mut self.out, now);
-        }
-        attempts.ping.into_iter().for_each(|member| self.ping(member, now));
-        next
-    }
-
-    /// Compares views with a member that was down and answers again. Meanwhile no accusation ages (R4).
-    fn sync_after_heal(&mut self, member: MemberId, now: Mono) {
-        if self.bootstrap.has_joined() && self.heal.pause(member, self.membership.delta(), now) {
-            self.membership.pause_ages(now);
-            self.heal.paused_until().into_iter().for_each(|until| self.bootstrap.wake_by(until));
-        }
-        self.start_sync(member, now);
-    }
-
-    fn resume_ages(&mut self, now: Mono) {
-        if self.heal.resume(now) {
-            self.membership.resume_ages(now);
         }
     }
 
