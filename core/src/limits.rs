@@ -36,6 +36,11 @@ pub const BESIDE_MAX: usize = 16;
 pub const BULK: usize = 16;
 /// Requests in one `Want` frame.
 pub const WANT_MAX: usize = 256;
+/// Members in one `Down` frame: about a page.
+pub const DOWN_PAGE_MAX: usize = 1024;
+/// Members that one contact may report as down (R16), about 1 MB in memory while a member joins. Further ones go down by
+/// their accusations alone, which takes longer.
+pub const DOWN_REPORT_MAX: usize = 32 * 1024;
 /// Trie nodes in one `WalkAsk` or `WalkTell` frame.
 pub const WALK_MAX: usize = 32;
 /// Bytes queued for one peer on one lane. Beyond, pushes to it stop, and synchronisation takes over.
@@ -47,7 +52,7 @@ pub const VERIFIES_PER_EVENT: u32 = 64;
 /// Valid accusations that keep a member down (R6), if it has enough rings. So two of them can become invalid at once. One on
 /// every ring would be most of the records and of the traffic that a crash causes.
 pub const SUPPORTS: usize = 3;
-/// If more than one in this many members is down, none gets further accusations (R6): a quarter does not crash at
+/// If more than one in this many members has just gone down, none gets further accusations (R6): a quarter does not crash at
 /// once, so this member is probably cut off.
 pub const OUTAGE_SHARE: usize = 4;
 /// Signatures per event; the rest waits. One is reserved for the member's own note, so a rebuttal never waits.

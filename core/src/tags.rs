@@ -61,6 +61,11 @@ pub const FRAME_VALUES_ASK: u8 = 17;
 /// Answers with nodes of the trie of values.
 pub const FRAME_VALUES_TELL: u8 = 18;
 
+/// Asks which members are down for the receiver.
+pub const FRAME_DOWN_ASK: u8 = 19;
+/// Members that are down for the sender.
+pub const FRAME_DOWN: u8 = 20;
+
 /// Marks a saved view that was not compared with enough contacts. Not a frame.
 pub const SAVED_UNCONFIRMED: u8 = 254;
 

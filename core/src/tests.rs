@@ -151,6 +151,8 @@ impl Records {
             ("frame clock-ask", Frame::ClockAsk),
             ("frame holds", Frame::Holds(self.list.version())),
             ("frame revocations", Frame::Revocations(self.list.signed().bytes())),
+            ("frame down-ask", Frame::DownAsk),
+            ("frame down", Frame::Down(vec![crate::wire::DownEntry { id, epoch: 1_767_225_600_001 }])),
             ("frame no-news", Frame::NoNews(vec![id])),
             ("frame values-announce", Frame::ValuesAnnounce(vec![shown])),
             ("frame values-want", Frame::ValuesWant(vec![shown])),

@@ -19,7 +19,7 @@ CAUSES = {0: "other", 1: "signal", 2: "exit", 3: "out-of-memory"}
 FRAMES = {
     1: "hello", 2: "records", 3: "announce", 4: "want", 5: "walk-ask", 6: "walk-tell", 7: "redirect", 8: "clock",
     9: "clock-ask", 10: "packed", 11: "holds", 12: "revocations", 13: "no-news", 14: "values-announce",
-    15: "values-want", 16: "values", 17: "values-ask", 18: "values-tell",
+    15: "values-want", 16: "values", 17: "values-ask", 18: "values-tell", 19: "down-ask", 20: "down",
 }
 DATAGRAMS = {1: "ping", 2: "pong", 3: "quiet-ping"}
 LANES = {0: "urgent", 1: "records", 2: "sync"}
@@ -217,6 +217,10 @@ def frame(r):
         r.take(8, "hash")
     elif kind == "revocations":
         r.bytes("list")
+    elif kind == "down":
+        for _ in r.items():
+            r.take(8, "member")
+            r.varint("epoch")
     elif kind == "no-news":
         for _ in r.items():
             r.take(8, "member")

@@ -202,7 +202,9 @@ impl Traffic {
             tags::FRAME_RECORDS | tags::FRAME_PACKED => &mut self.records,
             tags::FRAME_ANNOUNCE => &mut self.announce,
             tags::FRAME_WANT | tags::FRAME_NO_NEWS => &mut self.want,
-            tags::FRAME_WALK_ASK | tags::FRAME_WALK_TELL => &mut self.sync,
+            tags::FRAME_DOWN_ASK | tags::FRAME_DOWN | tags::FRAME_WALK_ASK | tags::FRAME_WALK_TELL => {
+                &mut self.sync
+            }
             tags::FRAME_REDIRECT => &mut self.redirect,
             tags::FRAME_CLOCK | tags::FRAME_CLOCK_ASK => &mut self.clock,
             tags::FRAME_HOLDS | tags::FRAME_REVOCATIONS => &mut self.revocations,

@@ -2,14 +2,16 @@
 //!
 //! A newcomer compares its view with several *contacts*: members that the CA or the operator named (seeds), or that an
 //! earlier run knew. [`join`] decides when it has joined. [`heal`] reaches members that are down. [`remembered`] lists
-//! those that are known, but may not be alive.
+//! those that are known, but may not be alive, and [`down_reports`] which of them the contacts see as down.
 
+mod down_reports;
 mod heal;
 mod join;
 mod referred;
 mod remembered;
 mod seeds;
 
+pub(crate) use down_reports::{DownReports, send_down_report};
 pub(crate) use heal::Heal;
 pub(crate) use join::{ContactStep, Exchange, Joined};
 pub(crate) use remembered::Remembered;
@@ -192,7 +194,7 @@ impl Bootstrap {
         self.known.contains_key(member) || self.seeds.contains(member)
     }
 
-    fn is_contact(&self, member: &MemberId) -> bool {
+    pub(crate) fn is_contact(&self, member: &MemberId) -> bool {
         self.is_own_contact(member) || self.referred.contains(member)
     }
 

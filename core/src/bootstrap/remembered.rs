@@ -2,64 +2,85 @@
 //!
 //! Before a member has joined, it knows the others only from its disk, and from contacts that have not sent everything.
 //! Most members that are accused at that time crashed earlier. That is certain once they have had the time to answer.
-//! Until then they do not count as live, and the application is not notified of them.
+//! The same goes for members that contacts report as down ([`down_reports`](super::down_reports)). Until then they do not count as live, and the application is not notified of them.
 
 use crate::{
     api::action::Notification,
     id::MemberId,
     links::Outbox,
     membership::{Ix, Membership},
+    time::Mono,
 };
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 
 /// The members that are known, but may not be alive.
-#[derive(Debug)]
-pub(crate) enum Remembered {
-    /// All others: this member has not joined.
-    All,
-    /// Members that were accused when this one joined, and still are. If this member joined alone: all others that have
-    /// no link and are not down, until somebody compares views with it.
-    Some(BTreeSet<MemberId>),
+#[derive(Debug, Default)]
+pub(crate) struct Remembered {
+    /// `None` until this member has joined: then all others are remembered. After that: members that were accused or
+    /// reported as down at that time. If it joined alone: all others that have no link and are not down, until somebody
+    /// compares views with it.
+    doubtful: Option<BTreeSet<MemberId>>,
+    /// Those that contacts reported as down, with their epochs then.
+    reported: BTreeMap<MemberId, u64>,
+    /// When one of them was last suspected. Crashed members are accused layer by layer; when that has stopped for long,
+    /// the report on the rest was false.
+    progress: Mono,
 }
 
 impl Remembered {
     /// For a member that starts from a shared view, whose members are all alive.
     pub(crate) fn nobody() -> Self {
-        Self::Some(BTreeSet::new())
+        Self { doubtful: Some(BTreeSet::new()), ..Self::default() }
     }
 
     /// Whether this member is one of them; `me` never is.
     pub(crate) fn contains(&self, ix: Ix, me: Ix, members: &Membership) -> bool {
-        match self {
-            Self::All => ix != me,
-            Self::Some(doubtful) => doubtful.contains(&members.id(ix)),
-        }
+        self.doubtful.as_ref().map_or(ix != me, |doubtful| doubtful.contains(&members.id(ix)))
     }
 
     /// The number of live members, with this one.
     pub(crate) fn live(&self, members: &Membership) -> usize {
-        match self {
-            Self::All => 1,
-            Self::Some(doubtful) => members.live() - doubtful.len(),
+        self.doubtful.as_ref().map_or(1, |doubtful| members.live() - doubtful.len())
+    }
+
+    /// Whether this member has joined, and no member that contacts reported as down is still in doubt.
+    pub(crate) fn are_reports_settled(&self) -> bool {
+        self.doubtful.is_some() && self.reported.is_empty()
+    }
+
+    /// Whether the application does not know this member as live.
+    pub(crate) fn is_unannounced(&self, id: &MemberId) -> bool {
+        self.doubtful.as_ref().is_none_or(|doubtful| doubtful.contains(id))
+    }
+
+    /// This member joins, and its contacts report these members as down.
+    pub(crate) fn doubt(&mut self, reported: &BTreeSet<Ix>, members: &Membership, now: Mono) {
+        let with_epoch = |ix: &Ix| (members.id(*ix), members.peer(*ix).note.epoch());
+        if self.doubtful.is_none() {
+            (self.reported, self.progress) = (reported.iter().map(with_epoch).collect(), now);
         }
     }
 
-    /// Notifies the application of what has changed since the last turn. `is_alone`: nobody has compared views with
-    /// this member.
+    /// Notifies the application of what has changed since the last turn. `is_alone`: nobody has compared views with this
+    /// member; `None` until it has joined.
     pub(crate) fn report(
         &mut self,
         notifications: Vec<Notification>,
-        has_joined: bool,
-        is_alone: impl Fn() -> bool,
+        is_alone: Option<impl Fn() -> bool>,
         me: Ix,
         members: &Membership,
         out: &mut Outbox,
+        now: Mono,
     ) {
-        let Self::Some(doubtful) = self else {
+        let Some(doubtful) = &mut self.doubtful else {
             let others = notifications.into_iter().filter(|notification| !is_standing(notification));
             others.for_each(|notification| out.notify(notification));
-            if has_joined {
-                *self = Self::Some(meet_all(is_alone(), me, members, out));
+            if let Some(is_alone) = is_alone {
+                self.doubtful = Some(members.iter().filter(|(_, ix)| *ix != me).map(|(id, _)| *id).collect());
+                self.find_alive(is_alone(), members, out, now);
             }
             return;
         };
@@ -79,35 +100,32 @@ impl Remembered {
                 out.notify(notification);
             }
         }
-        if !doubtful.is_empty() {
-            find_alive(doubtful, is_alone(), members, out);
+        if !doubtful.is_empty() || !self.reported.is_empty() {
+            self.find_alive(is_alone.is_some_and(|is_alone| is_alone()), members, out, now);
         }
     }
-}
 
-/// This member has joined. Reports the members that are not accused as up, unless it joined alone. Returns the others.
-fn meet_all(is_alone: bool, me: Ix, members: &Membership, out: &mut Outbox) -> BTreeSet<MemberId> {
-    let mut doubtful = BTreeSet::new();
-    for (id, ix) in members.iter().filter(|(_, ix)| *ix != me && members.is_live(*ix)) {
-        if is_alone || members.is_suspected(ix) {
-            doubtful.insert(*id);
-        } else {
-            out.notify(Notification::Up { member: *id, epoch: members.peer(ix).note.epoch() });
+    /// Reports members as up that have answered, or are no longer in doubt.
+    fn find_alive(&mut self, is_alone: bool, members: &Membership, out: &mut Outbox, now: Mono) {
+        let Self { doubtful: Some(doubtful), reported, progress } = self else { return };
+        if members.suspects().any(|ix| reported.contains_key(&members.id(ix))) {
+            *progress = now;
         }
+        if now.since(*progress) > members.params().detection {
+            reported.clear();
+        }
+        doubtful.retain(|member| {
+            let Some(ix) = members.ix(member).filter(|ix| members.is_live(*ix)) else { return false };
+            let epoch = members.peer(ix).note.epoch();
+            let needs_link = is_alone || reported.get(member) == Some(&epoch);
+            let lives = !members.is_suspected(ix) && (!needs_link || out.is_connected(member));
+            if lives {
+                out.notify(Notification::Up { member: *member, epoch });
+            }
+            !lives
+        });
+        reported.retain(|member, _| doubtful.contains(member));
     }
-    doubtful
-}
-
-/// Reports members as up that have answered, or are no longer accused.
-fn find_alive(doubtful: &mut BTreeSet<MemberId>, is_alone: bool, members: &Membership, out: &mut Outbox) {
-    doubtful.retain(|member| {
-        let Some(ix) = members.ix(member).filter(|ix| members.is_live(*ix)) else { return false };
-        let lives = !members.is_suspected(ix) && (!is_alone || out.is_connected(member));
-        if lives {
-            out.notify(Notification::Up { member: *member, epoch: members.peer(ix).note.epoch() });
-        }
-        !lives
-    });
 }
 
 /// Whether it is about the state of another member.
@@ -133,7 +151,6 @@ mod tests {
     use crate::{
         api::action::{Action, WaitReason},
         membership::fixture::{RINGS, accuse, before, certificate, id, ix, network, note, now, world},
-        time::Mono,
     };
 
     /// What the application is notified of.
@@ -143,7 +160,7 @@ mod tests {
         new: Vec<Notification>,
     ) -> Vec<Notification> {
         let (mut out, mut notified) = (Outbox::default(), Vec::new());
-        remembered.report(new, true, || false, ix(members, 0), members, &mut out);
+        remembered.report(new, Some(|| false), ix(members, 0), members, &mut out, Mono(0));
         while let Action::Notify(notification) = out.poll(None, WaitReason::Idle) {
             notified.push(notification);
         }
@@ -156,7 +173,7 @@ mod tests {
         let mut members = world(&network);
         members.accuse(accuse(&network, before(&members, 1, 0)[0], 1, 0, 1), Mono(0));
         members.take_notifications();
-        let mut remembered = Remembered::All;
+        let mut remembered = Remembered::default();
         let up = |epoch| Notification::Up { member: id(1), epoch };
         assert!(!report(&mut remembered, &members, Vec::new()).contains(&up(1)), "it is accused");
         let slow = Notification::Slow { peer: id(1), rtt_ms: 900 };

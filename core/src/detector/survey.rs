@@ -67,7 +67,9 @@ impl Survey {
             }
             let is_degraded = is_degraded(members, ix);
             if is_degraded || members.is_quarantined(ix) {
-                self.watch(ix, ring, behind);
+                // A member that has been down for long is accused without a ping. Pings are the fallback, at their turns.
+                let may_be_back = members.suspicion(ix).is_some_and(|suspicion| suspicion.may_be_back);
+                self.watch(ix, ring, behind && (is_degraded || may_be_back));
             }
             if is_degraded {
                 self.neighbours.push(ix); // still gossiped with (R8)
@@ -101,15 +103,21 @@ impl Survey {
 }
 
 /// R6: whether a member must be accused on `ring` by its closest live predecessor: it is down and not quarantined, and has
-/// fewer than [`SUPPORTS`] valid accusations. The first enabled rings without one make up for it.
+/// fewer than [`SUPPORTS`] valid accusations. The first enabled rings without one make up for it. A quarantined
+/// member is accused on its first enabled rings, however many accusations it has, unless it may be back.
 fn is_owed(members: &Membership, ix: Ix, ring: u8) -> bool {
     planted!(NoDuty => return false);
     let Some(suspicion) = members.suspicion(ix) else { return false };
     let mask = members.peer(ix).note.mask();
-    if suspicion.rank.is_none() || suspicion.quarantined_until.is_some() || !mask.enabled(ring) {
+    if suspicion.rank.is_none() || !mask.enabled(ring) {
         return false;
     }
     let is_valid = |ring: u8| suspicion.slot(ring).is_some_and(|slot| slot.valid);
+    if suspicion.quarantined_until.is_some() {
+        return !suspicion.may_be_back
+            && !is_valid(ring)
+            && mask.rings().take(SUPPORTS).any(|first| first == ring);
+    }
     let valid = suspicion.slots.iter().filter(|slot| slot.valid).count();
     let before = mask.rings().take_while(|other| *other < ring).filter(|other| !is_valid(*other)).count();
     !is_valid(ring) && valid + before < SUPPORTS

@@ -52,7 +52,9 @@ impl Member {
         if dialed && self.bootstrap.is_known(&member) {
             self.start_sync(member, now.mono);
         }
-        if !self.bootstrap.has_joined() {
+        if self.bootstrap.has_joined() {
+            self.ask_for_down(member);
+        } else {
             self.bootstrap.wake(now.mono);
         }
     }

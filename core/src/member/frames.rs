@@ -56,6 +56,8 @@ impl Member {
             Ok(Frame::Values(change)) => self.on_values(from, &change, now.mono),
             Ok(Frame::ValuesAsk(ask)) => self.on_values_ask(from, &ask, now.mono),
             Ok(Frame::ValuesTell(tell)) => self.on_values_tell(from, &tell, bytes.len(), now.mono),
+            Ok(Frame::DownAsk) => self.on_down_ask(from, now.mono),
+            Ok(Frame::Down(page)) => self.on_down_report(from, &page, now.mono),
             Err(FrameError::Unknown) => self.counters.unknown += 1,
             Err(FrameError::Malformed) => self.on_misbehaviour(from, Misbehaviour::Malformed, now.mono),
             Err(FrameError::TooLarge) => self.on_misbehaviour(from, Misbehaviour::TooLarge, now.mono),
@@ -218,7 +220,7 @@ impl Member {
     }
 
     /// Tells a peer "not now". If it may be joining, also whom to ask instead (R16).
-    fn put_off(&mut self, peer: MemberId, now: Mono) {
+    pub(super) fn put_off(&mut self, peer: MemberId, now: Mono) {
         self.out.send(peer, Lane::Sync, Frame::Tell(Tell { nodes: Vec::new() }).encode());
         if !self.is_settled(&peer, now) {
             let Self { referrals, membership, out, rng, .. } = self;
@@ -267,6 +269,7 @@ impl Member {
     pub(super) fn start_sync(&mut self, peer: MemberId, now: Mono) {
         if self.requests.is_idle(&peer) && self.sync.start(peer, self.news, self.membership.delta(), now) {
             self.counters.syncs += 1;
+            self.ask_for_down(peer);
             self.lists.show(peer, &self.membership, &mut self.out);
             let nodes = alloc::vec![(Prefix::ROOT, self.membership.tree_root())];
             self.out.send(peer, Lane::Sync, Frame::Ask(Ask { nodes }).encode());
@@ -298,7 +301,7 @@ impl Member {
     }
 
     /// R13: grants a peer the whole view if it is a newcomer, or if this member is one of its suppliers.
-    fn grant_supply(&mut self, peer: MemberId, now: Mono) {
+    pub(super) fn grant_supply(&mut self, peer: MemberId, now: Mono) {
         if self.out.quota().is_supplied(&peer, now) {
             return;
         }

@@ -2,11 +2,18 @@
 
 use super::Member;
 use crate::{
-    api::action::{DisconnectReason, Notification},
-    bootstrap::{ContactStep, Exchange, Joined},
+    api::{
+        action::{DisconnectReason, Notification},
+        event::Lane,
+    },
+    bootstrap::{ContactStep, Exchange, Joined, send_down_report},
     id::MemberId,
+    links::Purpose,
+    membership::Ix,
     time::Mono,
+    wire::{DownEntry, Frame},
 };
+use alloc::vec::Vec;
 
 /// What [`Bootstrap`] needs to know about the exchange of records with contacts.
 macro_rules! exchange {
@@ -62,14 +69,53 @@ impl Member {
     }
 
     fn on_joined(&mut self, joined: Joined, now: Mono) {
-        self.membership.resume_ages(now);
-        self.membership.mark_all_changed();
+        let tally = self.down_reports.tally(&self.membership);
+        self.remembered.doubt(&tally.doubted, &self.membership, now);
+        self.adopt_down(tally.down, now);
+        self.membership.end_joining(&tally.doubted, now);
+        if !tally.doubted.is_empty() {
+            self.links
+                .peers()
+                .copied()
+                .collect::<Vec<_>>()
+                .into_iter()
+                .for_each(|peer| self.ask_for_down(peer));
+        }
         // If this member crashes soon, it must still know its contacts.
         self.persistence.save_soon(now);
         self.out.notify(Notification::Joined { unconfirmed: !joined.is_confirmed });
         self.heal.start(self.membership.params().heal_period, now);
         // Contacts announce this member to their neighbours. It dials its own when it first watches them.
         self.announcements.add(self.me, None);
+    }
+
+    /// Asks a peer which members are down, if its report is wanted.
+    pub(super) fn ask_for_down(&mut self, peer: MemberId) {
+        if self.down_reports.wants(&peer, self.bootstrap.is_contact(&peer)) {
+            self.out.send(peer, Lane::Sync, Frame::DownAsk.encode());
+        }
+    }
+
+    pub(super) fn on_down_ask(&mut self, from: MemberId, now: Mono) {
+        self.grant_supply(from, now);
+        if self.out.quota().left(&from, Purpose::Other, now) == 0 {
+            return self.put_off(from, now);
+        }
+        send_down_report(from, &self.membership, &mut self.out, now);
+    }
+
+    pub(super) fn on_down_report(&mut self, from: MemberId, page: &[DownEntry], now: Mono) {
+        let down = self.down_reports.on_page(from, self.bootstrap.is_contact(&from), page, &self.membership);
+        self.adopt_down(down, now);
+    }
+
+    /// Puts members down that others have reported, unless this member knows better.
+    fn adopt_down(&mut self, mut down: Vec<Ix>, now: Mono) {
+        down.retain(|ix| {
+            let id = self.membership.id(*ix);
+            id != self.me && !self.links.contains(&id) && self.remembered.is_unannounced(&id)
+        });
+        self.membership.adopt_down(&down, now);
     }
 
     /// A member that joined with too few contacts keeps trying. Returns when to check again.

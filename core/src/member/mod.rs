@@ -20,7 +20,7 @@ use crate::{
         counters::Counters,
         event::{Event, Refused},
     },
-    bootstrap::{Bootstrap, Heal, Remembered},
+    bootstrap::{Bootstrap, DownReports, Heal, Remembered},
     clock_check::ClockCheck,
     crypto::{Hash, Signature, Signer},
     detector::{Detector, Step},
@@ -105,6 +105,7 @@ pub struct Member {
     burst: JoinBurst,
     heal: Heal,
     remembered: Remembered,
+    down_reports: DownReports,
 
     clock_check: ClockCheck,
     stalls: Stalls,
@@ -197,6 +198,7 @@ impl Member {
         let draft = own.draft(&membership, now, &mut rng);
         let note = draft.fields.sign(&network, &mut *signer);
         let my_ix = membership.insert_self(certificate, note, now);
+        membership.begin_joining();
         let contacts = membership.params().contacts;
         let mut member = Self {
             me: id,
@@ -204,7 +206,8 @@ impl Member {
             signer,
             rng,
             trust: Trust::new(root, verifier, store),
-            remembered: Remembered::All,
+            remembered: Remembered::default(),
+            down_reports: DownReports::new(),
             membership,
             detector: Detector::new(id, is_reachable, mono),
             health: Health::new(recovery),
@@ -447,7 +450,8 @@ impl Member {
 
     /// Sends what the turn has collected.
     fn flush(&mut self, now: Mono) {
-        for accusation in self.membership.take_pushes() {
+        let has_joined = self.bootstrap.has_joined();
+        for accusation in self.membership.take_pushes().into_iter().filter(|_| has_joined) {
             let accused = accusation.accused;
             self.detector.on_accused(&accused, &self.membership, self.now);
             // R7: otherwise a few liars that sign notes all the time make everybody push.
@@ -479,7 +483,7 @@ impl Member {
             return;
         }
         self.next_sweep = now.mono + self.membership.delta() * 4;
-        self.membership.settle_patience(now.mono);
+        self.membership.sweep(now.mono);
         self.dialer.sweep(now.mono);
         self.out.quota().sweep(now.mono);
         self.work.sweep(self.links.len(), now.mono);
@@ -700,15 +704,18 @@ impl Member {
         });
         self.forget_values(&notifications);
         let is_alone = || self.bootstrap.is_alone() && !self.sync.is_any_complete();
-        let has_joined = self.bootstrap.has_joined();
+        let is_alone = self.bootstrap.has_joined().then_some(is_alone);
         self.remembered.report(
             notifications,
-            has_joined,
             is_alone,
             self.my_ix,
             &self.membership,
             &mut self.out,
+            self.now.mono,
         );
+        if self.bootstrap.has_joined() && self.remembered.are_reports_settled() {
+            self.down_reports.close();
+        }
         self.report_values();
     }
 }

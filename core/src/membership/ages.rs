@@ -185,7 +185,7 @@ impl Membership {
     }
 
     /// Ends that time.
-    pub(crate) fn settle_patience(&mut self, now: Mono) {
+    pub(super) fn settle_patience(&mut self, now: Mono) {
         if let Some((_, params)) = self.settles.take_if(|(at, _)| *at <= now) {
             self.params = params;
             self.update_all_timers();

@@ -7,6 +7,7 @@
 mod ages;
 #[cfg(test)]
 pub(crate) mod fixture;
+mod joining;
 mod oracle;
 mod roster;
 pub mod shared;
@@ -74,6 +75,8 @@ pub(crate) struct Membership {
     suspects: BTreeSet<Ix>,
     /// Members that are down, and since when.
     downs: BTreeMap<Ix, Mono>,
+    /// Those of them that went down within the last detection bound, by time.
+    recent_downs: BTreeSet<(Mono, Ix)>,
     /// When members were last accused or not live (R3).
     doubts: BTreeMap<Ix, Mono>,
     /// When lease or certificate of each member ends.
@@ -96,6 +99,10 @@ pub(crate) struct Membership {
     paused_since: Option<Mono>,
     /// When a member that was down was last reached (R6).
     reconnected: Option<Mono>,
+    /// When a member that was down last signed a note, and since when it or another recent one had been down (R6).
+    returned: Option<(Mono, Mono)>,
+    /// Whether accusations are parked even if live members are between (see [`joining`]).
+    is_joining: bool,
     live: usize,
     /// What debug builds may spend on [`oracle`].
     oracle_credit: usize,
@@ -133,6 +140,7 @@ impl Membership {
             spanned: Mask::default(),
             suspects: BTreeSet::new(),
             downs: BTreeMap::new(),
+            recent_downs: BTreeSet::new(),
             doubts: BTreeMap::new(),
             expiries: Sorted::default(),
             timers: BTreeSet::new(),
@@ -144,6 +152,8 @@ impl Membership {
             support_lost: false,
             paused_since: paused_at(now),
             reconnected: None,
+            returned: None,
+            is_joining: false,
             live: 0,
             oracle_credit: 0,
             changes: Some(Touched::all()),
@@ -188,9 +198,9 @@ impl Membership {
         self.roster.len() as u64 * 1024
     }
 
-    /// How many of them may lie; at least one.
+    /// How many of the live members may lie; at least one.
     pub(crate) fn liars(&self) -> u64 {
-        (self.roster.len() as u64 * u64::from(self.params.byzantine_ppm) / 1_000_000).max(1)
+        (self.live as u64 * u64::from(self.params.byzantine_ppm) / 1_000_000).max(1)
     }
 
     /// How many of them are live.
@@ -246,11 +256,28 @@ impl Membership {
         self.downs.keys().copied()
     }
 
-    /// R6: whether more members are down than [`BULK`], and more than one in [`OUTAGE_SHARE`]: then this member is
+    /// R6: whether more members have just gone down than [`BULK`], and more than one in [`OUTAGE_SHARE`]: then this member is
     /// probably cut off itself. One accusation keeps each of them down. More would be useless when the network is
     /// back.
     pub(crate) fn is_outage(&self) -> bool {
-        self.downs.len() > BULK && self.downs.len() * OUTAGE_SHARE > self.roster.len()
+        let recent = self.recent_downs.len();
+        recent > BULK && recent * OUTAGE_SHARE > self.live + recent
+    }
+
+    /// R6: members that have been down for a detection bound no longer count for an outage.
+    pub(crate) fn sweep(&mut self, now: Mono) {
+        let was_outage = self.is_outage();
+        self.recent_downs = self.recent_downs.split_off(&(now - self.params.detection, 0));
+        if was_outage && !self.is_outage() {
+            self.mark_self_changed();
+        }
+        self.settle_patience(now);
+    }
+
+    fn remove_down(&mut self, ix: Ix) {
+        if let Some(since) = self.downs.remove(&ix) {
+            self.recent_downs.remove(&(since, ix));
+        }
     }
 
     /// R25: whether a note is the will of a member that has not said goodbye otherwise.
@@ -434,6 +461,9 @@ impl Membership {
         now: Mono,
     ) -> Adopted {
         let (was, since) = (self.standing(ix), self.standing_since(ix));
+        if was == Standing::Down {
+            self.on_returned(since, now);
+        }
         let peer = &mut self.roster[ix];
         let newer = note.epoch() > peer.note.epoch();
         let changed = note.addrs() != peer.note.addrs() || note.tags() != peer.note.tags();
@@ -505,8 +535,9 @@ impl Membership {
         self.mark_changed(ix);
         if standing == Standing::Down {
             self.downs.insert(ix, now);
+            self.recent_downs.insert((now, ix));
         } else {
-            self.downs.remove(&ix);
+            self.remove_down(ix);
             let peer = &mut self.roster[ix];
             (peer.declared, peer.since) = (standing, now);
         }
@@ -641,7 +672,7 @@ impl Membership {
         self.stale_leaves.remove(&ix);
         self.tree.set(&self.roster, ix, None);
         self.live -= usize::from(self.is_live(ix));
-        self.downs.remove(&ix);
+        self.remove_down(ix);
         self.doubts.remove(&ix);
         self.roster.remove(ix);
         self.mark_all_changed();

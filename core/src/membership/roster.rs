@@ -182,6 +182,8 @@ pub(crate) struct Suspicion {
     pub(crate) rank: Option<u64>,
     /// Until when the member stays down without a supporting accusation (R6).
     pub(crate) quarantined_until: Option<Mono>,
+    /// Whether its quarantine began when others returned that may have been cut off with it (R6).
+    pub(crate) may_be_back: bool,
     /// When the member goes down, or its quarantine ends.
     pub(crate) timer: Option<Mono>,
     /// The first valid accusation was pushed (R7).

@@ -15,7 +15,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 
 /// The rank of quarantined members: above all others, so they support nobody.
-const UNSUPPORTED: u64 = u64::MAX;
+pub(super) const UNSUPPORTED: u64 = u64::MAX;
 
 impl Membership {
     /// Whether a member that is down must be looked at again: it may have lost its support, or no longer need its
@@ -68,22 +68,37 @@ impl Membership {
     }
 
     /// R6: a member that is down and has lost its support stays down for the detection bound + 2Δ. Meanwhile its new
-    /// monitor pings it.
+    /// monitors accuse it again.
     ///
-    /// Within 4Δ after a partition healed, it stays down for 4Δ only, the time in which views are compared. A member
-    /// that was cut off alone sees nearly all others as down, and most of them never learn that.
+    /// If it may be back with others, they ping it first, and within 4Δ after a partition healed, it stays down for 4Δ
+    /// only, the time in which views are compared. A member that was cut off alone sees nearly all others as down, and most
+    /// of them never learn that.
     fn quarantine(&mut self, ix: Ix, now: Mono) {
         let (short, long) = (self.params.delta * 4, self.params.detection + self.params.delta * 2);
-        let lasts = if self.has_reconnected(short, now) { short } else { long };
+        // The members beyond a partition go down within a few layers of accusations.
+        let is_related = |down: Mono| down <= self.standing_since(ix) + self.params.detection * 2;
+        let may_be_back = self.returned_lately(now).is_some_and(is_related);
+        let lasts = if may_be_back && self.has_reconnected(short, now) { short } else { long };
         if let Some(suspicion) = self.suspicions.get_mut(&ix) {
             suspicion.rank = Some(UNSUPPORTED);
             if suspicion.quarantined_until.is_none() {
                 mark!(R6Hold);
                 suspicion.quarantined_until = Some(planted!(NoHold => now, else now + lasts));
+                suspicion.may_be_back = may_be_back;
                 self.invalidate_dependents(ix);
                 self.mark_changed(ix);
             }
         }
+    }
+
+    /// R6: a member that has been down since `down` has signed a new note.
+    pub(super) fn on_returned(&mut self, down: Mono, now: Mono) {
+        self.returned = Some((now, self.returned_lately(now).map_or(down, |earlier| earlier.min(down))));
+    }
+
+    /// If members that were down have returned lately: since when the first of them had been down.
+    fn returned_lately(&self, now: Mono) -> Option<Mono> {
+        self.returned.filter(|(at, _)| now.since(*at) <= self.params.detection).map(|(_, down)| down)
     }
 
     /// R6: whether only a quarantine keeps a member down.

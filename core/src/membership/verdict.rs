@@ -48,7 +48,7 @@ use crate::{
     records::{accusation::Accusation, mask::Mask},
     time::Mono,
 };
-use alloc::{sync::Arc, vec::Vec};
+use alloc::{collections::BTreeSet, sync::Arc};
 
 /// The result of all checks on an accusation before that of its signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,7 +105,7 @@ impl Membership {
             return why;
         }
         let mut between = self.between_members(accusation.ring, accuser, accused);
-        if between.all(|ix| !self.is_live(ix) || self.is_in_doubt(ix, now)) {
+        if self.is_joining || between.all(|ix| !self.is_live(ix) || self.is_in_doubt(ix, now)) {
             AccusationCheck::Fresh
         } else {
             mark!(R1Blocked);
@@ -233,15 +233,15 @@ impl Membership {
             return;
         }
         let id = self.id(ix);
-        let mut nearer = Vec::new();
+        let mut nearer = BTreeSet::new();
         for ring in (0..self.params.rings).filter(|ring| rings.enabled(*ring)) {
             // The accusations of these members are not over `ix`: they are `ix` itself, or between it and the accused.
             nearer.clear();
-            nearer.push(ix);
+            nearer.insert(ix);
             for next in self.rings.successors(&self.roster, ring, &id) {
                 let slot = self.suspicions.get_mut(&next).and_then(|suspicion| suspicion.slot_mut(ring));
                 if let Some(slot) = slot
-                    && !nearer.iter().rev().any(|met| *met == slot.accuser)
+                    && !nearer.contains(&slot.accuser)
                 {
                     slot.unjudged = true;
                     self.unjudged.insert(next);
@@ -249,7 +249,7 @@ impl Membership {
                 if self.is_live(next) {
                     break;
                 }
-                nearer.push(next);
+                nearer.insert(next);
             }
         }
     }

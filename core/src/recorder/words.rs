@@ -94,6 +94,8 @@ fn frame(bytes: &[u8]) -> String {
         Some(&tags::FRAME_CLOCK) => "a word on the clock",
         Some(&tags::FRAME_HOLDS) => "a word on the revocation list",
         Some(&tags::FRAME_REVOCATIONS) => "a revocation list",
+        Some(&tags::FRAME_DOWN_ASK) => "a request for the members that are down",
+        Some(&tags::FRAME_DOWN) => "a list of members that are down",
         Some(&tags::FRAME_NO_NEWS) => "word that there is nothing newer",
         Some(&tags::FRAME_VALUES_ANNOUNCE) => "an announcement of values",
         Some(&tags::FRAME_VALUES_WANT) => "a request for values",

@@ -11,7 +11,7 @@ pub(crate) mod pack;
 use crate::{
     crypto::{Hash, ShortHash},
     id::{IdPrefix, MemberId},
-    limits::{ANNOUNCE_MAX, DATAGRAM_MAX, FRAME_MAX, VALUES_ASKED_MAX, WANT_MAX},
+    limits::{ANNOUNCE_MAX, DATAGRAM_MAX, DOWN_PAGE_MAX, FRAME_MAX, VALUES_ASKED_MAX, WANT_MAX},
     merkle::walk::{Ask, Tell},
     records::{
         revocation::ListVersion,
@@ -107,6 +107,14 @@ pub(crate) struct ShownSet {
     pub(crate) version: SetVersion,
 }
 
+/// A member that is down for the sender.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct DownEntry {
+    pub(crate) id: IdPrefix,
+    /// The epoch of its note.
+    pub(crate) epoch: u64,
+}
+
 /// The first frame on a link. It is repeated to a peer that is down here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
@@ -144,6 +152,10 @@ pub(crate) enum Frame<'a> {
     Values(Change<'a>),
     ValuesAsk(Ask),
     ValuesTell(Tell),
+    /// A joining member asks which members are down (R16).
+    DownAsk,
+    /// One page of the answer.
+    Down(Vec<DownEntry>),
 }
 
 /// The contents of a snapshot.
@@ -207,6 +219,8 @@ impl<'a> Frame<'a> {
             tags::FRAME_VALUES => Ok(Self::Values(strict(body)?)),
             tags::FRAME_VALUES_ASK => Ok(Self::ValuesAsk(ask(body)?)),
             tags::FRAME_VALUES_TELL => Ok(Self::ValuesTell(tell(body)?)),
+            tags::FRAME_DOWN_ASK => strict(body).map(|()| Self::DownAsk),
+            tags::FRAME_DOWN => Ok(Self::Down(list(body, DOWN_PAGE_MAX, |entry: &DownEntry| entry.id)?)),
             _ => Err(FrameError::Unknown),
         }
     }
@@ -248,6 +262,8 @@ impl<'a> Frame<'a> {
             Self::Values(change) => framed(tags::FRAME_VALUES, change),
             Self::ValuesAsk(ask) => framed(tags::FRAME_VALUES_ASK, ask),
             Self::ValuesTell(tell) => framed(tags::FRAME_VALUES_TELL, tell),
+            Self::DownAsk => framed(tags::FRAME_DOWN_ASK, &()),
+            Self::Down(entries) => framed(tags::FRAME_DOWN, entries),
         }
     }
 }
@@ -424,6 +440,8 @@ mod tests {
             Frame::Ask(Ask { nodes: alloc::vec![node] }),
             Frame::Tell(Tell { nodes: alloc::vec![shown.clone()] }),
             Frame::NoNews(alloc::vec![id]),
+            Frame::DownAsk,
+            Frame::Down(alloc::vec![DownEntry { id, epoch: 1 }]),
         ];
         for frame in once {
             assert_eq!(Frame::decode(&frame.encode()), Ok(frame.clone()));

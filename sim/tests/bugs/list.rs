@@ -16,6 +16,7 @@ pub(crate) const SCENARIOS: &[(Bug, &[&str])] = &[
     (Bug::AgesAtOnce, &["../../scenarios/pause-after-answer.toml"]),
     (Bug::SmallClusterDisables, &["../../scenarios/ring-stripper.toml"]),
     (Bug::NoBackoff, &["../../scenarios/short-stalls.toml"]),
+    (Bug::DownReportsIgnored, &["../../scenarios/many-dead.toml"]),
     (Bug::OwnDelta, &["generated:21"]),
     (Bug::FloodSetsBack, &["flood.toml"]),
     (Bug::NoDuty, &["half.toml", "generated:8"]),
