@@ -1,14 +1,16 @@
 //! No correct member declares another one down that is correct, running, connected and undisturbed (R17). A pause that
 //! is not longer than the network's patience is no disturbance: it removes nobody, whatever liars say meanwhile (R4).
 //!
-//! Each such member is reported once. It is excused if Byzantine members are directly before it on more than
-//! t rings, or if messages may take longer than Δ.
+//! Each such member is reported once. [`Excuse`] lists what excuses a removal. The number of Byzantine members does not.
 
 use super::{
     Findings, Invariant,
     ring_order::{RingOrder, Row},
 };
-use crate::{snapshot::Snapshot, world::Observation};
+use crate::{
+    snapshot::{Excuse, Removal, Snapshot},
+    world::Observation,
+};
 use ifrit_core::action::Notification;
 use std::collections::BTreeSet;
 
@@ -28,22 +30,23 @@ impl Invariant for FalseRemoval {
         let Notification::Down { accusation } = &what.notice else { return };
         let (observer, subject) = (what.observer, snapshot.world.index(&accusation.accused));
         let now = snapshot.now();
-        if !snapshot.truth.is_false_removal(observer, subject, accusation.epoch, now) {
-            return;
-        }
-        let liars = self.ring_order.fill(snapshot).liars_before(snapshot, subject);
-        let (slow, t) = (snapshot.truth.is_slow(now), usize::from(snapshot.params.tolerance));
-        let is_excused = slow || liars.len() > t;
+        let is_excused = match snapshot.truth.removal(observer, subject, accusation.epoch, now) {
+            Removal::False => false,
+            Removal::Excused(Excuse::SlowNetwork) => true,
+            Removal::Excused(_) | Removal::Legitimate => return,
+        };
         if !self.seen.insert((subject, is_excused)) {
             return;
         }
+        let liars = self.ring_order.fill(snapshot).liars_before(snapshot, subject);
+        let t = snapshot.params.tolerance;
         let stand = |(ring, liars): &Row| format!("{liars:?} on ring {ring}");
         let stand: Vec<_> = liars.iter().map(stand).collect();
         let before = match &stand[..] {
             [] => "no liars before it".into(),
             stand => format!("liars before it: {}; t = {t}", stand.join(", ")),
         };
-        let why = if slow { "; messages may take longer than Δ" } else { "" };
+        let why = if is_excused { "; messages may take longer than Δ" } else { "" };
         let detail = format!("{observer} reports it down, wrongly; {before}{why}");
         if is_excused {
             findings.excused(Some(subject), detail);
@@ -60,14 +63,13 @@ mod tests {
         snapshot::{GroundTruth, Views},
         world::{Setup, World},
     };
-    use core::time::Duration;
     use ifrit_core::time::Mono;
     use std::sync::Arc;
 
     /// The findings when 1 declares 2 down on ring 0. The members at these places before 2 are Byzantine.
     fn findings(liars: &[(u8, isize)], change: impl FnOnce(&mut GroundTruth)) -> Findings {
         let mut world = World::converged(Setup::new(16, 1).rings(7));
-        let mut truth = GroundTruth::new(16, 16, Mono(0), Duration::from_secs(5), Mono(0));
+        let mut truth = GroundTruth::new(16, 16, Mono(0), &world.params(), Mono(0));
         for (ring, steps) in liars {
             truth.facts[world.along(*ring, 2, -steps)].correct = false;
         }
@@ -90,11 +92,11 @@ mod tests {
     }
 
     #[test]
-    fn more_than_t_liars_before_the_victim_and_slow_messages_are_excuses() {
-        let four: Vec<_> = (0..7).map(|ring| (ring, 1)).collect();
-        for findings in [findings(&four, |_| {}), findings(&[], |truth| truth.slow = Mono::NEVER)] {
-            assert_eq!((findings.violations.len(), findings.excused.len()), (0, 1), "{findings:?}");
-        }
+    fn slow_messages_are_an_excuse_and_liars_on_all_rings_are_none() {
+        let slow = findings(&[], |truth| truth.slow = Mono::NEVER);
+        assert_eq!((slow.violations.len(), slow.excused.len()), (0, 1), "{slow:?}");
+        let everywhere: Vec<_> = (0..7).map(|ring| (ring, 1)).collect();
+        assert_eq!(findings(&everywhere, |_| {}).violations.len(), 1);
     }
 
     #[test]

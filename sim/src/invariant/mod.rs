@@ -30,6 +30,8 @@ mod ring_order;
 mod rings_off;
 mod slow;
 mod spin;
+mod spread;
+mod stays_dead;
 mod tells_all;
 mod valid_accusations;
 mod values_equal;
@@ -66,6 +68,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::<false_removal::FalseRemoval>::default(),
         Box::<never_out::NeverOut>::default(),
         Box::<crashed_out::CrashedOut>::default(),
+        Box::<spread::Spread>::default(),
+        Box::<stays_dead::StaysDead>::default(),
         Box::<valid_accusations::ValidAccusations>::default(),
         Box::<epochs::Epochs>::default(),
         Box::new(certified::CERTIFIED),
@@ -167,7 +171,7 @@ mod tests {
     fn invariants_look_into_cores_and_into_whole_members() {
         for setup in [Setup::new(3, 1).rings(3), Setup::new(3, 1).rings(3).quic()] {
             let world = World::bootstrapped(setup);
-            let truth = GroundTruth::new(3, 3, Mono(0), Duration::ZERO, Mono(0));
+            let truth = GroundTruth::new(3, 3, Mono(0), &world.params(), Mono(0));
             let (views, params) = (Views::full(3, world.now()), world.params());
             let snapshot = Snapshot { world: &world, truth: &truth, views: &views, params: &params };
             assert!((0..3).all(|member| snapshot.correct_view(member).is_some()));

@@ -120,8 +120,9 @@ impl RingsOff {
             let troubled = self.troubled.get(&member).copied().unwrap_or(Mono(0));
             let fact = &snapshot.truth.facts[member];
             let known = fact.started.is_some_and(|started| snapshot.now().since(started) < snapshot.bound());
-            // R3 counts two answer times. What happened is seen up to a second later.
-            let window = snapshot.params.answer_time * 2 + Duration::from_secs(1);
+            // R3 counts two answer times, or the spread of a note. What happened is seen up to a second later.
+            let window =
+                (snapshot.params.answer_time * 2).max(snapshot.params.note_spread) + Duration::from_secs(1);
             let is_accused = || {
                 let held = view.suspicion(&snapshot.world.id(member));
                 held.is_some_and(|held| !held.accusations.is_empty())

@@ -15,7 +15,7 @@ mod time;
 mod words;
 
 pub use member::{is_member_trace, member_page};
-pub use terminal::summary;
+pub use terminal::{excused_removals, summary};
 pub use words::run_command;
 
 use crate::{numbers, trace::Trace};

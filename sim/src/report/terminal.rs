@@ -1,12 +1,14 @@
 //! The summary for the terminal: at most 80 columns, the verdict first, the command to repeat the run last.
 
 use super::words;
+use crate::snapshot::Excuse;
 use crate::{
     numbers,
     run::{Expectation, Violation},
     trace::{Band, MemberSummary, Sample, SubjectState, Trace},
 };
 use anstyle::{AnsiColor, Style};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 const GOOD: Style = AnsiColor::Green.on_default().bold();
@@ -41,10 +43,17 @@ pub fn summary(trace: &Trace) -> String {
     let outcome = &trace.outcome;
     lines.extend(violations(&outcome.violations, BAD, "✗", "violation"));
     lines.extend(violations(&outcome.excused, DIM, "·", "excused violation"));
+    lines.extend(excused_removals(&outcome.excused_removals).map(|line| paint(DIM, line)));
     lines.extend(worst(trace));
     lines.push(figures(trace));
     lines.push(format!("{}  {}", paint(DIM, "again"), plain(&words::command(trace))));
     lines.join("\n") + "\n"
+}
+
+/// One line about the removals that were excused, if there were any.
+pub fn excused_removals(counts: &BTreeMap<Excuse, u64>) -> Option<String> {
+    let reasons: Vec<_> = counts.iter().map(|(excuse, count)| format!("{excuse} {count}")).collect();
+    (!reasons.is_empty()).then(|| format!("excused removals: {}", reasons.join(" · ")))
 }
 
 fn paint(style: Style, text: impl Display) -> String {

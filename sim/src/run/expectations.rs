@@ -1,7 +1,7 @@
 //! Compares the outcome of a run with what its scenario expects.
 
 use super::{Outcome, Verdict, Violation, outcome::round};
-use crate::{invariant, numbers::plural, scenario::Expect};
+use crate::{numbers::plural, scenario::Expect};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -69,14 +69,8 @@ fn compare(expect: &Expect, outcome: &Outcome, more: Extra) -> Vec<Expectation> 
     check("false_removals_min", holds, removed);
     let all = outcome.detection.all_s;
     let within = |most: Duration| format!("≤ {} s", most.as_secs_f64());
-    let detected = |most: Duration| {
-        // If no healthy member saw a crashed member as live, there was nothing to detect.
-        let known = all.is_some() || outcome.detection.first_s.is_none();
-        // A crash that some member has not detected yet counts as missed once its time has passed.
-        let missed = outcome.violations.iter().any(|violation| violation.invariant == invariant::UNDETECTED);
-        let late = more.unnoticed.is_some_and(|waited| waited > most);
-        known && !missed && !late && all.is_none_or(|all| all <= most.as_secs_f64())
-    };
+    let detected =
+        |most: Duration| more.unnoticed.is_none() && all.is_some_and(|all| all <= most.as_secs_f64());
     let found = match (more.unnoticed, all) {
         (Some(waited), _) => format!("not by all after {} s", round(waited.as_secs_f64())),
         (None, Some(all)) => format!("after {all} s"),

@@ -2,7 +2,7 @@
 
 use super::outcome::{Detection, FalseRemovals, Rates, Transitions, round};
 use crate::{
-    snapshot::{GroundTruth, Views},
+    snapshot::{Excuse, GroundTruth, Removal, Views},
     world::World,
 };
 use core::time::Duration;
@@ -14,6 +14,7 @@ pub(super) struct Figures {
     /// By observer: the subjects that it wrongly declared down.
     removed: Views,
     removals: FalseRemovals,
+    excused: BTreeMap<Excuse, u64>,
     /// By observer: the subjects that it has seen as live since both started. The first sight is no change of
     /// state.
     met: Views,
@@ -53,6 +54,7 @@ impl Figures {
         Self {
             removed: Views::new(members),
             removals: FalseRemovals::default(),
+            excused: BTreeMap::new(),
             met: Views::new(members),
             gone: Views::new(members),
             healthy: 0,
@@ -117,10 +119,12 @@ impl Figures {
         truth: &GroundTruth,
         now: Mono,
     ) {
-        if truth.is_false_removal(observer, subject, epoch, now)
-            && self.removed.set(observer, subject, true, now)
-        {
-            self.removals.pairs += 1;
+        match truth.removal(observer, subject, epoch, now) {
+            Removal::Legitimate => {}
+            Removal::Excused(excuse) => *self.excused.entry(excuse).or_default() += 1,
+            Removal::False => {
+                self.removals.pairs += u64::from(self.removed.set(observer, subject, true, now))
+            }
         }
         if epoch < truth.facts[subject].born {
             self.met.set(observer, subject, false, now);
@@ -206,6 +210,10 @@ impl Figures {
         FalseRemovals { members, ..self.removals }
     }
 
+    pub(super) fn excused_removals(&self) -> BTreeMap<Excuse, u64> {
+        self.excused.clone()
+    }
+
     pub(super) fn transitions(&self) -> Transitions {
         let most = self.disturbed.values().flatten().max().copied().unwrap_or(0);
         Transitions { healthy: self.healthy, disturbed_max: most.into() }
@@ -254,7 +262,8 @@ mod tests {
     #[test]
     fn detection_counts_from_the_later_of_crash_and_join() {
         let at = |seconds| Mono(0) + Duration::from_secs(seconds);
-        let mut truth = GroundTruth::new(3, 3, at(0), Duration::from_secs(5), at(0));
+        let mut truth =
+            GroundTruth::new(3, 3, at(0), &World::converged(crate::Setup::new(3, 1)).params(), at(0));
         let (views, mut figures) = (Views::full(3, at(0)), Figures::new(3));
         figures.joins(0, at(1));
         truth.facts[2].crashed = Some(at(10));

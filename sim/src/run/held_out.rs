@@ -73,6 +73,5 @@ impl HeldOutCounter {
 
 /// Correct and running, disturbed or not.
 fn is_there(snapshot: &Snapshot<'_>, member: usize) -> bool {
-    let fact = &snapshot.truth.facts[member];
-    fact.correct && fact.runs() && fact.left.is_none()
+    snapshot.truth.facts[member].is_present()
 }

@@ -1,7 +1,9 @@
-//! The outcome of a run, which `--json` prints as one line. Its keys never change.
+//! The outcome of a run, which `--json` prints as one line. Keys are added, but never changed.
 
+use crate::snapshot::Excuse;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 
 /// The figures of one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -27,6 +29,9 @@ pub struct Outcome {
     pub converged_at_s: Option<f64>,
     /// Correct healthy members that another one declared down because of a note of their present life.
     pub false_removals: FalseRemovals,
+    /// How often one correct running member declared another down where nothing is promised, by reason.
+    #[serde(default)]
+    pub excused_removals: BTreeMap<Excuse, u64>,
     /// Correct running members that others did not see as live, disturbed or not.
     #[serde(default)]
     pub held_out: HeldOut,

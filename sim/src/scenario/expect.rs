@@ -12,7 +12,7 @@ use serde::Serialize;
 /// |---|---|
 /// | `false_removals` | at most this many pairs (observer, subject) of correct healthy members had a false removal |
 /// | `false_removals_min` | at least this many had one: shows where the promise ends |
-/// | `detected_by_all` | all healthy members detected every crash within this time |
+/// | `detected_by_all` | a member crashed, and all healthy members detected every crash within this time |
 /// | `converged_within` | all views are right at the end, and have been since this time after the last disturbance |
 /// | `not_converged` | `true`: some view is wrong at the end; `false`: none is |
 /// | `view_min`, `view_max` | the smallest (largest) view at the end has at least (most) this share of the expected size |

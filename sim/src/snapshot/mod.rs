@@ -4,7 +4,7 @@
 mod truth;
 mod views;
 
-pub use truth::{GroundTruth, MemberFacts};
+pub use truth::{Excuse, GroundTruth, MemberFacts, Removal};
 pub use views::Views;
 
 use crate::world::World;

@@ -2,8 +2,9 @@
 //! disturbed.
 
 use core::time::Duration;
-use ifrit_core::time::Mono;
-use std::collections::BTreeMap;
+use ifrit_core::{params::Params, time::Mono};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, fmt};
 
 /// The truth about one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +15,8 @@ pub struct MemberFacts {
     pub started: Option<Mono>,
     /// The first epoch since its last start; 0 before any restart.
     pub born: u64,
+    /// The epoch of its last note when its process last crashed.
+    pub last_epoch: u64,
     /// When its process crashed; `None` while it runs.
     pub crashed: Option<Mono>,
     /// When it left, or when all had forgotten it after its certificate ended.
@@ -43,6 +46,54 @@ impl MemberFacts {
     pub fn runs(&self) -> bool {
         self.started.is_some() && self.crashed.is_none()
     }
+
+    /// Whether it is correct, runs and has not left, disturbed or not.
+    pub fn is_present(&self) -> bool {
+        self.correct && self.runs() && self.left.is_none()
+    }
+}
+
+/// Why nothing is promised to a correct running member that another one declares down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Excuse {
+    /// A partition is between the two.
+    Partition,
+    /// The member is disturbed: see [`MemberFacts::trouble`].
+    SubjectDisturbed,
+    /// The observer is disturbed.
+    ObserverDisturbed,
+    /// One of those ended less than the answer time + Δ ago.
+    Grace,
+    /// A partition began or ended during a recent pause of the member. It may have cut all links over which the rebuttal
+    /// would travel, also within a side, and the pause has used up the time to make new ones.
+    PauseAtPartition,
+    /// Messages may take longer than Δ.
+    SlowNetwork,
+}
+
+impl fmt::Display for Excuse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Partition => "partition",
+            Self::SubjectDisturbed => "member disturbed",
+            Self::ObserverDisturbed => "observer disturbed",
+            Self::Grace => "just after a disturbance",
+            Self::PauseAtPartition => "pause at a partition",
+            Self::SlowNetwork => "slow network",
+        })
+    }
+}
+
+/// What it means that one member declares another down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Removal {
+    /// One of them is Byzantine or gone, or the note is from an earlier life.
+    Legitimate,
+    /// Both are correct and running, but an assumption of the guarantee does not hold.
+    Excused(Excuse),
+    /// It violates the guarantee (R17).
+    False,
 }
 
 /// The truth about all members. The runner keeps it up to date.
@@ -50,11 +101,15 @@ impl MemberFacts {
 pub struct GroundTruth {
     /// By member.
     pub facts: Vec<MemberFacts>,
-    /// The detection bound: for this long after its end, a disturbance still excuses violations.
+    /// The detection bound: for this long after the end of a disturbance, views may still be wrong.
     pub grace: Duration,
+    /// The answer time + Δ: for this long after its end, a disturbance still excuses a removal.
+    pub removal_grace: Duration,
     /// When the last disturbance ends: of the timeline, or of an adversary that stops. `Mono(0)` if there is
     /// none.
     pub last_disturbance: Mono,
+    /// When the run began, if all views were complete then.
+    pub converged_start: Option<Mono>,
     /// In the present partition packets still pass from earlier groups to later ones.
     pub oneway: bool,
     /// Former partitions: when each ended, and the side of each member.
@@ -69,13 +124,14 @@ impl GroundTruth {
         members: usize,
         running: usize,
         now: Mono,
-        grace: Duration,
+        params: &Params,
         last_disturbance: Mono,
     ) -> Self {
         let fact = |member| MemberFacts {
             correct: true,
             started: (member < running).then_some(now),
             born: 0,
+            last_epoch: 0,
             crashed: None,
             left: None,
             trouble: Mono(0),
@@ -87,7 +143,17 @@ impl GroundTruth {
             list: 0,
         };
         let facts = (0..members).map(fact).collect();
-        Self { facts, grace, last_disturbance, oneway: false, former: Vec::new(), slow: Mono(0) }
+        let (grace, removal_grace) = (params.detection, params.answer_time + params.delta);
+        Self {
+            facts,
+            grace,
+            removal_grace,
+            last_disturbance,
+            converged_start: None,
+            oneway: false,
+            former: Vec::new(),
+            slow: Mono(0),
+        }
     }
 
     /// Whether a disturbance of `member` lasts, or ended less than the detection bound ago.
@@ -107,39 +173,38 @@ impl GroundTruth {
 
     /// Correct, running, and not disturbed.
     pub fn is_healthy(&self, member: usize, now: Mono) -> bool {
-        let fact = &self.facts[member];
-        fact.correct && fact.runs() && fact.left.is_none() && !self.is_disturbed(member, now)
+        self.facts[member].is_present() && !self.is_disturbed(member, now)
     }
 
-    /// Whether `observer` is wrong to declare `subject` down because of a note of this epoch: both are well,
-    /// on the same side of every partition, and the note is from the subject's present life.
-    pub fn is_false_removal(&self, observer: usize, subject: usize, epoch: u64, now: Mono) -> bool {
-        epoch >= self.facts[subject].born
-            && self.is_well(observer, now)
-            && self.is_well(subject, now)
-            && self.are_together(observer, subject, now)
-            && !self.was_cut_while_paused(subject, now)
-    }
-
-    /// Whether a partition began or ended during a recent pause of `member`. It may have cut all links over which the
-    /// answer would travel, also within a side, and the pause has used up the time to make new ones.
-    fn was_cut_while_paused(&self, member: usize, now: Mono) -> bool {
-        let MemberFacts { paused_from, paused, .. } = self.facts[member];
-        self.lasts(paused, now)
-            && self.former.iter().any(|(changed, _)| (paused_from..=paused).contains(changed))
+    /// Judges that `observer` declares `subject` down because of a note of this epoch.
+    pub fn removal(&self, observer: usize, subject: usize, epoch: u64, now: Mono) -> Removal {
+        let (judge, judged) = (&self.facts[observer], &self.facts[subject]);
+        if epoch < judged.born || !judge.is_present() || !judged.is_present() {
+            return Removal::Legitimate;
+        }
+        let is_recent = |until: Mono| until != Mono(0) && now.since(until) < self.removal_grace;
+        let former = self.former.iter().rev().take_while(|(ended, _)| is_recent(*ended));
+        let were_apart = former.clone().any(|(_, sides)| sides[observer] != sides[subject]);
+        let in_pause = |(changed, _): &(Mono, _)| (judged.paused_from..=judged.paused).contains(changed);
+        let excuses = [
+            (Excuse::Partition, !self.connected(observer, subject)),
+            (Excuse::SubjectDisturbed, judged.trouble > now),
+            (Excuse::ObserverDisturbed, judge.trouble > now),
+            (Excuse::Grace, were_apart || is_recent(judged.trouble) || is_recent(judge.trouble)),
+            (Excuse::PauseAtPartition, is_recent(judged.paused) && self.former.iter().any(in_pause)),
+            (Excuse::SlowNetwork, is_recent(self.slow)),
+        ];
+        excuses
+            .into_iter()
+            .find(|(_, applies)| *applies)
+            .map_or(Removal::False, |(excuse, _)| Removal::Excused(excuse))
     }
 
     /// Correct, running, and without a disturbance of its own. A partition does not count: on its side all is
     /// promised.
     pub fn is_well(&self, member: usize, now: Mono) -> bool {
         let fact = &self.facts[member];
-        fact.correct && fact.runs() && fact.left.is_none() && !self.lasts(fact.trouble, now)
-    }
-
-    /// Whether no partition is between the two, nor was less than the detection bound ago.
-    fn are_together(&self, a: usize, b: usize, now: Mono) -> bool {
-        let recent = self.former.iter().rev().take_while(|(ended, _)| now < *ended + self.grace);
-        self.connected(a, b) && recent.map(|(_, sides)| (sides[a], sides[b])).all(|(a, b)| a == b)
+        fact.is_present() && !self.lasts(fact.trouble, now)
     }
 
     /// Whether `observer` can know that `subject` is gone: a revocation is known only through a list.

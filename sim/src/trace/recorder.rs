@@ -305,7 +305,7 @@ fn was(truth: &GroundTruth, observer: usize, charge: &AccusationKey, at: Mono) -
         SubjectState::Gone
     } else if !truth.connected(observer, charge.accused) {
         SubjectState::Apart
-    } else if truth.is_false_removal(observer, charge.accused, charge.epoch, at) {
+    } else if truth.removal(observer, charge.accused, charge.epoch, at) == crate::snapshot::Removal::False {
         SubjectState::Healthy
     } else {
         SubjectState::Disturbed

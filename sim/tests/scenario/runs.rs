@@ -51,16 +51,15 @@ fn a_crash_that_nobody_has_time_to_notice_is_not_judged_and_a_wrong_view_is_null
 }
 
 #[test]
-fn a_crash_is_noticed_too_late_if_its_time_is_over_before_the_run_is() {
-    let judged = |limit: &str| {
+fn detected_by_all_fails_unless_all_have_detected_the_crash_in_time() {
+    let missed = |until: &str, limit: &str| {
         let at = "[[at]]\nt = \"5s\"\ndo = { crash = { count = 1 } }";
         let expect = format!("[expect]\ndetected_by_all = \"{limit}\"");
-        outcome(&format!("members = 8\nuntil = \"5500ms\"\n{at}\n{expect}"), 1)
+        let outcome = outcome(&format!("members = 8\nuntil = \"{until}\"\n{at}\n{expect}"), 1);
+        outcome.violations.into_iter().map(|broken| broken.detail).collect::<Vec<_>>()
     };
-    assert!(judged("600ms").passed(), "there was time left");
-    let late = judged("400ms");
-    let missed: Vec<_> = late.violations.iter().map(|broken| broken.detail.as_str()).collect();
-    assert_eq!(missed, ["not by all after 0.5 s"]);
+    assert_eq!(missed("5500ms", "600ms"), ["not by all after 0.5 s"], "the run is too short to tell");
+    assert_eq!([missed("10s", "1s").len(), missed("10s", "4s").len()], [1, 0]);
 }
 
 #[test]

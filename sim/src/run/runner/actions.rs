@@ -140,6 +140,7 @@ impl Runner<'_> {
             return;
         }
         truth.facts[member].crashed = Some(now);
+        truth.facts[member].last_epoch = world.running_member(member).map_or(0, |real| real.view().epoch());
         self.figures.ends(member, true, truth, views, now);
         views.clear(member, now);
         world.crash(member);

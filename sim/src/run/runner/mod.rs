@@ -108,7 +108,7 @@ impl<'a> Runner<'a> {
         }
         let calm = timeline::last_disturbance(scenario, &occurrences);
         let calm = if calm.is_zero() { Mono(0) } else { origin + calm };
-        let truth = GroundTruth::new(members, scenario.members, origin, params.detection, calm);
+        let truth = GroundTruth::new(members, scenario.members, origin, &params, calm);
         let mut runner = Self {
             scenario,
             options,
@@ -139,6 +139,7 @@ impl<'a> Runner<'a> {
     fn begin(&mut self, rng: CounterRng) -> Result<(), Error> {
         let state = &mut self.state;
         if self.scenario.start == Start::Converged {
+            state.truth.converged_start = Some(self.origin);
             state.world.take_observations();
             (0..self.scenario.members).for_each(|member| state.adopt_view(member));
         }
@@ -376,6 +377,7 @@ impl<'a> Runner<'a> {
             view: view_sizes(truth, views, &self.expected),
             converged_at_s: self.expected.converged_at().map(seconds),
             false_removals: self.figures.false_removals(world.len()),
+            excused_removals: self.figures.excused_removals(),
             held_out: self.held_out.figures(),
             transitions: self.figures.transitions(),
             detection: self.figures.detection(),
