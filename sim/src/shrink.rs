@@ -193,7 +193,11 @@ fn halve(span: Option<&mut Duration>) {
 
 fn selector(action: &mut Action) -> Option<&mut Selector> {
     match action {
-        Action::Crash(members) | Action::Restart(members) | Action::Leave(members) => Some(members),
+        Action::Crash(members)
+        | Action::Kill(members)
+        | Action::Rotate(members)
+        | Action::Restart(members)
+        | Action::Leave(members) => Some(members),
         Action::Pause { members, .. }
         | Action::Skew { members, .. }
         | Action::Certificate { members, .. }

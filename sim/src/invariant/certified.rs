@@ -20,8 +20,9 @@ fn wrong(snapshot: &Snapshot<'_>, held: &Held<'_>) -> Option<Finding> {
     if der == issued {
         return None;
     }
-    let parse = |der| Certificate::parse(der, network.root()).ok();
-    let genuine = parse(der).filter(|held| held.verify(network.root(), &*network.verifier()));
+    let root = if view.root() == network.root() { network.root() } else { network.successor().root() };
+    let parse = |der| Certificate::parse(der, root).ok();
+    let genuine = parse(der).filter(|held| held.verify(root, &*network.verifier()));
     let same = genuine.zip(parse(issued)).is_some_and(|(held, issued)| held.key() == issued.key());
     let detail = || format!("{observer} holds a certificate of {subject} that is not its");
     (!same).then(|| Finding { member: Some(subject), detail: detail() })

@@ -18,7 +18,7 @@ use ifrit_core::{
 use ifrit_node::authority::Authority;
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 
@@ -45,6 +45,7 @@ pub struct Pki {
     authority: Authority,
     /// The key of the root that may follow.
     next: P256Signer,
+    successor: OnceLock<Authority>,
     ideal: Option<Ideal>,
     rng: CounterRng,
     /// Public keys by secret scalar. Never iterated.
@@ -78,7 +79,15 @@ impl Pki {
         let next = P256Signer::from_scalar(&scalar(rng, CA - 1)).expect("cleared to be below the order");
         let cas = [authority.root().key, next.public_key()];
         let ideal = (crypto == Crypto::Ideal).then(|| Ideal::new(rng.bytes(Decision::Identity, CA, 2), cas));
-        Self { authority, next, ideal, rng, keys: Mutex::default(), enrolled: None }
+        Self {
+            authority,
+            next,
+            successor: OnceLock::new(),
+            ideal,
+            rng,
+            keys: Mutex::default(),
+            enrolled: None,
+        }
     }
 
     /// Lets several worlds use this network. Each member is enrolled once.
@@ -150,7 +159,17 @@ impl Pki {
         self.succeed_by(self.next.clone(), until)
     }
 
-    /// The same, with another patience for the network.
+    /// The CA after a scenario has replaced the root. The present one stays valid for longer than any run.
+    pub(crate) fn successor(&self) -> &Authority {
+        self.successor.get_or_init(|| self.succeed(WALL_START + VALIDITY / 2))
+    }
+
+    /// Issues a certificate of the [successor](Self::successor) for the same key and id.
+    pub(crate) fn renew_by_successor(&self, scalar: &[u8; 32], id: MemberId, from: Wall) -> Vec<u8> {
+        self.successor().issue(&self.key(scalar), id, from, from + VALIDITY, from.0)
+    }
+
+    /// [`succeed`](Self::succeed) with another patience for the network.
     ///
     /// # Panics
     /// The patience is not possible, or `until` is before the start of the world.
@@ -176,9 +195,12 @@ impl Pki {
     /// # Panics
     /// `sequence` is 0, or there are too many members.
     pub fn revoke(&self, sequence: u64, who: &[MemberId]) -> Revocations {
-        let entries = who.iter().map(|id| Entry { id: *id, until: WALL_START + VALIDITY }).collect();
-        let fields = revocation::Fields { sequence, entries, succession: Vec::new() };
-        fields.sign(self.params(), &mut self.authority.key().clone()).expect("a list that can be")
+        sign_list(&self.authority, sequence, who, Vec::new())
+    }
+
+    /// The same from the [successor](Self::successor). It announces the new root too.
+    pub(crate) fn revoke_by_successor(&self, sequence: u64, who: &[MemberId]) -> Revocations {
+        sign_list(self.successor(), sequence, who, self.successor().root().bundle())
     }
 
     /// The signer with the key of this scalar.
@@ -204,6 +226,12 @@ impl Pki {
 }
 
 /// A secret scalar. Its first bit is cleared, which puts it below the order of the group.
+fn sign_list(authority: &Authority, sequence: u64, who: &[MemberId], succession: Vec<u8>) -> Revocations {
+    let entries = who.iter().map(|id| Entry { id: *id, until: WALL_START + VALIDITY }).collect();
+    let fields = revocation::Fields { sequence, entries, succession };
+    fields.sign(&authority.root().params, &mut authority.key().clone()).expect("a list that can be")
+}
+
 fn scalar(rng: CounterRng, index: usize) -> [u8; 32] {
     let mut scalar = rng.bytes(Decision::Identity, index, 0);
     scalar[0] &= 0x7f;

@@ -30,6 +30,8 @@ pub struct At {
 pub enum Action {
     /// Processes crash.
     Crash(Selector),
+    /// Processes crash, and their hosts send their wills (R25).
+    Kill(Selector),
     /// Crashed members start again.
     Restart(Selector),
     /// Members leave in order.
@@ -121,6 +123,8 @@ pub enum Action {
         #[serde(skip_serializing_if = "Option::is_none")]
         to: Option<Selector>,
     },
+    /// The CA replaces its root, and gives these members certificates of the new one.
+    Rotate(Selector),
     /// Members publish a new value in place of their last one.
     Publish {
         /// Which members.
@@ -135,6 +139,7 @@ impl Action {
     pub fn name(&self) -> &'static str {
         match self {
             Self::Crash(_) => "crash",
+            Self::Kill(_) => "kill",
             Self::Restart(_) => "restart",
             Self::Leave(_) => "leave",
             Self::Join { .. } => "join",
@@ -146,6 +151,7 @@ impl Action {
             Self::Partition { .. } => "partition",
             Self::Certificate { .. } => "certificate",
             Self::Revoke { .. } => "revoke",
+            Self::Rotate(_) => "rotate",
             Self::Publish { .. } => "publish",
         }
     }

@@ -27,6 +27,7 @@
 //! | `do` | |
 //! |---|---|
 //! | `crash = SELECTOR` | processes crash |
+//! | `kill = SELECTOR` | processes crash, and their hosts send their wills to their ring neighbours |
 //! | `restart = SELECTOR` | crashed members start again from their disks |
 //! | `leave = SELECTOR` | members leave in order, and end 2 s later |
 //! | `join = { count, contacts }` | new members start. Each knows as many live members as it needs contacts: `"correct"` ones (usual), any of `"all"`, or `"liars"` (Byzantine ones) |
@@ -38,6 +39,7 @@
 //! | `heal = {}` | ends partitions |
 //! | `certificate = { members, valid }` | the CA gives members new certificates that end after this time |
 //! | `revoke = { members, to }` | the CA revokes members, and an operator hands its new list to the members `to` (usual: one random member). All others get it from each other |
+//! | `rotate = SELECTOR` | the CA replaces its root, and gives these members its list and new certificates. The former root stays valid |
 //! | `publish = { members, bytes }` | members publish a new value of this size in place of their last one |
 //!
 //! Without `for` it lasts until the end of the run.

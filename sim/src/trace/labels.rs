@@ -8,6 +8,8 @@ pub(super) fn label(action: &Action, members: usize) -> String {
         |what: &str| if members == 0 { format!("{what}, everybody") } else { format!("{what} of {members}") };
     match action {
         Action::Crash(_) => of("crash"),
+        Action::Kill(_) => of("kill"),
+        Action::Rotate(_) => "root rotation".into(),
         Action::Restart(_) => of("restart"),
         Action::Leave(_) => of("leaving"),
         Action::Join { count, .. } => format!("{count} join"),
@@ -40,6 +42,8 @@ pub(super) fn lasts(action: &Action) -> bool {
         | Action::Partition { .. }
         | Action::Certificate { .. } => true,
         Action::Crash(_)
+        | Action::Kill(_)
+        | Action::Rotate(_)
         | Action::Restart(_)
         | Action::Leave(_)
         | Action::Join { .. }

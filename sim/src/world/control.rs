@@ -242,6 +242,12 @@ impl World {
         self.processes[node].credentials.certificate.clone_from(&certificate);
         self.command(node, Command::SetCertificate(certificate)).ok();
     }
+
+    /// Gives a member a certificate of the CA's next root. After a restart it uses its former one again.
+    pub(crate) fn certify_by_successor(&mut self, node: usize) {
+        let certificate = self.pki.renew_by_successor(&self.scalar(node), self.id(node), self.wall());
+        self.command(node, Command::SetCertificate(certificate)).ok();
+    }
 }
 
 /// Byzantine members.

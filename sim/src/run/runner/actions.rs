@@ -6,7 +6,7 @@ use crate::{
     scenario::{Action, Contacts, Error, Selector},
 };
 use core::time::Duration;
-use ifrit_core::{event::Command, limits::REVOKED_MAX, time::Mono};
+use ifrit_core::{cause::Cause, event::Command, limits::REVOKED_MAX, time::Mono};
 
 impl Runner<'_> {
     /// The correct members that run and that no selector took, and how many members run at all.
@@ -51,6 +51,7 @@ impl Runner<'_> {
         let action = &scenario.at[occurrence.entry].action;
         let members = match action {
             Action::Crash(selector) => self.each(selector, occurrence, Self::crash)?,
+            Action::Kill(selector) => self.each(selector, occurrence, Self::kill)?,
             Action::Restart(selector) => self.each(selector, occurrence, Self::restart)?,
             Action::Leave(selector) => self.each(selector, occurrence, Self::leave)?,
             Action::Join { count, contacts } => self.join(*count, *contacts, occurrence)?,
@@ -99,10 +100,22 @@ impl Runner<'_> {
             Action::Revoke { members, to } => {
                 let members = self.choose(members, occurrence, 0)?;
                 let to = self.choose(to.as_ref().unwrap_or(&Selector::Count(1)), occurrence, 1)?;
-                let handed = self.revoke(&members, &to);
+                let handed = self.publish_list(&members, &to);
                 handed.map_err(|reason| {
                     self.scenario.error(scenario.at[occurrence.entry].line, "do.revoke", reason)
                 })?;
+                members
+            }
+            Action::Rotate(selector) => {
+                let members = self.choose(selector, occurrence, 0)?;
+                self.is_rotated = true;
+                self.publish_list(&[], &members).map_err(|reason| {
+                    self.scenario.error(scenario.at[occurrence.entry].line, "do.rotate", reason)
+                })?;
+                for member in &members {
+                    self.state.world.certify_by_successor(*member);
+                    self.chooser.release(*member);
+                }
                 members
             }
             Action::Publish { members, bytes } => {
@@ -144,6 +157,15 @@ impl Runner<'_> {
         self.figures.ends(member, true, truth, views, now);
         views.clear(member, now);
         world.crash(member);
+    }
+
+    fn kill(&mut self, member: usize, now: Mono) {
+        let world = &self.state.world;
+        let Some(view) = world.running_member(member).map(|real| real.view()) else { return };
+        let heirs: Vec<_> = view.neighbours().map(|id| world.index(id)).collect();
+        let will = world.will(member, Cause::OutOfMemory);
+        self.crash(member, now);
+        heirs.into_iter().for_each(|heir| self.state.world.send_will(heir, &will));
     }
 
     fn restart(&mut self, member: usize, now: Mono) {
@@ -266,11 +288,11 @@ impl Runner<'_> {
         self.planned.push(now + valid + self.state.params.allowance * 2, Planned::Forgotten(member, nth));
     }
 
-    /// The CA's next list: all members revoked so far. An operator hands it to the members `to`.
-    fn revoke(&mut self, members: &[usize], to: &[usize]) -> Result<(), String> {
+    /// The CA's next list, which revokes `members` too. An operator hands it to the members `to`.
+    fn publish_list(&mut self, members: &[usize], to: &[usize]) -> Result<(), String> {
         let RunState { world, truth, views, .. } = &mut self.state;
-        let (now, next) =
-            (world.now(), truth.facts.iter().filter_map(|fact| fact.revoked).max().unwrap_or(0) + 1);
+        self.lists += 1;
+        let (now, next) = (world.now(), self.lists);
         for member in members.iter().copied() {
             let fact = &mut truth.facts[member];
             fact.revoked.get_or_insert(next);
@@ -284,7 +306,11 @@ impl Runner<'_> {
         if ids.len() > REVOKED_MAX {
             return Err(format!("{} members would be revoked; a list holds {REVOKED_MAX}", ids.len()));
         }
-        let list = world.pki().revoke(next, &ids);
+        let list = if self.is_rotated {
+            world.pki().revoke_by_successor(next, &ids)
+        } else {
+            world.pki().revoke(next, &ids)
+        };
         for member in to.iter().copied() {
             if !truth.facts[member].runs() {
                 return Err(format!("member {member} does not run, and cannot get a list"));

@@ -90,6 +90,10 @@ pub(super) struct Runner<'a> {
     next_newcomer: usize,
     /// By member: how many certificates it got during the run.
     certificates: Vec<u32>,
+    /// How many lists the CA has signed.
+    lists: u64,
+    /// Whether the CA has replaced its root.
+    is_rotated: bool,
     events_before: u64,
     meter: Meter,
 }
@@ -128,6 +132,8 @@ impl<'a> Runner<'a> {
             excused: Vec::new(),
             next_newcomer: scenario.members,
             certificates: vec![0; members],
+            lists: 0,
+            is_rotated: false,
             events_before: world.events_handled(),
             meter,
             state: RunState { world, truth, views: Views::new(members), params },
