@@ -181,6 +181,14 @@ impl World {
     /// Limits the CPU time of members from now on.
     pub fn limit_cpu(&mut self, cpu: Cpu) {
         self.schedule.limit_cpu(cpu);
+        // No event is being handled, so this only takes note of the work done without a limit.
+        for (node, process) in self.processes.iter().enumerate() {
+            let work = match &process.program {
+                Some(Program::Quic(quic)) => quic.work(),
+                _ => process.member().map_or(0, |member| super::cpu::core_work(&member.counters())),
+            };
+            self.schedule.charge_total(node, work);
+        }
     }
 
     /// Lets the application of a real node do something; `None` if the node does not run.

@@ -26,7 +26,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Cpu {
-    /// Each has this share of a core, above 0.
+    /// Each has this share of a core, above 0, as with a CPU limit in Linux: it runs at full speed until it has used its
+    /// quota for 100 ms, and is throttled from then on.
     Share(f64),
     /// All run on one machine with this many cores.
     Cores(usize),
@@ -54,6 +55,8 @@ const UNIT: u64 = 20;
 
 /// A process that shares a core yields after this time, in ns: Linux's base slice.
 const SLICE: u64 = 3_000_000;
+/// The period of a CPU quota: the default of `cpu.cfs_period_us`.
+const QUOTA_PERIOD: Duration = Duration::from_millis(100);
 /// UDP packets that fit a socket: full ones in 416 kB, the most that Linux gives an ordinary user.
 const SOCKET_ROOM: usize = 180;
 
@@ -86,6 +89,8 @@ struct ProcessQueue {
     reached: [u64; 1 + Lane::ALL.len()],
     /// Used of its slice of a shared core, in ns.
     slice: u64,
+    /// With a share of a core: when its quota has paid for all its work.
+    paid: Mono,
     /// All work by the member's counters when they were last read.
     counted: u64,
     /// All work charged.
@@ -121,6 +126,8 @@ struct Working {
     node: usize,
     /// When its turn came.
     since: Mono,
+    /// When it began.
+    began: Mono,
     /// What it has taken so far, in ns.
     spent: u64,
 }
@@ -179,7 +186,7 @@ impl Processors {
         let (since, node) = place;
         let process = &mut self.processes[node];
         let continues = process.busy == now && (self.cores.is_empty() || process.slice > 0);
-        self.working = Some(Working { node, since, spent: 0 });
+        self.working = Some(Working { node, since, began: now, spent: 0 });
         let event = process.pop();
         if !continues {
             self.charge(WAKE);
@@ -189,7 +196,7 @@ impl Processors {
 
     /// Ends the event that is handled now.
     pub(super) fn end(&mut self, now: Mono) {
-        let Some(Working { node, since, spent }) = self.working.take() else { return };
+        let Some(Working { node, since, spent, .. }) = self.working.take() else { return };
         let process = &mut self.processes[node];
         process.busy = now + Duration::from_nanos(spent);
         process.slice += spent;
@@ -221,11 +228,15 @@ impl Processors {
     /// Charges the member whose event is handled now, in ns.
     pub(super) fn charge(&mut self, work: u64) {
         let Some(working) = &mut self.working else { return };
-        self.processes[working.node].worked += work;
-        working.spent += match self.cpu {
-            Cpu::Share(share) => (work as f64 / share) as u64,
-            Cpu::Cores(_) => work,
-        };
+        let process = &mut self.processes[working.node];
+        process.worked += work;
+        working.spent += work;
+        if let Cpu::Share(share) = self.cpu {
+            process.paid =
+                process.paid.max(working.began) + Duration::from_nanos((work as f64 / share) as u64);
+            let throttled = process.paid.since(working.began + QUOTA_PERIOD);
+            working.spent = working.spent.max(throttled.as_nanos() as u64);
+        }
     }
 
     /// Charges that member for what was added to the counters of `node` since the last call.
@@ -287,14 +298,17 @@ mod tests {
     }
 
     #[test]
-    fn a_tenth_of_a_core_takes_ten_times_as_long_and_a_machine_works_on_as_much_as_it_has_cores() {
+    fn a_process_is_throttled_after_its_quota_and_a_machine_works_on_as_much_as_it_has_cores() {
         let at = |cpu| {
             let mut processors = Processors::new(cpu, 3);
             (0..3).for_each(|node| processors.enqueue(event(node, EventKind::Wake), Mono(0)));
             (0..3).for_each(|node| processors.enqueue(event(node, EventKind::Wake), Mono(0)));
             serve(&mut processors, 40).into_iter().map(|(ms, node, _)| (ms, node)).collect::<Vec<_>>()
         };
-        assert_eq!(at(Cpu::Share(0.1)), [(0, 0), (0, 1), (0, 2), (10, 0), (10, 1), (10, 2)]);
+        // Each event costs 1 ms and a wake. A quota of 1 ms does not cover that, so the second event waits for the excess.
+        let second =
+            |share| at(Cpu::Share(share)).into_iter().filter(|(_, node)| *node == 0).nth(1).map(|(ms, _)| ms);
+        assert_eq!([second(0.1), second(0.01)], [Some(1), Some(9)]);
         assert_eq!(
             at(Cpu::Cores(2)),
             [(0, 0), (0, 1), (1, 0), (1, 1), (2, 2), (3, 2)],
