@@ -7,7 +7,7 @@ use super::{
 };
 use anstream::println;
 use ifrit_sim::{
-    report::run_command,
+    report::{excused_removals, run_command},
     run::Outcome,
     scenario::{Scenario, generate},
 };
@@ -18,7 +18,7 @@ pub(crate) struct Args {
     /// The scenario files
     #[arg(required_unless_present = "generated")]
     files: Vec<PathBuf>,
-    /// Run a random small scenario for each seed. Other commands take it as `generated:SEED`
+    /// Run a random scenario for each seed. Other commands take it as `generated:SEED`
     #[arg(long, requires = "seeds")]
     generated: bool,
     /// A number of seeds, or a range like `100..200` [default: those of each scenario]
@@ -94,6 +94,9 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         runs.push((job.clone(), outcome));
     })?;
     if !args.json {
+        if args.generated {
+            distribution(&runs)?;
+        }
         summary(&runs);
     }
     Ok(runs.iter().all(|(_, outcome)| outcome.passed()))
@@ -120,6 +123,19 @@ const FIGURES: &[Figure] = &[
     ("most traffic", |outcome| Some(outcome.traffic.bytes_per_member_per_s.max), "B/s"),
 ];
 
+/// Prints how many runs had each feature.
+fn distribution(runs: &[(Job, Outcome)]) -> Result<(), String> {
+    let read =
+        |(job, _): &(Job, _)| Scenario::read(&job.file, job.members).map_err(|error| error.to_string());
+    let scenarios = runs.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+    println!("runs with");
+    for (name, has) in generate::FEATURES {
+        let count = scenarios.iter().filter(|scenario| has(scenario)).count();
+        println!("{count:7} {:3} %  {name}", count * 100 / runs.len().max(1));
+    }
+    Ok(())
+}
+
 fn summary(runs: &[(Job, Outcome)]) {
     let failed: Vec<_> = runs.iter().filter(|(_, outcome)| !outcome.passed()).collect();
     println!("{} of {} runs passed", runs.len() - failed.len(), runs.len());
@@ -130,6 +146,13 @@ fn summary(runs: &[(Job, Outcome)]) {
         {
             println!("  {name}: {value} {unit} ({}, seed {})", outcome.scenario, job.seed);
         }
+    }
+    let mut excused = BTreeMap::new();
+    for (excuse, count) in runs.iter().flat_map(|(_, outcome)| &outcome.excused_removals) {
+        *excused.entry(*excuse).or_default() += count;
+    }
+    if let Some(line) = excused_removals(&excused) {
+        println!("  {line}");
     }
     for (job, outcome) in failed {
         let why = outcome

@@ -1,8 +1,16 @@
-//! Random small scenarios: each seed gives a valid file with a few members, disturbances and adversaries.
+//! Random scenarios: each seed gives a valid file with 3 to 60 members, disturbances and adversaries.
+//!
+//! Half of the seeds mix all kinds of faults in a few members. The others have a theme, in which several conditions meet that
+//! independent draws would hardly ever combine. [`FEATURES`] says what a scenario contains.
 //!
 //! They stay within what the protocol promises: there are not more Byzantine members than the rings tolerate,
 //! and where packets may take longer than Δ, nothing is expected about removals. So every run must pass. A
 //! seed that fails shows a fault of the protocol, of the simulator or of a check.
+
+mod features;
+mod themes;
+
+pub use features::FEATURES;
 
 use crate::{
     adversary::STRATEGIES,
@@ -27,6 +35,14 @@ const NAME: &str = "generated:";
 
 /// The text of the scenario for `seed`.
 pub fn scenario(seed: u64) -> String {
+    let mut text = if seed.is_multiple_of(2) { mixed(seed) } else { themes::scenario(seed) };
+    if keeps_delta(&Scenario::parse("generated", &text, None).expect("what is generated is legal")) {
+        text += "\n[expect]\nfalse_removals = 0\n";
+    }
+    text
+}
+
+fn mixed(seed: u64) -> String {
     let mut rng = ScenarioRng(rng::mix(seed ^ 0x6966_7269_7400));
     let members = 3 + rng.below(10);
     let rings = rng.of(&[5, 7, 11, 23]);
@@ -48,9 +64,6 @@ pub fn scenario(seed: u64) -> String {
     let left = unseen(&mut ScenarioRng(rng::mix(seed ^ 0x736b_6577)), &mut text, members, rings, left, free);
     pauses(&mut ScenarioRng(rng::mix(seed ^ 0x7061_7573)), &mut text);
     rare(&mut ScenarioRng(rng::mix(seed ^ 0x7261_7265)), &mut text, left, free);
-    if keeps_delta(&Scenario::parse("generated", &text, None).expect("what is generated is legal")) {
-        text += "\n[expect]\nfalse_removals = 0\n";
-    }
     text
 }
 
@@ -106,7 +119,7 @@ fn most_liars(members: u64, rings: u64) -> u64 {
 const LATER: &[&str] =
     &["freezer", "fresh-face", "late-answerer", "outcast", "ring-stripper", "twin-jammer", "two-faced"];
 
-/// One of six scenarios gets something more: new certificates, or a clock that jumps by less than the
+/// One of four scenarios gets something more: new certificates, a new root, or a clock that jumps by less than the
 /// allowance. Every second one with room for an adversary gets one of the later strategies. Returns how many
 /// more adversaries there may be.
 fn more(rng: &mut ScenarioRng, text: &mut String, lies: u64) -> u64 {
@@ -117,6 +130,7 @@ fn more(rng: &mut ScenarioRng, text: &mut String, lies: u64) -> u64 {
             let by = rng.of(&["-400s", "400s"]);
             entry_at(text, at, &format!("{{ skew = {{ members = {{ count = 1 }}, by = \"{by}\" }} }}"));
         }
+        2 => entry_at(text, at, "{ rotate = { count = 1 } }"),
         _ => {}
     }
     if lies == 0 || rng.below(2) > 0 {
@@ -215,7 +229,7 @@ fn entry(rng: &mut ScenarioRng, text: &mut String, members: u64, gone: &mut u64)
             if rng.below(2) == 0 {
                 entry_at(text, back, &format!("{{ restart = {{ count = {} }} }}", 1 + rng.below(many)));
             }
-            format!("{{ crash = {{ count = {many} }} }}")
+            format!("{{ {} = {{ count = {many} }} }}", rng.of(&["crash", "crash", "crash", "kill"]))
         }
         2 if spare > 0 => {
             *gone += 1;

@@ -1,0 +1,84 @@
+//! What a scenario contains, so that a sweep can say what it has covered.
+
+use crate::{
+    scenario::{Action, Scenario, Selector},
+    world::quic::Stack,
+};
+use ifrit_core::params::Preset;
+
+/// The name of a feature, and whether a scenario has it.
+type Feature = (&'static str, fn(&Scenario) -> bool);
+
+/// All features.
+pub const FEATURES: &[Feature] = &[
+    ("3 to 5 members", |scenario| scenario.members <= 5),
+    ("6 to 12 members", |scenario| (6..=12).contains(&scenario.members)),
+    ("13 to 30 members", |scenario| (13..=30).contains(&scenario.members)),
+    ("over 30 members", |scenario| scenario.members > 30),
+    ("one Byzantine member", |scenario| attackers(scenario) == 1),
+    ("several Byzantine members", |scenario| attackers(scenario) > 1),
+    ("two regions", |scenario| {
+        has(scenario, |action| matches!(action, Action::Latency { members: Some(_), .. }))
+    }),
+    ("preset wan", |scenario| scenario.preset == Preset::Wan),
+    ("CPU limit", |scenario| scenario.cpu.is_some()),
+    ("pause just within the patience", has_long_pause),
+    ("partition", |scenario| has(scenario, |action| matches!(action, Action::Partition { .. }))),
+    ("more dead than live", has_more_dead),
+    ("wills", |scenario| has(scenario, |action| matches!(action, Action::Kill(_)))),
+    ("revocation", |scenario| has(scenario, |action| matches!(action, Action::Revoke { .. }))),
+    ("root rotation", |scenario| has(scenario, |action| matches!(action, Action::Rotate(_)))),
+    ("QUIC and TLS", |scenario| scenario.stack == Stack::Node),
+];
+
+fn has(scenario: &Scenario, is: impl Fn(&Action) -> bool) -> bool {
+    scenario.at.iter().any(|at| is(&at.action))
+}
+
+fn count(selector: &Selector, scenario: &Scenario) -> usize {
+    match selector {
+        Selector::Count(count) => *count,
+        Selector::Fraction(share) => (share * scenario.members as f64).ceil() as usize,
+        Selector::Ids(ids) => ids.len(),
+    }
+}
+
+fn attackers(scenario: &Scenario) -> usize {
+    scenario.adversary.iter().map(|adversary| count(&adversary.members, scenario)).sum()
+}
+
+fn has_long_pause(scenario: &Scenario) -> bool {
+    let Ok(patience) = scenario.network().map(|network| network.patience()) else { return false };
+    has(
+        scenario,
+        |action| matches!(action, Action::Pause { span, .. } if (patience * 9 / 10..=patience).contains(span)),
+    )
+}
+
+fn has_more_dead(scenario: &Scenario) -> bool {
+    let (mut all, mut dead) = (scenario.members, 0);
+    for at in &scenario.at {
+        match &at.action {
+            Action::Join { count, .. } => all += count,
+            Action::Crash(who) | Action::Kill(who) => dead += count(who, scenario),
+            _ => {}
+        }
+    }
+    dead * 2 > all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::generate;
+
+    #[test]
+    fn the_seeds_of_ci_cover_every_feature_several_times() {
+        let parse = |seed| Scenario::parse("generated", &generate::scenario(seed), None).unwrap();
+        let scenarios: Vec<_> = (0..256).map(parse).collect();
+        for (name, has) in FEATURES {
+            let count = scenarios.iter().filter(|scenario| has(scenario)).count();
+            assert!(count >= 5, "{name}: {count}");
+        }
+    }
+}
