@@ -36,6 +36,15 @@ pub const BESIDE_MAX: usize = 16;
 pub const BULK: usize = 16;
 /// Requests in one `Want` frame.
 pub const WANT_MAX: usize = 256;
+/// A member is reported for a note flood when it has signed this many notes more than one per [`FLOOD_NOTE_EVERY`] (R12).
+/// That is above two rebuttals on each of the default 23 rings.
+pub const FLOOD_NOTES: u64 = 64;
+/// See [`FLOOD_NOTES`]. One note per 10 s costs each member about as much as a tenth of its idle traffic.
+pub const FLOOD_NOTE_EVERY: Duration = Duration::from_secs(10);
+/// How often the same flood is reported: an operator needs a reminder, not a second flood.
+pub const FLOOD_REPORT_EVERY: Duration = Duration::from_secs(600);
+/// Accusers that such a report names: what fits a log line.
+pub const FLOOD_ACCUSERS_MAX: usize = 8;
 /// Members in one `Down` frame: about a page.
 pub const DOWN_PAGE_MAX: usize = 1024;
 /// Members that one contact may report as down (R16), about 1 MB in memory while a member joins. Further ones go down by

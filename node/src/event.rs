@@ -147,6 +147,13 @@ pub enum Event {
         /// The round trip in milliseconds.
         rtt_ms: u32,
     },
+    /// A member keeps signing notes, which cost every member traffic. Reported once in ten minutes.
+    NoteFlood {
+        /// The member; this one, if accusations force it to.
+        member: Member,
+        /// `Some` if the notes are rebuttals: then the member may be a victim. Empty if only that member knows its accusers.
+        accusers: Option<Vec<MemberId>>,
+    },
     /// The disk is too slow or full to reserve epochs.
     EpochOverrun {
         /// The first epoch that was not reserved.
@@ -265,6 +272,10 @@ impl Event {
             Notification::Slow { peer, rtt_ms } => {
                 Self::Slow { member: member(peer, State::Expired), rtt_ms: *rtt_ms }
             }
+            Notification::NoteFlood { member: id, accusers } => Self::NoteFlood {
+                member: member(id, State::Expired),
+                accusers: accusers.as_deref().map(<[_]>::to_vec),
+            },
             Notification::EpochOverrun { epoch } => Self::EpochOverrun { epoch: *epoch },
             Notification::SeedsUnreachable => Self::SeedsUnreachable,
             _ => return None,
@@ -286,6 +297,7 @@ impl Event {
             | Self::Updated { member }
             | Self::ValuesChanged { member }
             | Self::Equivocation { member, .. }
+            | Self::NoteFlood { member, .. }
             | Self::ValuesEquivocation { member, .. }
             | Self::Misbehaviour { member, .. }
             | Self::Slow { member, .. } => Some(member),
@@ -333,6 +345,7 @@ impl Event {
             Self::Misbehaviour { .. } => "misbehaviour",
             Self::ClockWrong { .. } => "clock-wrong",
             Self::Slow { .. } => "slow",
+            Self::NoteFlood { .. } => "note-flood",
             Self::EpochOverrun { .. } => "epoch-overrun",
             Self::SeedsUnreachable => "seeds-unreachable",
             Self::Lagged { .. } => "lagged",
@@ -393,6 +406,30 @@ impl fmt::Display for Event {
                 f.write_str(
                     "if neither machine is overloaded, create the network with `--preset wan`, or give it more patience",
                 )
+            }
+            Self::NoteFlood { member, accusers: None } => write!(
+                f,
+                "{} keeps signing notes, which cost every member traffic: unless its program changes its tags that often, \
+                 run `ifrit ca revoke {}`",
+                name(member),
+                member.id
+            ),
+            Self::NoteFlood { member, accusers: Some(accusers) } => {
+                let accusers: Vec<_> = accusers.iter().map(MemberId::to_string).collect();
+                write!(f, "{} keeps rebutting accusations", name(member))?;
+                match &accusers[..] {
+                    // The flag is the signer's own claim, but accusers may also tell nobody except their victim.
+                    [] => write!(
+                        f,
+                        " that this member has not seen: only if its own log names no accusers, run `ifrit ca revoke {}`",
+                        member.id
+                    ),
+                    _ => write!(
+                        f,
+                        " by {}: check the links between them, and the accusers",
+                        accusers.join(", ")
+                    ),
+                }
             }
             Self::EpochOverrun { .. } => f.write_str("the disk is too slow or full"),
             Self::SeedsUnreachable => f.write_str("no seed answers; this member keeps trying"),

@@ -108,6 +108,7 @@ fn is_transition(notice: &Notification) -> bool {
         notice,
         Notification::Misbehaviour { .. }
             | Notification::Slow { .. }
+            | Notification::NoteFlood { .. }
             | Notification::Updated { .. }
             | Notification::ValuesChanged { .. }
     )

@@ -46,7 +46,7 @@ pub(crate) struct EventRow {
 }
 
 /// The names of all events.
-pub(crate) const EVENTS: [&str; 24] = [
+pub(crate) const EVENTS: [&str; 25] = [
     "watching",
     "lagged",
     "joined",
@@ -69,6 +69,7 @@ pub(crate) const EVENTS: [&str; 24] = [
     "misbehaviour",
     "clock-wrong",
     "slow",
+    "note-flood",
     "epoch-overrun",
     "seeds-unreachable",
 ];
@@ -139,6 +140,7 @@ fn detail(event: &Event) -> Option<String> {
         Event::Slow { rtt_ms, .. } => {
             format!("the round trip takes {rtt_ms} ms, which is too long for this network's Delta")
         }
+        Event::NoteFlood { .. } => event.to_string(),
         Event::EpochOverrun { .. } => "the disk is too slow or full".to_owned(),
         Event::SeedsUnreachable => "no seed answers; the agent keeps trying".to_owned(),
         Event::Lagged { missed } => {

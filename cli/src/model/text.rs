@@ -41,7 +41,7 @@ pub(crate) fn style_of(state: &str) -> Style {
     match state {
         "live" | "up" | "rebutted" | "cleared" | "joined" => GOOD,
         "left" | "updated" | "values-changed" | "watching" => DIM,
-        "accused" | "degraded" | "expired" | "slow" | "lagged" | "seeds-unreachable" => WARN,
+        "accused" | "degraded" | "expired" | "slow" | "note-flood" | "lagged" | "seeds-unreachable" => WARN,
         _ => BAD,
     }
 }

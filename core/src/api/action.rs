@@ -6,7 +6,7 @@ use crate::{
     records::{accusation::Accusation, cause::Cause},
     time::{Mono, Wall},
 };
-use alloc::sync::Arc;
+use alloc::{boxed::Box, sync::Arc};
 use core::net::SocketAddr;
 
 /// One thing for the driver to do. Exhaustive, so that a driver that ignores a new variant does not compile.
@@ -250,6 +250,15 @@ pub enum Notification {
         /// The round trip in ms.
         rtt_ms: u32,
     },
+    /// A member keeps signing notes, which cost every member traffic (R12). Reported at most once per
+    /// [`FLOOD_REPORT_EVERY`](crate::limits::FLOOD_REPORT_EVERY) for each member.
+    NoteFlood {
+        /// The member; this one, if accusations force it to.
+        member: MemberId,
+        /// `Some` if the notes are rebuttals: then the member may be a victim. The list is empty if the accusations went only to
+        /// that member.
+        accusers: Option<Box<[MemberId]>>,
+    },
     /// The reserved epochs ran out before the disk confirmed the next block (R15).
     EpochOverrun {
         /// The first epoch that was not reserved.
@@ -298,6 +307,7 @@ impl Notification {
             | Self::Updated { member, .. }
             | Self::Cleared { member }
             | Self::ValuesChanged { member }
+            | Self::NoteFlood { member, .. }
             | Self::ValuesEquivocation { member, .. }
             | Self::Equivocation { member, .. } => Some(*member),
             Self::Accused { accusation } | Self::Down { accusation } => Some(accusation.accused),

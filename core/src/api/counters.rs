@@ -246,11 +246,12 @@ pub struct NotificationCounts {
     pub seeds_unreachable: u64,
     pub values_changed: u64,
     pub values_equivocation: u64,
+    pub note_flood: u64,
 }
 
 impl NotificationCounts {
     /// Names and values.
-    pub fn each(&self) -> [(&'static str, u64); 22] {
+    pub fn each(&self) -> [(&'static str, u64); 23] {
         [
             ("joined", self.joined),
             ("up", self.up),
@@ -274,6 +275,7 @@ impl NotificationCounts {
             ("seeds_unreachable", self.seeds_unreachable),
             ("values_changed", self.values_changed),
             ("values_equivocation", self.values_equivocation),
+            ("note_flood", self.note_flood),
         ]
     }
 
@@ -301,6 +303,7 @@ impl NotificationCounts {
             Notification::SeedsUnreachable => &mut self.seeds_unreachable,
             Notification::ValuesChanged { .. } => &mut self.values_changed,
             Notification::ValuesEquivocation { .. } => &mut self.values_equivocation,
+            Notification::NoteFlood { .. } => &mut self.note_flood,
         };
         *count += 1;
     }

@@ -9,9 +9,11 @@
 //! could fill.
 
 mod inbox;
+mod note_floods;
 mod note_limiter;
 
 pub(crate) use inbox::{Inboxes, PendingBundle, is_too_large, stranger_filter};
+pub(crate) use note_floods::NoteFloods;
 pub(crate) use note_limiter::NoteLimiter;
 
 use crate::{

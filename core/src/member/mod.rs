@@ -30,7 +30,7 @@ use crate::{
     handshake::Handshakes,
     health::{self, Health},
     id::MemberId,
-    intake::{Inboxes, NoteLimiter},
+    intake::{Inboxes, NoteFloods, NoteLimiter},
     join_burst::JoinBurst,
     limits::{CHECK_WORK, SIGNS_PER_EVENT},
     links::{Dialer, Links, Out, Outbox, Tally, WorkBudget},
@@ -93,6 +93,7 @@ pub struct Member {
 
     inboxes: Inboxes,
     notes: NoteLimiter,
+    floods: NoteFloods,
     announcements: Announcements,
     requests: Requests,
     sync: Sync,
@@ -219,6 +220,7 @@ impl Member {
             handshakes: Handshakes::new(),
             inboxes: Inboxes::default(),
             notes: NoteLimiter::default(),
+            floods: NoteFloods::default(),
             announcements: Announcements::default(),
             requests: Requests::default(),
             sync: Sync::default(),
@@ -488,6 +490,7 @@ impl Member {
         self.out.quota().sweep(now.mono);
         self.work.sweep(self.links.len(), now.mono);
         self.notes.sweep(now.mono);
+        self.floods.sweep(now.mono);
         // Links to members that are down help to heal a partition. Dead links end by themselves.
         let is_needed = |id: &MemberId| self.detector.is_neighbour(id) || self.membership.is_down(id);
         let idle = self.links.idle(is_needed, now.mono);

@@ -215,6 +215,7 @@ impl Member {
 
     fn apply_note(&mut self, from: MemberId, new: NewNote, now: Now) -> Result<(), Refusal> {
         let NewNote { certificate, note, is_pushed } = new;
+        self.count_note(&note, now.mono);
         let (member, epoch) = (note.id(), note.epoch());
         let held = self.membership.by_id(&member).map(|peer| Arc::clone(&peer.note));
         if let Some(held) = held.as_ref().filter(|held| held.epoch() == epoch) {
@@ -267,6 +268,19 @@ impl Member {
         Ok(())
     }
 
+    /// R12: reports a note flood. Nothing is counted while this member joins, and receives a note of every member.
+    fn count_note(&mut self, note: &Note, now: Mono) {
+        if !self.bootstrap.has_joined() {
+            return;
+        }
+        let suspicion = self.membership.ix(&note.id()).and_then(|ix| self.membership.suspicion(ix));
+        let slots = suspicion.into_iter().flat_map(|suspicion| &suspicion.slots);
+        let accusers = note.answers().then(|| slots.map(|slot| slot.accusation.accuser));
+        if let Some(flood) = self.floods.on_note(note.id(), accusers, now) {
+            self.out.notify(flood);
+        }
+    }
+
     fn on_accusation_of_me(&mut self, accusation: Accusation, now: Now) -> Result<(), Refusal> {
         let checked = intake!(self, now).accusation_of_me(accusation, &self.own);
         if matches!(checked, Err(Refusal::Duplicate)) {
@@ -275,6 +289,9 @@ impl Member {
         }
         let (accusation, reaction) = checked?;
         self.membership.notify(Notification::AccusedMyself { accusation: Arc::clone(&accusation) });
+        if let Some(flood) = self.floods.on_accused(self.me, accusation.epoch, accusation.accuser, now.mono) {
+            self.out.notify(flood);
+        }
         self.own.on_accusation(accusation, reaction);
         if reaction == Reaction::Keep {
             self.membership.mark_self_changed();

@@ -97,6 +97,10 @@ impl Running {
             Notification::ValuesEquivocation { member, number } => {
                 self.put(&[22]).put(&member.0).number(*number)
             }
+            Notification::NoteFlood { member, accusers } => {
+                let digest = self.put(&[24, accusers.is_some().into()]).put(&member.0);
+                accusers.iter().flatten().fold(digest, |digest, accuser| digest.put(&accuser.0))
+            }
             Notification::Died { member, cause } => self.put(&[23]).put(&member.0).put(&cause.encode()),
         };
     }

@@ -1,4 +1,4 @@
-//! A correct member never reports a correct one for misbehaviour (R10).
+//! A correct member never reports a correct one for misbehaviour (R10), or for a note flood of its own making (R12).
 
 use super::{Findings, Invariant};
 use crate::{snapshot::Snapshot, world::Observation};
@@ -13,13 +13,15 @@ impl Invariant for Blame {
     }
 
     fn on_notice(&mut self, snapshot: &Snapshot<'_>, what: &Observation, findings: &mut Findings) {
-        let Notification::Misbehaviour { peer, kind } = &what.notice else { return };
+        let (peer, fault) = match &what.notice {
+            Notification::Misbehaviour { peer, kind } => (peer, format!("{kind:?}")),
+            Notification::NoteFlood { member, accusers: None } => (member, "a note flood".into()),
+            _ => return,
+        };
         let Some(peer) = snapshot.world.find(peer) else { return };
         if snapshot.truth.facts[peer].correct && snapshot.truth.facts[what.observer].correct {
-            findings.violation(
-                Some(peer),
-                format!("{} blames {peer}, which is correct: {kind:?}", what.observer),
-            );
+            findings
+                .violation(Some(peer), format!("{} blames {peer}, which is correct: {fault}", what.observer));
         }
     }
 }

@@ -134,7 +134,7 @@ fn colour(what: &str) -> Style {
         "live" => Style::new(),
         "up" | "rebutted" | "cleared" | "joined" => Style::new().fg(Color::Green),
         "left" | "updated" | "values-changed" | "watching" => Style::new().add_modifier(Modifier::DIM),
-        "accused" | "degraded" | "expired" | "slow" | "lagged" | "seeds-unreachable" => {
+        "accused" | "degraded" | "expired" | "slow" | "note-flood" | "lagged" | "seeds-unreachable" => {
             Style::new().fg(Color::Yellow)
         }
         _ => Style::new().fg(Color::Red),
