@@ -195,6 +195,7 @@ fn selector(action: &mut Action) -> Option<&mut Selector> {
     match action {
         Action::Crash(members)
         | Action::Kill(members)
+        | Action::Tamper(members)
         | Action::Rotate(members)
         | Action::Restart(members)
         | Action::Leave(members) => Some(members),

@@ -179,7 +179,7 @@ impl Links {
         }
         if let Some(active) = active {
             self.with(active, |link| {
-                link.acks_then = link.acks();
+                link.probed = at;
                 link.conn.ping();
             });
             self.connections.mark_busy(active);
@@ -190,7 +190,7 @@ impl Links {
     fn decide(&mut self, slot: usize, at: Instant) {
         let Some(id) = self.connections.get(slot).and_then(|link| link.member) else { return };
         match self.peers.get(&id).and_then(|peer| peer.active) {
-            Some(active) if self.with(active, |link| link.acks() > link.acks_then) == Some(true) => {
+            Some(active) if self.with(active, |link| link.is_acked_since(link.probed)) == Some(true) => {
                 self.peers.entry(id).or_default().forget(slot);
                 self.shut(slot, at, CloseReason::Duplicate);
             }

@@ -1,4 +1,5 @@
-//! Congestion control with an exception for pings.
+//! Congestion control with an exception for pings. The controller also remembers the newest acknowledged packet, which
+//! quinn-proto reveals nowhere else.
 //!
 //! Before every packet, even a ping of 60 bytes, quinn-proto checks `in_flight + 1200 < window`. After losses
 //! the window shrinks to two packets, so a link with losses would hold back its own pings: 44 % of them at a
@@ -26,7 +27,7 @@ pub(super) struct BypassFactory(Arc<CubicConfig>);
 impl ControllerFactory for BypassFactory {
     fn build(self: Arc<Self>, now: Instant, current_mtu: u16) -> Box<dyn Controller> {
         let inner = Box::new(Cubic::new(self.0.clone(), now, current_mtu));
-        Box::new(BypassController { inner, bypass: PingBypass::default() })
+        Box::new(BypassController { inner, bypass: PingBypass::default(), acked: None })
     }
 }
 
@@ -37,8 +38,7 @@ pub(super) struct PingBypass(Arc<AtomicBool>);
 impl PingBypass {
     /// The switch in the controller of `connection`.
     pub(super) fn of(connection: &Connection) -> Option<Self> {
-        let controller = connection.congestion_state().clone_box().into_any();
-        Some(controller.downcast::<BypassController>().ok()?.bypass)
+        Some(BypassController::of(connection)?.bypass)
     }
 
     /// Runs `send` with the check disabled.
@@ -50,9 +50,22 @@ impl PingBypass {
     }
 }
 
+/// When the newest packet was sent that the peer has acknowledged on the present path.
+pub(super) fn last_acked(connection: &Connection) -> Option<Instant> {
+    BypassController::of(connection)?.acked
+}
+
 struct BypassController {
     inner: Box<dyn Controller>,
     bypass: PingBypass,
+    acked: Option<Instant>,
+}
+
+impl BypassController {
+    /// A copy of the controller of the present path. A migration replaces it.
+    fn of(connection: &Connection) -> Option<Box<Self>> {
+        connection.congestion_state().clone_box().into_any().downcast().ok()
+    }
 }
 
 impl Controller for BypassController {
@@ -61,6 +74,7 @@ impl Controller for BypassController {
     }
 
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
+        self.acked = self.acked.max(Some(sent));
         self.inner.on_ack(now, sent, bytes, app_limited, rtt);
     }
 
@@ -84,7 +98,7 @@ impl Controller for BypassController {
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
-        Box::new(Self { inner: self.inner.clone_box(), bypass: self.bypass.clone() })
+        Box::new(Self { inner: self.inner.clone_box(), bypass: self.bypass.clone(), acked: self.acked })
     }
 
     fn initial_window(&self) -> u64 {

@@ -1,7 +1,7 @@
 //! One link: a QUIC connection and its state.
 
 use super::{
-    congestion::PingBypass,
+    congestion::{PingBypass, last_acked},
     lane::{FramingError, LaneIn, LaneOut, lane_of, read},
 };
 use crate::limits::{
@@ -66,10 +66,10 @@ pub(super) struct Link {
     pub(super) replaces: bool,
     /// Whether it counts towards the limit of dials in progress.
     pub(super) in_flight: bool,
-    /// The number of ACK frames when a spare arrived beside this link.
-    pub(super) acks_then: u64,
-    /// The number of ACK frames when the last ping was sent, until another one arrives.
-    ping_acks: Option<u64>,
+    /// When this link was probed, because a spare arrived beside it.
+    pub(super) probed: Instant,
+    /// When the last ping was sent, until it is acknowledged.
+    pinged: Option<Instant>,
     /// When the last packet came.
     pub(super) heard: Instant,
     /// Whether a ping or pong came in this turn.
@@ -84,7 +84,6 @@ pub(super) struct Link {
     unnamed: Vec<StreamId>,
     /// Accepted streams of the peer, over the whole life of the link.
     pub(super) opened: u64,
-    bypass: Option<PingBypass>,
     send_window: u64,
     /// How many unread bytes the peer may have sent, not counting lanes that the core does not read.
     receive_window: u64,
@@ -99,7 +98,6 @@ impl Link {
         direction: Direction,
         started: Instant,
     ) -> Self {
-        let bypass = PingBypass::of(&conn);
         Self {
             conn,
             handle,
@@ -112,8 +110,8 @@ impl Link {
             certificate: Vec::new(),
             seeds: Vec::new(),
             replaces: false,
-            acks_then: 0,
-            ping_acks: None,
+            probed: started,
+            pinged: None,
             heard: started,
             was_pinged: false,
             pings: TokenBucket::default(),
@@ -122,7 +120,6 @@ impl Link {
             lanes_in: Default::default(),
             unnamed: Vec::new(),
             opened: 0,
-            bypass,
             send_window: SEND_WINDOW,
             receive_window: LINK_WINDOW.into(),
             #[cfg(test)]
@@ -134,10 +131,10 @@ impl Link {
         self.direction == Direction::Accepted
     }
 
-    /// ACK frames received. Each is authenticated, so it proves that the peer was alive within the last round
-    /// trip.
-    pub(super) fn acks(&self) -> u64 {
-        self.conn.stats().frame_rx.acks
+    /// Whether the peer has acknowledged a packet that was sent at `since` or later, and so was alive then. An ACK frame alone
+    /// proves nothing: somebody on the path may have held it back.
+    pub(super) fn is_acked_since(&self, since: Instant) -> bool {
+        last_acked(&self.conn).is_some_and(|sent| sent >= since)
     }
 
     /// The next deadline, of quinn or of this link.
@@ -173,13 +170,12 @@ impl Link {
     /// Sends a ping or pong regardless of congestion control. Returns a packet that must be sent, and whether
     /// it contains the ping.
     pub(super) fn ping(&mut self, now: Instant, bytes: &[u8], buf: &mut Vec<u8>) -> (Option<Transmit>, bool) {
-        let acks = self.acks();
         let before = self.conn.stats().frame_tx.datagram;
-        let Some(bypass) = self.bypass.clone() else { return (None, false) };
+        let Some(bypass) = PingBypass::of(&self.conn) else { return (None, false) };
         if self.conn.datagrams().send(Bytes::copy_from_slice(bytes), true).is_err() {
             return (None, false);
         }
-        self.ping_acks = Some(acks);
+        self.pinged = Some(now);
         let packet = bypass.open(|| self.conn.poll_transmit(now, 1, buf));
         (packet, self.conn.stats().frame_tx.datagram > before)
     }
@@ -205,10 +201,11 @@ impl Link {
         self.pings.try_take(limit, Mono(0) + now.saturating_duration_since(self.started))
     }
 
-    /// If the peer has acknowledged anything since the last ping, the time there and back. Once per ping.
+    /// The round-trip time, once the peer has acknowledged the last ping or a later packet.
     pub(super) fn take_acked(&mut self) -> Option<Duration> {
-        let acks = self.acks();
-        self.ping_acks.take_if(|then| acks > *then).map(|_| self.conn.rtt())
+        self.pinged.filter(|pinged| self.is_acked_since(*pinged))?;
+        self.pinged = None;
+        Some(self.conn.rtt())
     }
 
     /// Writes as much as flow control allows from all lanes. Important lanes come first, and each may write

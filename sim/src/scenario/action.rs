@@ -125,6 +125,8 @@ pub enum Action {
     },
     /// The CA replaces its root, and gives these members certificates of the new one.
     Rotate(Selector),
+    /// An attacker without a key holds back, replays and forges the packets of these members.
+    Tamper(Selector),
     /// Members publish a new value in place of their last one.
     Publish {
         /// Which members.
@@ -152,6 +154,7 @@ impl Action {
             Self::Certificate { .. } => "certificate",
             Self::Revoke { .. } => "revoke",
             Self::Rotate(_) => "rotate",
+            Self::Tamper(_) => "tamper",
             Self::Publish { .. } => "publish",
         }
     }

@@ -40,6 +40,7 @@
 //! | `certificate = { members, valid }` | the CA gives members new certificates that end after this time |
 //! | `revoke = { members, to }` | the CA revokes members, and an operator hands its new list to the members `to` (usual: one random member). All others get it from each other |
 //! | `rotate = SELECTOR` | the CA replaces its root, and gives these members its list and new certificates. The former root stays valid |
+//! | `tamper = SELECTOR` | an attacker without a key holds back, replays and forges these members' packets. Needs `stack = "node"`, and excuses nothing |
 //! | `publish = { members, bytes }` | members publish a new value of this size in place of their last one |
 //!
 //! Without `for` it lasts until the end of the run.

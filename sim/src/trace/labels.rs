@@ -10,6 +10,7 @@ pub(super) fn label(action: &Action, members: usize) -> String {
         Action::Crash(_) => of("crash"),
         Action::Kill(_) => of("kill"),
         Action::Rotate(_) => "root rotation".into(),
+        Action::Tamper(_) => of("tampering"),
         Action::Restart(_) => of("restart"),
         Action::Leave(_) => of("leaving"),
         Action::Join { count, .. } => format!("{count} join"),
@@ -37,6 +38,7 @@ pub(super) fn lasts(action: &Action) -> bool {
     match action {
         Action::Skew { by_ms, .. } => *by_ms != 0,
         Action::Pause { .. }
+        | Action::Tamper(_)
         | Action::Latency { .. }
         | Action::Loss { .. }
         | Action::Partition { .. }

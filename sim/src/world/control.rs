@@ -269,6 +269,11 @@ impl World {
         self.schedule.plan_for_any_life(node, self.now(), EventKind::AdversaryWake);
     }
 
+    /// Puts an attacker without a key on a member's network path. It holds back, replays and forges packets of real nodes.
+    pub fn tamper_with(&mut self, node: usize) {
+        self.net.tamperer.add_victim(node);
+    }
+
     /// Counts a member as Byzantine: a test will act in its name.
     pub fn mark_byzantine(&mut self, node: usize) {
         self.processes[node].is_correct = false;

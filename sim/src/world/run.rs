@@ -11,6 +11,7 @@ use super::{
     schedule::Admission,
     state_machine::{StateMachine, member_of},
 };
+use crate::rng::{CounterRng, Decision};
 use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{
     action::{Action, Notification},
@@ -354,8 +355,22 @@ impl World {
         self.digest.add(&[self.now().0, 10, node as u64], bytes);
         let count = u64::from(self.schedule.life(node)) << 40 | number;
         let to = self.by_addr.get(&to).copied();
+        let to = to.filter(|to| self.tamper(node, *to, bytes, count));
         let packet = UdpPacket { from: self.processes[node].addr, to, ecn, bytes };
         self.net.send_udp(&mut self.schedule, node, packet, count);
+    }
+
+    /// Shows a packet to the attacker on the path. Returns whether it passes.
+    fn tamper(&mut self, from: usize, to: usize, bytes: &[u8], count: u64) -> bool {
+        let bits = CounterRng::new(self.setup.seed).bits(Decision::Liar, from, to, count);
+        let (passes, injected) =
+            self.net.tamperer.on_packet((from, to), self.schedule.is_running(to), bytes, bits);
+        for packet in injected {
+            let udp =
+                EventKind::Udp { from: self.processes[packet.from].addr, ecn: None, bytes: packet.bytes };
+            self.schedule.plan_for_any_life(packet.to, self.now() + packet.delay, udp);
+        }
+        passes
     }
 
     fn plan_wake(&mut self, node: usize, until: Option<Mono>) {

@@ -4,6 +4,7 @@ use super::{AT, Disturbance, DisturbanceKind, GROUPS, Planned, RunState, Runner}
 use crate::{
     run::timeline::Occurrence,
     scenario::{Action, Contacts, Error, Selector},
+    world::quic::Stack,
 };
 use core::time::Duration;
 use ifrit_core::{cause::Cause, event::Command, limits::REVOKED_MAX, time::Mono};
@@ -52,6 +53,17 @@ impl Runner<'_> {
         let members = match action {
             Action::Crash(selector) => self.each(selector, occurrence, Self::crash)?,
             Action::Kill(selector) => self.each(selector, occurrence, Self::kill)?,
+            Action::Tamper(_) if scenario.stack != Stack::Node => {
+                return Err(scenario.error(
+                    scenario.at[occurrence.entry].line,
+                    "do.tamper",
+                    "needs `stack = \"node\"`",
+                ));
+            }
+            Action::Tamper(selector) => self.each(selector, occurrence, |runner, member, _| {
+                runner.state.world.tamper_with(member);
+                runner.chooser.release(member);
+            })?,
             Action::Restart(selector) => self.each(selector, occurrence, Self::restart)?,
             Action::Leave(selector) => self.each(selector, occurrence, Self::leave)?,
             Action::Join { count, contacts } => self.join(*count, *contacts, occurrence)?,

@@ -189,7 +189,7 @@ fn lifecycle(draft: &mut Draft) {
     draft.at(at, "{ restart = { count = 1 } }");
 }
 
-/// Members run with QUIC and TLS.
+/// Members run with QUIC and TLS, perhaps with an attacker on their paths.
 fn node(draft: &mut Draft) {
     draft.size(3, 12);
     let start = draft.rng.of(&["converged", "bootstrap"]);

@@ -33,6 +33,7 @@ mod conditions;
 mod frames;
 mod handshake;
 mod link;
+mod tamper;
 
 pub use conditions::{Conditions, Latency};
 
@@ -82,6 +83,7 @@ const PROBES: u32 = 6;
 pub struct Net {
     /// Latency, loss, partitions. They may change at any moment.
     pub conditions: Conditions,
+    pub(super) tamperer: tamper::Tamperer,
     endpoints: Vec<Endpoint>,
     /// How many links each pair has had.
     generations: BTreeMap<(usize, usize), u32>,
@@ -92,7 +94,13 @@ pub struct Net {
 impl Net {
     pub(super) fn new(conditions: Conditions, members: usize) -> Self {
         let endpoints = (0..members).map(|_| Endpoint::default()).collect();
-        Self { conditions, endpoints, generations: BTreeMap::new(), dials: BTreeMap::new() }
+        Self {
+            conditions,
+            tamperer: tamper::Tamperer::default(),
+            endpoints,
+            generations: BTreeMap::new(),
+            dials: BTreeMap::new(),
+        }
     }
 
     /// The members to which `node` has a link.
