@@ -150,6 +150,19 @@ pub const FIRST_ACCEPT_REFILL_PER_HOST: Duration = Duration::from_secs(10);
 pub const ACCEPTS_PER_HOST: u32 = 256;
 /// See [`ACCEPTS_PER_HOST`].
 pub const ACCEPT_REFILL_PER_HOST: Duration = Duration::from_millis(40);
+/// An IPv6 /64 may be one host or a whole cluster. It gets the budget of this many addresses, so one cannot use it up.
+pub const ADDRS_PER_SUBNET: u32 = 2;
+/// Handshakes at once from an address in a member's note, before it competes with outsiders; after that, one per
+/// [`ACCEPT_REFILL_PER_MEMBER`]. A correct member dials once in 5 s.
+pub const ACCEPTS_PER_MEMBER: u32 = 4;
+/// See [`ACCEPTS_PER_MEMBER`].
+pub const ACCEPT_REFILL_PER_MEMBER: Duration = Duration::from_secs(2);
+/// The same for all members together, enough for all ring neighbours twice; after that, one per [`MEMBER_ACCEPT_REFILL`].
+pub const MEMBER_ACCEPTS_BURST: u32 = 128;
+/// See [`MEMBER_ACCEPTS_BURST`]. A tenth of a core.
+pub const MEMBER_ACCEPT_REFILL: Duration = Duration::from_millis(10);
+/// How long a Retry token is valid: quinn's default. A used one is remembered for as long.
+pub const RETRY_TOKEN_LIFETIME: Duration = Duration::from_secs(15);
 /// Time for a handshake, in both directions, and for the peer's first byte after it.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Dials in progress. More would overflow the receive buffers when a whole cluster starts.

@@ -174,7 +174,7 @@ impl Node {
         };
         let (member, recorder) =
             member(core, config.identity.local(), config.stored, config.seed.child("core"))?;
-        Ok(Self {
+        let mut node = Self {
             member,
             recorder,
             links,
@@ -195,7 +195,16 @@ impl Node {
             has_new_seeds: false,
             stopped: false,
             willed: (0, 0),
-        })
+        };
+        node.index_member_addrs();
+        Ok(node)
+    }
+
+    /// Tells the links the addresses of all known members, whose handshakes have a budget of their own.
+    fn index_member_addrs(&mut self) {
+        for member in self.member.view().members() {
+            self.links.set_member_addrs(member.id, member.addrs);
+        }
     }
 
     /// Takes one input and begins a new turn.

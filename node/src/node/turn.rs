@@ -305,7 +305,15 @@ impl Node {
                 }
                 Action::Notify(notice) => {
                     let member = notice.subject().and_then(|id| self.member.view().member(&id));
-                    let epoch = notice.epoch().or_else(|| member.map(|member| member.epoch));
+                    let epoch = notice.epoch().or_else(|| member.as_ref().map(|member| member.epoch));
+                    if let Some(id) = notice.subject() {
+                        self.links
+                            .set_member_addrs(id, member.map(|member| member.addrs).unwrap_or_default());
+                    }
+                    if let Notification::Joined { .. } = notice {
+                        // There is no notification about members that were down before.
+                        self.index_member_addrs();
+                    }
                     self.history.record(now, &notice, epoch);
                     self.app.on_members_changed();
                     if let Notification::Misbehaviour { peer, kind } = notice {

@@ -82,6 +82,7 @@ impl EndpointSetup {
         config
             .transport_config(self.transport.clone())
             .migration(true)
+            .retry_token_lifetime(RETRY_TOKEN_LIFETIME)
             .max_incoming(HALF_OPEN_MAX)
             .incoming_buffer_size(8 * 1024)
             .incoming_buffer_size_total(256 * 1024)
