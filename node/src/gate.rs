@@ -20,6 +20,11 @@ impl Gate {
         self.next = Some(now + LOG_EVERY);
         Some(NonZeroU64::new(std::mem::take(&mut self.suppressed)))
     }
+
+    /// Whether nothing has come for so long that the gate may be dropped, with its count of suppressed lines.
+    pub(crate) fn is_idle(&self, now: Instant) -> bool {
+        self.next.is_none_or(|next| now >= next + LOG_EVERY)
+    }
 }
 
 #[cfg(test)]

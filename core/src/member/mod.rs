@@ -491,6 +491,7 @@ impl Member {
         self.work.sweep(self.links.len(), now.mono);
         self.notes.sweep(now.mono);
         self.floods.sweep(now.mono);
+        self.values.sweep(now.mono);
         // Links to members that are down help to heal a partition. Dead links end by themselves.
         let is_needed = |id: &MemberId| self.detector.is_neighbour(id) || self.membership.is_down(id);
         let idle = self.links.idle(is_needed, now.mono);

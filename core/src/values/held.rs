@@ -21,14 +21,14 @@ pub(super) struct Held {
     free: Vec<u32>,
     tree: Trie,
     bytes: usize,
+    /// What each member has spent on changes (R21). It outlives the set, or a member could shed its limit by expiring.
+    spent: BTreeMap<MemberId, TokenBucket>,
 }
 
 #[derive(Debug)]
 struct Entry {
     place: u32,
     set: ValueSet,
-    /// What its owner has spent on changes (R21).
-    spent: TokenBucket,
 }
 
 impl Held {
@@ -50,19 +50,24 @@ impl Held {
 
     /// R21: whether a member has used up its rate limit for changes.
     pub(super) fn is_spent(&self, id: &MemberId, limit: RateLimit, now: Mono) -> bool {
-        self.sets.get(id).is_some_and(|entry| !entry.spent.has(1, limit, now))
+        self.spent.get(id).is_some_and(|spent| !spent.has(1, limit, now))
+    }
+
+    /// Drops full buckets.
+    pub(super) fn sweep(&mut self, now: Mono) {
+        self.spent.retain(|_, spent| !spent.is_full(now));
     }
 
     /// Stores a set, and charges `cost` bytes to its owner.
     pub(super) fn put(&mut self, id: MemberId, set: ValueSet, cost: usize, limit: RateLimit, now: Mono) {
-        let Self { sets, ids, free, tree, bytes } = self;
+        let Self { sets, ids, free, tree, bytes, spent } = self;
+        spent.entry(id).or_default().take(cost as u64, limit, now);
         *bytes += set.size();
         let leaf = *set.head().hash();
         let place = match sets.get_mut(&id) {
             Some(entry) => {
                 *bytes -= entry.set.size();
                 entry.set = set;
-                entry.spent.take(cost as u64, limit, now);
                 entry.place
             }
             None => {
@@ -71,9 +76,7 @@ impl Held {
                     ids.len() as u32 - 1
                 });
                 ids[place as usize] = id;
-                let mut spent = TokenBucket::default();
-                spent.take(cost as u64, limit, now);
-                sets.insert(id, Entry { place, set, spent });
+                sets.insert(id, Entry { place, set });
                 place
             }
         };
@@ -83,7 +86,7 @@ impl Held {
 
     /// Returns whether there was a set.
     pub(super) fn remove(&mut self, id: &MemberId) -> bool {
-        let Some(Entry { place, set, .. }) = self.sets.remove(id) else { return false };
+        let Some(Entry { place, set }) = self.sets.remove(id) else { return false };
         self.bytes -= set.size();
         self.tree.set(&self.ids, place, None);
         self.tree.settle(&self.ids);

@@ -481,6 +481,11 @@ impl Values {
         }
     }
 
+    /// Drops rate limits that have refilled.
+    pub(crate) fn sweep(&mut self, now: Mono) {
+        self.held.sweep(now);
+    }
+
     /// Members whose values changed since the last call.
     pub(crate) fn take_changed(&mut self) -> BTreeSet<MemberId> {
         core::mem::take(&mut self.changed)

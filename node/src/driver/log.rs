@@ -13,12 +13,17 @@ use tracing::{debug, field::display, info, warn};
 
 /// One gate for each kind of event, or for each kind and member: see [`gate_of`].
 #[derive(Default)]
-pub(super) struct EventLog(BTreeMap<(&'static str, Option<MemberId>), Gate>);
+pub(super) struct EventLog {
+    gates: BTreeMap<(&'static str, Option<MemberId>), Gate>,
+    /// Lets the removal of unused gates pass.
+    sweeps: Gate,
+}
 
 impl EventLog {
     pub(super) fn write(&mut self, event: &Event, now: Instant) {
-        if let Event::Expired { member } | Event::Revoked { member } = event {
-            self.0.retain(|(_, of), _| *of != Some(member.id));
+        // By time only: a member that expires may be back at once.
+        if self.sweeps.pass(now).is_some() {
+            self.gates.retain(|_, gate| !gate.is_idle(now));
         }
         let Some(suppressed) = self.pass(event, now) else { return };
         let kind = display(event.kind());
@@ -43,7 +48,7 @@ impl EventLog {
     /// `None` if the event must not be logged now; else how many were suppressed before it, if any.
     fn pass(&mut self, event: &Event, now: Instant) -> Option<Option<NonZeroU64>> {
         match gate_of(event) {
-            Some(member) => self.0.entry((event.kind(), member)).or_default().pass(now),
+            Some(member) => self.gates.entry((event.kind(), member)).or_default().pass(now),
             None => Some(None),
         }
     }
@@ -61,6 +66,7 @@ fn gate_of(event: &Event) -> Option<Option<MemberId>> {
         | Event::AccusedMyself { .. } => Some(None),
         Event::Degraded { member }
         | Event::Left { member }
+        | Event::Expired { member }
         | Event::Down { member, reason: DownReason::Cause(_) } => Some(Some(member.id)),
         _ => None,
     }
@@ -71,6 +77,7 @@ mod tests {
     use super::*;
     use crate::member::Member;
     use ifrit_core::view::State;
+    use std::time::Duration;
 
     #[test]
     #[expect(clippy::disallowed_methods, reason = "an instant to count from")]
@@ -83,6 +90,10 @@ mod tests {
         let mut logged = |n: u8| log.pass(&Event::Degraded { member: member(n) }, now);
         assert_eq!([logged(1), logged(1), logged(1), logged(2)], [Some(None), None, None, Some(None)]);
         log.write(&Event::Expired { member: member(1) }, now);
-        assert_eq!(log.0.len(), 1, "who is forgotten costs nothing");
+        for again in [Event::Degraded { member: member(1) }, Event::Expired { member: member(1) }] {
+            assert_eq!(log.pass(&again, now), None, "the limits outlive the member");
+        }
+        log.write(&Event::SeedsUnreachable, now + Duration::from_secs(3600));
+        assert!(log.gates.is_empty(), "but not for ever");
     }
 }
