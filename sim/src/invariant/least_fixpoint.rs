@@ -3,12 +3,12 @@
 
 use super::{
     Findings, Invariant,
-    ring_order::{RingOrder, is_clear, state},
+    ring_order::{RingOrder, is_clear},
 };
 use crate::snapshot::Snapshot;
 use ifrit_core::{
     time::Mono,
-    view::{HeldAccusation, State, Suspicion, View},
+    view::{HeldAccusation, MemberView, State, Suspicion, View},
 };
 use std::collections::BTreeSet;
 
@@ -47,8 +47,13 @@ impl Invariant for LeastFixpoint {
 }
 
 fn down(snapshot: &Snapshot<'_>, view: &View<'_>) -> BTreeSet<usize> {
-    let down = view.members().filter(|member| member.state == State::Down);
+    let down = view.members().filter(is_down_by_accusation);
     down.map(|member| snapshot.world.index(&member.id)).collect()
+}
+
+/// A will (R25) needs no support.
+fn is_down_by_accusation(member: &MemberView) -> bool {
+    member.state == State::Down && member.cause.is_none()
 }
 
 impl LeastFixpoint {
@@ -91,9 +96,9 @@ impl LeastFixpoint {
     fn least(&self, snapshot: &Snapshot<'_>, view: &View<'_>, cases: &[Suspicion]) -> BTreeSet<usize> {
         let mut least = BTreeSet::new();
         loop {
-            let supports = |member: usize| match state(snapshot.world, view, member) {
-                Some(State::Down) => least.contains(&member),
-                Some(state) => state.is_out(),
+            let supports = |member: usize| match view.member(&snapshot.world.id(member)) {
+                Some(held) if is_down_by_accusation(&held) => least.contains(&member),
+                Some(held) => held.state.is_out(),
                 None => true,
             };
             let joins = |case: &&Suspicion| {
@@ -101,7 +106,7 @@ impl LeastFixpoint {
                 let held = case.quarantined_until.is_some_and(|until| until != Mono(0));
                 held || valid.any(|charge| self.between(snapshot, charge).all(supports))
             };
-            let down = cases.iter().filter(|case| case.member.state == State::Down);
+            let down = cases.iter().filter(|case| is_down_by_accusation(&case.member));
             let more: BTreeSet<_> =
                 down.filter(joins).map(|case| snapshot.world.index(&case.member.id)).collect();
             if more == least {
