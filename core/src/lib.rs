@@ -28,9 +28,9 @@
 //! # The promise
 //! **No correct member is down in the view of another, and one that crashes is down in all of these views within
 //! [`Params::detection`](params::Params::detection)**, while all of this is true:
-//! * **Rings**: on at most t of its rings, a correct member has a liar directly before it. The CA draws ids at random,
-//!   so nobody chooses a place. [`rings_for`](params::rings_for) gives the network enough rings for a share p of liars
-//!   among the live members. A risk ε remains, for the whole network at any one time. Each member that is replaced adds
+//! * **Rings**: on one of its enabled rings, a member has a correct predecessor. Only the detection of crashes needs this. The CA draws ids at random,
+//!   so nobody chooses a place. [`rings_for`](params::rings_for) gives the network enough rings for a share p of liars.
+//!   Small clusters [disable fewer rings](params::Params::disabled_rings_max) instead. A risk ε remains, for the whole network at any one time. Each member that is replaced adds
 //!   to it: [`risk`](params::NetworkParams::risk).
 //! * **Δ**: what a correct member sends reaches all other correct ones within Δ.
 //! * **Clocks** of correct members differ from each other by at most [`Params::allowance`](params::Params::allowance):
@@ -39,7 +39,7 @@
 //! * **CPU**: each correct member has the CPU time to answer pings and accusations within Δ.
 //!
 //! For 1000 members and the preset LAN: p = 10 %, ε = 10⁻³, k = 23, Δ = 0.9 s. A member may pause for 2 s. A
-//! crash is usually known after 2.6 s, and after 15.6 s at the latest.
+//! crash is usually known after 2.6 s, and after 17.6 s at the latest.
 //!
 //! What it does not cover:
 //! * Liars directly before a member on more than t rings do not remove it (module [`membership`], `verdict`, has the

@@ -49,6 +49,7 @@ fn table() -> Vec<(String, Vec<(String, String)>)> {
 #[test]
 fn every_finding_is_held_by_a_scenario_a_golden_or_a_planted_bug() {
     let findings = (1..=22).map(|n| n.to_string()).chain((1..=15).map(|n| format!("second {n}")));
+    let findings = findings.chain(('A'..='F').map(|letter| format!("fourth {letter}")));
     let table = table();
     assert_eq!(
         table.iter().map(|(finding, _)| finding.clone()).collect::<Vec<_>>(),
