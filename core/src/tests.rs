@@ -152,7 +152,10 @@ impl Records {
             ("frame holds", Frame::Holds(self.list.version())),
             ("frame revocations", Frame::Revocations(self.list.signed().bytes())),
             ("frame down-ask", Frame::DownAsk),
-            ("frame down", Frame::Down(vec![crate::wire::DownEntry { id, epoch: 1_767_225_600_001 }])),
+            (
+                "frame down",
+                Frame::Down(vec![crate::wire::DownEntry { id, epoch: 1_767_225_600_001, is_down: true }]),
+            ),
             ("frame no-news", Frame::NoNews(vec![id])),
             ("frame values-announce", Frame::ValuesAnnounce(vec![shown])),
             ("frame values-want", Frame::ValuesWant(vec![shown])),

@@ -221,6 +221,7 @@ def frame(r):
         for _ in r.items():
             r.take(8, "member")
             r.varint("epoch")
+            r.bool("down")
     elif kind == "no-news":
         for _ in r.items():
             r.take(8, "member")

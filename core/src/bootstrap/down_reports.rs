@@ -3,41 +3,43 @@
 //! Accusations of members that crashed long ago are over other such members, so a newcomer would need one answer time for
 //! each layer. Instead it asks its contacts. One of them is correct, and a member that is down for a correct one is not
 //! correct and connected (R17). So a member is down at once if **all** contacts say so. A single contact needs a second
-//! opinion, from any other peer. If at least half of them say so, the member is only doubted: it is not reported as up, and
-//! its accusations decide.
+//! opinion, from any other peer. If most of them say that it is not live, it is only doubted: it is not reported as up for
+//! now. Contacts that others have named count only if no other has reported.
 
 use crate::{
     api::event::Lane,
-    id::MemberId,
+    id::{IdPrefix, MemberId},
     limits::{DOWN_PAGE_MAX, DOWN_REPORT_MAX},
     links::Outbox,
     membership::{Ix, Membership},
     time::Mono,
     wire::{DownEntry, Frame},
 };
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, vec::Vec};
 
 #[derive(Debug)]
 pub(crate) enum DownReports {
     /// This member is joining: the report of each contact.
-    Collecting(BTreeMap<MemberId, BTreeSet<DownEntry>>),
+    Collecting(BTreeMap<MemberId, Report>),
     /// It has joined with the report of one contact only.
     Unconfirmed {
         contact: MemberId,
-        entries: BTreeSet<DownEntry>,
+        entries: Report,
+        /// Entries that have got their second opinion. They are adopted in batches, which cost as much as one entry.
+        confirmed: Vec<(IdPrefix, u64)>,
     },
     Closed,
 }
+
+/// One entry for each member.
+type Report = BTreeMap<IdPrefix, DownEntry>;
 
 /// What follows from the reports when a member joins.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) down: Vec<Ix>,
-    /// Includes those that are down.
-    pub(crate) doubted: BTreeSet<Ix>,
+    /// With the least epoch that was reported. Includes those that are down.
+    pub(crate) doubted: BTreeMap<Ix, u64>,
 }
 
 impl DownReports {
@@ -54,48 +56,63 @@ impl DownReports {
         }
     }
 
-    /// A peer has sent a page of its report. Returns the members for which that is the second opinion.
-    pub(crate) fn on_page(
-        &mut self,
-        from: MemberId,
-        is_contact: bool,
-        page: &[DownEntry],
-        members: &Membership,
-    ) -> Vec<Ix> {
+    /// A peer has sent a page of its report.
+    pub(crate) fn on_page(&mut self, from: MemberId, is_contact: bool, page: &[DownEntry]) {
         match self {
             Self::Collecting(reports) if is_contact => {
                 let report = reports.entry(from).or_default();
-                report.extend(page.iter().take(DOWN_REPORT_MAX - report.len()));
-                Vec::new()
+                report
+                    .extend(page.iter().take(DOWN_REPORT_MAX - report.len()).map(|entry| (entry.id, *entry)));
             }
-            Self::Unconfirmed { contact, entries } if *contact != from => page
-                .iter()
-                .filter(|entry| entries.remove(entry))
-                .filter_map(|entry| resolve(entry, members))
-                .collect(),
-            Self::Collecting(_) | Self::Unconfirmed { .. } | Self::Closed => Vec::new(),
+            Self::Unconfirmed { contact, entries, confirmed } if *contact != from => {
+                for entry in page.iter().filter(|entry| entry.is_down) {
+                    if entries.get(&entry.id) == Some(entry) {
+                        entries.remove(&entry.id);
+                        confirmed.push((entry.id, entry.epoch));
+                    }
+                }
+            }
+            Self::Collecting(_) | Self::Unconfirmed { .. } | Self::Closed => {}
         }
     }
 
-    /// This member has joined. A contact that has not answered is not correct, and does not count.
-    pub(crate) fn tally(&mut self, members: &Membership) -> Tally {
+    /// The members that have got their second opinion since the last call.
+    pub(crate) fn take_confirmed(&mut self, members: &Membership) -> Vec<Ix> {
+        let Self::Unconfirmed { confirmed, .. } = self else { return Vec::new() };
+        let resolve =
+            |(id, epoch)| resolve(&id, epoch, members).filter(|ix| members.peer(*ix).note.epoch() == epoch);
+        confirmed.drain(..).filter_map(resolve).collect()
+    }
+
+    /// This member has joined. A contact that has not answered does not count.
+    pub(crate) fn tally(
+        &mut self,
+        members: &Membership,
+        is_own_contact: impl Fn(&MemberId) -> bool,
+    ) -> Tally {
         let Self::Collecting(mut reports) = core::mem::replace(self, Self::Closed) else {
             return Tally::default();
         };
         planted!(DownReportsIgnored => return Tally::default());
-        let mut votes: BTreeMap<Ix, usize> = BTreeMap::new();
-        reports
-            .values()
-            .flatten()
-            .filter_map(|entry| resolve(entry, members))
-            .for_each(|ix| *votes.entry(ix).or_default() += 1);
-        let with = |least: usize| votes.iter().filter(move |(_, votes)| **votes >= least).map(|(ix, _)| *ix);
-        let tally = Tally {
-            down: with(reports.len().max(2)).collect(),
-            doubted: with(reports.len().div_ceil(2)).collect(),
-        };
+        if reports.keys().any(&is_own_contact) {
+            reports.retain(|contact, _| is_own_contact(contact));
+        }
+        let mut votes: BTreeMap<Ix, Vec<&DownEntry>> = BTreeMap::new();
+        for entry in reports.values().flat_map(BTreeMap::values) {
+            if let Some(ix) = resolve(&entry.id, entry.epoch, members) {
+                votes.entry(ix).or_default().push(entry);
+            }
+        }
+        let mut tally = Tally::default();
+        for (ix, votes) in votes.into_iter().filter(|(_, votes)| votes.len() * 2 > reports.len()) {
+            tally.doubted.extend(votes.iter().map(|vote| (ix, vote.epoch)).min());
+            let is_down = |vote: &&DownEntry| vote.is_down && vote.epoch == members.peer(ix).note.epoch();
+            if votes.len() >= reports.len().max(2) && votes.iter().all(is_down) {
+                tally.down.push(ix);
+            }
+        }
         if let (Some((contact, entries)), true) = (reports.pop_first(), reports.is_empty()) {
-            *self = Self::Unconfirmed { contact, entries };
+            *self = Self::Unconfirmed { contact, entries, confirmed: Vec::new() };
         }
         tally
     }
@@ -106,17 +123,26 @@ impl DownReports {
     }
 }
 
-/// The member of an entry, if it is live here with the same note.
-fn resolve(entry: &DownEntry, members: &Membership) -> Option<Ix> {
-    members
-        .ix_by_prefix(&entry.id)
-        .filter(|ix| members.is_live(*ix) && members.peer(*ix).note.epoch() == entry.epoch)
+/// The member with this id, if it is live here with a note that is not newer than `epoch`.
+fn resolve(id: &IdPrefix, epoch: u64, members: &Membership) -> Option<Ix> {
+    members.ix_by_prefix(id).filter(|ix| members.is_live(*ix) && members.peer(*ix).note.epoch() <= epoch)
 }
 
-/// Sends a peer the members that are down here. Check its quota before (R13).
-pub(crate) fn send_down_report(to: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
-    let entry = |ix| DownEntry { id: members.id(ix).prefix(), epoch: members.peer(ix).note.epoch() };
-    let mut entries = members.down().take(DOWN_REPORT_MAX).map(entry).peekable();
+/// Sends a peer the members that are not live here, or only remembered. Check its quota before (R13).
+pub(crate) fn send_down_report(
+    to: MemberId,
+    members: &Membership,
+    is_remembered: impl Fn(&MemberId) -> bool,
+    out: &mut Outbox,
+    now: Mono,
+) {
+    let entry = |(id, ix): (&MemberId, Ix)| DownEntry {
+        id: id.prefix(),
+        epoch: members.peer(ix).note.epoch(),
+        is_down: members.is_down(id),
+    };
+    let listed = members.iter().filter(|(id, ix)| !members.is_live(*ix) || is_remembered(id));
+    let mut entries = listed.take(DOWN_REPORT_MAX).map(entry).peekable();
     loop {
         out.upload(to, Lane::Sync, Frame::Down(entries.by_ref().take(DOWN_PAGE_MAX).collect()).encode(), now);
         if entries.peek().is_none() {
@@ -131,29 +157,31 @@ mod tests {
     use crate::membership::fixture::{RINGS, id, ix, network, world};
 
     fn page(down: &[u8]) -> Vec<DownEntry> {
-        down.iter().map(|member| DownEntry { id: id(*member).prefix(), epoch: 1 }).collect()
+        down.iter().map(|member| DownEntry { id: id(*member).prefix(), epoch: 1, is_down: true }).collect()
     }
 
     #[test]
-    fn r16_all_contacts_put_a_member_down_and_half_of_them_in_doubt() {
+    fn r16_all_contacts_put_a_member_down_and_most_of_them_in_doubt() {
         let (members, mut reports) = (world(&network(RINGS)), DownReports::new());
-        for (contact, down) in [(1, &[4, 5, 6][..]), (2, &[4, 5]), (3, &[4])] {
-            reports.on_page(id(contact), true, &page(down), &members);
+        for (contact, down) in [(1, &[4, 5, 6][..]), (2, &[4, 5]), (3, &[4]), (5, &[])] {
+            reports.on_page(id(contact), true, &page(down));
         }
-        reports.on_page(id(6), false, &[], &members);
-        let tally = reports.tally(&members);
+        reports.on_page(id(6), false, &[]);
+        let tally = reports.tally(&members, |contact| *contact != id(5));
         assert_eq!(
             (tally.down, tally.doubted),
-            ([ix(&members, 4)].into(), [4, 5].map(|at| ix(&members, at)).into())
+            ([ix(&members, 4)].into(), [4, 5].map(|at| (ix(&members, at), 1)).into())
         );
     }
 
     #[test]
     fn r16_one_contact_needs_a_second_opinion() {
         let (members, mut reports) = (world(&network(RINGS)), DownReports::new());
-        reports.on_page(id(1), true, &page(&[4, 5]), &members);
-        assert!(reports.tally(&members).down.is_empty());
-        assert!(reports.on_page(id(1), true, &page(&[4, 5]), &members).is_empty());
-        assert_eq!(reports.on_page(id(2), false, &page(&[3, 4]), &members), [ix(&members, 4)]);
+        reports.on_page(id(1), true, &page(&[4, 5]));
+        assert!(reports.tally(&members, |_| true).down.is_empty());
+        reports.on_page(id(1), true, &page(&[4, 5]));
+        assert!(reports.take_confirmed(&members).is_empty());
+        reports.on_page(id(2), false, &page(&[3, 4]));
+        assert_eq!(reports.take_confirmed(&members), [ix(&members, 4)]);
     }
 }

@@ -190,7 +190,7 @@ impl Bootstrap {
 
     /// Whether this member knows the contact by itself. That counts even if others name it too. Otherwise a contact
     /// could name all others, none of them would count, and a newcomer would never join.
-    fn is_own_contact(&self, member: &MemberId) -> bool {
+    pub(crate) fn is_own_contact(&self, member: &MemberId) -> bool {
         self.known.contains_key(member) || self.seeds.contains(member)
     }
 

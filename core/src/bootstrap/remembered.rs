@@ -2,7 +2,9 @@
 //!
 //! Before a member has joined, it knows the others only from its disk, and from contacts that have not sent everything.
 //! Most members that are accused at that time crashed earlier. That is certain once they have had the time to answer.
-//! The same goes for members that contacts report as down ([`down_reports`](super::down_reports)). Until then they do not count as live, and the application is not notified of them.
+//! The same goes for members that most contacts report as not live ([`down_reports`](super::down_reports)), and for those
+//! whose parked accusations would count after that. Until then they do not count as live, and the application is not
+//! notified of them.
 
 use crate::{
     api::action::Notification,
@@ -23,11 +25,17 @@ pub(crate) struct Remembered {
     /// reported as down at that time. If it joined alone: all others that have no link and are not down, until somebody
     /// compares views with it.
     doubtful: Option<BTreeSet<MemberId>>,
-    /// Those that contacts reported as down, with their epochs then.
-    reported: BTreeMap<MemberId, u64>,
-    /// When one of them was last suspected. Crashed members are accused layer by layer; when that has stopped for long,
-    /// the report on the rest was false.
-    progress: Mono,
+    /// Those that are probably dead, although they may not be suspected yet.
+    presumed: BTreeMap<MemberId, Presumption>,
+    next_review: Mono,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Presumption {
+    /// A newer note shows that the member is alive.
+    epoch: u64,
+    /// Until then the word of most contacts is enough. After that, only accusations count.
+    reported_until: Mono,
 }
 
 impl Remembered {
@@ -46,9 +54,9 @@ impl Remembered {
         self.doubtful.as_ref().map_or(1, |doubtful| members.live() - doubtful.len())
     }
 
-    /// Whether this member has joined, and no member that contacts reported as down is still in doubt.
+    /// Whether this member has joined, and no member is only presumed dead any more.
     pub(crate) fn are_reports_settled(&self) -> bool {
-        self.doubtful.is_some() && self.reported.is_empty()
+        self.doubtful.is_some() && self.presumed.is_empty()
     }
 
     /// Whether the application does not know this member as live.
@@ -56,12 +64,44 @@ impl Remembered {
         self.doubtful.as_ref().is_none_or(|doubtful| doubtful.contains(id))
     }
 
-    /// This member joins, and its contacts report these members as down.
-    pub(crate) fn doubt(&mut self, reported: &BTreeSet<Ix>, members: &Membership, now: Mono) {
-        let with_epoch = |ix: &Ix| (members.id(*ix), members.peer(*ix).note.epoch());
-        if self.doubtful.is_none() {
-            (self.reported, self.progress) = (reported.iter().map(with_epoch).collect(), now);
+    /// This member joins, and most of its contacts report these members as not live, with these epochs.
+    pub(crate) fn presume(
+        &mut self,
+        reported: &BTreeMap<Ix, u64>,
+        me: Ix,
+        members: &mut Membership,
+        now: Mono,
+    ) {
+        let accused = members.accused().map(|ix| (ix, members.peer(ix).note.epoch(), now));
+        let reported = reported.iter().map(|(ix, epoch)| (*ix, *epoch, now + members.params().detection));
+        let presumption =
+            |(ix, epoch, reported_until)| (members.id(ix), Presumption { epoch, reported_until });
+        self.presumed = accused.chain(reported).filter(|(ix, ..)| *ix != me).map(presumption).collect();
+        self.review(me, members, now);
+    }
+
+    /// Whether it is time for a [`review`](Self::review).
+    pub(crate) fn is_review_due(&self, now: Mono) -> bool {
+        !self.presumed.is_empty() && self.next_review <= now
+    }
+
+    /// Ends the presumptions that are settled or no longer supported. That takes a pass over all of them.
+    pub(crate) fn review(&mut self, me: Ix, members: &mut Membership, now: Mono) {
+        self.next_review = now + members.delta() / 2;
+        let (mut candidates, mut reported) = (BTreeSet::new(), BTreeSet::new());
+        for (id, presumption) in self.presumed.iter().filter(|(id, _)| self.is_unannounced(id)) {
+            let set = if now < presumption.reported_until { &mut reported } else { &mut candidates };
+            set.extend(members.ix(id).filter(|ix| members.is_live(*ix)));
         }
+        let condemned = members.condemned(&candidates, &reported, me, now);
+        planted!(DownReportsIgnored => return self.presumed.clear());
+        self.presumed.retain(|id, _| {
+            let Some(ix) = members.ix(id) else { return false };
+            if !condemned.contains(&ix) {
+                members.drop_parked(ix);
+            }
+            condemned.contains(&ix)
+        });
     }
 
     /// Notifies the application of what has changed since the last turn. `is_alone`: nobody has compared views with this
@@ -73,14 +113,13 @@ impl Remembered {
         me: Ix,
         members: &Membership,
         out: &mut Outbox,
-        now: Mono,
     ) {
         let Some(doubtful) = &mut self.doubtful else {
             let others = notifications.into_iter().filter(|notification| !is_standing(notification));
             others.for_each(|notification| out.notify(notification));
             if let Some(is_alone) = is_alone {
                 self.doubtful = Some(members.iter().filter(|(_, ix)| *ix != me).map(|(id, _)| *id).collect());
-                self.find_alive(is_alone(), members, out, now);
+                self.find_alive(is_alone(), members, out);
             }
             return;
         };
@@ -100,31 +139,24 @@ impl Remembered {
                 out.notify(notification);
             }
         }
-        if !doubtful.is_empty() || !self.reported.is_empty() {
-            self.find_alive(is_alone.is_some_and(|is_alone| is_alone()), members, out, now);
+        if !doubtful.is_empty() {
+            self.find_alive(is_alone.is_some_and(|is_alone| is_alone()), members, out);
         }
     }
 
     /// Reports members as up that have answered, or are no longer in doubt.
-    fn find_alive(&mut self, is_alone: bool, members: &Membership, out: &mut Outbox, now: Mono) {
-        let Self { doubtful: Some(doubtful), reported, progress } = self else { return };
-        if members.suspects().any(|ix| reported.contains_key(&members.id(ix))) {
-            *progress = now;
-        }
-        if now.since(*progress) > members.params().detection {
-            reported.clear();
-        }
+    fn find_alive(&mut self, is_alone: bool, members: &Membership, out: &mut Outbox) {
+        let Self { doubtful: Some(doubtful), presumed, .. } = self else { return };
         doubtful.retain(|member| {
             let Some(ix) = members.ix(member).filter(|ix| members.is_live(*ix)) else { return false };
             let epoch = members.peer(ix).note.epoch();
-            let needs_link = is_alone || reported.get(member) == Some(&epoch);
+            let needs_link = is_alone || presumed.get(member).is_some_and(|presumed| epoch <= presumed.epoch);
             let lives = !members.is_suspected(ix) && (!needs_link || out.is_connected(member));
             if lives {
                 out.notify(Notification::Up { member: *member, epoch });
             }
             !lives
         });
-        reported.retain(|member, _| doubtful.contains(member));
     }
 }
 
@@ -160,7 +192,7 @@ mod tests {
         new: Vec<Notification>,
     ) -> Vec<Notification> {
         let (mut out, mut notified) = (Outbox::default(), Vec::new());
-        remembered.report(new, Some(|| false), ix(members, 0), members, &mut out, Mono(0));
+        remembered.report(new, Some(|| false), ix(members, 0), members, &mut out);
         while let Action::Notify(notification) = out.poll(None, WaitReason::Idle) {
             notified.push(notification);
         }

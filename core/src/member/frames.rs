@@ -57,7 +57,7 @@ impl Member {
             Ok(Frame::ValuesAsk(ask)) => self.on_values_ask(from, &ask, now.mono),
             Ok(Frame::ValuesTell(tell)) => self.on_values_tell(from, &tell, bytes.len(), now.mono),
             Ok(Frame::DownAsk) => self.on_down_ask(from, now.mono),
-            Ok(Frame::Down(page)) => self.on_down_report(from, &page, now.mono),
+            Ok(Frame::Down(page)) => self.on_down_report(from, &page),
             Err(FrameError::Unknown) => self.counters.unknown += 1,
             Err(FrameError::Malformed) => self.on_misbehaviour(from, Misbehaviour::Malformed, now.mono),
             Err(FrameError::TooLarge) => self.on_misbehaviour(from, Misbehaviour::TooLarge, now.mono),

@@ -69,10 +69,10 @@ impl Member {
     }
 
     fn on_joined(&mut self, joined: Joined, now: Mono) {
-        let tally = self.down_reports.tally(&self.membership);
-        self.remembered.doubt(&tally.doubted, &self.membership, now);
+        let tally = self.down_reports.tally(&self.membership, |id| self.bootstrap.is_own_contact(id));
         self.adopt_down(tally.down, now);
-        self.membership.end_joining(&tally.doubted, now);
+        self.remembered.presume(&tally.doubted, self.my_ix, &mut self.membership, now);
+        self.membership.end_joining(now);
         if !tally.doubted.is_empty() {
             self.links
                 .peers()
@@ -97,16 +97,31 @@ impl Member {
     }
 
     pub(super) fn on_down_ask(&mut self, from: MemberId, now: Mono) {
+        // An empty report would count as a vote.
+        if !self.bootstrap.has_joined() {
+            return;
+        }
         self.grant_supply(from, now);
         if self.out.quota().left(&from, Purpose::Other, now) == 0 {
             return self.put_off(from, now);
         }
-        send_down_report(from, &self.membership, &mut self.out, now);
+        // R11: the report takes a pass over all members.
+        self.work.charge(from, self.membership.len() as u64, self.links.len(), now);
+        let is_remembered = |id: &MemberId| self.remembered.is_unannounced(id);
+        send_down_report(from, &self.membership, is_remembered, &mut self.out, now);
     }
 
-    pub(super) fn on_down_report(&mut self, from: MemberId, page: &[DownEntry], now: Mono) {
-        let down = self.down_reports.on_page(from, self.bootstrap.is_contact(&from), page, &self.membership);
-        self.adopt_down(down, now);
+    pub(super) fn on_down_report(&mut self, from: MemberId, page: &[DownEntry]) {
+        self.down_reports.on_page(from, self.bootstrap.is_contact(&from), page);
+    }
+
+    /// R16: settles the state of members that were presumed dead when this one joined.
+    pub(super) fn review_presumed(&mut self, now: Mono) {
+        if self.remembered.is_review_due(now) {
+            let confirmed = self.down_reports.take_confirmed(&self.membership);
+            self.adopt_down(confirmed, now);
+            self.remembered.review(self.my_ix, &mut self.membership, now);
+        }
     }
 
     /// Puts members down that others have reported, unless this member knows better.

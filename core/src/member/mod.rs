@@ -372,6 +372,7 @@ impl Member {
         self.watch(now);
         self.poll_dissemination(now.mono);
         self.poll_bootstrap(now.mono);
+        self.review_presumed(now.mono);
         self.poll_values(now);
         self.sweep(now);
         if self.membership.has_changed() {
@@ -709,14 +710,7 @@ impl Member {
         self.forget_values(&notifications);
         let is_alone = || self.bootstrap.is_alone() && !self.sync.is_any_complete();
         let is_alone = self.bootstrap.has_joined().then_some(is_alone);
-        self.remembered.report(
-            notifications,
-            is_alone,
-            self.my_ix,
-            &self.membership,
-            &mut self.out,
-            self.now.mono,
-        );
+        self.remembered.report(notifications, is_alone, self.my_ix, &self.membership, &mut self.out);
         if self.bootstrap.has_joined() && self.remembered.are_reports_settled() {
             self.down_reports.close();
         }

@@ -6,7 +6,11 @@
 
 use super::{Ix, Membership, support::UNSUPPORTED};
 use crate::time::Mono;
-use alloc::{collections::BTreeSet, sync::Arc};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    vec::Vec,
+};
 
 impl Membership {
     pub(crate) fn begin_joining(&mut self) {
@@ -39,15 +43,58 @@ impl Membership {
         self.judge_pending(now);
     }
 
-    /// This member has joined. Drops the parked accusations of live members, unless they are `doubted`: a contact may have
-    /// made them up. Pushes an accusation of each suspected member, which may not have received one (R7).
-    pub(crate) fn end_joining(&mut self, doubted: &BTreeSet<Ix>, now: Mono) {
+    /// The `candidates` that would go down if none of them answered, nor those `assumed` to be dead: the least fixpoint of
+    /// R2 over valid and parked accusations. A made-up chain of accusations collapses as soon as its first correct member
+    /// answers. Accusers could not know this member, `me`, so it does not count as being between.
+    pub(crate) fn condemned(
+        &mut self,
+        candidates: &BTreeSet<Ix>,
+        assumed: &BTreeSet<Ix>,
+        me: Ix,
+        now: Mono,
+    ) -> BTreeSet<Ix> {
+        self.add_newcomers(now);
+        let (mut condemned, mut pending) = (assumed.clone(), candidates.iter().copied().collect::<Vec<_>>());
+        let mut blocked_by: BTreeMap<Ix, BTreeSet<Ix>> = BTreeMap::new();
+        while let Some(ix) = pending.pop() {
+            let Some(suspicion) = self.suspicions.get(&ix).filter(|_| !condemned.contains(&ix)) else {
+                continue;
+            };
+            let blocks = |other: &Ix| *other != me && self.is_live(*other) && !condemned.contains(other);
+            let blockers = suspicion.slots.iter().map(|slot| self.between_slot(ix, slot).find(blocks));
+            match blockers.collect::<Option<Vec<Ix>>>() {
+                Some(blockers) => blockers
+                    .into_iter()
+                    .for_each(|blocker| _ = blocked_by.entry(blocker).or_default().insert(ix)),
+                None => {
+                    condemned.insert(ix);
+                    pending.extend(blocked_by.remove(&ix).into_iter().flatten());
+                }
+            }
+        }
+        condemned
+    }
+
+    /// The live members with an accusation, valid or parked.
+    pub(crate) fn accused(&self) -> impl Iterator<Item = Ix> {
+        self.suspicions.keys().copied().filter(|ix| self.is_live(*ix))
+    }
+
+    /// Drops the parked accusations of a live member: a contact may have made them up.
+    pub(crate) fn drop_parked(&mut self, ix: Ix) {
+        let Some(suspicion) = self.suspicions.get_mut(&ix).filter(|suspicion| suspicion.rank.is_none())
+        else {
+            return;
+        };
+        suspicion.slots.retain(|slot| slot.valid);
+        if suspicion.slots.is_empty() {
+            self.suspicions.remove(&ix);
+        }
+    }
+
+    /// This member has joined. Pushes an accusation of each suspected member, which may not have received one (R7).
+    pub(crate) fn end_joining(&mut self, now: Mono) {
         self.is_joining = false;
-        self.suspicions.retain(|ix, suspicion| {
-            let is_kept = suspicion.rank.is_some() || doubted.contains(ix);
-            suspicion.slots.retain(|slot| is_kept || slot.valid);
-            is_kept || !suspicion.slots.is_empty()
-        });
         let first_valid = |ix: &Ix| self.suspicions[ix].slots.iter().find(|slot| slot.valid);
         self.pushes =
             self.suspects.iter().filter_map(first_valid).map(|slot| Arc::clone(&slot.accusation)).collect();

@@ -107,12 +107,14 @@ pub(crate) struct ShownSet {
     pub(crate) version: SetVersion,
 }
 
-/// A member that is down for the sender.
+/// A member that is not live for the sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct DownEntry {
     pub(crate) id: IdPrefix,
     /// The epoch of its note.
     pub(crate) epoch: u64,
+    /// Whether accusations keep it down. Otherwise its own note says that it is not live, or the sender is in doubt.
+    pub(crate) is_down: bool,
 }
 
 /// The first frame on a link. It is repeated to a peer that is down here.
@@ -441,7 +443,7 @@ mod tests {
             Frame::Tell(Tell { nodes: alloc::vec![shown.clone()] }),
             Frame::NoNews(alloc::vec![id]),
             Frame::DownAsk,
-            Frame::Down(alloc::vec![DownEntry { id, epoch: 1 }]),
+            Frame::Down(alloc::vec![DownEntry { id, epoch: 1, is_down: true }]),
         ];
         for frame in once {
             assert_eq!(Frame::decode(&frame.encode()), Ok(frame.clone()));
