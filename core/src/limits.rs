@@ -199,8 +199,11 @@ pub const ASKED_MAX: u32 = 64;
 pub const WANTS_WAITING: usize = 8192;
 /// Records requested from all peers together, each with the other neighbours that announced it.
 pub const PULLS_MAX: usize = 16_384;
-/// Notes that wait for their owner's limit (R12). More owners do not reach theirs within Δ.
-pub const WAITING_NOTES_MAX: usize = 4096;
+/// Notes that wait for their owner's limit (R12). Each of 46 ring neighbours has room for 267 owners that exhaust theirs, who
+/// cause more than 500 kB/s.
+pub const WAITING_NOTES_MAX: usize = 16_384;
+/// Peers that are no ring neighbours may add notes only up to this length. The rest is for the paths that the proof needs.
+pub const WAITING_NOTES_SHARED: usize = 4096;
 /// Time before the first snapshot of the view, and again before the second. Then it doubles.
 pub const SNAPSHOT_FIRST: Duration = Duration::from_secs(2);
 /// Longest time between snapshots of a changing view.

@@ -67,10 +67,12 @@ pub(crate) fn stranger_filter<'a>(
     members: &'a Membership,
     network: &NetworkParams,
 ) -> impl Fn(&Bundle<'_>) -> bool + use<'a> {
-    let epoch = members.by_id(&me).map_or(0, |own| own.note.epoch());
+    let own = members.by_id(&me).map(|own| &own.note);
+    // Such an accusation gets a signature check, so a forged one ends the link.
+    let is_current =
+        |it: &Accusation| own.is_some_and(|own| it.epoch == own.epoch() && own.mask().enabled(it.ring));
     let first = bundles.iter().find(|bundle| bundle.id == me).and_then(|bundle| bundle.accusations.first());
-    let current =
-        first.and_then(|bytes| Accusation::parse(bytes, network).ok()).filter(|it| it.epoch >= epoch);
+    let current = first.and_then(|bytes| Accusation::parse(bytes, network).ok()).filter(is_current);
     move |bundle| {
         planted!(StrangersRefused => return bundle.id == from);
         let depends = |it: &Accusation| {

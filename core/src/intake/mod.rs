@@ -174,6 +174,7 @@ impl Intake<'_> {
         bundle: &PendingBundle,
         note: Note,
         is_urgent: bool,
+        is_from_neighbour: bool,
     ) -> Result<NewNote, Refusal> {
         if self.members.is_lease_over(&note, self.now.wall) {
             return Err(Refusal::Refused);
@@ -193,7 +194,12 @@ impl Intake<'_> {
         if !is_urgent && !is_free && !self.notes.has_token(&id, limit, now) {
             mark!(R12Waits);
             return Err(
-                match self.notes.enqueue(from, bundle.without_accusations(), Precedence::of(&note)) {
+                match self.notes.enqueue(
+                    from,
+                    bundle.without_accusations(),
+                    Precedence::of(&note),
+                    is_from_neighbour,
+                ) {
                     Ok(()) => Refusal::Waits,
                     Err(NotQueued::Superseded) => Refusal::Duplicate,
                     Err(NotQueued::Full) => Refusal::Refused,

@@ -9,7 +9,10 @@ use crate::{
     crypto::Hash,
     id::MemberId,
     id_map::IdMap,
-    limits::{NOTE_BUCKET, RING_BACK_MIN, WAITING_NOTES_MAX, WILL_EVERY, WILL_FREE_EVERY, WILLS_AT_ONCE},
+    limits::{
+        NOTE_BUCKET, RING_BACK_MIN, WAITING_NOTES_MAX, WAITING_NOTES_SHARED, WILL_EVERY, WILL_FREE_EVERY,
+        WILLS_AT_ONCE,
+    },
     rate_limit::{RateLimit, TokenBucket},
     records::note::Note,
     time::Mono,
@@ -38,7 +41,7 @@ impl Precedence {
 pub(crate) enum NotQueued {
     /// The same link has queued this note, or one that supersedes it.
     Superseded,
-    /// The queue is full, and this link has the most notes in it.
+    /// The queue is full, and this link has the most notes in it or is to no ring neighbour.
     Full,
 }
 
@@ -114,7 +117,7 @@ impl NoteLimiter {
         self.buckets.entry(owner).or_default().try_take(limit, now);
         // At most once per refill: a newcomer receives thousands of notes at once, and no bucket is full again between
         // them.
-        if self.buckets.len() > WAITING_NOTES_MAX && now.since(self.swept) >= limit.period {
+        if self.buckets.len() > WAITING_NOTES_SHARED && now.since(self.swept) >= limit.period {
             self.sweep(now);
         }
     }
@@ -134,10 +137,12 @@ impl NoteLimiter {
         from: MemberId,
         bundle: PendingBundle,
         precedence: Precedence,
+        is_neighbour: bool,
     ) -> Result<(), NotQueued> {
         let (owner, link) = (bundle.id, planted!(GarbageSpends => bundle.id, else from));
         match self.notes.get(&(owner, link)) {
             Some((queued, _)) if *queued >= precedence => return Err(NotQueued::Superseded),
+            None if !is_neighbour && self.notes.len() >= WAITING_NOTES_SHARED => return Err(NotQueued::Full),
             None if self.notes.len() >= WAITING_NOTES_MAX => self.evict_for(&link)?,
             Some(_) | None => {}
         }
@@ -249,7 +254,7 @@ mod tests {
                 (0..5).map(|at| sends[case / sends.len().pow(at) % sends.len()]).collect();
             for (link, note) in &sent {
                 let bundle = PendingBundle::of_note(OWNER, &[*note], Mono(0));
-                limiter.enqueue(MemberId([*link; 32]), bundle, NOTES[usize::from(*note)]).ok();
+                limiter.enqueue(MemberId([*link; 32]), bundle, NOTES[usize::from(*note)], true).ok();
             }
             let due = limiter.next(LIMIT).expect("a note is queued");
             assert_eq!(due, Mono(0) + LIMIT.period);
@@ -268,13 +273,23 @@ mod tests {
         let mut enqueue = |link: u8, number: usize| {
             let mut owner = OWNER;
             owner.0[..8].copy_from_slice(&(number as u64).to_le_bytes());
-            limiter.enqueue(MemberId([link; 32]), PendingBundle::of_note(owner, &[], Mono(0)), NOTES[0])
+            limiter.enqueue(
+                MemberId([link; 32]),
+                PendingBundle::of_note(owner, &[], Mono(0)),
+                NOTES[0],
+                link < 100,
+            )
         };
+        let by_strangers = (100..=255).flat_map(|link| (0..100).map(move |number| (link, number)));
+        assert_eq!(
+            by_strangers.filter(|(link, number)| enqueue(*link, *number).is_ok()).count(),
+            WAITING_NOTES_SHARED
+        );
         (0..WAITING_NOTES_MAX).for_each(|number| _ = enqueue(1, number));
         assert!((0..100).all(|number| enqueue(2, number).is_ok()));
         assert_eq!(enqueue(1, WAITING_NOTES_MAX), Err(NotQueued::Full));
         limiter.on_link_down(&MemberId([1; 32]));
-        assert_eq!(limiter.len(), 100);
+        assert_eq!(limiter.len(), WAITING_NOTES_SHARED + 100);
     }
 
     #[test]

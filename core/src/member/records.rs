@@ -209,7 +209,8 @@ impl Member {
         if intake.shows_other_clock(&from, &note) {
             self.on_other_clock(from, now);
         }
-        let new = intake!(self, now).note(from, bundle, note, is_urgent)?;
+        let new =
+            intake!(self, now).note(from, bundle, note, is_urgent, self.detector.is_neighbour(&from))?;
         self.apply_note(from, new, now)
     }
 
@@ -320,7 +321,7 @@ impl Member {
         let outcome = if id == self.me {
             self.on_own_note(&bundle, now)
         } else {
-            let checked = intake!(self, now).note(id, &bundle, note, true);
+            let checked = intake!(self, now).note(id, &bundle, note, true, false);
             checked.and_then(|new| self.apply_note(id, new, now))
         };
         let is_accepted = u64::from(outcome.is_ok());
