@@ -3,7 +3,7 @@
 //! Only the member itself can say that it is degraded, with a flag in its note. Then it is not live in any view, nobody
 //! accuses it, and it accuses nobody. It is still pinged, and still takes part in gossip.
 //!
-//! The evidence is its own: it was [isolated](Isolation) for at least the answer time. A *strike* is an accusation that
+//! The evidence is its own: it was [isolated](Isolation) for at least the answer time + Δ. A *strike* is an accusation that
 //! it must answer during such an isolation or right after it. At the second strike it declares itself degraded instead of
 //! rebutting. So one healed partition costs nothing, a restart forgets all strikes, and accusations alone cause none.
 //!
@@ -34,14 +34,18 @@ pub(crate) fn report(detector: &Detector, peer: &MemberId, params: &Params, now:
     }
 }
 
-/// The isolation, if it was long enough to put this member down, and lasts or has just ended. Shorter ones are also caused
-/// by pauses of others that the patience forgives.
+/// The isolation, if it was long enough to put this member down, and lasts or has just ended.
 fn recent(isolation: Option<Isolation>, params: &Params, now: Mono) -> Option<Isolation> {
     isolation.filter(|isolation| {
-        let until = isolation.until.unwrap_or(now);
-        until.since(isolation.since) >= params.answer_time
-            && now.since(until) <= params.delta * ISOLATION_DELTAS
+        is_long(isolation, params, now)
+            && now.since(isolation.until.unwrap_or(now)) <= params.delta * ISOLATION_DELTAS
     })
+}
+
+/// Shorter isolations are also caused by a single lost ping, or by a pause of others that the patience forgives, followed by
+/// the time to ping them again.
+fn is_long(isolation: &Isolation, params: &Params, now: Mono) -> bool {
+    isolation.until.unwrap_or(now).since(isolation.since) >= params.answer_time + params.delta
 }
 
 /// Whether this member is degraded, or about to be.
@@ -97,7 +101,7 @@ impl Health {
     ) -> bool {
         planted!(NeverDegraded => return false);
         if self.is_degraded {
-            return self.poll_recovery(isolation, now);
+            return self.poll_recovery(isolation, params, now);
         }
         planted!(DegradedEasily => return must_answer() && self.degrade(now));
         let Some(isolation) = recent(isolation, params, now) else { return false };
@@ -131,8 +135,12 @@ impl Health {
         true
     }
 
-    fn poll_recovery(&mut self, isolation: Option<Isolation>, now: Mono) -> bool {
-        self.recovers = isolation.and_then(|isolation| isolation.until).map(|until| until + self.probation);
+    fn poll_recovery(&mut self, isolation: Option<Isolation>, params: &Params, now: Mono) -> bool {
+        if let Some(isolation) =
+            isolation.filter(|isolation| self.recovers.is_none() || is_long(isolation, params, now))
+        {
+            self.recovers = isolation.until.map(|until| until + self.probation);
+        }
         if self.recovers.is_none_or(|at| at > now) {
             return false;
         }
