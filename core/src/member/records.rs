@@ -97,7 +97,7 @@ impl Member {
         let first = if self.is_revoked(&bundle.id) {
             Some(Err(Refusal::Refused))
         } else if bundle.id == self.me {
-            Some(self.on_own_note(bundle, now))
+            Some(self.on_own_records(from, bundle, now))
         } else if bundle.note.is_some() {
             Some(self.on_note(from, bundle, false, now))
         } else {
@@ -327,6 +327,16 @@ impl Member {
         let is_accepted = u64::from(outcome.is_ok());
         self.counters.new_records += is_accepted;
         self.news += is_accepted;
+    }
+
+    /// R14: after a restart from a backup, others may hold a newer certificate of this member. Without it, digests differ for ever.
+    fn on_own_records(&mut self, from: MemberId, bundle: &PendingBundle, now: Now) -> Result<(), Refusal> {
+        match bundle.certificate.as_ref().map(|der| self.on_certificate(from, &bundle.id, der, now)) {
+            Some(Ok(())) => self.handshakes.on_renewed(),
+            Some(Err(misbehaviour @ Refusal::Misbehaviour(_))) => return Err(misbehaviour),
+            Some(Err(_)) | None => {}
+        }
+        self.on_own_note(bundle, now)
     }
 
     /// R15: a note with this member's id that it did not sign itself, or a will of it that somebody has sent (R25).
