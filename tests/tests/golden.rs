@@ -475,9 +475,9 @@ fn r8_degraded() {
     let mut transcript = Transcript::new(
         &world,
         "R8: a degraded member",
-        "C's links lose eight of ten packets, both ways: it is accused, answers, is accused again. When it has seen for 10 s that
-         most whom it watches answer late, and its neighbours say that theirs do not, it says itself that it is degraded: out, and
-         no longer accused. It is back when its pings have been good for 30 s.",
+        "C's links lose eight of ten packets, both ways: it reaches nobody, is accused, and answers. When that happens a second time,
+         and its neighbours say that their links are good, it says itself that it is degraded: out, and no longer accused. It is
+         back when its pings have been good for 30 s.",
     );
     transcript.say(&world, "C's links go bad");
     world.net.conditions.member_loss_ppm[2] = 800_000;

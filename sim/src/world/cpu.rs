@@ -305,10 +305,10 @@ mod tests {
             (0..3).for_each(|node| processors.enqueue(event(node, EventKind::Wake), Mono(0)));
             serve(&mut processors, 40).into_iter().map(|(ms, node, _)| (ms, node)).collect::<Vec<_>>()
         };
-        // Each event costs 1 ms and a wake. A quota of 1 ms does not cover that, so the second event waits for the excess.
-        let second =
-            |share| at(Cpu::Share(share)).into_iter().filter(|(_, node)| *node == 0).nth(1).map(|(ms, _)| ms);
-        assert_eq!([second(0.1), second(0.01)], [Some(1), Some(9)]);
+        let mut processors = Processors::new(Cpu::Share(0.1), 1);
+        (0..13).for_each(|_| processors.enqueue(event(0, EventKind::Wake), Mono(0)));
+        let starts: Vec<_> = serve(&mut processors, 40).into_iter().map(|(ms, ..)| ms).collect();
+        assert_eq!(starts[9..], [9, 10, 11, 20], "a quota of 10 ms, then 1 ms in 10");
         assert_eq!(
             at(Cpu::Cores(2)),
             [(0, 0), (0, 1), (1, 0), (1, 1), (2, 2), (3, 2)],

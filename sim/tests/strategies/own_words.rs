@@ -58,7 +58,7 @@ fn epoch_pumper() {
 /// R4, R12: it is accused of silence again and again, but always answers just in time.
 #[test]
 fn late_answerer() {
-    let world = withstands("late-answerer", "", s(30));
+    let world = withstands("late-answerer", "", s(60));
     let of_liar = |id| LIARS.into_iter().any(|liar| world.id(liar) == id);
     let rebutted =
         |notice: &Notification| matches!(notice, Notification::Rebutted { member, .. } if of_liar(*member));
