@@ -28,10 +28,10 @@ const UNKNOWN: u8 = 255;
 
 /// What this member reports to `peer` about its links to the others: the percentage of late answers.
 pub(crate) fn report(detector: &Detector, peer: &MemberId, params: &Params, now: Mono) -> u8 {
-    match recent(detector.isolation(), params, now) {
-        Some(_) => 100,
-        None => detector.late_percent(peer).unwrap_or(UNKNOWN),
+    if recent(detector.isolation(), params, now).is_some() || detector.is_struggling(peer) {
+        return 100;
     }
+    detector.late_percent(peer).unwrap_or(UNKNOWN)
 }
 
 /// The isolation, if it was long enough to put this member down, and lasts or has just ended.

@@ -107,11 +107,13 @@ pub const REACHED_ANSWERS: u8 = 4;
 /// A member is isolated if it reaches fewer than one in this many of the members that it watches (R8). That is none, if
 /// it watches up to ten. In a larger cluster a few members that share a broken uplink may still reach each other.
 pub const ISOLATED_SHARE: u32 = 10;
+/// A member that reaches fewer than one in this many reports trouble to its peers (R8): from about 20 % packet loss on.
+pub const STRUGGLING_SHARE: u32 = 4;
 /// Two returns from isolation within this time degrade a member (R8).
 pub const FLAP_MEMORY: Duration = Duration::from_secs(600);
 /// For this many Δ after an isolation, an accusation is attributed to it (R8): links need some round trips to recover.
 pub const ISOLATION_DELTAS: u32 = 8;
-/// A peer that reports this percentage of late answers has trouble too (R8). Packet loss of 20 % stays below it.
+/// A peer that reports this percentage of late answers has trouble too (R8).
 pub const STRAIN_SHARED_MIN: u8 = 40;
 /// First wait between dials of a member (R12), doubling up to [`DIAL_WAIT_MAX`].
 pub const DIAL_WAIT_MIN: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@
 use super::Detector;
 use crate::{
     id::MemberId,
-    limits::{ISOLATED_SHARE, REACHED_ANSWERS},
+    limits::{ISOLATED_SHARE, REACHED_ANSWERS, STRUGGLING_SHARE},
     time::Mono,
 };
 use alloc::vec::Vec;
@@ -38,6 +38,15 @@ impl Detector {
         let (known, reached) = known
             .fold((0, 0), |(known, reached), target| (known + 1, reached + u32::from(target.unproven == 0)));
         reached * ISOLATED_SHARE < known
+    }
+
+    /// Whether it is close to an isolation: it reaches fewer than one in [`STRUGGLING_SHARE`] of the members other than `peer`.
+    pub(crate) fn is_struggling(&self, peer: &MemberId) -> bool {
+        let others = self.targets.iter().filter(|(id, target)| *id != peer && target.round_trip.count > 0);
+        let (known, reached) = others.fold((0, 0), |(known, reached), (_, target)| {
+            (known + 1, reached + u32::from(target.unproven == 0))
+        });
+        reached * STRUGGLING_SHARE < known
     }
 
     /// A member has missed a ping that was sent at `sent`, or a dial in its place.

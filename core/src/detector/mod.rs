@@ -314,6 +314,7 @@ impl Detector {
             return Some(Step::Ping(*id));
         };
         self.on_unreached(id, (!pending.is_dial).then_some(pending.sent), now.mono);
+        let is_isolated = self.is_isolated();
         let target = self.targets.get_mut(id)?;
         target.missed.push_back((pending.token, pending.sent));
         if target.missed.len() > LATE_PONGS_MAX {
@@ -321,7 +322,8 @@ impl Detector {
         }
         if pending.is_alive {
             (target.misses, target.is_escalated, target.in_time) = (0, false, Some(false));
-            target.next = next_turn(params, id, target.rings, target.enabled, now);
+            let turn = next_turn(params, id, target.rings, target.enabled, now);
+            target.next = if is_isolated { now.mono + params.ping_timeout } else { turn };
             self.add_sample(id, true, params);
             return None;
         }
@@ -514,8 +516,10 @@ impl Detector {
     /// to that ping.
     pub(crate) fn on_acked(&mut self, id: &MemberId, took: Duration, now: Now, params: &Params) -> bool {
         self.has_acks = true;
+        // R8: on a busy link some later packet is acknowledged in time even at 80 % loss. Only pongs end an isolation.
+        let is_isolated = self.is_isolated();
         let Some(target) = self.targets.get_mut(id) else { return false };
-        let Some(pending) = target.pending else {
+        let Some(pending) = target.pending.filter(|_| !is_isolated) else {
             self.on_late_answer(id);
             return false;
         };
@@ -525,9 +529,12 @@ impl Detector {
         true
     }
 
-    /// Whether an acknowledgement is enough as the answer to the next ping. After a miss, a pong is wanted too.
+    /// Whether an acknowledgement is enough as the answer to the next ping. After a miss, and during an isolation, a
+    /// pong is wanted too.
     pub(crate) fn is_acked(&self, id: &MemberId) -> bool {
-        self.has_acks && self.targets.get(id).is_some_and(|target| !target.is_escalated)
+        self.has_acks
+            && !self.is_isolated()
+            && self.targets.get(id).is_some_and(|target| !target.is_escalated)
     }
 
     /// The last ping is answered in time.
