@@ -3,7 +3,7 @@
 //! Accusations of members that crashed long ago are over other such members, so a newcomer would need one answer time for
 //! each layer. Instead it asks its contacts. One of them is correct, and a member that is down for a correct one is not
 //! correct and connected (R17). So a member is down at once if **all** contacts say so. A single contact needs a second
-//! opinion, from any other peer. If most of them say that it is not live, it is only doubted: it is not reported as up for
+//! opinion, from any other peer. If some say that it is not live, it is only doubted: it is not reported as up for
 //! now. Contacts that others have named count only if no other has reported.
 
 use crate::{
@@ -12,10 +12,11 @@ use crate::{
     limits::{DOWN_PAGE_MAX, DOWN_REPORT_MAX},
     links::Outbox,
     membership::{Ix, Membership},
-    time::Mono,
+    time::{Mono, Wall},
     wire::{DownEntry, Frame},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
+use core::time::Duration;
 
 #[derive(Debug)]
 pub(crate) enum DownReports {
@@ -38,8 +39,17 @@ type Report = BTreeMap<IdPrefix, DownEntry>;
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) down: Vec<Ix>,
-    /// With the least epoch that was reported. Includes those that are down.
-    pub(crate) doubted: BTreeMap<Ix, u64>,
+    /// Includes those that are down.
+    pub(crate) doubted: BTreeMap<Ix, Doubt>,
+}
+
+/// A member is reported as not live.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Doubt {
+    /// The least epoch that was reported.
+    pub(crate) epoch: u64,
+    /// How long that counts without accusations.
+    pub(crate) lasts: Duration,
 }
 
 impl DownReports {
@@ -89,11 +99,22 @@ impl DownReports {
         &mut self,
         members: &Membership,
         is_own_contact: impl Fn(&MemberId) -> bool,
+        now: Wall,
     ) -> Tally {
         let Self::Collecting(mut reports) = core::mem::replace(self, Self::Closed) else {
             return Tally::default();
         };
         planted!(DownReportsIgnored => return Tally::default());
+        let params = members.params();
+        if reports.is_empty() {
+            // No contact had joined: all may have restarted together, with the same outdated disks.
+            // The note of a member that was down everywhere is older than the answer time.
+            let old = members.iter().map(|(_, ix)| (ix, members.peer(ix).note.epoch()));
+            let old = old
+                .filter(|(ix, epoch)| members.is_live(*ix) && now.since(Wall(*epoch)) > params.answer_time);
+            let doubted = old.map(|(ix, epoch)| (ix, Doubt { epoch, lasts: params.detection }));
+            return Tally { down: Vec::new(), doubted: doubted.collect() };
+        }
         if reports.keys().any(&is_own_contact) {
             reports.retain(|contact, _| is_own_contact(contact));
         }
@@ -104,8 +125,12 @@ impl DownReports {
             }
         }
         let mut tally = Tally::default();
-        for (ix, votes) in votes.into_iter().filter(|(_, votes)| votes.len() * 2 > reports.len()) {
-            tally.doubted.extend(votes.iter().map(|vote| (ix, vote.epoch)).min());
+        for (ix, votes) in votes {
+            // A minority may lie. It only gets the time in which missing accusations are signed again (R6).
+            let lasts = if votes.len() * 2 > reports.len() { params.detection } else { params.answer_time };
+            tally
+                .doubted
+                .extend(votes.iter().map(|vote| vote.epoch).min().map(|epoch| (ix, Doubt { epoch, lasts })));
             let is_down = |vote: &&DownEntry| vote.is_down && vote.epoch == members.peer(ix).note.epoch();
             if votes.len() >= reports.len().max(2) && votes.iter().all(is_down) {
                 tally.down.push(ix);
@@ -161,24 +186,23 @@ mod tests {
     }
 
     #[test]
-    fn r16_all_contacts_put_a_member_down_and_most_of_them_in_doubt() {
+    fn r16_all_contacts_put_a_member_down_and_fewer_in_doubt() {
         let (members, mut reports) = (world(&network(RINGS)), DownReports::new());
         for (contact, down) in [(1, &[4, 5, 6][..]), (2, &[4, 5]), (3, &[4]), (5, &[])] {
             reports.on_page(id(contact), true, &page(down));
         }
         reports.on_page(id(6), false, &[]);
-        let tally = reports.tally(&members, |contact| *contact != id(5));
-        assert_eq!(
-            (tally.down, tally.doubted),
-            ([ix(&members, 4)].into(), [4, 5].map(|at| (ix(&members, at), 1)).into())
-        );
+        let tally = reports.tally(&members, |contact| *contact != id(5), Wall(0));
+        assert_eq!(tally.down, [ix(&members, 4)]);
+        let (long, short) = (members.params().detection, members.params().answer_time);
+        assert_eq!([4, 5, 6].map(|at| tally.doubted[&ix(&members, at)].lasts), [long, long, short]);
     }
 
     #[test]
     fn r16_one_contact_needs_a_second_opinion() {
         let (members, mut reports) = (world(&network(RINGS)), DownReports::new());
         reports.on_page(id(1), true, &page(&[4, 5]));
-        assert!(reports.tally(&members, |_| true).down.is_empty());
+        assert!(reports.tally(&members, |_| true, Wall(0)).down.is_empty());
         reports.on_page(id(1), true, &page(&[4, 5]));
         assert!(reports.take_confirmed(&members).is_empty());
         reports.on_page(id(2), false, &page(&[3, 4]));

@@ -2,10 +2,11 @@
 //!
 //! Before a member has joined, it knows the others only from its disk, and from contacts that have not sent everything.
 //! Most members that are accused at that time crashed earlier. That is certain once they have had the time to answer.
-//! The same goes for members that most contacts report as not live ([`down_reports`](super::down_reports)), and for those
+//! The same goes for members that contacts report as not live ([`down_reports`](super::down_reports)), and for those
 //! whose parked accusations would count after that. Until then they do not count as live, and the application is not
 //! notified of them.
 
+use super::down_reports::Doubt;
 use crate::{
     api::action::Notification,
     id::MemberId,
@@ -34,7 +35,7 @@ pub(crate) struct Remembered {
 struct Presumption {
     /// A newer note shows that the member is alive.
     epoch: u64,
-    /// Until then the word of most contacts is enough. After that, only accusations count.
+    /// Until then the word of contacts is enough. After that, only accusations count.
     reported_until: Mono,
 }
 
@@ -64,16 +65,16 @@ impl Remembered {
         self.doubtful.as_ref().is_none_or(|doubtful| doubtful.contains(id))
     }
 
-    /// This member joins, and most of its contacts report these members as not live, with these epochs.
+    /// This member joins, and contacts report these members as not live.
     pub(crate) fn presume(
         &mut self,
-        reported: &BTreeMap<Ix, u64>,
+        reported: &BTreeMap<Ix, Doubt>,
         me: Ix,
         members: &mut Membership,
         now: Mono,
     ) {
         let accused = members.accused().map(|ix| (ix, members.peer(ix).note.epoch(), now));
-        let reported = reported.iter().map(|(ix, epoch)| (*ix, *epoch, now + members.params().detection));
+        let reported = reported.iter().map(|(ix, doubt)| (*ix, doubt.epoch, now + doubt.lasts));
         let presumption =
             |(ix, epoch, reported_until)| (members.id(ix), Presumption { epoch, reported_until });
         self.presumed = accused.chain(reported).filter(|(ix, ..)| *ix != me).map(presumption).collect();
@@ -124,6 +125,13 @@ impl Remembered {
             return;
         };
         for notification in notifications {
+            // A member that becomes known together with an accusation may have crashed long ago.
+            if let Notification::Up { member, .. } = &notification
+                && members.ix(member).is_some_and(|ix| members.is_live(ix) && members.is_suspected(ix))
+            {
+                doubtful.insert(*member);
+                continue;
+            }
             // Slow answers or wrong records of a member say nothing about its state.
             let is_doubted = |subject: &MemberId| is_standing(&notification) && doubtful.contains(subject);
             let subject = notification.subject().filter(is_doubted);

@@ -69,7 +69,8 @@ impl Member {
     }
 
     fn on_joined(&mut self, joined: Joined, now: Mono) {
-        let tally = self.down_reports.tally(&self.membership, |id| self.bootstrap.is_own_contact(id));
+        let tally =
+            self.down_reports.tally(&self.membership, |id| self.bootstrap.is_own_contact(id), self.now.wall);
         self.adopt_down(tally.down, now);
         self.remembered.presume(&tally.doubted, self.my_ix, &mut self.membership, now);
         self.membership.end_joining(now);
