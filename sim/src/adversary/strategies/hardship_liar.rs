@@ -2,8 +2,8 @@
 //! successors.
 //!
 //! *Gain*: if the report of one neighbour counted, a correct member would consider itself degraded, or a
-//! degraded one would not. *Stopped by*: a member judges itself by its own pings, and by the median of what
-//! at least three ring neighbours report (R8).
+//! degraded one would not. *Stopped by*: a member judges itself by its own pings, and the reports of others
+//! can only prevent that it is degraded, if nearly all of them agree (R8).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -29,6 +29,10 @@ struct SignatureRacer {
 impl Interceptor for SignatureRacer {
     fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, from: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(_, frame) = message else { return true };
+        // Colluders would garble each other's garbage without end.
+        if self.colluders.contains(&from) {
+            return true;
+        }
         let heard = read_records(frame).unwrap_or_default();
         let garbage: Vec<_> = heard
             .into_iter()
