@@ -41,7 +41,9 @@ fn chain_accuser_stops_for_good() {
 fn two_faced() {
     // Members hang up on one that leaves, so that variant needs luck. Seed 3 has it.
     for (params, seed) in [("", 1), ("camp = true", 1), ("leaves = true", 3)] {
-        let mut world = World::converged(Setup::new(MEMBERS, seed).rings(7));
+        // A camp has up to 14 members, and others must be left to fool.
+        let members = if params.contains("camp") { 3 * MEMBERS } else { MEMBERS };
+        let mut world = World::converged(Setup::new(members, seed).rings(7));
         let victim = 7;
         let liars = [world.along(0, victim, -1), world.along(0, victim, -2)];
         corrupt(&mut world, "two-faced", &liars, params);
