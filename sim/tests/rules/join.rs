@@ -7,16 +7,16 @@ use ifrit_core::{
     event::{Command, Lane},
     id::MemberId,
     merkle::{Prefix, walk::Ask},
-    tags::{FRAME_WALK_ASK, FRAME_WALK_TELL},
+    tags::{FRAME_DOWN, FRAME_WALK_ASK, FRAME_WALK_TELL},
     time::Mono,
     view::State,
 };
 use ifrit_sim::{
     Setup, World,
-    wire::{Bundle, read_records, redirect, want},
+    wire::{Bundle, down, read_records, redirect, want},
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
-use std::net::SocketAddr;
+use std::{collections::BTreeSet, net::SocketAddr};
 
 #[test]
 fn r16_a_hundred_join_through_one() {
@@ -476,4 +476,46 @@ fn equal_seeds_give_equal_runs() {
     };
     assert_eq!(run(5), run(5));
     assert_ne!(run(5), run(6));
+}
+
+/// A contact whose report says that all members are down, or that none is.
+#[derive(Debug)]
+struct FalseReporter(Vec<u8>);
+
+impl Interceptor for FalseReporter {
+    fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
+        let Message::Frame(lane, [FRAME_DOWN, ..]) = message else { return true };
+        ctx.send_frame(to, lane, self.0.clone());
+        false
+    }
+}
+
+#[test]
+fn r16_false_reports_neither_revive_the_dead_nor_hide_the_live() {
+    let (live, all) = (30, 120);
+    for (attackers, names_all) in [(0, false), (2, false), (1, true)] {
+        let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
+        (live..all).for_each(|node| world.crash(node));
+        world.converge_within(s(120));
+        world.run_for(s(30));
+        let named =
+            (0..all).filter(|_| names_all).map(|node| (world.id(node), world.sees(0, node).unwrap().epoch));
+        let report = down(&named.collect::<Vec<_>>());
+        (0..attackers).for_each(|node| world.corrupt(node, Box::new(FalseReporter(report.clone()))));
+        world.set_seeds(all, vec![0, 1, 2]);
+        let since = world.now();
+        world.start(all);
+        world.run_for(s(5));
+        let reported_up = |world: &World| {
+            let own = world.observations_since(since).iter().filter(|seen| seen.observer == all);
+            let up = own.filter(|seen| matches!(seen.notice, Notification::Up { .. }));
+            up.filter_map(|seen| world.find(&seen.notice.subject()?)).collect::<BTreeSet<_>>()
+        };
+        assert_eq!(reported_up(&world), (0..live).collect(), "{attackers} attackers");
+        if attackers == 0 {
+            assert!((live..all).all(|dead| world.sees(all, dead).unwrap().state == State::Down));
+        }
+        world.converge_within(s(120));
+        assert_eq!(reported_up(&world), (0..live).collect(), "{attackers} attackers");
+    }
 }

@@ -80,3 +80,27 @@ fn reflector() {
     assert!(stats(&world).sent > 100 && stats(&world).effects > 10);
     notices_a_crash(&mut world, 2);
 }
+
+/// R12: whoever signs notes without end is named, and a victim of endless accusations is not blamed.
+#[test]
+fn note_floods_are_reported_with_their_cause() {
+    let floods = |members, params| {
+        let mut world = ifrit_sim::World::converged(ifrit_sim::Setup::new(members, 1).rings(23));
+        super::corrupt(&mut world, "traffic-maker", &[0], params);
+        world.run_for(s(60));
+        let seen = world.observations().iter().filter(|seen| seen.observer == 1);
+        let flood = |seen: &ifrit_sim::world::Observation| match &seen.notice {
+            Notification::NoteFlood { member, accusers } => {
+                let accusers = accusers.as_ref().map(|ids| ids.iter().map(|id| world.index(id)).collect());
+                Some((world.index(member), accusers))
+            }
+            _ => None,
+        };
+        let mut floods: Vec<(usize, Option<Vec<usize>>)> = seen.filter_map(flood).collect();
+        floods.sort();
+        floods
+    };
+    // It only claims to rebut. So might a victim whose accusers tell nobody else.
+    assert_eq!(floods(8, "accuse = false\nask = false"), [(0, Some(Vec::new()))]);
+    assert_eq!(floods(3, "notes = false\nask = false"), [(1, Some(vec![0])), (2, Some(vec![0]))]);
+}
