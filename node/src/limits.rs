@@ -161,6 +161,14 @@ pub const ACCEPT_REFILL_PER_MEMBER: Duration = Duration::from_secs(2);
 pub const MEMBER_ACCEPTS_BURST: u32 = 128;
 /// See [`MEMBER_ACCEPTS_BURST`]. A tenth of a core.
 pub const MEMBER_ACCEPT_REFILL: Duration = Duration::from_millis(10);
+/// A timer that fires this late shows that the member is short of CPU time: it has missed a ping by then.
+pub const OVERLOAD_LAG: Duration = Duration::from_millis(150);
+/// For this long after such a timer, handshakes of outsiders are limited to the rate below.
+pub const OVERLOAD_MEMORY: Duration = Duration::from_secs(1);
+/// Handshakes of outsiders at once under overload; after that, one per [`OVERLOADED_ACCEPT_REFILL`].
+pub const OVERLOADED_ACCEPTS_BURST: u32 = 4;
+/// See [`OVERLOADED_ACCEPTS_BURST`]. With what a newcomer asks for next, that is about 2 % of a core.
+pub const OVERLOADED_ACCEPT_REFILL: Duration = Duration::from_millis(200);
 /// How long a Retry token is valid: quinn's default. A used one is remembered for as long.
 pub const RETRY_TOKEN_LIFETIME: Duration = Duration::from_secs(15);
 /// Time for a handshake, in both directions, and for the peer's first byte after it.

@@ -43,6 +43,9 @@ impl Node {
     /// Begins a turn: a fresh budget, another try for what was refused, and all timers that are due.
     pub(super) fn begin_turn(&mut self, now: Now) -> Now {
         let now = self.advance(now);
+        if let Some(due) = self.core_until.into_iter().chain(self.links.deadline()).min() {
+            self.links.on_lag(now.mono.since(due), now.mono);
+        }
         self.budget = TURN_WORK;
         self.is_blocked = false;
         if self.retry_at <= now.mono {

@@ -12,7 +12,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::{IpAddr, SocketAddr},
     panic::{AssertUnwindSafe, catch_unwind},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 /// Counts incoming handshakes and their cost, in total and per host.
@@ -32,6 +32,9 @@ pub(super) struct Handshakes {
     by_member: Limiter<SocketAddr>,
     pub(super) member_addrs: MemberAddrs,
     tokens: UsedTokens,
+    /// Until then this member is short of CPU time, and outsiders get fewer handshakes.
+    overloaded_until: Mono,
+    overloaded: Limiter<()>,
 }
 
 impl Default for Handshakes {
@@ -51,6 +54,8 @@ impl Default for Handshakes {
             by_member: Limiter::new(ACCEPTS_PER_MEMBER, ACCEPT_REFILL_PER_MEMBER),
             member_addrs: MemberAddrs::default(),
             tokens: UsedTokens::default(),
+            overloaded_until: Mono(0),
+            overloaded: Limiter::new(OVERLOADED_ACCEPTS_BURST, OVERLOADED_ACCEPT_REFILL),
         }
     }
 }
@@ -63,6 +68,16 @@ impl Handshakes {
     /// A handshake has succeeded, or is forgotten.
     pub(super) fn end(&mut self) {
         self.open -= 1;
+    }
+
+    /// Whether to drop a handshake of an outsider, which will repeat it. Existing links need the CPU time first: a seed that
+    /// accepts all newcomers at once answers accusations too late.
+    fn must_shed(&self, from: SocketAddr, now: Mono) -> bool {
+        self.is_overloaded_for(from, now) && !self.overloaded.admits(&(), now)
+    }
+
+    fn is_overloaded_for(&self, from: SocketAddr, now: Mono) -> bool {
+        now < self.overloaded_until && !self.member_addrs.contains(from)
     }
 
     /// Whether a host must prove its address before its handshake. If not, counts the handshake.
@@ -170,6 +185,13 @@ fn canonical(addr: SocketAddr) -> SocketAddr {
 }
 
 impl Links {
+    /// This member's loop has run `lag` later than it asked for.
+    pub(crate) fn on_lag(&mut self, lag: Duration, now: Mono) {
+        if lag > OVERLOAD_LAG {
+            self.handshakes.overloaded_until = now + OVERLOAD_MEMORY;
+        }
+    }
+
     /// A member's note names these addresses; none if the member is forgotten.
     pub(crate) fn set_member_addrs(&mut self, member: MemberId, addrs: Vec<SocketAddr>) {
         self.handshakes.member_addrs.set(member, addrs);
@@ -181,7 +203,10 @@ impl Links {
         let crowded = self.handshakes.open >= HALF_OPEN_MAX;
         let now = Mono(0) + at.saturating_duration_since(self.origin);
         let has_proved = !incoming.may_retry();
-        if !has_proved && self.handshakes.must_prove(now) {
+        if self.handshakes.must_shed(incoming.remote_address(), now) {
+            self.counters.refusals += 1;
+            self.endpoint.ignore(incoming);
+        } else if !has_proved && self.handshakes.must_prove(now) {
             self.counters.retries += 1;
             if let Ok(transmit) = self.endpoint.retry(incoming, answer) {
                 self.respond(&transmit, answer);
@@ -198,6 +223,9 @@ impl Links {
             let transmit = self.endpoint.refuse(incoming, answer);
             self.respond(&transmit, answer);
         } else {
+            if self.handshakes.is_overloaded_for(incoming.remote_address(), now) {
+                self.handshakes.overloaded.charge((), now);
+            }
             self.accept(at, incoming, answer);
         }
     }
@@ -287,7 +315,6 @@ impl Links {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     #[test]
     fn forged_addresses_use_up_the_time_of_no_host() {
