@@ -13,7 +13,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::{id::MemberId, params::Params, time::Mono};
+use ifrit_core::{crypto::Hash, id::MemberId, params::Params, time::Mono};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "late-answerer", params: PARAMS, make };
 
@@ -44,8 +44,8 @@ enum Phase {
     Calm,
     /// It sends nothing until then.
     Silent(Mono),
-    /// It was accused at this epoch, and will answer at this time.
-    Waits(u64, Mono),
+    /// Its note with this epoch and hash was accused, and it will answer at this time.
+    Waits(u64, Hash, Mono),
 }
 
 impl Interceptor for LateAnswerer {
@@ -58,12 +58,12 @@ impl Interceptor for LateAnswerer {
         if let Message::Frame(_, frame) = message
             && !matches!(self.phase, Phase::Waits(..))
             && read_records(frame).is_some_and(|bundles| bundles.iter().any(accuses))
-            && let Some(me) = ctx.sees(&ctx.id)
+            && let Some(own) = ctx.note(|_| {})
         {
             // It does not know how old the accusation is, so it guesses.
             let steps = u32::try_from(self.rng.below(32)).expect("few");
-            let wait = Params::derive(ctx.params).delta * steps / 16;
-            self.phase = Phase::Waits(me.epoch, ctx.now.mono + wait);
+            let wait = Params::derive(ctx.params).answer_time * (32 + steps) / 60;
+            self.phase = Phase::Waits(own.epoch(), *own.hash(), ctx.now.mono + wait);
         }
         true
     }
@@ -80,16 +80,18 @@ impl Interceptor for LateAnswerer {
                 ctx.drop_packets(0);
                 self.phase = Phase::Calm;
             }
-            Phase::Waits(_, until) if now >= until => {
+            Phase::Waits(.., until) if now >= until => {
                 self.phase = Phase::Calm;
                 let answer = ctx.records_of(&ctx.id);
                 ctx.send_records_to_all(answer.as_slice(), &[]);
             }
-            Phase::Waits(epoch, _) => {
+            Phase::Waits(epoch, hash, _) => {
                 self.round += 1;
                 let tags = self.round.to_be_bytes().to_vec();
                 let another = ctx.note(|note| (note.epoch, note.tags) = (epoch, tags));
-                let another = another.map(|note| Bundle::of(ctx.id).note(&note));
+                // A note that superseded the accused one would restart the accusation's age.
+                let another =
+                    another.filter(|note| *note.hash() > hash).map(|note| Bundle::of(ctx.id).note(&note));
                 ctx.send_records_to_all(another.as_slice(), &[]);
             }
             _ => {}
