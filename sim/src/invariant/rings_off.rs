@@ -60,6 +60,14 @@ impl Invariant for RingsOff {
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
+        // A member that is paused learns later than the others that an accusation has ended.
+        let behind =
+            (0..snapshot.world.len()).filter(|member| snapshot.truth.facts[*member].trouble > snapshot.now());
+        for view in behind.filter_map(|member| snapshot.view(member)) {
+            self.troubled.extend(
+                view.suspicions().map(|held| (snapshot.world.index(&held.member.id), snapshot.now())),
+            );
+        }
         for (member, charges) in &self.charges {
             let epoch = snapshot.view(*member).map_or(0, |view| view.epoch());
             if charges.iter().any(|(_, _, before)| *before < epoch) {
