@@ -66,7 +66,7 @@ fn is_asked_for(bug: Bug) -> bool {
 fn every_planted_bug_is_caught() {
     let _alone = alone();
     let more: u64 = std::env::var("EXPLORE").map_or(32, |many| many.parse().expect("a number"));
-    let (mut missed, mut used) = (Vec::new(), BTreeSet::new());
+    let (mut missed, mut broken, mut used) = (Vec::new(), Vec::new(), BTreeSet::new());
     println!("{:20} {:22} caught by", "bug", "scenario or script");
     for bug in Bug::ALL.iter().copied().filter(|bug| is_asked_for(*bug)) {
         if let Some((_, name, script)) = scripts::SCRIPTS
@@ -83,7 +83,7 @@ fn every_planted_bug_is_caught() {
                     missed.push(bug);
                 }
             }
-            assert_eq!(script(), Ok(()), "{name} passes without a bug");
+            broken.extend(script().err().map(|how| format!("{name}: {how}")));
             continue;
         }
         let listed =
@@ -101,8 +101,9 @@ fn every_planted_bug_is_caught() {
         }
     }
     for name in used {
-        assert_eq!(caught_by(outcomes(&name)), None, "{name} passes without a bug");
+        broken.extend(caught_by(outcomes(&name)).map(|how| format!("{name}: {how}")));
     }
+    assert!(broken.is_empty(), "they fail without a bug: {broken:#?}");
     assert_eq!(missed, [], "not caught");
 }
 

@@ -279,6 +279,9 @@ fn trained_patience() -> Result<(), String> {
     let mut world = converged(30, 2);
     world.net.conditions.member_loss_ppm[3] = 500_000;
     world.run_for(s(60));
+    // Its rebuttals have delayed all accusations, as any attacker's may. That decays sooner than what a monitor has measured.
+    world.net.conditions.member_loss_ppm[3] = 0;
+    world.run_for(ifrit_core::limits::BACKOFF_DECAY);
     let params = world.params();
     check((0..30).all(|node| world.sees_live(node, 3)), "it is out already")?;
     let crashed = world.now();
