@@ -69,6 +69,8 @@ struct Strike {
     at: Mono,
     /// Whether there was another one shortly before.
     is_repeat: bool,
+    /// Whether peers had good links at this strike, or at the one before. A member that is deaf cannot learn that now.
+    is_own_fault: bool,
 }
 
 impl Health {
@@ -111,11 +113,16 @@ impl Health {
                 || isolation.until.is_none() && isolation.last_loss > last.at + params.delta
         };
         if self.strike.is_none_or(is_new) && must_answer() {
-            let is_repeat = self.strike.is_some_and(|last| now.since(last.at) <= FLAP_MEMORY);
-            self.strike = Some(Strike { at: now, is_repeat });
+            let last = self.strike.filter(|last| now.since(last.at) <= FLAP_MEMORY);
+            let is_own_fault = last.is_some_and(|last| last.is_own_fault);
+            self.strike = Some(Strike { at: now, is_repeat: last.is_some(), is_own_fault });
         }
-        let is_flapping = self.strike.is_some_and(|strike| strike.is_repeat && strike.at >= isolation.since);
-        is_flapping && self.has_healthy_peers(isolation.since) && self.degrade(now)
+        let has_healthy_peers = self.has_healthy_peers(isolation.since);
+        let Some(strike) = self.strike.as_mut().filter(|strike| strike.at >= isolation.since) else {
+            return false;
+        };
+        strike.is_own_fault |= has_healthy_peers;
+        strike.is_repeat && strike.is_own_fault && self.degrade(now)
     }
 
     /// Whether at least a quarter of the peers that have reported since this time have good links.
@@ -141,11 +148,15 @@ impl Health {
         {
             self.recovers = isolation.until.map(|until| until + self.probation);
         }
+        if isolation.is_some_and(|isolation| isolation.until.is_none()) {
+            // It is too early to say whether this isolation is a short one.
+            self.recovers = self.recovers.map(|at| at.max(now + params.ping_period));
+        }
         if self.recovers.is_none_or(|at| at > now) {
             return false;
         }
         (self.is_degraded, self.recovered) = (false, Some(now));
-        self.strike = Some(Strike { at: now, is_repeat: false });
+        self.strike = Some(Strike { at: now, is_repeat: false, is_own_fault: false });
         self.recovers = planted!(Restless => self.recovers, else None);
         true
     }
