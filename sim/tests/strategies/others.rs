@@ -9,7 +9,8 @@ fn bit_flipper() {
     let mut world = withstands("bit-flipper", "", s(20));
     assert!(stats(&world).withheld > 50);
     // Most flipped bits are in a hash, where nobody can tell.
-    let is_blamed = |world: &World| told(world, |notice| matches!(notice, Notification::Misbehaviour { .. })) > 0;
+    let is_blamed =
+        |world: &World| told(world, |notice| matches!(notice, Notification::Misbehaviour { .. })) > 0;
     assert!(world.run_until_condition(s(600), is_blamed).is_some());
     notices_a_crash(&mut world, 2);
 }

@@ -8,7 +8,8 @@ use ifrit_core::{
 };
 
 /// Strategies that need several colluders. They are drawn more often, because few places on the rings suit them.
-const COLLUDING: &[&str] = &["twin-jammer", "two-faced", "chain-accuser", "mutual-accusers", "late-answerer"];
+const COLLUDING: &[&str] =
+    &["twin-jammer", "twin-jammer", "two-faced", "chain-accuser", "mutual-accusers", "late-answerer"];
 /// Strategies against the detection of a crash.
 const HIDING: &[&str] = &["ring-stripper", "mute-monitor", "late-answerer", "traffic-maker"];
 
