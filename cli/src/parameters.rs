@@ -48,7 +48,7 @@ pub(crate) fn preset(preset: Preset) -> &'static str {
 pub(crate) fn tolerates(network: &NetworkParams) -> String {
     format!(
         "a crash is detected while Byzantine members watch the member on at most {} of them",
-        network.tolerance()
+        network.rings - 1 - Params::derive(network).disabled_rings_max(network.members as usize)
     )
 }
 
