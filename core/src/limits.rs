@@ -109,7 +109,7 @@ pub const REACHED_ANSWERS: u8 = 4;
 pub const ISOLATED_SHARE: u32 = 10;
 /// A member that reaches fewer than one in this many reports trouble to its peers (R8): from about 20 % packet loss on.
 pub const STRUGGLING_SHARE: u32 = 4;
-/// Two returns from isolation within this time degrade a member (R8).
+/// Two strikes within this time degrade a member (R8): accusations during a long isolation, or right after it.
 pub const FLAP_MEMORY: Duration = Duration::from_secs(600);
 /// For this many Δ after an isolation, an accusation is attributed to it (R8): links need some round trips to recover.
 pub const ISOLATION_DELTAS: u32 = 8;

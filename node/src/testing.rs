@@ -44,7 +44,7 @@ macro_rules! networks_for {
     };
 }
 
-/// Smaller networks tolerate no liar, so their CA would refuse the default share of liars.
+/// The least size for which test networks are planned.
 const MEMBERS_MIN: u32 = 8;
 /// How long the invite for the members is valid.
 const INVITE_LIFETIME: Duration = Duration::from_secs(600);
