@@ -2,8 +2,10 @@
 //!
 //! Accusations of members that crashed long ago are over other such members, so a newcomer would need one answer time for
 //! each layer. Instead it asks its contacts. One of them is correct, and a member that is down for a correct one is not
-//! correct and connected (R17). So a member is down at once if **all** contacts say so. A single contact needs a second
-//! opinion, from any other peer. If some say that it is not live, it is only doubted: it is not reported as up for
+//! correct and connected (R17). So a member is down at once if **all** contacts say so. A contact that sends no report
+//! may be the correct one, so then no member is. A single contact needs a second opinion, from any other peer.
+//!
+//! If some say that a member is not live, it is only doubted: it is not reported as up for
 //! now. Contacts that others have named count only if no other has reported.
 
 use crate::{
@@ -15,7 +17,10 @@ use crate::{
     time::{Mono, Wall},
     wire::{DownEntry, Frame},
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use core::time::Duration;
 
 #[derive(Debug)]
@@ -94,10 +99,11 @@ impl DownReports {
         confirmed.drain(..).filter_map(resolve).collect()
     }
 
-    /// This member has joined. A contact that has not answered does not count.
+    /// This member has joined, after comparing its view with the contacts in `synced`.
     pub(crate) fn tally(
         &mut self,
         members: &Membership,
+        synced: &BTreeSet<MemberId>,
         is_own_contact: impl Fn(&MemberId) -> bool,
         now: Wall,
     ) -> Tally {
@@ -115,7 +121,10 @@ impl DownReports {
             let doubted = old.map(|(ix, epoch)| (ix, Doubt { epoch, lasts: params.detection }));
             return Tally { down: Vec::new(), doubted: doubted.collect() };
         }
-        if reports.keys().any(&is_own_contact) {
+        let is_complete = synced.iter().all(|contact| reports.contains_key(contact));
+        // A seed is no longer a contact when its link has ended.
+        let is_own_contact = |contact: &MemberId| synced.contains(contact) || is_own_contact(contact);
+        if reports.keys().any(is_own_contact) {
             reports.retain(|contact, _| is_own_contact(contact));
         }
         let mut votes: BTreeMap<Ix, Vec<&DownEntry>> = BTreeMap::new();
@@ -132,11 +141,14 @@ impl DownReports {
                 .doubted
                 .extend(votes.iter().map(|vote| vote.epoch).min().map(|epoch| (ix, Doubt { epoch, lasts })));
             let is_down = |vote: &&DownEntry| vote.is_down && vote.epoch == members.peer(ix).note.epoch();
-            if votes.len() >= reports.len().max(2) && votes.iter().all(is_down) {
+            if is_complete && votes.len() >= reports.len().max(2) && votes.iter().all(is_down) {
                 tally.down.push(ix);
             }
         }
-        if let (Some((contact, entries)), true) = (reports.pop_first(), reports.is_empty()) {
+        if is_complete
+            && reports.len() == 1
+            && let Some((contact, entries)) = reports.pop_first()
+        {
             *self = Self::Unconfirmed { contact, entries, confirmed: Vec::new() };
         }
         tally
@@ -192,17 +204,30 @@ mod tests {
             reports.on_page(id(contact), true, &page(down));
         }
         reports.on_page(id(6), false, &[]);
-        let tally = reports.tally(&members, |contact| *contact != id(5), Wall(0));
+        let tally = reports.tally(&members, &BTreeSet::new(), |contact| *contact != id(5), Wall(0));
         assert_eq!(tally.down, [ix(&members, 4)]);
         let (long, short) = (members.params().detection, members.params().answer_time);
         assert_eq!([4, 5, 6].map(|at| tally.doubted[&ix(&members, at)].lasts), [long, long, short]);
     }
 
     #[test]
+    fn r16_no_member_is_put_down_without_the_report_of_every_contact() {
+        let members = world(&network(RINGS));
+        for reporters in [&[1][..], &[1, 2]] {
+            let mut reports = DownReports::new();
+            reporters.iter().for_each(|contact| reports.on_page(id(*contact), true, &page(&[4])));
+            let tally = reports.tally(&members, &[1, 2, 3].map(id).into(), |_| true, Wall(0));
+            assert!(tally.down.is_empty() && tally.doubted.contains_key(&ix(&members, 4)));
+            reports.on_page(id(5), false, &page(&[4]));
+            assert!(reports.take_confirmed(&members).is_empty(), "a second opinion replaces no contact");
+        }
+    }
+
+    #[test]
     fn r16_one_contact_needs_a_second_opinion() {
         let (members, mut reports) = (world(&network(RINGS)), DownReports::new());
         reports.on_page(id(1), true, &page(&[4, 5]));
-        assert!(reports.tally(&members, |_| true, Wall(0)).down.is_empty());
+        assert!(reports.tally(&members, &[id(1)].into(), |_| true, Wall(0)).down.is_empty());
         reports.on_page(id(1), true, &page(&[4, 5]));
         assert!(reports.take_confirmed(&members).is_empty());
         reports.on_page(id(2), false, &page(&[3, 4]));

@@ -198,6 +198,11 @@ impl Bootstrap {
         self.is_own_contact(member) || self.referred.contains(member)
     }
 
+    /// The own contacts whose whole view was compared with this one.
+    pub(crate) fn synced(&self) -> &BTreeSet<MemberId> {
+        &self.synced
+    }
+
     /// Whether it is a contact from the view of an earlier run.
     pub(crate) fn is_known(&self, member: &MemberId) -> bool {
         self.known.contains_key(member)

@@ -69,8 +69,9 @@ impl Member {
     }
 
     fn on_joined(&mut self, joined: Joined, now: Mono) {
+        let is_own_contact = |id: &MemberId| self.bootstrap.is_own_contact(id);
         let tally =
-            self.down_reports.tally(&self.membership, |id| self.bootstrap.is_own_contact(id), self.now.wall);
+            self.down_reports.tally(&self.membership, self.bootstrap.synced(), is_own_contact, self.now.wall);
         self.adopt_down(tally.down, now);
         self.remembered.presume(&tally.doubted, self.my_ix, &mut self.membership, now);
         self.membership.end_joining(now);

@@ -519,3 +519,30 @@ fn r16_false_reports_neither_revive_the_dead_nor_hide_the_live() {
         assert_eq!(reported_up(&world), (0..live).collect(), "{attackers} attackers");
     }
 }
+
+/// A contact whose report never arrives, as if it were joining itself or had used up its quota.
+#[derive(Debug)]
+struct NoReport;
+
+impl Interceptor for NoReport {
+    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+        !matches!(message, Message::Frame(_, [FRAME_DOWN, ..]))
+    }
+}
+
+#[test]
+fn r16_false_reports_remove_no_member_while_the_correct_contact_sends_none() {
+    let all = 120;
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
+    let named: Vec<_> = (1..all).map(|node| (world.id(node), world.sees(0, node).unwrap().epoch)).collect();
+    (0..2).for_each(|node| world.corrupt(node, Box::new(FalseReporter(down(&named)))));
+    world.corrupt(2, Box::new(NoReport));
+    world.set_seeds(all, vec![0, 1, 2]);
+    world.start(all);
+    for _ in 0..100 {
+        world.run_for(s(1) / 20);
+        let is_down = |node: &usize| world.sees(all, *node).is_some_and(|seen| seen.state == State::Down);
+        assert_eq!((0..all).find(is_down), None);
+    }
+    world.converge_within(s(60));
+}
