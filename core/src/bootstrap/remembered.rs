@@ -5,6 +5,9 @@
 //! The same goes for members that contacts report as not live ([`down_reports`](super::down_reports)), and for those
 //! whose parked accusations would count after that. Until then they do not count as live, and the application is not
 //! notified of them.
+//!
+//! Members that restart together may all have outdated disks, and join without knowing a member that crashed meanwhile.
+//! So a member that becomes known later is presumed dead too if its note is older than those of all live members.
 
 use super::down_reports::Doubt;
 use crate::{
@@ -12,7 +15,7 @@ use crate::{
     id::MemberId,
     links::Outbox,
     membership::{Ix, Membership},
-    time::Mono,
+    time::{Mono, Wall},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -29,6 +32,8 @@ pub(crate) struct Remembered {
     /// Those that are probably dead, although they may not be suspected yet.
     presumed: BTreeMap<MemberId, Presumption>,
     next_review: Mono,
+    /// The date of the oldest note of a live member when this one joined. Its contacts may know nothing of earlier crashes.
+    horizon: Wall,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -114,6 +119,7 @@ impl Remembered {
         me: Ix,
         members: &Membership,
         out: &mut Outbox,
+        now: Mono,
     ) {
         let Some(doubtful) = &mut self.doubtful else {
             let others = notifications.into_iter().filter(|notification| !is_standing(notification));
@@ -121,16 +127,26 @@ impl Remembered {
             if let Some(is_alone) = is_alone {
                 self.doubtful = Some(members.iter().filter(|(_, ix)| *ix != me).map(|(id, _)| *id).collect());
                 self.find_alive(is_alone(), members, out);
+                let live = members.iter().filter(|(id, ix)| members.is_live(*ix) && !self.is_unannounced(id));
+                self.horizon = Wall(live.map(|(_, ix)| members.peer(ix).note.epoch()).min().unwrap_or(0));
             }
             return;
         };
         for notification in notifications {
-            // A member that becomes known together with an accusation may have crashed long ago.
-            if let Notification::Up { member, .. } = &notification
-                && members.ix(member).is_some_and(|ix| members.is_live(ix) && members.is_suspected(ix))
+            if let Notification::Up { member, epoch } = notification
+                && let Some(ix) = members.ix(&member).filter(|ix| members.is_live(*ix))
             {
-                doubtful.insert(*member);
-                continue;
+                let params = members.params();
+                let is_old = self.horizon.since(Wall(epoch)) > params.answer_time;
+                if is_old {
+                    self.presumed
+                        .insert(member, Presumption { epoch, reported_until: now + params.detection });
+                }
+                // A member that becomes known together with an accusation may have crashed long ago too.
+                if is_old || members.is_suspected(ix) {
+                    doubtful.insert(member);
+                    continue;
+                }
             }
             // Slow answers or wrong records of a member say nothing about its state.
             let is_doubted = |subject: &MemberId| is_standing(&notification) && doubtful.contains(subject);
@@ -200,7 +216,7 @@ mod tests {
         new: Vec<Notification>,
     ) -> Vec<Notification> {
         let (mut out, mut notified) = (Outbox::default(), Vec::new());
-        remembered.report(new, Some(|| false), ix(members, 0), members, &mut out);
+        remembered.report(new, Some(|| false), ix(members, 0), members, &mut out, Mono(0));
         while let Action::Notify(notification) = out.poll(None, WaitReason::Idle) {
             notified.push(notification);
         }

@@ -710,7 +710,14 @@ impl Member {
         self.forget_values(&notifications);
         let is_alone = || self.bootstrap.is_alone() && !self.sync.is_any_complete();
         let is_alone = self.bootstrap.has_joined().then_some(is_alone);
-        self.remembered.report(notifications, is_alone, self.my_ix, &self.membership, &mut self.out);
+        self.remembered.report(
+            notifications,
+            is_alone,
+            self.my_ix,
+            &self.membership,
+            &mut self.out,
+            self.now.mono,
+        );
         if self.bootstrap.has_joined() && self.remembered.are_reports_settled() {
             self.down_reports.close();
         }

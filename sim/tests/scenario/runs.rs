@@ -152,3 +152,18 @@ fn every_scenario_holds_with_few_members() {
     }
     assert!(failed.is_empty(), "{failed:#?}");
 }
+
+/// Generated scenarios that once found a fault. They change with the generator, so they are kept as files.
+#[test]
+fn past_finds_pass() {
+    let finds = [
+        ("restart-on-stale-disks", include_str!("finds/restart-on-stale-disks.toml")),
+        ("restart-on-partial-disks", include_str!("finds/restart-on-partial-disks.toml")),
+        ("restart-with-older-certificate", include_str!("finds/restart-with-older-certificate.toml")),
+    ];
+    for (name, text) in finds {
+        let scenario = Scenario::parse(name, text, None).expect("a scenario");
+        let outcome = run(&scenario, scenario.seeds[0], Options::default()).expect("a run");
+        assert!(outcome.passed(), "{name}: {:?}", outcome.violations);
+    }
+}
