@@ -228,11 +228,11 @@ impl World {
     /// All members but newcomers start within 200 ms. Nobody has joined yet.
     pub fn bootstrap(setup: Setup) -> Self {
         let mut world = Self::new(setup);
-        world.schedule.plan_for_any_life(0, Mono(0), EventKind::Start);
+        world.schedule.plan(0, Mono(0), EventKind::Start);
         for node in 1..world.setup.members {
             let bits = world.rng.bits(Decision::Start, node, 0, 0);
             let at = Mono(0) + Latency::Uniform(Duration::ZERO, START_SPREAD).draw(bits);
-            world.schedule.plan_for_any_life(node, at, EventKind::Start);
+            world.schedule.plan(node, at, EventKind::Start);
         }
         world
     }

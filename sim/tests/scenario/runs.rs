@@ -167,3 +167,11 @@ fn past_finds_pass() {
         assert!(outcome.passed(), "{name}: {:?}", outcome.violations);
     }
 }
+
+#[test]
+fn a_member_that_crashes_before_its_start_does_not_start() {
+    let at = "[[at]]\nt = \"0s\"\ndo = { crash = { ids = [2] } }";
+    let crash = outcome(&format!("members = 5\nstart = \"bootstrap\"\nuntil = \"20s\"\n{at}"), 1);
+    assert!(crash.passed(), "{:?}", crash.violations);
+    assert_eq!((crash.view.min, crash.view.max), (4, 4));
+}
