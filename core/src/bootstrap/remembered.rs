@@ -34,6 +34,10 @@ pub(crate) struct Remembered {
     next_review: Mono,
     /// The date of the oldest note of a live member when this one joined. Its contacts may know nothing of earlier crashes.
     horizon: Wall,
+    /// The doubtful members about which something has changed in this turn.
+    changed: BTreeSet<MemberId>,
+    /// Whether nobody had compared views with this member at the last turn.
+    was_alone: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -70,6 +74,13 @@ impl Remembered {
         self.doubtful.as_ref().is_none_or(|doubtful| doubtful.contains(id))
     }
 
+    /// A member has sent a newer note, or its link is up.
+    pub(crate) fn on_change(&mut self, member: MemberId) {
+        if self.doubtful.as_ref().is_some_and(|doubtful| doubtful.contains(&member)) {
+            self.changed.insert(member);
+        }
+    }
+
     /// This member joins, and contacts report these members as not live.
     pub(crate) fn presume(
         &mut self,
@@ -99,6 +110,7 @@ impl Remembered {
             let set = if now < presumption.reported_until { &mut reported } else { &mut candidates };
             set.extend(members.ix(id).filter(|ix| members.is_live(*ix)));
         }
+        self.changed.extend(self.presumed.keys());
         let condemned = members.condemned(&candidates, &reported, me, now);
         planted!(DownReportsIgnored => return self.presumed.clear());
         self.presumed.retain(|id, _| {
@@ -125,7 +137,8 @@ impl Remembered {
             let others = notifications.into_iter().filter(|notification| !is_standing(notification));
             others.for_each(|notification| out.notify(notification));
             if let Some(is_alone) = is_alone {
-                self.doubtful = Some(members.iter().filter(|(_, ix)| *ix != me).map(|(id, _)| *id).collect());
+                self.changed = members.iter().filter(|(_, ix)| *ix != me).map(|(id, _)| *id).collect();
+                self.doubtful = Some(self.changed.clone());
                 self.find_alive(is_alone(), members, out);
                 let live = members.iter().filter(|(id, ix)| members.is_live(*ix) && !self.is_unannounced(id));
                 self.horizon = Wall(live.map(|(_, ix)| members.peer(ix).note.epoch()).min().unwrap_or(0));
@@ -133,6 +146,7 @@ impl Remembered {
             return;
         };
         for notification in notifications {
+            self.changed.extend(notification.subject());
             if let Notification::Up { member, epoch } = notification
                 && let Some(ix) = members.ix(&member).filter(|ix| members.is_live(*ix))
             {
@@ -163,24 +177,37 @@ impl Remembered {
                 out.notify(notification);
             }
         }
-        if !doubtful.is_empty() {
-            self.find_alive(is_alone.is_some_and(|is_alone| is_alone()), members, out);
+        if doubtful.is_empty() {
+            return self.changed.clear();
         }
+        self.find_alive(is_alone.is_some_and(|is_alone| is_alone()), members, out);
     }
 
     /// Reports members as up that have answered, or are no longer in doubt.
     fn find_alive(&mut self, is_alone: bool, members: &Membership, out: &mut Outbox) {
-        let Self { doubtful: Some(doubtful), presumed, .. } = self else { return };
-        doubtful.retain(|member| {
-            let Some(ix) = members.ix(member).filter(|ix| members.is_live(*ix)) else { return false };
+        let Self { doubtful: Some(doubtful), presumed, changed, .. } = self else { return };
+        if core::mem::replace(&mut self.was_alone, is_alone) != is_alone {
+            changed.extend(doubtful.iter());
+        }
+        let live = |member: &MemberId| members.ix(member).filter(|ix| members.is_live(*ix));
+        let is_in_doubt = |member: &MemberId, ix: Ix, out: &Outbox| {
             let epoch = members.peer(ix).note.epoch();
             let needs_link = is_alone || presumed.get(member).is_some_and(|presumed| epoch <= presumed.epoch);
-            let lives = !members.is_suspected(ix) && (!needs_link || out.is_connected(member));
-            if lives {
-                out.notify(Notification::Up { member: *member, epoch });
+            members.is_suspected(ix) || needs_link && !out.is_connected(member)
+        };
+        for member in core::mem::take(changed) {
+            match live(&member) {
+                None => _ = doubtful.remove(&member),
+                Some(ix) if !is_in_doubt(&member, ix, out) && doubtful.remove(&member) => {
+                    out.notify(Notification::Up { member, epoch: members.peer(ix).note.epoch() });
+                }
+                Some(_) => {}
             }
-            !lives
-        });
+        }
+        debug_assert!(
+            doubtful.iter().all(|member| live(member).is_some_and(|ix| is_in_doubt(member, ix, out))),
+            "a doubtful member changed unnoticed"
+        );
     }
 }
 

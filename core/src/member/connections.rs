@@ -37,6 +37,7 @@ impl Member {
         self.links.open(member, certificate, dialed, self.membership.params(), now);
         self.out.link_up(member);
         self.handshakes.on_link_up(member);
+        self.remembered.on_change(member);
 
         self.sync.on_link_up(member, now.mono);
         self.detector.on_links_changed();

@@ -132,6 +132,7 @@ impl Member {
             let id = self.membership.id(*ix);
             id != self.me && !self.links.contains(&id) && self.remembered.is_unannounced(&id)
         });
+        down.iter().for_each(|ix| self.remembered.on_change(self.membership.id(*ix)));
         self.membership.adopt_down(&down, now);
     }
 

@@ -235,6 +235,7 @@ impl Member {
         let is_last_will = self.membership.is_last_will(&note);
         let note = self.trust.keep_note(note);
         let (ix, adopted) = self.membership.apply_note(certificate, Arc::clone(&note), now);
+        self.remembered.on_change(member);
         if held.is_none() {
             self.burst.came(now.mono, self.membership.delta());
         }
