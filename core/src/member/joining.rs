@@ -65,7 +65,9 @@ impl Member {
         let Self { bootstrap, dialer, membership, out, .. } = self;
         bootstrap.dial_contacts(dialer, membership, out, now);
         bootstrap.dial_referred(dialer, membership, out, now);
-        Some(now + self.membership.delta() / 16)
+        // A new link wakes it. Members that wait for a busy seed must not take the CPU time from those that are joining.
+        let checks_per_delta = if self.links.is_empty() { 2 } else { 16 };
+        Some(now + self.membership.delta() / checks_per_delta)
     }
 
     fn on_joined(&mut self, joined: Joined, now: Mono) {
