@@ -163,12 +163,16 @@ pub const MEMBER_ACCEPTS_BURST: u32 = 128;
 pub const MEMBER_ACCEPT_REFILL: Duration = Duration::from_millis(10);
 /// A timer that fires this late shows that the member is short of CPU time: it has missed a ping by then.
 pub const OVERLOAD_LAG: Duration = Duration::from_millis(150);
-/// For this long after such a timer, handshakes of outsiders are limited to the rate below.
-pub const OVERLOAD_MEMORY: Duration = Duration::from_secs(1);
-/// Handshakes of outsiders at once under overload; after that, one per [`OVERLOADED_ACCEPT_REFILL`].
-pub const OVERLOADED_ACCEPTS_BURST: u32 = 4;
-/// See [`OVERLOADED_ACCEPTS_BURST`]. With what a newcomer asks for next, that is about 2 % of a core.
-pub const OVERLOADED_ACCEPT_REFILL: Duration = Duration::from_millis(200);
+/// For this long after such a timer, handshakes of outsiders are accepted in batches. Longer than the time between batches,
+/// so that the quiet end of one does not let all that wait in at once.
+pub const OVERLOAD_MEMORY: Duration = Duration::from_secs(3);
+/// Handshakes of outsiders in one batch. Every member hears of a batch of newcomers in one round of announcements, which
+/// costs little more than a round for one of them.
+pub const OVERLOAD_BATCH: u32 = 32;
+/// Of those, from one host: half, so that it cannot shut out all others.
+pub const OVERLOAD_BATCH_PER_HOST: u32 = OVERLOAD_BATCH / 2;
+/// The time from the start of one batch to the next.
+pub const OVERLOAD_BATCH_PERIOD: Duration = Duration::from_secs(2);
 /// How long a Retry token is valid: quinn's default. A used one is remembered for as long.
 pub const RETRY_TOKEN_LIFETIME: Duration = Duration::from_secs(15);
 /// Time for a handshake, in both directions, and for the peer's first byte after it.

@@ -32,9 +32,7 @@ pub(super) struct Handshakes {
     by_member: Limiter<SocketAddr>,
     pub(super) member_addrs: MemberAddrs,
     tokens: UsedTokens,
-    /// Until then this member is short of CPU time, and outsiders get fewer handshakes.
-    overloaded_until: Mono,
-    overloaded: Limiter<()>,
+    shedder: LoadShedder,
 }
 
 impl Default for Handshakes {
@@ -54,8 +52,7 @@ impl Default for Handshakes {
             by_member: Limiter::new(ACCEPTS_PER_MEMBER, ACCEPT_REFILL_PER_MEMBER),
             member_addrs: MemberAddrs::default(),
             tokens: UsedTokens::default(),
-            overloaded_until: Mono(0),
-            overloaded: Limiter::new(OVERLOADED_ACCEPTS_BURST, OVERLOADED_ACCEPT_REFILL),
+            shedder: LoadShedder::default(),
         }
     }
 }
@@ -73,16 +70,19 @@ impl Handshakes {
     /// Whether to drop a handshake of an outsider, which will repeat it. Existing links need the CPU time first: a seed that
     /// accepts all newcomers at once answers accusations too late.
     fn must_shed(&self, from: SocketAddr, now: Mono) -> bool {
-        self.is_overloaded_for(from, now) && !self.overloaded.admits(&(), now)
+        self.is_overloaded_for(from, now) && !self.shedder.admits(from.ip(), now)
     }
 
     fn is_overloaded_for(&self, from: SocketAddr, now: Mono) -> bool {
-        now < self.overloaded_until && !self.member_addrs.contains(from)
+        self.shedder.is_overloaded(now) && !self.member_addrs.contains(from)
     }
 
-    /// Whether a host must prove its address before its handshake. If not, counts the handshake.
-    fn must_prove(&mut self, now: Mono) -> bool {
-        let must = self.open >= HALF_OPEN_RETRY || !self.unproved.admits(&(), now);
+    /// Whether a host must prove its address before its handshake. If not, counts the handshake. Under overload every
+    /// outsider must, or forged addresses would fill each batch.
+    fn must_prove(&mut self, from: SocketAddr, now: Mono) -> bool {
+        let must = self.open >= HALF_OPEN_RETRY
+            || self.is_overloaded_for(from, now)
+            || !self.unproved.admits(&(), now);
         if !must {
             self.unproved.charge((), now);
         }
@@ -123,6 +123,41 @@ impl Handshakes {
         self.by_addr.charge(ip, now);
         self.by_host.charge(host, now);
         true
+    }
+}
+
+/// Admits outsiders in batches while this member is short of CPU time.
+#[derive(Default)]
+struct LoadShedder {
+    overloaded_until: Mono,
+    batch_ends: Mono,
+    /// The handshakes of each host in the last batch.
+    batch: BTreeMap<IpAddr, u32>,
+}
+
+impl LoadShedder {
+    fn on_lag(&mut self, lag: Duration, now: Mono) {
+        if lag > OVERLOAD_LAG {
+            self.overloaded_until = now + OVERLOAD_MEMORY;
+        }
+    }
+
+    fn is_overloaded(&self, now: Mono) -> bool {
+        now < self.overloaded_until
+    }
+
+    fn admits(&self, ip: IpAddr, now: Mono) -> bool {
+        let own = self.batch.get(&host_of(ip)).copied().unwrap_or(0);
+        now >= self.batch_ends
+            || own < OVERLOAD_BATCH_PER_HOST && self.batch.values().sum::<u32>() < OVERLOAD_BATCH
+    }
+
+    fn charge(&mut self, ip: IpAddr, now: Mono) {
+        if now >= self.batch_ends {
+            self.batch_ends = now + OVERLOAD_BATCH_PERIOD;
+            self.batch.clear();
+        }
+        *self.batch.entry(host_of(ip)).or_default() += 1;
     }
 }
 
@@ -187,9 +222,7 @@ fn canonical(addr: SocketAddr) -> SocketAddr {
 impl Links {
     /// This member's loop has run `lag` later than it asked for.
     pub(crate) fn on_lag(&mut self, lag: Duration, now: Mono) {
-        if lag > OVERLOAD_LAG {
-            self.handshakes.overloaded_until = now + OVERLOAD_MEMORY;
-        }
+        self.handshakes.shedder.on_lag(lag, now);
     }
 
     /// A member's note names these addresses; none if the member is forgotten.
@@ -206,7 +239,7 @@ impl Links {
         if self.handshakes.must_shed(incoming.remote_address(), now) {
             self.counters.refusals += 1;
             self.endpoint.ignore(incoming);
-        } else if !has_proved && self.handshakes.must_prove(now) {
+        } else if !has_proved && self.handshakes.must_prove(incoming.remote_address(), now) {
             self.counters.retries += 1;
             if let Ok(transmit) = self.endpoint.retry(incoming, answer) {
                 self.respond(&transmit, answer);
@@ -224,7 +257,7 @@ impl Links {
             self.respond(&transmit, answer);
         } else {
             if self.handshakes.is_overloaded_for(incoming.remote_address(), now) {
-                self.handshakes.overloaded.charge((), now);
+                self.handshakes.shedder.charge(incoming.remote_address().ip(), now);
             }
             self.accept(at, incoming, answer);
         }
@@ -319,9 +352,33 @@ mod tests {
     #[test]
     fn forged_addresses_use_up_the_time_of_no_host() {
         let mut handshakes = Handshakes::default();
-        let taken = (0..10_000).filter(|_| !handshakes.must_prove(Mono(0))).count();
+        let taken =
+            (0..10_000).filter(|_| !handshakes.must_prove("10.9.9.9:7".parse().unwrap(), Mono(0))).count();
         assert_eq!(taken, UNPROVED_BURST as usize, "the others get a Retry");
         assert!(handshakes.charge_host(IpAddr::from([10, 0, 0, 1]), Mono(0)));
+    }
+
+    #[test]
+    fn overload_admits_outsiders_in_batches_and_members_always() {
+        let (mut handshakes, member) = (Handshakes::default(), "10.0.0.1:7".parse().unwrap());
+        handshakes.member_addrs.set(MemberId([1; 32]), vec![member]);
+        handshakes.shedder.on_lag(OVERLOAD_LAG * 2, Mono(0));
+        let outsider = |host: u8| SocketAddr::from(([10, 0, 0, host], 8));
+        let mut admitted = |host: u8, now: Mono| {
+            let (from, mut count) = (outsider(host), 0);
+            while count < 1000 && !handshakes.must_shed(from, now) {
+                handshakes.shedder.charge(from.ip(), now);
+                count += 1;
+            }
+            count
+        };
+        let half = OVERLOAD_BATCH_PER_HOST;
+        assert_eq!([1, 2, 3].map(|host| admitted(host, Mono(0))), [half, half, 0]);
+        let next = Mono(0) + OVERLOAD_BATCH_PERIOD;
+        assert_eq!([3, 2, 1].map(|host| admitted(host, next)), [half, half, 0]);
+        assert!(!handshakes.must_shed(member, next) && !handshakes.must_prove(member, next));
+        assert!(handshakes.must_prove(outsider(4), next), "a forged address takes no place in a batch");
+        assert!(!handshakes.must_shed(outsider(1), Mono(0) + OVERLOAD_MEMORY));
     }
 
     /// How many of 10,000 handshakes are admitted at once.
