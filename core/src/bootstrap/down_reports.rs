@@ -8,6 +8,7 @@
 //! If some say that a member is not live, it is only doubted: it is not reported as up for
 //! now. Contacts that others have named count only if no other has reported.
 
+use super::remembered::{Doubt, Remembered};
 use crate::{
     api::event::Lane,
     id::{IdPrefix, MemberId},
@@ -21,7 +22,6 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
-use core::time::Duration;
 
 #[derive(Debug)]
 pub(crate) enum DownReports {
@@ -46,15 +46,6 @@ pub(crate) struct Tally {
     pub(crate) down: Vec<Ix>,
     /// Includes those that are down.
     pub(crate) doubted: BTreeMap<Ix, Doubt>,
-}
-
-/// A member is reported as not live.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Doubt {
-    /// The least epoch that was reported.
-    pub(crate) epoch: u64,
-    /// How long that counts without accusations.
-    pub(crate) lasts: Duration,
 }
 
 impl DownReports {
@@ -114,11 +105,11 @@ impl DownReports {
         let params = members.params();
         if reports.is_empty() {
             // No contact had joined: all may have restarted together, with the same outdated disks.
-            // The note of a member that was down everywhere is older than the answer time.
-            let old = members.iter().map(|(_, ix)| (ix, members.peer(ix).note.epoch()));
-            let old = old
-                .filter(|(ix, epoch)| members.is_live(*ix) && now.since(Wall(*epoch)) > params.answer_time);
-            let doubted = old.map(|(ix, epoch)| (ix, Doubt { epoch, lasts: params.detection }));
+            // The last note of a member that was down everywhere is older than the answer time, but may be newer than the disk's.
+            let epoch = now.0.saturating_sub(params.answer_time.as_millis() as u64);
+            let is_old = |ix: &Ix| members.is_live(*ix) && members.peer(*ix).note.epoch() <= epoch;
+            let old = members.iter().map(|(_, ix)| ix).filter(is_old);
+            let doubted = old.map(|ix| (ix, Doubt { epoch, lasts: params.detection }));
             return Tally { down: Vec::new(), doubted: doubted.collect() };
         }
         let is_complete = synced.iter().all(|contact| reports.contains_key(contact));
@@ -169,16 +160,16 @@ fn resolve(id: &IdPrefix, epoch: u64, members: &Membership) -> Option<Ix> {
 pub(crate) fn send_down_report(
     to: MemberId,
     members: &Membership,
-    is_remembered: impl Fn(&MemberId) -> bool,
+    remembered: &Remembered,
     out: &mut Outbox,
     now: Mono,
 ) {
-    let entry = |(id, ix): (&MemberId, Ix)| DownEntry {
-        id: id.prefix(),
-        epoch: members.peer(ix).note.epoch(),
-        is_down: members.is_down(id),
+    let entry = |(id, ix): (&MemberId, Ix)| {
+        let presumed = if members.is_live(ix) { remembered.presumed_epoch(id) } else { None };
+        let epoch = members.peer(ix).note.epoch().max(presumed.unwrap_or(0));
+        DownEntry { id: id.prefix(), epoch, is_down: members.is_down(id) }
     };
-    let listed = members.iter().filter(|(id, ix)| !members.is_live(*ix) || is_remembered(id));
+    let listed = members.iter().filter(|(id, ix)| !members.is_live(*ix) || remembered.is_unannounced(id));
     let mut entries = listed.take(DOWN_REPORT_MAX).map(entry).peekable();
     loop {
         out.upload(to, Lane::Sync, Frame::Down(entries.by_ref().take(DOWN_PAGE_MAX).collect()).encode(), now);

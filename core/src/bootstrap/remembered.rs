@@ -9,7 +9,6 @@
 //! Members that restart together may all have outdated disks, and join without knowing a member that crashed meanwhile.
 //! So a member that becomes known later is presumed dead too if its note is older than those of all live members.
 
-use super::down_reports::Doubt;
 use crate::{
     api::action::Notification,
     id::MemberId,
@@ -21,6 +20,7 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
+use core::time::Duration;
 
 /// The members that are known, but may not be alive.
 #[derive(Debug, Default)]
@@ -38,6 +38,15 @@ pub(crate) struct Remembered {
     changed: BTreeSet<MemberId>,
     /// Whether nobody had compared views with this member at the last turn.
     was_alone: bool,
+}
+
+/// A member is reported as not live.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Doubt {
+    /// Only a note with a higher epoch shows that it is alive.
+    pub(crate) epoch: u64,
+    /// How long that counts without accusations.
+    pub(crate) lasts: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -72,6 +81,11 @@ impl Remembered {
     /// Whether the application does not know this member as live.
     pub(crate) fn is_unannounced(&self, id: &MemberId) -> bool {
         self.doubtful.as_ref().is_none_or(|doubtful| doubtful.contains(id))
+    }
+
+    /// The highest epoch at which a member is presumed dead, if it is.
+    pub(crate) fn presumed_epoch(&self, id: &MemberId) -> Option<u64> {
+        self.presumed.get(id).map(|presumption| presumption.epoch)
     }
 
     /// A member has sent a newer note, or its link is up.
@@ -151,10 +165,11 @@ impl Remembered {
                 && let Some(ix) = members.ix(&member).filter(|ix| members.is_live(*ix))
             {
                 let params = members.params();
-                let is_old = self.horizon.since(Wall(epoch)) > params.answer_time;
+                let last_old = self.horizon.0.saturating_sub(params.answer_time.as_millis() as u64);
+                let is_old = epoch < last_old;
                 if is_old {
-                    self.presumed
-                        .insert(member, Presumption { epoch, reported_until: now + params.detection });
+                    let reported_until = now + params.detection;
+                    self.presumed.insert(member, Presumption { epoch: last_old, reported_until });
                 }
                 // A member that becomes known together with an accusation may have crashed long ago too.
                 if is_old || members.is_suspected(ix) {

@@ -111,8 +111,7 @@ impl Member {
         }
         // R11: the report takes a pass over all members.
         self.work.charge(from, self.membership.len() as u64, self.links.len(), now);
-        let is_remembered = |id: &MemberId| self.remembered.is_unannounced(id);
-        send_down_report(from, &self.membership, is_remembered, &mut self.out, now);
+        send_down_report(from, &self.membership, &self.remembered, &mut self.out, now);
     }
 
     pub(super) fn on_down_report(&mut self, from: MemberId, page: &[DownEntry]) {
