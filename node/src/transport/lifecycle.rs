@@ -175,9 +175,12 @@ impl Links {
     /// of those left out.
     fn log_loss(&mut self, slot: usize, at: Instant, reason: &ConnectionError) {
         let Some(link) = self.connections.get(slot) else { return };
+        // A peer cancels its dial when another link to this member is up first. That line would suppress one that matters.
+        let is_cancelled = matches!(reason, ConnectionError::ConnectionClosed(close)
+            if close.error_code == quinn_proto::TransportErrorCode::APPLICATION_ERROR);
         let (addr, reason) = (link.conn.remote_address(), in_words(reason));
         let (gate, what) = match (link.stage, link.accepted()) {
-            (Stage::Handshake, true) => (0, "an incoming handshake failed"),
+            (Stage::Handshake, true) if !is_cancelled => (0, "an incoming handshake failed"),
             (Stage::Handshake | Stage::Unconfirmed, false) => (1, "a dial failed"),
             _ => return tracing::debug!(%addr, member = ?link.member, %reason, "link lost"),
         };
