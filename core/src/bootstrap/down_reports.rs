@@ -128,10 +128,11 @@ impl DownReports {
         for (ix, votes) in votes {
             // A minority may lie. It only gets the time in which missing accusations are signed again (R6).
             let lasts = if votes.len() * 2 > reports.len() { params.detection } else { params.answer_time };
-            tally
-                .doubted
-                .extend(votes.iter().map(|vote| vote.epoch).min().map(|epoch| (ix, Doubt { epoch, lasts })));
-            let is_down = |vote: &&DownEntry| vote.is_down && vote.epoch == members.peer(ix).note.epoch();
+            // This member passes the epoch on in its own reports, so a Byzantine contact must not set it out of reach.
+            let held = members.peer(ix).note.epoch();
+            let epoch = votes.iter().map(|vote| vote.epoch).fold(held.max(now.0), u64::min);
+            tally.doubted.insert(ix, Doubt { epoch, lasts });
+            let is_down = |vote: &&DownEntry| vote.is_down && vote.epoch == held;
             if is_complete && votes.len() >= reports.len().max(2) && votes.iter().all(is_down) {
                 tally.down.push(ix);
             }
@@ -212,6 +213,14 @@ mod tests {
             reports.on_page(id(5), false, &page(&[4]));
             assert!(reports.take_confirmed(&members).is_empty(), "a second opinion replaces no contact");
         }
+    }
+
+    #[test]
+    fn r16_a_reported_epoch_cannot_outrank_notes_signed_after_the_join() {
+        let (members, mut reports) = (world(&network(RINGS)), DownReports::new());
+        reports.on_page(id(1), true, &[DownEntry { id: id(4).prefix(), epoch: u64::MAX, is_down: false }]);
+        let tally = reports.tally(&members, &[id(1)].into(), |_| true, Wall(5_000));
+        assert_eq!(tally.doubted[&ix(&members, 4)].epoch, 5_000);
     }
 
     #[test]
