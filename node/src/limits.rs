@@ -163,13 +163,12 @@ pub const MEMBER_ACCEPTS_BURST: u32 = 128;
 pub const MEMBER_ACCEPT_REFILL: Duration = Duration::from_millis(10);
 /// A timer that fires this late shows that the member is short of CPU time: it has missed a ping by then.
 pub const OVERLOAD_LAG: Duration = Duration::from_millis(150);
-/// For this long after such a timer, handshakes of outsiders are accepted in batches. Longer than the time between batches,
-/// so that the quiet end of one does not let all that wait in at once.
+/// For this long after such a timer, handshakes of outsiders are accepted in batches. Longer than
+/// [`OVERLOAD_BATCH_PERIOD`], so that load shedding does not end in the idle time between two batches.
 pub const OVERLOAD_MEMORY: Duration = Duration::from_secs(3);
-/// Handshakes of outsiders in one batch. Every member hears of a batch of newcomers in one round of announcements, which
-/// costs little more than a round for one of them.
+/// Handshakes of outsiders in one batch. Newcomers that are admitted together can share their announcements.
 pub const OVERLOAD_BATCH: u32 = 32;
-/// Of those, from one host: half, so that it cannot shut out all others.
+/// Of those, from one host: half, so that a single host cannot starve the others. Two hosts can.
 pub const OVERLOAD_BATCH_PER_HOST: u32 = OVERLOAD_BATCH / 2;
 /// The time from the start of one batch to the next.
 pub const OVERLOAD_BATCH_PERIOD: Duration = Duration::from_secs(2);

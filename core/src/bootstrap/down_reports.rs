@@ -5,8 +5,8 @@
 //! correct and connected (R17). So a member is down at once if **all** contacts say so. A contact that sends no report
 //! may be the correct one, so then no member is. A single contact needs a second opinion, from any other peer.
 //!
-//! If some say that a member is not live, it is only doubted: it is not reported as up for
-//! now. Contacts that others have named count only if no other has reported.
+//! If some say that a member is not live, it is only doubted: it is not reported as up for now. Contacts that others have
+//! named count only if no other has reported.
 
 use super::remembered::{Doubt, Remembered};
 use crate::{

@@ -7,7 +7,8 @@
 //! notified of them.
 //!
 //! Members that restart together may all have outdated disks, and join without knowing a member that crashed meanwhile.
-//! So a member that becomes known later is presumed dead too if its note is older than those of all live members.
+//! So a member that becomes known later is presumed dead too if its note is an answer time older than those of all
+//! members that were live at the join.
 
 use crate::{
     api::action::Notification,
@@ -88,7 +89,7 @@ impl Remembered {
         self.presumed.get(id).map(|presumption| presumption.epoch)
     }
 
-    /// A member has sent a newer note, or its link is up.
+    /// Rechecks a member at the end of this turn: its note, link or state has changed without a notification.
     pub(crate) fn on_change(&mut self, member: MemberId) {
         if self.doubtful.as_ref().is_some_and(|doubtful| doubtful.contains(&member)) {
             self.changed.insert(member);

@@ -175,7 +175,8 @@ impl Links {
     /// of those left out.
     fn log_loss(&mut self, slot: usize, at: Instant, reason: &ConnectionError) {
         let Some(link) = self.connections.get(slot) else { return };
-        // A peer cancels its dial when another link to this member is up first. That line would suppress one that matters.
+        // A peer cancels its dial when another link to this member is up first. That is no failure, and must not
+        // use up the log throttle.
         let is_cancelled = matches!(reason, ConnectionError::ConnectionClosed(close)
             if close.error_code == quinn_proto::TransportErrorCode::APPLICATION_ERROR);
         let (addr, reason) = (link.conn.remote_address(), in_words(reason));
