@@ -181,6 +181,8 @@ pub const DIALS_MAX: usize = 4;
 /// A dial without any response no longer counts towards [`DIALS_MAX`] after this time, so that dead addresses
 /// do not delay others.
 pub const DIAL_PATIENCE: Duration = Duration::from_secs(1);
+/// The same for a seed. A newcomer waits only 4Δ for all its contacts (R16), so dead ones must not keep the others queued.
+pub const SEED_DIAL_PATIENCE: Duration = Duration::from_millis(50);
 /// Dials, including those without any response.
 pub const DIALS_SILENT_MAX: usize = 64;
 /// How often a dial knocks at an address to which the last dial failed. If a tenth of all packets is lost, one

@@ -4,7 +4,7 @@ use super::{
     CloseReason, LinkEvent, Links,
     link::{Direction, Stage},
 };
-use crate::limits::{DIAL_PATIENCE, HANDSHAKE_TIMEOUT, SPARE_WAIT};
+use crate::limits::{HANDSHAKE_TIMEOUT, SPARE_WAIT};
 use ifrit_core::id::MemberId;
 use quinn_proto::Connection;
 use rustls_pki_types::CertificateDer;
@@ -239,7 +239,7 @@ impl Links {
             Stage::Handshake | Stage::Unconfirmed if at >= link.started + HANDSHAKE_TIMEOUT => {
                 self.lose(slot, at, CloseReason::Timeout);
             }
-            Stage::Handshake if at >= link.started + DIAL_PATIENCE && link.heard_nothing() => {
+            Stage::Handshake if at >= link.in_flight_until() && link.heard_nothing() => {
                 self.release(slot);
             }
             Stage::Spare { until } if until <= at => self.decide(slot, at),

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::limits::{
     ACK_DELAY, BATCH_SEGMENTS, DIAL_PATIENCE, HANDSHAKE_TIMEOUT, KEEP_ALIVE, LANE_RESERVE, LINK_WINDOW,
-    PINGS_BURST, PINGS_PER_SECOND, SEND_WINDOW, STREAM_WINDOW,
+    PINGS_BURST, PINGS_PER_SECOND, SEED_DIAL_PATIENCE, SEND_WINDOW, STREAM_WINDOW,
 };
 use bytes::Bytes;
 use ifrit_core::{
@@ -143,11 +143,16 @@ impl Link {
         self.conn.poll_timeout().into_iter().chain(own).min()
     }
 
+    /// When a dial without any response stops counting towards the limit on dials in progress.
+    pub(super) fn in_flight_until(&self) -> Instant {
+        self.started + if self.seeds.is_empty() { DIAL_PATIENCE } else { SEED_DIAL_PATIENCE }
+    }
+
     /// When the current stage times out.
     pub(super) fn own_deadline(&self) -> Option<Instant> {
         match self.stage {
             Stage::Handshake | Stage::Unconfirmed if self.in_flight && self.heard_nothing() => {
-                Some(self.started + DIAL_PATIENCE)
+                Some(self.in_flight_until())
             }
             Stage::Handshake | Stage::Unconfirmed => Some(self.started + HANDSHAKE_TIMEOUT),
             Stage::Spare { until } => Some(until),

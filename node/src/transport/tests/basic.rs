@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::{
-    limits::{DIAL_WITHOUT_KNOCK, DIALS_MAX, KNOCKS},
+    limits::{CONTACTS_MAX, DIAL_WITHOUT_KNOCK, DIALS_MAX, KNOCKS},
     transport::LinkEvent,
 };
 use ifrit_core::{action::DisconnectReason, event::Lane};
@@ -291,6 +291,18 @@ fn a_dial_is_told_when_it_has_its_turn() {
     assert!(!world.end(1).saw(&begins(id(last))), "it waits for the others");
     world.until(|world| world.end(1).saw(&begins(id(last))));
     assert!(world.end(1).ups(id(last)).is_empty());
+}
+
+#[test]
+fn dead_contacts_do_not_delay_the_dial_of_a_live_one() {
+    let mut world = World::new(2);
+    let (now, began) = (world.at(), world.now);
+    for seed in 1..CONTACTS_MAX as u8 {
+        world.end(1).links.dial_seed(now, u32::from(seed), addr(10 + seed));
+    }
+    world.end(1).links.dial_seed(now, 0, addr(2));
+    world.until(|world| world.linked(1, 2));
+    assert!(world.now.since(began) < Duration::from_millis(300), "{:?}", world.now.since(began));
 }
 
 #[test]
