@@ -388,13 +388,6 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_token_is_accepted_once() {
-        let (mut handshakes, from) = (Handshakes::default(), "10.0.0.1:7".parse().unwrap());
-        handshakes.tokens.insert(from, ConnectionId::new(&[1]), Mono(0));
-        assert_eq!([1, 2].map(|id| handshakes.admit(from, ConnectionId::new(&[id]), Mono(0))), [false, true]);
-    }
-
-    #[test]
     fn one_address_cannot_use_up_the_budget_of_its_subnet() {
         let mut handshakes = Handshakes::default();
         flood(&mut handshakes, |_| "[fd00::666]:7".into());

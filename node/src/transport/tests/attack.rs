@@ -4,7 +4,7 @@ use super::world::*;
 use crate::{
     limits::{
         ACCEPT_REFILL_PER_HOST, ACCEPTS_PER_HOST, HALF_OPEN_MAX, HALF_OPEN_PATIENCE, PINGS_BURST,
-        PINGS_PER_SECOND, UNPROVED_BURST, UNPROVED_REFILL,
+        PINGS_PER_SECOND, RETRY_TOKEN_LIFETIME, UNPROVED_BURST, UNPROVED_REFILL,
     },
     transport::LinkEvent,
 };
@@ -150,6 +150,26 @@ fn a_flood_of_handshakes_is_answered_with_retry_and_honest_dials_go_on() {
     let counters = world.end(1).links.counters;
     assert!(counters.retries > 0, "{counters:?}");
     assert_eq!(counters.links, 39);
+}
+
+#[test]
+fn overload_forces_a_retry_and_its_token_is_accepted_once() {
+    let mut world = World::new(2);
+    world.end(1).links.on_lag(Duration::from_secs(1), ifrit_core::time::Mono(0));
+    world.dial(2, 1);
+    let mut initial = None;
+    world.until(|world| {
+        let to_victim = world.wire.values().find(|(_, to, _)| *to == addr(1));
+        initial = to_victim.map(|(.., bytes)| bytes.clone()).or(initial.take());
+        world.end(1).links.handshakes.open() == 1
+    });
+    assert_eq!(world.end(1).links.counters.retries, 1);
+    world.ends.remove(&2);
+    world.until(|world| world.end(1).links.handshakes.open() == 0);
+    assert!(world.now.since(ifrit_core::time::Mono(0)) + RTT < RETRY_TOKEN_LIFETIME, "the token has expired");
+    world.inject(2, 1, initial.expect("the Initial with the token"));
+    world.run(RTT);
+    assert_eq!((world.end(1).links.handshakes.open(), world.end(1).links.counters.refusals), (0, 1));
 }
 
 #[test]
