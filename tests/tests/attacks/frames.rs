@@ -5,7 +5,7 @@ use ifrit_core::{
     event::Lane,
     limits::{ANNOUNCE_MAX, WALK_MAX, WANT_MAX},
     merkle::{Prefix, walk::Ask},
-    tags::{FRAME_CLOCK_ASK, FRAME_LATER, FRAME_WALK_ASK},
+    tags::{FRAME_CLOCK_ASK, FRAME_DOWN_ASK, FRAME_LATER, FRAME_WALK_ASK},
 };
 use ifrit_sim::wire::{self, Bundle};
 use std::ops::RangeInclusive;
@@ -83,6 +83,12 @@ pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
         kind("question of a walk, root", Lane::Sync, vec![ask(0)]),
         kind("question of a walk, 16 nodes", Lane::Sync, vec![ask(1)]),
         kind("question of a walk, 32 nodes", Lane::Sync, vec![ask(2)]),
+        kind("request for the down report", Lane::Sync, vec![vec![FRAME_DOWN_ASK]]),
+        kind(
+            "down report",
+            Lane::Sync,
+            vec![wire::down(&ids.iter().map(|id| (*id, FIRST)).collect::<Vec<_>>())],
+        ),
         kind("old notes", Lane::Urgent, vec![wire::records(&old.collect::<Vec<_>>())]),
         kind(
             "accusations that do not count",
