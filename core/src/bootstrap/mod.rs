@@ -223,8 +223,7 @@ impl Bootstrap {
     // ---- seeds ----------------------------------------------------------------------------------------------------
 
     pub(crate) fn set_seeds(&mut self, seeds: config::Seeds, now: Mono) {
-        let has_answer = !self.has_joined() && self.synced.iter().any(|contact| self.seeds.contains(contact));
-        self.seeds.replace(seeds, has_answer, now);
+        self.seeds.replace(seeds, now);
         self.others = seeds.others;
         self.wake(now);
     }

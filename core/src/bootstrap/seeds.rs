@@ -16,8 +16,6 @@ pub(super) struct Seeds {
     seeds: Vec<Seed>,
     /// Whether the application was notified that no seed answers.
     is_reported: bool,
-    /// When the wait for silent seeds began, if that was before they were replaced.
-    waiting_since: Option<Mono>,
 }
 
 #[derive(Clone, Debug)]
@@ -40,16 +38,12 @@ enum State {
 
 impl Seeds {
     pub(super) fn new(seeds: config::Seeds, now: Mono) -> Self {
-        let mut new = Self { seeds: Vec::new(), is_reported: false, waiting_since: None };
-        new.replace(seeds, false, now);
+        let mut new = Self { seeds: Vec::new(), is_reported: false };
+        new.replace(seeds, now);
         new
     }
 
-    /// Replaces all seeds. If `has_answer`, one of the former seeds has supplied its view, and the new ones get only the rest
-    /// of the wait for silent seeds. Otherwise each list with a dead address would delay the join by another 4Δ.
-    pub(super) fn replace(&mut self, seeds: config::Seeds, has_answer: bool, now: Mono) {
-        let first_dial = self.seeds.iter().map(|seed| seed.dialed).min();
-        self.waiting_since = if has_answer { self.waiting_since.or(first_dial) } else { None };
+    pub(super) fn replace(&mut self, seeds: config::Seeds, now: Mono) {
         let fresh =
             Seed { state: State::Idle, next: now, wait: Duration::ZERO, was_tried: false, dialed: now };
         self.seeds = alloc::vec![fresh; usize::from(seeds.count).min(SEEDS_MAX)];
@@ -164,32 +158,8 @@ impl Seeds {
             State::Up(member) => !waits_for(member),
             State::Idle => seed.was_tried,
             State::Dialing => {
-                let since = self.waiting_since.unwrap_or(seed.dialed);
-                now.since(since) >= delta * 4 || seed.was_tried && seed.wait >= DIAL_WAIT_MAX / 8
+                now.since(seed.dialed) >= delta * 4 || seed.was_tried && seed.wait >= DIAL_WAIT_MAX / 8
             }
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::membership::fixture::{RINGS, network};
-
-    #[test]
-    fn r16_new_seeds_restart_the_wait_only_if_no_former_seed_answered() {
-        let (params, mut rng) = (Params::derive(&network(RINGS)), crate::seed::Seed([1; 32]).rng());
-        let after = |deltas: u32| Mono(0) + params.delta * deltas;
-        for (has_answer, settled) in [(true, 4), (false, 7)] {
-            let mut seeds = Seeds::new(config::Seeds::named(3), after(0));
-            for deltas in [0, 2, 3] {
-                if deltas > 0 {
-                    seeds.replace(config::Seeds::named(3), has_answer, after(deltas));
-                }
-                seeds.poll(|_| true, &params, &mut rng, after(deltas));
-            }
-            let first = (3..10).find(|deltas| seeds.is_settled(|_| false, params.delta, after(*deltas)));
-            assert_eq!(first, Some(settled));
-        }
     }
 }
