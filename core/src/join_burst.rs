@@ -7,7 +7,7 @@ use core::time::Duration;
 const PAUSE: u32 = 8;
 /// A member waits at most this many Δ for the end. Otherwise a peer that keeps announcing new members could prevent it
 /// from joining and from opening links.
-const DELTAS_MAX: u32 = 4;
+pub(crate) const BURST_DELTAS_MAX: u32 = 4;
 
 /// The last burst of new members.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,7 +31,7 @@ impl JoinBurst {
     pub(crate) fn ends(&self, delta: Duration) -> Mono {
         match self.count {
             0 => Mono(0),
-            _ => (self.last + delta / PAUSE).min(self.first + delta * DELTAS_MAX),
+            _ => (self.last + delta / PAUSE).min(self.first + delta * BURST_DELTAS_MAX),
         }
     }
 

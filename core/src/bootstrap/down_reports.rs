@@ -2,11 +2,12 @@
 //!
 //! Accusations of members that crashed long ago are over other such members, so a newcomer would need one answer time for
 //! each layer. Instead it asks its contacts. One of them is correct, and a member that is down for a correct one is not
-//! correct and connected (R17). So a member is down at once if **all** contacts say so. A contact that sends no report
-//! may be the correct one, so then no member is. A single contact needs a second opinion, from any other peer.
+//! correct and connected (R17). So a member is down without an answer time if **all** contacts that answered a dial say so.
+//! The correct contact may be the slowest, or one that sends no report. So that is decided only when no dial of a contact is
+//! pending, and not at all while a report is missing. A single contact needs a second opinion, from any other peer.
 //!
 //! If some say that a member is not live, it is only doubted: it is not reported as up for now. Contacts that others have
-//! named count only if no other has reported.
+//! named count only for that, and only if no other has reported.
 
 use super::remembered::{Doubt, Remembered};
 use crate::{
@@ -25,9 +26,13 @@ use alloc::{
 
 #[derive(Debug)]
 pub(crate) enum DownReports {
-    /// This member is joining: the report of each contact.
-    Collecting(BTreeMap<MemberId, Report>),
-    /// It has joined with the report of one contact only.
+    /// Some contacts may still answer or report.
+    Collecting {
+        /// The own contacts that have had a link. They count even after that link has ended.
+        answered: BTreeSet<MemberId>,
+        reports: BTreeMap<MemberId, Report>,
+    },
+    /// Only one contact has answered.
     Unconfirmed {
         contact: MemberId,
         entries: Report,
@@ -40,23 +45,34 @@ pub(crate) enum DownReports {
 /// One entry for each member.
 type Report = BTreeMap<IdPrefix, DownEntry>;
 
-/// What follows from the reports when a member joins.
-#[derive(Debug, Default)]
-pub(crate) struct Tally {
-    pub(crate) down: Vec<Ix>,
-    /// Includes those that are down.
-    pub(crate) doubted: BTreeMap<Ix, Doubt>,
+/// What a joining member knows about itself, to judge missing reports.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Join<'a> {
+    /// The own contacts whose whole view was compared.
+    pub(crate) synced: &'a BTreeSet<MemberId>,
+    /// Whether it started with the view of an earlier run.
+    pub(crate) is_restart: bool,
+    pub(crate) now: Wall,
 }
 
 impl DownReports {
     pub(crate) fn new() -> Self {
-        Self::Collecting(BTreeMap::new())
+        Self::Collecting { answered: BTreeSet::new(), reports: BTreeMap::new() }
+    }
+
+    /// A contact that the CA, the operator or an earlier run named has a link.
+    pub(crate) fn on_own_contact(&mut self, contact: MemberId) {
+        if let Self::Collecting { answered, .. } = self {
+            answered.insert(contact);
+        }
     }
 
     /// Whether a peer's report is wanted now.
     pub(crate) fn wants(&self, peer: &MemberId, is_contact: bool) -> bool {
         match self {
-            Self::Collecting(reports) => is_contact && !reports.contains_key(peer),
+            Self::Collecting { answered, reports } => {
+                (is_contact || answered.contains(peer)) && !reports.contains_key(peer)
+            }
             Self::Unconfirmed { contact, .. } => contact != peer,
             Self::Closed => false,
         }
@@ -65,7 +81,7 @@ impl DownReports {
     /// A peer has sent a page of its report.
     pub(crate) fn on_page(&mut self, from: MemberId, is_contact: bool, page: &[DownEntry]) {
         match self {
-            Self::Collecting(reports) if is_contact => {
+            Self::Collecting { answered, reports } if is_contact || answered.contains(&from) => {
                 let report = reports.entry(from).or_default();
                 report
                     .extend(page.iter().take(DOWN_REPORT_MAX - report.len()).map(|entry| (entry.id, *entry)));
@@ -78,78 +94,85 @@ impl DownReports {
                     }
                 }
             }
-            Self::Collecting(_) | Self::Unconfirmed { .. } | Self::Closed => {}
+            Self::Collecting { .. } | Self::Unconfirmed { .. } | Self::Closed => {}
         }
+    }
+
+    /// The members that are in doubt when this member joins.
+    pub(crate) fn doubts(&self, members: &Membership, join: Join<'_>) -> BTreeMap<Ix, Doubt> {
+        let mut doubts = BTreeMap::new();
+        let Self::Collecting { answered, reports } = self else { return doubts };
+        planted!(DownReportsIgnored => return doubts);
+        let params = members.params();
+        let has_own = reports.keys().any(|contact| answered.contains(contact));
+        let counted = reports.iter().filter(|(contact, _)| !has_own || answered.contains(contact));
+        let counted: Vec<&Report> = counted.map(|(_, report)| report).collect();
+        let mut votes: BTreeMap<Ix, Vec<u64>> = BTreeMap::new();
+        for entry in counted.iter().flat_map(|report| report.values()) {
+            if let Some(ix) = resolve(&entry.id, entry.epoch, members) {
+                votes.entry(ix).or_default().push(entry.epoch);
+            }
+        }
+        for (ix, epochs) in votes {
+            // A minority may lie. It only gets the time in which missing accusations are signed again (R6).
+            let lasts = if epochs.len() * 2 > counted.len() { params.detection } else { params.answer_time };
+            // A Byzantine contact must not lower the epoch, nor set it out of reach: this member passes it on in its reports.
+            let limit = members.peer(ix).note.epoch().max(join.now.0);
+            doubts.insert(ix, Doubt { epoch: epochs.into_iter().fold(0, u64::max).min(limit), lasts });
+        }
+        // Contacts without a report have not joined: all may have restarted together, with the same outdated disks. A
+        // minority of Byzantine contacts must not decide that, by sending a report or by withholding one.
+        let silent = join.synced.iter().filter(|contact| !reports.contains_key(contact)).count();
+        if reports.is_empty() || join.is_restart && silent > 0 && silent * 2 >= join.synced.len() {
+            // The last note of a member that was down everywhere is older than the answer time, but may be newer than the disk's.
+            let epoch = join.now.0.saturating_sub(params.answer_time.as_millis() as u64);
+            let is_old = |ix: &Ix| members.is_live(*ix) && members.peer(*ix).note.epoch() <= epoch;
+            for ix in members.iter().map(|(_, ix)| ix).filter(is_old) {
+                let epoch = doubts.get(&ix).map_or(epoch, |doubt| doubt.epoch.max(epoch));
+                doubts.insert(ix, Doubt { epoch, lasts: params.detection });
+            }
+        }
+        doubts
+    }
+
+    /// No dial of a contact is pending any more. If all that answered have reported, ends the collection, and returns the
+    /// members that are down for all of them. After that, second opinions may be [wanted](Self::wants).
+    pub(crate) fn decide(&mut self, members: &Membership) -> Option<Vec<Ix>> {
+        let Self::Collecting { answered, reports } = self else { return None };
+        planted!(DownReportsIgnored => return None);
+        if !answered.iter().all(|contact| reports.contains_key(contact)) {
+            return None;
+        }
+        reports.retain(|contact, _| answered.contains(contact));
+        let (contact, entries) = reports.pop_first()?;
+        if reports.is_empty() {
+            *self = Self::Unconfirmed { contact, entries, confirmed: Vec::new() };
+            return Some(Vec::new());
+        }
+        let is_unanimous = |entry: &&DownEntry| {
+            entry.is_down && reports.values().all(|report| report.get(&entry.id) == Some(entry))
+        };
+        let down = entries.values().filter(is_unanimous);
+        let down = down.filter_map(|entry| resolve_exactly(&entry.id, entry.epoch, members)).collect();
+        *self = Self::Closed;
+        Some(down)
     }
 
     /// The members that have got their second opinion since the last call.
     pub(crate) fn take_confirmed(&mut self, members: &Membership) -> Vec<Ix> {
         let Self::Unconfirmed { confirmed, .. } = self else { return Vec::new() };
-        let resolve =
-            |(id, epoch)| resolve(&id, epoch, members).filter(|ix| members.peer(*ix).note.epoch() == epoch);
-        confirmed.drain(..).filter_map(resolve).collect()
-    }
-
-    /// This member has joined, after comparing its view with the contacts in `synced`.
-    pub(crate) fn tally(
-        &mut self,
-        members: &Membership,
-        synced: &BTreeSet<MemberId>,
-        is_own_contact: impl Fn(&MemberId) -> bool,
-        now: Wall,
-    ) -> Tally {
-        let Self::Collecting(mut reports) = core::mem::replace(self, Self::Closed) else {
-            return Tally::default();
-        };
-        planted!(DownReportsIgnored => return Tally::default());
-        let params = members.params();
-        if reports.is_empty() {
-            // No contact had joined: all may have restarted together, with the same outdated disks.
-            // The last note of a member that was down everywhere is older than the answer time, but may be newer than the disk's.
-            let epoch = now.0.saturating_sub(params.answer_time.as_millis() as u64);
-            let is_old = |ix: &Ix| members.is_live(*ix) && members.peer(*ix).note.epoch() <= epoch;
-            let old = members.iter().map(|(_, ix)| ix).filter(is_old);
-            let doubted = old.map(|ix| (ix, Doubt { epoch, lasts: params.detection }));
-            return Tally { down: Vec::new(), doubted: doubted.collect() };
-        }
-        let is_complete = synced.iter().all(|contact| reports.contains_key(contact));
-        // A seed is no longer a contact when its link has ended.
-        let is_own_contact = |contact: &MemberId| synced.contains(contact) || is_own_contact(contact);
-        if reports.keys().any(is_own_contact) {
-            reports.retain(|contact, _| is_own_contact(contact));
-        }
-        let mut votes: BTreeMap<Ix, Vec<&DownEntry>> = BTreeMap::new();
-        for entry in reports.values().flat_map(BTreeMap::values) {
-            if let Some(ix) = resolve(&entry.id, entry.epoch, members) {
-                votes.entry(ix).or_default().push(entry);
-            }
-        }
-        let mut tally = Tally::default();
-        for (ix, votes) in votes {
-            // A minority may lie. It only gets the time in which missing accusations are signed again (R6).
-            let lasts = if votes.len() * 2 > reports.len() { params.detection } else { params.answer_time };
-            // This member passes the epoch on in its own reports, so a Byzantine contact must not set it out of reach.
-            let held = members.peer(ix).note.epoch();
-            let epoch = votes.iter().map(|vote| vote.epoch).fold(held.max(now.0), u64::min);
-            tally.doubted.insert(ix, Doubt { epoch, lasts });
-            let is_down = |vote: &&DownEntry| vote.is_down && vote.epoch == held;
-            if is_complete && votes.len() >= reports.len().max(2) && votes.iter().all(is_down) {
-                tally.down.push(ix);
-            }
-        }
-        if is_complete
-            && reports.len() == 1
-            && let Some((contact, entries)) = reports.pop_first()
-        {
-            *self = Self::Unconfirmed { contact, entries, confirmed: Vec::new() };
-        }
-        tally
+        confirmed.drain(..).filter_map(|(id, epoch)| resolve_exactly(&id, epoch, members)).collect()
     }
 
     /// No member is in doubt any more.
     pub(crate) fn close(&mut self) {
         *self = Self::Closed;
     }
+}
+
+/// The member with this id, if it is live here with a note of this epoch.
+fn resolve_exactly(id: &IdPrefix, epoch: u64, members: &Membership) -> Option<Ix> {
+    resolve(id, epoch, members).filter(|ix| members.peer(*ix).note.epoch() == epoch)
 }
 
 /// The member with this id, if it is live here with a note that is not newer than `epoch`.
@@ -189,45 +212,66 @@ mod tests {
         down.iter().map(|member| DownEntry { id: id(*member).prefix(), epoch: 1, is_down: true }).collect()
     }
 
+    /// These own contacts have answered, and the first ones have sent these reports.
+    fn collected(answered: &[u8], pages: &[&[DownEntry]]) -> DownReports {
+        let mut reports = DownReports::new();
+        answered.iter().for_each(|contact| reports.on_own_contact(id(*contact)));
+        answered.iter().zip(pages).for_each(|(contact, page)| reports.on_page(id(*contact), false, page));
+        reports
+    }
+
+    fn doubts(reports: &DownReports, members: &Membership, is_restart: bool) -> BTreeMap<Ix, Doubt> {
+        reports.doubts(members, Join { synced: &[1, 2, 3].map(id).into(), is_restart, now: Wall(50_000) })
+    }
+
     #[test]
     fn r16_all_contacts_put_a_member_down_and_fewer_in_doubt() {
-        let (members, mut reports) = (world(&network(RINGS)), DownReports::new());
-        for (contact, down) in [(1, &[4, 5, 6][..]), (2, &[4, 5]), (3, &[4]), (5, &[])] {
-            reports.on_page(id(contact), true, &page(down));
-        }
+        let members = world(&network(RINGS));
+        let mut reports = collected(&[1, 2, 3], &[&page(&[4, 5, 6]), &page(&[4, 5]), &page(&[4])]);
+        reports.on_page(id(5), true, &[]);
         reports.on_page(id(6), false, &[]);
-        let tally = reports.tally(&members, &BTreeSet::new(), |contact| *contact != id(5), Wall(0));
-        assert_eq!(tally.down, [ix(&members, 4)]);
+        let doubts = doubts(&reports, &members, false);
         let (long, short) = (members.params().detection, members.params().answer_time);
-        assert_eq!([4, 5, 6].map(|at| tally.doubted[&ix(&members, at)].lasts), [long, long, short]);
+        assert_eq!([4, 5, 6].map(|at| doubts[&ix(&members, at)].lasts), [long, long, short]);
+        assert_eq!(reports.decide(&members), Some([ix(&members, 4)].into()));
     }
 
     #[test]
     fn r16_no_member_is_put_down_without_the_report_of_every_contact() {
         let members = world(&network(RINGS));
-        for reporters in [&[1][..], &[1, 2]] {
-            let mut reports = DownReports::new();
-            reporters.iter().for_each(|contact| reports.on_page(id(*contact), true, &page(&[4])));
-            let tally = reports.tally(&members, &[1, 2, 3].map(id).into(), |_| true, Wall(0));
-            assert!(tally.down.is_empty() && tally.doubted.contains_key(&ix(&members, 4)));
-            reports.on_page(id(5), false, &page(&[4]));
+        for (answered, reporters) in [(&[1, 2, 3][..], 1), (&[1, 2, 3], 2), (&[], 0)] {
+            let mut reports = collected(answered, &[&page(&[4])[..]; 2][..reporters]);
+            [5, 6].into_iter().for_each(|referred| reports.on_page(id(referred), true, &page(&[4])));
+            assert!(doubts(&reports, &members, false).contains_key(&ix(&members, 4)));
+            assert_eq!(reports.decide(&members), None);
             assert!(reports.take_confirmed(&members).is_empty(), "a second opinion replaces no contact");
         }
     }
 
     #[test]
-    fn r16_a_reported_epoch_cannot_outrank_notes_signed_after_the_join() {
-        let (members, mut reports) = (world(&network(RINGS)), DownReports::new());
-        reports.on_page(id(1), true, &[DownEntry { id: id(4).prefix(), epoch: u64::MAX, is_down: false }]);
-        let tally = reports.tally(&members, &[id(1)].into(), |_| true, Wall(5_000));
-        assert_eq!(tally.doubted[&ix(&members, 4)].epoch, 5_000);
+    fn r16_a_contact_can_neither_lower_a_reported_epoch_nor_set_it_out_of_reach() {
+        let members = world(&network(RINGS));
+        let entry = |epoch| [DownEntry { id: id(4).prefix(), epoch, is_down: false }];
+        for (lie, epoch) in [(u64::MAX, 50_000), (1, 9_000)] {
+            let reports = collected(&[1, 2], &[&entry(9_000), &entry(lie)]);
+            assert_eq!(doubts(&reports, &members, false)[&ix(&members, 4)].epoch, epoch);
+        }
+    }
+
+    #[test]
+    fn r16_a_minority_of_contacts_does_not_decide_whether_all_restarted_together() {
+        let members = world(&network(RINGS));
+        for (reporters, is_restart, is_doubted) in [(1, true, true), (2, true, false), (1, false, false)] {
+            let reports = collected(&[1, 2, 3], &[&[][..]; 2][..reporters]);
+            assert_eq!(doubts(&reports, &members, is_restart).contains_key(&ix(&members, 4)), is_doubted);
+        }
     }
 
     #[test]
     fn r16_one_contact_needs_a_second_opinion() {
-        let (members, mut reports) = (world(&network(RINGS)), DownReports::new());
-        reports.on_page(id(1), true, &page(&[4, 5]));
-        assert!(reports.tally(&members, &[id(1)].into(), |_| true, Wall(0)).down.is_empty());
+        let members = world(&network(RINGS));
+        let mut reports = collected(&[1], &[&page(&[4, 5])]);
+        assert_eq!(reports.decide(&members), Some(Vec::new()));
         reports.on_page(id(1), true, &page(&[4, 5]));
         assert!(reports.take_confirmed(&members).is_empty());
         reports.on_page(id(2), false, &page(&[3, 4]));

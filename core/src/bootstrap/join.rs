@@ -7,17 +7,19 @@
 //! of. This helps if its disk knows only members that have left since, or if its seed crashes during the first
 //! exchange. Substitutes count like members that others named: the join stays unconfirmed.
 
-use super::{Bootstrap, Known};
+use super::{Bootstrap, DIAL_DELTAS, Known};
 use crate::{
     dissemination::{Requests, Sync},
     id::MemberId,
     intake::Inboxes,
+    join_burst::BURST_DELTAS_MAX,
     links::Links,
     membership::Membership,
     seed::Rng,
     time::Mono,
 };
 use alloc::vec::Vec;
+use core::time::Duration;
 
 /// The state of the exchange of records with contacts.
 #[derive(Debug)]
@@ -69,9 +71,13 @@ impl Bootstrap {
         let is_settled = !is_enough && self.is_settled(exchange, now);
         let is_alone = self.synced.is_empty() && self.others == Some(0) && is_settled;
         let is_confirmed = is_enough || is_alone;
-        // While many members become known at once, the view is incomplete.
-        let is_quiet = self.burst.ends(exchange.members.delta()) <= now;
-        if !(is_quiet && (is_confirmed || is_settled && !self.is_alone())) {
+        if !(is_confirmed || is_settled && !self.is_alone()) {
+            return None;
+        }
+        // While many members become known at once, the view is incomplete. But a peer can announce one burst after another.
+        let delta = exchange.members.delta();
+        let limit = *self.ready.get_or_insert(now) + delta * BURST_DELTAS_MAX;
+        if now < self.burst.ends(delta).min(limit) {
             return None;
         }
         match (is_alone, is_confirmed) {
@@ -121,11 +127,23 @@ impl Bootstrap {
         let delta = exchange.members.delta();
         let was_tried = |member: &MemberId, known: &Known| {
             known.was_tried
-                || known.asked.is_some_and(|asked| now.since(asked) >= delta * 4)
+                || known.asked.is_some_and(|asked| now.since(asked) >= delta * DIAL_DELTAS)
                 || self.synced.contains(member)
         };
         self.seeds.is_settled(waits_for, delta, now)
             && self.known.iter().all(|(member, known)| was_tried(member, known) && !waits_for(member))
+    }
+
+    /// Whether this member has joined, and each of its own contacts has answered its dial or has had the time to.
+    pub(crate) fn has_tried_all(&self, links: &Links, delta: Duration, now: Mono) -> bool {
+        let Some(joined) = self.joined else { return false };
+        let was_tried = |(member, known): (&MemberId, &Known)| {
+            known.was_tried
+                || links.contains(member)
+                || known.asked.is_none_or(|asked| now.since(asked) >= delta * DIAL_DELTAS)
+        };
+        now.since(joined) >= delta * DIAL_DELTAS
+            || self.seeds.is_settled(|_| false, delta, now) && self.known.iter().all(was_tried)
     }
 
     /// The contacts with a link.

@@ -11,7 +11,7 @@ mod referred;
 mod remembered;
 mod seeds;
 
-pub(crate) use down_reports::{DownReports, send_down_report};
+pub(crate) use down_reports::{DownReports, Join, send_down_report};
 pub(crate) use heal::Heal;
 pub(crate) use join::{ContactStep, Exchange, Joined};
 pub(crate) use remembered::Remembered;
@@ -24,11 +24,14 @@ use crate::{
     membership::{Ix, Membership, shared::Snapshot},
     params::Params,
     seed::Rng,
-    time::Mono,
+    time::{Mono, Wall},
 };
 use alloc::collections::{BTreeMap, BTreeSet};
 use referred::Referred;
 use seeds::Seeds;
+
+/// A silent contact is waited for this many Δ: one for each message of a dial.
+const DIAL_DELTAS: u32 = 4;
 
 /// The contacts of this member, and whether it has joined.
 #[derive(Debug)]
@@ -47,6 +50,10 @@ pub(crate) struct Bootstrap {
     burst: JoinBurst,
     /// When the last comparison with a contact began.
     sync_begun: Mono,
+    /// When only that burst first kept this member from joining.
+    ready: Option<Mono>,
+    /// Whether an earlier run knew other members.
+    is_restart: bool,
     /// When this member joined.
     joined: Option<Mono>,
     /// Whether the view was compared with enough contacts, by this run or by the one that saved it.
@@ -101,6 +108,8 @@ impl Bootstrap {
             synced: BTreeSet::new(),
             burst: JoinBurst::default(),
             sync_begun: now,
+            ready: None,
+            is_restart: false,
             joined: None,
             is_confirmed: false,
             others: seeds.others,
@@ -119,6 +128,7 @@ impl Bootstrap {
             self.others = is_confirmed.then_some(others as u32);
         }
         self.is_confirmed = is_confirmed;
+        self.is_restart = others > 0;
 
         self.next_draw = self.next_draw + members.delta() * 2;
         if is_confirmed {
@@ -190,7 +200,7 @@ impl Bootstrap {
 
     /// Whether this member knows the contact by itself. That counts even if others name it too. Otherwise a contact
     /// could name all others, none of them would count, and a newcomer would never join.
-    pub(crate) fn is_own_contact(&self, member: &MemberId) -> bool {
+    fn is_own_contact(&self, member: &MemberId) -> bool {
         self.known.contains_key(member) || self.seeds.contains(member)
     }
 
@@ -198,9 +208,9 @@ impl Bootstrap {
         self.is_own_contact(member) || self.referred.contains(member)
     }
 
-    /// The own contacts whose whole view was compared with this one.
-    pub(crate) fn synced(&self) -> &BTreeSet<MemberId> {
-        &self.synced
+    /// What [`DownReports`] needs to know about the join.
+    pub(crate) fn join_at(&self, now: Wall) -> Join<'_> {
+        Join { synced: &self.synced, is_restart: self.is_restart, now }
     }
 
     /// Whether it is a contact from the view of an earlier run.

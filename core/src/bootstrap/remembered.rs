@@ -15,7 +15,7 @@ use crate::{
     id::MemberId,
     links::Outbox,
     membership::{Ix, Membership},
-    time::{Mono, Wall},
+    time::{Mono, Now, Wall},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -34,6 +34,7 @@ pub(crate) struct Remembered {
     presumed: BTreeMap<MemberId, Presumption>,
     next_review: Mono,
     /// The date of the oldest note of a live member when this one joined. Its contacts may know nothing of earlier crashes.
+    /// Not after the join: Byzantine members can date their notes in the future.
     horizon: Wall,
     /// The doubtful members about which something has changed in this turn.
     changed: BTreeSet<MemberId>,
@@ -102,8 +103,10 @@ impl Remembered {
         reported: &BTreeMap<Ix, Doubt>,
         me: Ix,
         members: &mut Membership,
-        now: Mono,
+        now: Now,
     ) {
+        self.horizon = now.wall;
+        let now = now.mono;
         let accused = members.accused().map(|ix| (ix, members.peer(ix).note.epoch(), now));
         let reported = reported.iter().map(|(ix, doubt)| (*ix, doubt.epoch, now + doubt.lasts));
         let presumption =
@@ -156,7 +159,8 @@ impl Remembered {
                 self.doubtful = Some(self.changed.clone());
                 self.find_alive(is_alone(), members, out);
                 let live = members.iter().filter(|(id, ix)| members.is_live(*ix) && !self.is_unannounced(id));
-                self.horizon = Wall(live.map(|(_, ix)| members.peer(ix).note.epoch()).min().unwrap_or(0));
+                let oldest = live.map(|(_, ix)| members.peer(ix).note.epoch()).min().unwrap_or(0);
+                self.horizon = self.horizon.min(Wall(oldest));
             }
             return;
         };

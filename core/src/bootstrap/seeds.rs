@@ -1,5 +1,6 @@
 //! Seeds: addresses that the driver got from the CA or the operator (R16).
 
+use super::DIAL_DELTAS;
 use crate::{
     api::config,
     id::MemberId,
@@ -158,7 +159,8 @@ impl Seeds {
             State::Up(member) => !waits_for(member),
             State::Idle => seed.was_tried,
             State::Dialing => {
-                now.since(seed.dialed) >= delta * 4 || seed.was_tried && seed.wait >= DIAL_WAIT_MAX / 8
+                now.since(seed.dialed) >= delta * DIAL_DELTAS
+                    || seed.was_tried && seed.wait >= DIAL_WAIT_MAX / 8
             }
         })
     }

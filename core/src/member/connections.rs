@@ -38,6 +38,9 @@ impl Member {
         self.out.link_up(member);
         self.handshakes.on_link_up(member);
         self.remembered.on_change(member);
+        if self.bootstrap.is_known(&member) {
+            self.down_reports.on_own_contact(member);
+        }
 
         self.sync.on_link_up(member, now.mono);
         self.detector.on_links_changed();
@@ -157,6 +160,7 @@ impl Member {
 
     pub(super) fn on_seed_up(&mut self, seed: u16, member: MemberId, now: Mono) {
         if self.bootstrap.on_seed_up(seed, member, now) && self.links.contains(&member) {
+            self.down_reports.on_own_contact(member);
             self.links.adopt(&member, now);
             self.bootstrap.on_sync(now);
             self.start_sync(member, now);

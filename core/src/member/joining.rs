@@ -71,20 +71,12 @@ impl Member {
     }
 
     fn on_joined(&mut self, joined: Joined, now: Mono) {
-        let is_own_contact = |id: &MemberId| self.bootstrap.is_own_contact(id);
-        let tally =
-            self.down_reports.tally(&self.membership, self.bootstrap.synced(), is_own_contact, self.now.wall);
-        self.adopt_down(tally.down, now);
-        self.remembered.presume(&tally.doubted, self.my_ix, &mut self.membership, now);
-        self.membership.end_joining(now);
-        if !tally.doubted.is_empty() {
-            self.links
-                .peers()
-                .copied()
-                .collect::<Vec<_>>()
-                .into_iter()
-                .for_each(|peer| self.ask_for_down(peer));
+        let doubts = self.down_reports.doubts(&self.membership, self.bootstrap.join_at(self.now.wall));
+        if !doubts.is_empty() {
+            self.decide_reports(now);
         }
+        self.remembered.presume(&doubts, self.my_ix, &mut self.membership, self.now);
+        self.membership.end_joining(now);
         // If this member crashes soon, it must still know its contacts.
         self.persistence.save_soon(now);
         self.out.notify(Notification::Joined { unconfirmed: !joined.is_confirmed });
@@ -121,9 +113,22 @@ impl Member {
     /// R16: settles the state of members that were presumed dead when this one joined.
     pub(super) fn review_presumed(&mut self, now: Mono) {
         if self.remembered.is_review_due(now) {
+            self.decide_reports(now);
             let confirmed = self.down_reports.take_confirmed(&self.membership);
             self.adopt_down(confirmed, now);
             self.remembered.review(self.my_ix, &mut self.membership, now);
+        }
+    }
+
+    /// R16: puts members down that all contacts report, once no correct contact can be missing.
+    fn decide_reports(&mut self, now: Mono) {
+        if self.bootstrap.has_tried_all(&self.links, self.membership.delta(), now)
+            && let Some(down) = self.down_reports.decide(&self.membership)
+        {
+            self.adopt_down(down, now);
+            for peer in self.links.peers().copied().collect::<Vec<_>>() {
+                self.ask_for_down(peer);
+            }
         }
     }
 
@@ -157,6 +162,10 @@ impl Member {
         for contact in self.bootstrap.linked_contacts(&self.links) {
             if !self.links.contains(&contact) {
                 continue;
+            }
+            // A member may have had a link before it was drawn as a contact.
+            if self.bootstrap.is_known(&contact) {
+                self.down_reports.on_own_contact(contact);
             }
             match self.bootstrap.poll_contact(&contact, exchange!(self), now) {
                 Some(ContactStep::Compare) => self.start_sync(contact, now),

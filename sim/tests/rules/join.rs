@@ -13,10 +13,10 @@ use ifrit_core::{
 };
 use ifrit_sim::{
     Setup, World,
-    wire::{Bundle, down, read_records, redirect, want},
+    wire::{Bundle, announce, down, read_records, redirect, want},
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 #[test]
 fn r16_a_hundred_join_through_one() {
@@ -545,4 +545,72 @@ fn r16_false_reports_remove_no_member_while_the_correct_contact_sends_none() {
         assert_eq!((0..all).find(is_down), None);
     }
     world.converge_within(s(60));
+}
+
+/// A correct contact that is too busy to compare views, so that the newcomer closes its link.
+#[derive(Debug)]
+struct NoComparison;
+
+impl Interceptor for NoComparison {
+    fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+        !matches!(message, Message::Frame(_, [FRAME_WALK_TELL, ..]))
+    }
+}
+
+#[test]
+fn r16_false_reports_remove_no_member_while_the_correct_contact_is_busy_or_slow() {
+    let removed = [(2, false), (8, true)].map(|(attackers, is_slow)| {
+        let all = 120;
+        let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
+        let named: Vec<_> =
+            (1..all).map(|node| (world.id(node), world.sees(0, node).unwrap().epoch)).collect();
+        (0..attackers).for_each(|node| world.corrupt(node, Box::new(FalseReporter(down(&named)))));
+        if is_slow {
+            world.pause(attackers, s(1));
+        } else {
+            world.corrupt(attackers, Box::new(NoComparison));
+        }
+        world.set_seeds(all, (0..=attackers).collect());
+        world.start(all);
+        let is_down =
+            |world: &World, node| world.sees(all, node).is_some_and(|seen| seen.state == State::Down);
+        let removed = (0..200).any(|_| {
+            world.run_for(s(1) / 20);
+            (0..all).any(|node| is_down(&world, node))
+        });
+        assert!(world.member(all).view().joined());
+        removed
+    });
+    assert_eq!(removed, [false; 2]);
+}
+
+/// Announces unknown members in bursts. Each pause is just long enough to end a burst.
+#[derive(Debug)]
+struct Bursts {
+    to: MemberId,
+    delta: Duration,
+    sent: u8,
+}
+
+impl Interceptor for Bursts {
+    fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
+        self.sent = (self.sent + 1) % 32;
+        ctx.send_frame(self.to, Lane::Records, announce(&[MemberId([self.sent; 32])], 1));
+        let pause = if self.sent == 0 { self.delta / 8 + Duration::from_millis(1) } else { self.delta / 16 };
+        ctx.wake_at(ctx.now.mono + pause);
+    }
+}
+
+#[test]
+fn r16_endless_bursts_of_announcements_delay_a_join_by_four_delta_at_most() {
+    let all = 40;
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
+    let delta = world.params().delta;
+    world.corrupt(0, Box::new(Bursts { to: world.id(all), delta, sent: 0 }));
+    // The others respond after the first burst has begun.
+    (1..10).for_each(|contact| world.pause(contact, delta / 4));
+    world.set_seeds(all, (0..10).collect());
+    world.start(all);
+    world.run_for(delta * 6);
+    assert!(world.member(all).view().joined());
 }
