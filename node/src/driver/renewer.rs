@@ -58,6 +58,8 @@ struct MemberStatus {
     live: usize,
     /// Whether it has joined, and this is confirmed.
     is_settled: bool,
+    /// How long its join may still wait for silent contacts, if another contact has answered.
+    joins_within: Option<Duration>,
 }
 
 /// Calls the CA, one request at a time.
@@ -130,7 +132,9 @@ impl CertificateRenewer {
             shown.into_iter().for_each(|shown| self.update_identity(view.root(), shown));
             let addr = view.member(&view.me()).and_then(|me| me.addrs.first().copied());
             let is_settled = view.joined() && !view.unconfirmed();
-            self.poll(tasks, now, MemberStatus { addr, live: view.live(), is_settled });
+            let has_answer = !view.joined() && node.counters().links > 0;
+            let joins_within = has_answer.then(|| view.params().delta * 4);
+            self.poll(tasks, now, MemberStatus { addr, live: view.live(), is_settled, joins_within });
         }
     }
 
@@ -203,9 +207,14 @@ impl CertificateRenewer {
             return tasks.blocking(ask, |answer| TaskResult::CaAnswered(CaAnswer::Certificate(answer)));
         }
         self.check_at = now.mono + self.next_check(now);
-        if self.call_at <= now.mono && std::mem::take(&mut self.is_new) && status.is_settled {
-            // Many members may have started at the same time.
-            self.call_at = now.mono + spread(usual_wait(status.live).min(FIRST_CALL / 2), &mut self.rng);
+        if self.call_at <= now.mono && std::mem::take(&mut self.is_new) {
+            if status.is_settled {
+                // Many members may have started at the same time.
+                self.call_at = now.mono + spread(usual_wait(status.live).min(FIRST_CALL / 2), &mut self.rng);
+            } else if let Some(wait) = status.joins_within {
+                // New contacts would replace those that answer, and restart the wait for silent ones.
+                self.call_at = now.mono + wait;
+            }
         }
         if self.call_at <= now.mono {
             self.is_asking = true;
@@ -440,7 +449,7 @@ mod tests {
     }
 
     fn settled(live: usize) -> MemberStatus {
-        MemberStatus { addr: None, live, is_settled: true }
+        MemberStatus { addr: None, live, is_settled: true, joins_within: None }
     }
 
     /// Lets time pass in steps until something was asked; what came of it, and when.
@@ -559,6 +568,14 @@ mod tests {
         assert!(renewer.has_left());
         renewer.poll(&tasks, at(HOUR), settled(1));
         assert_eq!(done.len(), 2);
+    }
+
+    #[test]
+    fn a_join_in_progress_postpones_only_the_first_call() {
+        let wait = Duration::from_secs(4);
+        let calls = calls(MemberStatus { is_settled: false, joins_within: Some(wait), ..settled(1) }, 2);
+        assert!((SEEK_FIRST + wait..=SEEK_FIRST * 3 + wait).contains(&calls[0]), "{calls:?}");
+        assert!(calls[1] - calls[0] <= SEEK_WAIT_MIN * 3 / 2, "{calls:?}");
     }
 
     #[test]
