@@ -168,7 +168,8 @@ pub const OVERLOAD_LAG: Duration = Duration::from_millis(150);
 pub const OVERLOAD_MEMORY: Duration = Duration::from_secs(3);
 /// Handshakes of outsiders in one batch. Newcomers that are admitted together can share their announcements.
 pub const OVERLOAD_BATCH: u32 = 32;
-/// Of those, from one host: half, so that a single host cannot starve the others. Two hosts can.
+/// Of those, from one IPv4 address or IPv6 /64: half. So it cannot starve others, but two of them can, and hosts that share it
+/// can starve each other.
 pub const OVERLOAD_BATCH_PER_HOST: u32 = OVERLOAD_BATCH / 2;
 /// The time from the start of one batch to the next.
 pub const OVERLOAD_BATCH_PERIOD: Duration = Duration::from_secs(2);
@@ -178,12 +179,12 @@ pub const RETRY_TOKEN_LIFETIME: Duration = Duration::from_secs(15);
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Dials in progress. More would overflow the receive buffers when a whole cluster starts.
 pub const DIALS_MAX: usize = 4;
-/// A dial without any response no longer counts towards [`DIALS_MAX`] after this time, so that dead addresses
-/// do not delay others.
+/// A pending dial no longer counts towards [`DIALS_MAX`] after this time, so that dead addresses and peers that stall
+/// their handshake do not delay others.
 pub const DIAL_PATIENCE: Duration = Duration::from_secs(1);
 /// The same for a seed. A newcomer waits only 4Δ for all its contacts (R16), so dead ones must not keep the others queued.
 pub const SEED_DIAL_PATIENCE: Duration = Duration::from_millis(50);
-/// Dials, including those without any response.
+/// Dials, including those that no longer count towards [`DIALS_MAX`].
 pub const DIALS_SILENT_MAX: usize = 64;
 /// How often a dial knocks at an address to which the last dial failed. If a tenth of all packets is lost, one
 /// of 150 such dials does not reach a member that is there.

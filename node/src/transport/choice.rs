@@ -239,9 +239,7 @@ impl Links {
             Stage::Handshake | Stage::Unconfirmed if at >= link.started + HANDSHAKE_TIMEOUT => {
                 self.lose(slot, at, CloseReason::Timeout);
             }
-            Stage::Handshake if at >= link.in_flight_until() && link.heard_nothing() => {
-                self.release(slot);
-            }
+            Stage::Handshake | Stage::Unconfirmed if at >= link.in_flight_until() => self.release(slot),
             Stage::Spare { until } if until <= at => self.decide(slot, at),
             _ => {}
         }

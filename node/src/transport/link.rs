@@ -143,7 +143,7 @@ impl Link {
         self.conn.poll_timeout().into_iter().chain(own).min()
     }
 
-    /// When a dial without any response stops counting towards the limit on dials in progress.
+    /// When a pending dial stops counting towards the limit on dials in progress.
     pub(super) fn in_flight_until(&self) -> Instant {
         self.started + if self.seeds.is_empty() { DIAL_PATIENCE } else { SEED_DIAL_PATIENCE }
     }
@@ -151,18 +151,12 @@ impl Link {
     /// When the current stage times out.
     pub(super) fn own_deadline(&self) -> Option<Instant> {
         match self.stage {
-            Stage::Handshake | Stage::Unconfirmed if self.in_flight && self.heard_nothing() => {
-                Some(self.in_flight_until())
-            }
+            Stage::Handshake | Stage::Unconfirmed if self.in_flight => Some(self.in_flight_until()),
             Stage::Handshake | Stage::Unconfirmed => Some(self.started + HANDSHAKE_TIMEOUT),
             Stage::Spare { until } => Some(until),
             Stage::Up => self.keep_alive,
             Stage::Lost | Stage::Closed => None,
         }
-    }
-
-    pub(super) fn heard_nothing(&self) -> bool {
-        self.conn.stats().udp_rx.datagrams == 0
     }
 
     /// The next batch of datagrams.

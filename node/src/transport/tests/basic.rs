@@ -306,6 +306,22 @@ fn dead_contacts_do_not_delay_the_dial_of_a_live_one() {
 }
 
 #[test]
+fn stalled_handshakes_do_not_block_the_dial_queue() {
+    let last = DIALS_MAX as u8 + 2;
+    let mut world = World::new(last);
+    for staller in 2..last {
+        // Its only response is a Retry.
+        world.end(staller).links.on_lag(Duration::from_secs(1), ifrit_core::time::Mono(0));
+        world.dial(1, staller);
+    }
+    world.dial(1, last);
+    world.until(|world| (2..last).all(|staller| world.end(staller).links.counters.retries == 1));
+    world.deaf.extend(2..last);
+    world.until(|world| world.linked(1, last));
+    assert!(world.now.since(ifrit_core::time::Mono(0)) <= crate::limits::DIAL_PATIENCE + RTT * 4);
+}
+
+#[test]
 fn a_silent_link_ends_by_itself() {
     let mut world = World::pair();
     world.black.insert(2);
