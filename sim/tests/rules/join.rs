@@ -603,14 +603,16 @@ impl Interceptor for Bursts {
 
 #[test]
 fn r16_endless_bursts_of_announcements_delay_a_join_by_four_delta_at_most() {
-    let all = 40;
-    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
-    let delta = world.params().delta;
-    world.corrupt(0, Box::new(Bursts { to: world.id(all), delta, sent: 0 }));
-    // The others respond after the first burst has begun.
-    (1..10).for_each(|contact| world.pause(contact, delta / 4));
-    world.set_seeds(all, (0..10).collect());
-    world.start(all);
-    world.run_for(delta * 6);
-    assert!(world.member(all).view().joined());
+    for seed in 1..6 {
+        let all = 40;
+        let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, seed).rings(5) });
+        let delta = world.params().delta;
+        world.corrupt(0, Box::new(Bursts { to: world.id(all), delta, sent: 0 }));
+        // The others respond after the first burst has begun.
+        (1..10).for_each(|contact| world.pause(contact, delta / 4));
+        world.set_seeds(all, (0..10).collect());
+        world.start(all);
+        world.run_for(delta * 5);
+        assert!(world.member(all).view().joined(), "seed {seed}");
+    }
 }
