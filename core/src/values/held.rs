@@ -107,3 +107,27 @@ impl Held {
         walk::compare(&self.tree, &self.ids, tell)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        crypto::P256Signer,
+        membership::fixture::{RINGS, id, network},
+    };
+    use core::time::Duration;
+
+    #[test]
+    fn r21_rate_limit_outlives_the_set_of_an_expired_member() {
+        let mut signer = P256Signer::from_scalar(&[5; 32]).expect("a key");
+        let set =
+            ValueSet::sign(&network(RINGS), &id(1), 1, None, [("k", &b"v"[..])].into_iter(), &mut signer);
+        let (mut held, limit) = (Held::default(), RateLimit::every(10, Duration::from_secs(1)));
+        held.put(id(1), set.expect("small"), 10, limit, Mono(0));
+        assert!(held.remove(&id(1)));
+        held.sweep(Mono(0));
+        assert!(held.is_spent(&id(1), limit, Mono(0)));
+        held.sweep(Mono(0) + Duration::from_secs(10));
+        assert!(held.spent.is_empty(), "a full bucket is kept");
+    }
+}
