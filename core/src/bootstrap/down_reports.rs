@@ -67,6 +67,10 @@ impl DownReports {
         }
     }
 
+    pub(crate) fn is_collecting(&self) -> bool {
+        matches!(self, Self::Collecting { .. })
+    }
+
     /// Whether a peer's report is wanted now.
     pub(crate) fn wants(&self, peer: &MemberId, is_contact: bool) -> bool {
         match self {
@@ -123,7 +127,7 @@ impl DownReports {
         // Contacts without a report have not joined: all may have restarted together, with the same outdated disks. A
         // minority of Byzantine contacts must not decide that, by sending a report or by withholding one.
         let silent = join.synced.iter().filter(|contact| !reports.contains_key(contact)).count();
-        if reports.is_empty() || join.is_restart && silent > 0 && silent * 2 >= join.synced.len() {
+        if reports.is_empty() || join.is_restart && silent * 2 > join.synced.len() {
             // The last note of a member that was down everywhere is older than the answer time, but may be newer than the disk's.
             let epoch = join.now.0.saturating_sub(params.answer_time.as_millis() as u64);
             let is_old = |ix: &Ix| members.is_live(*ix) && members.peer(*ix).note.epoch() <= epoch;

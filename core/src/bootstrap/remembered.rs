@@ -105,7 +105,10 @@ impl Remembered {
         members: &mut Membership,
         now: Now,
     ) {
-        self.horizon = now.wall;
+        // A shared view is complete, so it needs no horizon.
+        if self.doubtful.is_none() {
+            self.horizon = now.wall;
+        }
         let now = now.mono;
         let accused = members.accused().map(|ix| (ix, members.peer(ix).note.epoch(), now));
         let reported = reported.iter().map(|(ix, doubt)| (*ix, doubt.epoch, now + doubt.lasts));

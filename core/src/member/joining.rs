@@ -122,13 +122,17 @@ impl Member {
 
     /// R16: puts members down that all contacts report, once no correct contact can be missing.
     fn decide_reports(&mut self, now: Mono) {
+        if !self.down_reports.is_collecting() {
+            return;
+        }
         if self.bootstrap.has_tried_all(&self.links, self.membership.delta(), now)
             && let Some(down) = self.down_reports.decide(&self.membership)
         {
             self.adopt_down(down, now);
-            for peer in self.links.peers().copied().collect::<Vec<_>>() {
-                self.ask_for_down(peer);
-            }
+        }
+        // For second opinions, and for the reports of contacts that were joining or busy.
+        for peer in self.links.peers().copied().collect::<Vec<_>>() {
+            self.ask_for_down(peer);
         }
     }
 

@@ -616,3 +616,27 @@ fn r16_endless_bursts_of_announcements_delay_a_join_by_four_delta_at_most() {
         assert!(world.member(all).view().joined(), "seed {seed}");
     }
 }
+
+/// A contact that ignores requests for its report until this time, as if it were joining itself.
+#[derive(Debug)]
+struct LateReport(Mono);
+
+impl Interceptor for LateReport {
+    fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
+        ctx.now.mono >= self.0 || NoReport.on_send(ctx, to, message)
+    }
+}
+
+#[test]
+fn r16_a_missing_down_report_is_requested_again() {
+    let (live, all) = (10, 120);
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
+    (live..all).for_each(|node| world.crash(node));
+    world.converge_within(s(120));
+    world.run_for(s(30));
+    world.corrupt(2, Box::new(LateReport(world.now() + s(1) / 2)));
+    world.set_seeds(all, vec![0, 1, 2]);
+    world.start(all);
+    world.run_for(s(2));
+    assert!((live..all).all(|dead| world.sees(all, dead).unwrap().state == State::Down));
+}
