@@ -159,8 +159,9 @@ fn overload_forces_a_retry_and_its_token_is_accepted_once() {
     world.dial(2, 1);
     let mut initial = None;
     world.until(|world| {
-        let to_victim = world.wire.values().find(|(_, to, _)| *to == addr(1));
-        initial = to_victim.map(|(.., bytes)| bytes.clone()).or(initial.take());
+        if let Some((.., bytes)) = world.wire.values().find(|(_, to, _)| *to == addr(1)) {
+            initial = Some(bytes.clone());
+        }
         world.end(1).links.handshakes.open() == 1
     });
     assert_eq!(world.end(1).links.counters.retries, 1);
