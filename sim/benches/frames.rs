@@ -15,6 +15,8 @@
 //! | nothing newer of 256 | 2055 | 5 | 2 | 0.002 |
 //! | question of a walk, 16 nodes | 258 | 24 | 64 | 0.095 |
 //! | question of a walk, 32 nodes | 492 | 10 | 16 | 0.020 |
+//! | request for the down report | 5 | 18 | 16 | 3.7 |
+//! | down report of 256 | 3847 | 14 | 3 | 0.004 |
 
 mod clock;
 #[path = "../../tests/tests/attacks/frames.rs"]
