@@ -183,6 +183,7 @@ pub const DIALS_MAX: usize = 4;
 /// their handshake do not delay others.
 pub const DIAL_PATIENCE: Duration = Duration::from_secs(1);
 /// The same for a seed. A newcomer waits only 4Δ for all its contacts (R16), so dead ones must not keep the others queued.
+/// Where a handshake takes longer than this, more than [`DIALS_MAX`] seeds are dialled at once.
 pub const SEED_DIAL_PATIENCE: Duration = Duration::from_millis(50);
 /// Dials, including those that no longer count towards [`DIALS_MAX`].
 pub const DIALS_SILENT_MAX: usize = 64;

@@ -50,7 +50,7 @@ pub(crate) struct Bootstrap {
     burst: JoinBurst,
     /// When the last comparison with a contact began.
     sync_begun: Mono,
-    /// When only that burst first kept this member from joining.
+    /// When this member could first have joined. Bursts delay the join by a bounded time from then on.
     ready: Option<Mono>,
     /// Whether an earlier run knew other members.
     is_restart: bool,

@@ -34,7 +34,7 @@ pub(crate) struct Remembered {
     presumed: BTreeMap<MemberId, Presumption>,
     next_review: Mono,
     /// The date of the oldest note of a live member when this one joined. Its contacts may know nothing of earlier crashes.
-    /// Not after the join: Byzantine members can date their notes in the future.
+    /// Capped at the time of the join, because Byzantine members can date their notes in the future.
     horizon: Wall,
     /// The doubtful members about which something has changed in this turn.
     changed: BTreeSet<MemberId>,

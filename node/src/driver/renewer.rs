@@ -58,7 +58,7 @@ struct MemberStatus {
     live: usize,
     /// Whether it has joined, and this is confirmed.
     is_settled: bool,
-    /// How long its join may still wait for silent contacts, if another contact has answered.
+    /// The timeout for silent contacts (R16), if it is still joining and has a link to any peer.
     joins_within: Option<Duration>,
 }
 
