@@ -13,7 +13,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
-use ifrit_node::places::{Place, Places};
+use ifrit_node::limits::{Place, Places};
 use std::{
     convert::Infallible,
     net::{IpAddr, SocketAddr},

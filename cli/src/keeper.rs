@@ -6,7 +6,8 @@
 
 use crate::settings::{Settings, agent::AgentSettings};
 use anyhow::Context;
-use ifrit_node::will::{Cause, cause_of, publish};
+use ifrit_core::cause::Cause;
+use ifrit_node::store::{exit_cause, publish_will};
 use rustix::process::{Pid, Signal, kill_process};
 use sd_notify::NotifyState;
 use std::{
@@ -51,12 +52,12 @@ pub(crate) fn keep(settings: &AgentSettings) -> Option<u8> {
             return None;
         }
     };
-    let cause = match cause_of(status) {
+    let cause = match exit_cause(status) {
         Some(Cause::Signal(9)) if oom_kills() > out_of_memory => Some(Cause::OutOfMemory),
         cause => cause,
     };
     if let Some(cause) = cause {
-        match publish(settings.dir(), pid, cause) {
+        match publish_will(settings.dir(), pid, cause) {
             Ok(()) => tracing::warn!(%cause, "the agent has ended, and the others know why"),
             // An agent that did not start has left nothing, and has said why.
             Err(error) => {
@@ -200,6 +201,6 @@ impl Watch {
 
 /// The agent does the keeper's work for the last time. The member must have stopped, or it would answer its own will.
 pub(crate) fn report_killed_keeper(dir: &Path) {
-    let reported = publish(dir, std::process::id(), Cause::Signal(9));
+    let reported = publish_will(dir, std::process::id(), Cause::Signal(9));
     reported.unwrap_or_else(|error| tracing::debug!(%error, "the others find out by themselves"));
 }

@@ -2,7 +2,7 @@
 
 use crate::http::{self, Request, Response};
 use hyper::StatusCode;
-use ifrit_node::metrics::{
+use ifrit_node::{
     Sample,
     prometheus_client::{encoding::text, registry::Registry},
 };

@@ -4,7 +4,7 @@ use crate::error::in_words;
 use anstyle::{AnsiColor, Style};
 use comfy_table::{ContentArrangement, Table, presets};
 use data_encoding::HEXLOWER;
-use ifrit_node::tags::misleads;
+use ifrit_node::misleads;
 use serde::Serialize;
 use std::{
     fmt,

@@ -1,6 +1,6 @@
 //! Names and tags as settings.
 
-use ifrit_node::tags::Tags;
+use ifrit_node::Tags;
 use std::collections::BTreeMap;
 
 /// `key=value`.

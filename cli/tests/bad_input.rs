@@ -7,10 +7,7 @@ use ifrit_core::{
     params::Wish,
     time::Wall,
 };
-use ifrit_node::{
-    authority::Authority,
-    identity::{Identity, generate_key},
-};
+use ifrit_node::pki::{Authority, Identity, generate_key};
 use std::{
     fs,
     time::{Duration, SystemTime, UNIX_EPOCH},

@@ -10,8 +10,7 @@ use ifrit_core::time::Wall;
 use ifrit_node::{
     ca,
     enrol::{self, EnrolError},
-    identity::generate_key,
-    invite::Invite,
+    pki::{Invite, generate_key},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

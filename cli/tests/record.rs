@@ -3,7 +3,7 @@
 
 use crate::common::{Agent, Ca, World};
 use ifrit_core::recorder::{Ended, Replayed, replay};
-use ifrit_node::crypto::RingVerifier;
+use ifrit_node::pki::RingVerifier;
 use std::{os::unix::fs::PermissionsExt, path::Path, sync::Arc};
 
 fn recording(world: &World, name: &str, file: &Path, others: &[&str]) -> Agent {

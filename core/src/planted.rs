@@ -25,7 +25,7 @@ macro_rules! mark {
 macro_rules! planted {
     ($bug:ident => $wrong:expr) => {
         if $crate::planted::is_on($crate::planted::Bug::$bug) {
-            $wrong
+            $wrong;
         }
     };
     ($bug:ident => $wrong:expr, else $right:expr) => {

@@ -8,27 +8,29 @@
 //! that.
 #![expect(clippy::disallowed_methods, reason = "this is the edge: here clocks are read, to be handed in")]
 
-use ifrit_node::ifrit_core::{
-    action::{Action, Notification, Persist},
-    config::{Config, PersistedState, RecoveryPolicy, Seeds},
-    crypto::Signer,
-    event::{Event, Lane, Refused},
-    id::{MemberId, NetworkId},
-    member::Member,
-    params::{Preset, Wish},
-    seed::Seed,
-    time::{Mono, Now, Wall},
-};
 use ifrit_node::{
-    authority::Authority,
-    crypto::RingVerifier,
-    identity::{Identity, generate_key},
+    ifrit_core::{
+        action::{Action, Notification, Persist},
+        config::{Config, PersistedState, RecoveryPolicy, Seeds},
+        crypto::Signer,
+        event::{Event, Lane, Refused},
+        id::{MemberId, NetworkId},
+        member::Member,
+        params::{Preset, Wish},
+        seed::Seed,
+        time::{Mono, Now, Wall},
+    },
+    pki::{Authority, Identity, RingVerifier, generate_key},
 };
-use std::collections::{BTreeSet, HashMap, VecDeque};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard};
-use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::{
+    collections::{BTreeSet, HashMap, VecDeque},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        mpsc::{Receiver, RecvTimeoutError, Sender, channel},
+    },
+    thread::{self, JoinHandle},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 

@@ -2,17 +2,21 @@
 // `ifrit ca issue --out DIR` created, and joins through HOST:PORT. It asks each member that comes up who it
 // is, and answers the same question. You can kill and restart it at any time.
 #![expect(clippy::disallowed_methods, reason = "this is the edge: here clocks are read, to be handed in")]
-use ifrit_node::ifrit_core::{
-    action::Notification,
-    config::RecoveryPolicy,
-    seed::Seed,
-    time::{Mono, Now, Wall},
+use ifrit_node::{
+    Input, Node, NodeConfig, NodeEvent, Output,
+    ifrit_core::{
+        action::Notification,
+        config::RecoveryPolicy,
+        seed::Seed,
+        time::{Mono, Now, Wall},
+    },
+    limits::Limits,
+    store::Store,
 };
-use ifrit_node::limits::Limits;
-use ifrit_node::node::{Input, Node, NodeConfig, NodeEvent, Output};
-use ifrit_node::store::Store;
-use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::{
+    net::{SocketAddr, ToSocketAddrs, UdpSocket},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let args: Vec<String> = std::env::args().collect();

@@ -54,39 +54,36 @@
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
-pub use ifrit_core;
-
-pub mod app;
-pub mod authority;
 #[cfg(feature = "ca")]
 pub mod ca;
 #[cfg(feature = "client")]
 pub mod client;
-pub mod counters;
-pub mod crypto;
 #[cfg(feature = "client")]
 pub mod driver;
 pub mod enrol;
-pub mod event;
-pub mod gate;
-pub mod history;
-pub mod host;
-pub mod identity;
-pub mod invite;
 pub mod limits;
-pub mod member;
 #[cfg(feature = "metrics")]
-pub mod metrics;
-pub mod node;
-pub mod offenders;
-pub mod open;
-pub mod places;
+mod metrics;
+pub mod pki;
+mod proto;
 pub mod store;
-pub mod tags;
 #[cfg(all(feature = "ca", feature = "client"))]
 pub mod testing;
-pub mod will;
+mod types;
 
-mod file;
-mod limiter;
-mod transport;
+#[cfg(feature = "metrics")]
+pub use self::metrics::{Figure, METRICS, Metric, Sample, prometheus_client};
+pub use self::{
+    proto::{
+        BroadcastError, CODE_ERROR, Contacts, Counters, Failure, History, Input, Node, NodeConfig, NodeError,
+        NodeEvent, Offence, Offenders, Output, Queue, RequestError, RequestId, RequestToken, Save,
+        StreamError, StreamId, StreamRead, Transition, Verdict, WaitFor, Wills,
+    },
+    types::{
+        addr::{dialable, host_of},
+        event::{DownReason, Event, Evidence},
+        member::Member,
+        tags::{TagError, Tags, misleads},
+    },
+};
+pub use ifrit_core;

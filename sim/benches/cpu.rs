@@ -15,10 +15,9 @@ use ifrit_core::{
     time::{Mono, Now, Wall},
 };
 use ifrit_node::{
-    crypto::RingVerifier,
-    identity::Identity,
+    Input, Node, NodeConfig, Output,
     limits::Limits,
-    node::{Input, Node, NodeConfig, Output},
+    pki::{Identity, RingVerifier},
 };
 use ifrit_sim::{
     pki::{Credentials, Crypto, Pki},

@@ -18,7 +18,7 @@ use ifrit_core::{
     note::Note,
     params::Wish,
 };
-use ifrit_node::crypto::RingVerifier;
+use ifrit_node::pki::RingVerifier;
 use ifrit_sim::{
     pki::{Credentials, Crypto, Pki},
     rng::CounterRng,

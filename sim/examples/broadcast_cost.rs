@@ -6,7 +6,7 @@
 //!
 //! `cargo run --release -p ifrit-sim --example broadcast_cost`
 
-use ifrit_node::node::NodeEvent;
+use ifrit_node::NodeEvent;
 use ifrit_sim::{Setup, World, world::net::Latency};
 use std::time::Duration;
 

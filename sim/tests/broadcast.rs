@@ -1,7 +1,7 @@
 //! Broadcasts among members with QUIC, in virtual time: with loss, a partition and a restart.
 
 use ifrit_core::{id::MemberId, view::State};
-use ifrit_node::node::NodeEvent;
+use ifrit_node::NodeEvent;
 use ifrit_sim::{Setup, World};
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,7 +1,7 @@
-//! The promises of `ifrit_node::app` about gossip, with loss, a partition and a restart in virtual time.
+//! The promises of `ifrit_node` about gossip, with loss, a partition and a restart in virtual time.
 
 use ifrit_core::view::State;
-use ifrit_node::node::NodeEvent;
+use ifrit_node::NodeEvent;
 use ifrit_sim::{Setup, World};
 use std::{collections::BTreeMap, time::Duration};
 

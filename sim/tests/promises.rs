@@ -1,10 +1,7 @@
-//! The promises of `ifrit_node::app` about requests and message streams, with loss, a partition and a
+//! The promises of `ifrit_node` about requests and message streams, with loss, a partition and a
 //! restart.
 
-use ifrit_node::{
-    app::{RequestError, RequestId, StreamError, StreamId},
-    node::NodeEvent,
-};
+use ifrit_node::{NodeEvent, RequestError, RequestId, StreamError, StreamId};
 use ifrit_sim::{Setup, World};
 use std::{collections::BTreeMap, time::Duration};
 

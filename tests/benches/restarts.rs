@@ -12,10 +12,9 @@ use ifrit_core::{
     time::Wall,
 };
 use ifrit_node::{
-    authority::Authority,
     client::{Builder, Client},
     driver::Runtime,
-    identity::{Identity, generate_key},
+    pki::{Authority, Identity, generate_key},
 };
 use std::{
     fs,

@@ -11,10 +11,9 @@ use ifrit_core::{
     time::Wall,
 };
 use ifrit_node::{
-    authority::Authority,
     client::{Builder, Client, MessageStream},
     driver::Runtime,
-    identity::{Identity, generate_key},
+    pki::{Authority, Identity, generate_key},
 };
 use std::{
     future::pending,

@@ -114,7 +114,7 @@ fn everything_on_the_wire_has_an_example_that_a_test_checks() {
         ("core/src/tags.rs", "BODY_", "record", 1),
         ("node/src/app/tags.rs", "REPLY_", "answer", 0),
         ("node/src/app/tags.rs", "", "stream", 0),
-        ("node/src/app/broadcast/frame.rs", "TAG_", "relay", 0),
+        ("node/src/proto/app/broadcast/frame.rs", "TAG_", "relay", 0),
     ];
     for (file, prefix, kind, at) in tags {
         let text = read(file);

@@ -11,7 +11,7 @@ use ifrit_core::{
     revocation::{Entry, Fields},
     time::Wall,
 };
-use ifrit_node::authority::Authority;
+use ifrit_node::pki::Authority;
 use std::{fs, path::Path};
 
 /// 2026-01-01, and a date that is as good as never.

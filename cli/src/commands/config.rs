@@ -8,7 +8,7 @@ use crate::{
 };
 use clap::{Args, Subcommand};
 use ifrit_core::params::NetworkParams;
-use ifrit_node::identity::Identity;
+use ifrit_node::pki::Identity;
 use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]

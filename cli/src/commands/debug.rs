@@ -16,7 +16,7 @@ use crate::{
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use flate2::{Compression, write::GzEncoder};
-use ifrit_node::identity::{self, CERTIFICATE_FILE, ROOT_FILE};
+use ifrit_node::store::{CERTIFICATE_FILE, ROOT_FILE};
 use serde::Serialize;
 use serde_json::json;
 use std::{
@@ -134,7 +134,7 @@ fn gather(dir: &Path, about: &AboutRow, to: &Path) -> anyhow::Result<Vec<&'stati
 
 /// The public certificates. The root of an open network is none: anybody who has it can add members.
 fn public(dir: &Path) -> Vec<&'static str> {
-    match identity::load_root(&dir.join(ROOT_FILE)) {
+    match ifrit_node::store::load_root(&dir.join(ROOT_FILE)) {
         Ok(root) if !root.is_open() => vec![ROOT_FILE, CERTIFICATE_FILE],
         _ => vec![CERTIFICATE_FILE],
     }

@@ -8,7 +8,7 @@ use crate::{
     output::{BOLD, DIM, Out, paint},
 };
 use clap::Args;
-use ifrit_node::metrics::{Figure, METRICS, Metric};
+use ifrit_node::{Figure, METRICS, Metric};
 use serde_json::json;
 use std::path::PathBuf;
 

@@ -9,7 +9,7 @@ pub(crate) mod queries;
 pub(crate) mod server;
 
 use crate::model::{AboutRow, EventRow, ExplainRow, MemberRow, PongRow, RevocationsRow, WatchedRow};
-use ifrit_node::metrics::Figure;
+use ifrit_node::Figure;
 use serde::{Deserialize, Serialize};
 use std::{
     os::unix::fs::FileTypeExt,

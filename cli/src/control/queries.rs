@@ -14,7 +14,7 @@ use ifrit_core::{
     revocation::Revocations,
     view::{MemberView, State, View},
 };
-use ifrit_node::{ca::list_from_pem, node::Node, tags::Tags};
+use ifrit_node::{Node, Tags, ca::list_from_pem};
 use ifrit_tokio::{Client, ClientError, Explained, RequestError};
 use std::time::{Duration, Instant};
 

@@ -10,7 +10,7 @@ use crate::{
 };
 use clap::{ArgAction, Args};
 use ifrit_core::config::RecoveryPolicy;
-use ifrit_node::{invite::Invite, limits::Limits, tags::Tags};
+use ifrit_node::{Tags, limits::Limits, pki::Invite};
 use serde::{Deserialize, Serialize};
 use std::{
     net::{Ipv4Addr, SocketAddr},

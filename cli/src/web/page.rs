@@ -13,7 +13,7 @@ use crate::{
 };
 use data_encoding::BASE64;
 use ifrit_core::{crypto::hash, view::State};
-use ifrit_node::metrics::Sample;
+use ifrit_node::Sample;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use std::collections::BTreeMap;
 

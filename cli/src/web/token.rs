@@ -1,7 +1,7 @@
 //! The secret that opens the page. It is new at every start, and only the control socket gives it away.
 
 use crate::output::hex;
-use ifrit_node::identity;
+use ifrit_node::pki;
 use subtle::ConstantTimeEq;
 
 const BYTES: usize = 32;
@@ -10,7 +10,7 @@ pub(super) struct Token(String);
 
 impl Token {
     pub(super) fn random() -> Self {
-        Self(hex(&identity::random::<BYTES>()))
+        Self(hex(&pki::random::<BYTES>()))
     }
 
     pub(super) fn text(&self) -> &str {

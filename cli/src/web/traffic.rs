@@ -51,7 +51,7 @@ pub(super) async fn keep(log: &Mutex<Log>, client: Client) {
 }
 
 async fn sample(client: &Client) -> Option<Sample> {
-    let counters = client.query(ifrit_node::node::Node::counters).await.ok()?;
+    let counters = client.query(ifrit_node::Node::counters).await.ok()?;
     Some(Sample { at: client.now().mono, sent: counters.bytes_out, received: counters.bytes_in })
 }
 

@@ -9,59 +9,21 @@
 //! more than half must answer (R16).
 
 use super::{
-    database::{Ca, CaError, Refusal},
+    database::{Ca, HEARD},
+    error::CaError,
     rows::{CallRecord, Row},
 };
-use crate::{identity::fill_random, limits::CONTACTS_MAX, node::Contacts};
+use crate::{limits::CONTACTS_MAX, pki::identity::fill_random, proto::Contacts};
 use ifrit_core::{id::MemberId, seed::Seed, time::Wall};
-use redb::{ReadableTable, TableDefinition, WriteTransaction};
+use redb::{ReadableTable, WriteTransaction};
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
-/// Member id → [`CallRecord`].
-pub(super) const HEARD: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("heard");
 /// The longest time for which a member is considered running without a call.
 const SILENCE_MAX: Duration = Duration::from_secs(2 * 3600);
 /// How late a call may be, since it takes a look-up, a connection and an answer.
 const GRACE: Duration = Duration::from_secs(30);
-/// The minimum time between calls. Earlier ones count against their source.
-const SPACING: Duration = Duration::from_secs(4);
 
 impl Ca {
-    /// Handles a member's call: others reach it at `addr`, and it calls again within `again`, or leaves if that is
-    /// zero. Returns contacts for it, and whether it called too early.
-    ///
-    /// # Errors
-    /// [`Refusal::NotRenewable`] unless `certificate` is a current one of this CA and `csr` proves possession
-    /// of its key; [`Refusal::Revoked`].
-    pub fn call(
-        &self,
-        certificate: &[u8],
-        csr: &[u8],
-        addr: Option<SocketAddr>,
-        again: Duration,
-        now: Wall,
-    ) -> Result<(Contacts, bool), Refusal> {
-        let held = self.holder(certificate, csr, now)?;
-        let write = self.begin()?;
-        super::database::last_of(&write, &held)?;
-        let last = heard(&write, &held.id)?;
-        let is_early = last.as_ref().is_some_and(|last| now.since(Wall(last.at_ms)) < SPACING);
-        let contacts = self.contacts(&write, Some(&held.id), addr, now)?;
-        let is_same = last.as_ref().is_none_or(|last| last.has_left() == again.is_zero());
-        if is_early && is_same {
-            // Write nothing. Otherwise members that call all the time would make new members wait for the
-            // disk.
-            write.abort().map_err(CaError::from)?;
-            return Ok((contacts, is_early));
-        }
-        let known = last.map(|last| last.addr).filter(|_| again.is_zero());
-        if let Some(addr) = addr.or(known) {
-            hear(&write, &held.id, addr, again, now)?;
-        }
-        write.commit().map_err(CaError::from)?;
-        Ok((contacts, is_early))
-    }
-
     /// Contacts for the member with this id and address. Forgets members that are gone. Members that have left are
     /// named only if there is nobody else: they may be back, and have not called yet.
     pub(super) fn contacts(
@@ -123,6 +85,6 @@ pub(super) fn hear(
     Ok(())
 }
 
-fn heard(write: &WriteTransaction, id: &MemberId) -> Result<Option<CallRecord>, CaError> {
+pub(super) fn heard(write: &WriteTransaction, id: &MemberId) -> Result<Option<CallRecord>, CaError> {
     write.open_table(HEARD)?.get(&id.0[..])?.map(|row| CallRecord::decode(row.value())).transpose()
 }

@@ -1,10 +1,12 @@
 //! The CA's invites. It stores only hashes of their secrets.
 
 use super::{
-    database::{Ca, CaError, INVITES, ISSUED, OPERATOR, Refusal, log},
+    INVITES_MAX,
+    database::{Ca, INVITES, ISSUED, OPERATOR, log},
+    error::{CaError, Refusal},
     rows::{CertificateRecord, InviteRecord, Row},
 };
-use crate::{
+use crate::pki::{
     identity::fill_random,
     invite::{INVITE_MEMBERS_MAX, Invite, SECRET_LEN, base32},
 };
@@ -20,8 +22,6 @@ use std::time::Duration;
 
 /// How long an expired or used invite is remembered, so that the error can give the reason.
 pub const INVITE_MEMORY: Duration = Duration::from_secs(7 * 86_400);
-/// Invites that are remembered. More than anyone needs, and few enough to read all of them quickly.
-pub const INVITES_MAX: u64 = 10_000;
 
 const HASH_SECRET: &[u8] = b"ifrit invite secret 1";
 

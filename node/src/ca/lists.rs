@@ -1,7 +1,8 @@
 //! Lists for the operator, in pages: certificates and the log.
 
 use super::{
-    database::{AUDIT, Ca, CaError, ISSUED},
+    database::{AUDIT, Ca, ISSUED},
+    error::CaError,
     rows::{CertificateRecord, Row},
 };
 use ifrit_core::{

@@ -4,7 +4,7 @@
 //! So the CA, which is not a member, can detect what the member cannot see itself: an address behind a NAT,
 //! inside a container, or behind a firewall.
 
-use crate::identity::random;
+use crate::pki::identity::random;
 use std::{
     io::{self, ErrorKind},
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
@@ -53,7 +53,7 @@ pub(super) fn answers(addr: SocketAddr) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::{
+    use crate::proto::transport::{
         Links, provider,
         tests::world::{START, authority, identity, origin},
     };

@@ -1,11 +1,11 @@
 //! Revocations: the CA's records, and the signed list for the members (R14).
 
 use super::{
-    database::{Ca, CaError, ISSUED, MEMBER_VALIDITY, META, OPERATOR, log, read_meta},
-    heard::HEARD,
+    database::{Ca, HEARD, ISSUED, MEMBER_VALIDITY, META, OPERATOR, log, read_meta},
+    error::CaError,
     rows::{CertificateRecord, RevocationRecord, Row},
 };
-use crate::{authority::Authority, identity::pem};
+use crate::pki::{authority::Authority, identity::pem};
 use data_encoding::BASE64;
 use ifrit_core::{
     id::MemberId,
@@ -192,7 +192,7 @@ pub fn list_from_pem(text: &str) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::generate_key;
+    use crate::pki::identity::generate_key;
     use ifrit_core::{
         id::NetworkId,
         params::{NetworkParams, Wish},

@@ -1,7 +1,11 @@
 //! Replaces the root of a running network.
 
-use super::database::{Ca, CaError, META, OPERATOR, log};
-use crate::{
+use super::{
+    OVERLAP_MIN,
+    database::{Ca, META, OPERATOR, log},
+    error::CaError,
+};
+use crate::pki::{
     authority::{ROOT_VALIDITY, backdated},
     identity::generate_key,
 };
@@ -10,9 +14,6 @@ use std::{
     sync::{Arc, PoisonError},
     time::Duration,
 };
-
-/// The shortest time for which both roots are accepted. Members renew within half of it.
-pub const OVERLAP_MIN: Duration = Duration::from_secs(10);
 
 /// The result of [`Ca::rotate`].
 #[derive(Clone, Debug)]

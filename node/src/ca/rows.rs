@@ -1,6 +1,6 @@
 //! The records of the database, as JSON, so that newer programs can read those of older ones.
 
-use super::CaError;
+use super::error::CaError;
 use crate::enrol::protocol::FIRST_CALL;
 use data_encoding::BASE64;
 use ifrit_core::{id::MemberId, time::Wall};

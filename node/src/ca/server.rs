@@ -3,14 +3,16 @@
 //! It runs on its own threads, so it works with any async runtime. Each connection has a thread, and
 //! [`Places`] limits their number.
 
-use super::{Ca, CaError, http, service::Service, tls::server_config};
+use super::{Ca, error::CaError, http, service::Service, tls::server_config};
 use crate::{
-    authority::Authority,
     enrol::{CALL_PATH, https::TimedStream},
-    gate::Gate,
-    host::dialable,
-    limits::CONTACTS_MAX,
-    places::{Place, Places},
+    limits::{
+        CONTACTS_MAX,
+        connections::{Place, Places},
+        log_throttle::Gate,
+    },
+    pki::authority::Authority,
+    types::addr::dialable,
 };
 use futures_channel::oneshot;
 use ifrit_core::{

@@ -2,15 +2,13 @@
 
 use super::{Ca, Enrolled, Refusal, invites::secret_hash, reach};
 use crate::{
-    authority::CsrError,
     enrol::protocol::{
         Bytes, CALL_PATH, CallAnswer, CallRequest, CertificateAnswer, Code, ENROL_PATH, EnrolRequest,
         ErrorAnswer, RENEW_PATH, RenewRequest,
     },
-    host::host_of,
-    invite::parse_base32,
-    limiter::Limiter,
-    limits::CONTACTS_MAX,
+    limits::{CONTACTS_MAX, rate::Limiter},
+    pki::{authority::CsrError, invite::parse_base32},
+    types::addr::host_of,
 };
 use ifrit_core::time::Now;
 use serde::{Serialize, de::DeserializeOwned};

@@ -1,6 +1,6 @@
 //! The TLS configuration of the CA's server.
 
-use crate::{
+use crate::pki::{
     authority::Authority,
     identity::{fill_random, generate_key, pkcs8},
 };
@@ -10,7 +10,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use std::sync::Arc;
 
 /// The TLS configuration of the server: a new key, a certificate for
-/// [`SERVICE_NAME`](crate::authority::SERVICE_NAME), and the root, which enrolling members compare with the
+/// [`SERVICE_NAME`](crate::pki::SERVICE_NAME), and the root, which enrolling members compare with the
 /// fingerprint in their invite.
 ///
 /// TLS 1.3 only, without resumption.

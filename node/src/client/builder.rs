@@ -9,25 +9,25 @@ use super::{
     service::{self, BroadcastHandler, stream_handler},
 };
 use crate::{
-    app::{AppSigner, Failure},
     driver::{
         Driver, DriverConfig, Runtime, Socket,
         clock::Clock,
-        datagrams::BufferedSocket,
         events::Publisher,
         handler::{HandlerSet, StreamHandler},
         renewer::CertificateRenewer,
+        socket::BufferedSocket,
         tasks::in_span,
         trace::TraceWriter,
     },
-    enrol::enrol,
-    identity::Identity,
-    invite::Invite,
+    enrol::{self, enrol},
     limits::Limits,
-    node::{Input, Node, NodeConfig},
-    open,
+    pki::{identity::Identity, invite::Invite},
+    proto::{
+        Input, Node, NodeConfig,
+        app::{AppSigner, Failure},
+    },
     store::{SavedState, Store},
-    tags::Tags,
+    types::tags::Tags,
 };
 use ifrit_core::{config::RecoveryPolicy, event::Command, seed::Seed, time::Wall};
 use rustls::crypto::CryptoProvider;
@@ -136,7 +136,7 @@ impl<R: Runtime> Builder<R> {
     }
 
     /// Joins a network without a CA, whose root certificate (PEM) is public: it gives **no protection**, see
-    /// [`open`](crate::open). With a [`Builder::data_dir`] the member keeps its identity over restarts.
+    /// [`open`](crate::enrol). With a [`Builder::data_dir`] the member keeps its identity over restarts.
     pub fn open_network(mut self, root: impl Into<Vec<u8>>) -> Self {
         self.entry = Some(Entry::Open(root.into()));
         self
@@ -463,7 +463,7 @@ impl Origin {
         let Some(dir) = self.dir else {
             let identity = match (self.identity, self.entry) {
                 (Some(identity), _) => identity,
-                (None, Some(Entry::Open(root))) => open::join(&root)?,
+                (None, Some(Entry::Open(root))) => enrol::join_open_network(&root)?,
                 (None, _) => return Err(StartError::NoIdentity),
             };
             identity.check_dates(now)?;
@@ -510,7 +510,7 @@ fn enrolled(
 ) -> Result<Identity, StartError> {
     match entry {
         Some(Entry::Invite(invite)) => Ok(enrol(&invite, store, addrs, now)?),
-        Some(Entry::Open(root)) => Ok(open::join_in(&root, store)?),
+        Some(Entry::Open(root)) => Ok(enrol::join_open_network_in(&root, store)?),
         // This error names the missing file and the remedy.
         None => Ok(Identity::load(store.dir())?),
     }

@@ -54,7 +54,7 @@ impl Context {
     /// Keep it only as long as the handler runs. A stored [`Client`] keeps the member running; store a [`WeakClient`].
     ///
     /// # Errors
-    /// The member is stopping. With `?` this becomes the handler's [`Failure`](crate::app::Failure).
+    /// The member is stopping. With `?` this becomes the handler's [`Failure`](crate::Failure).
     pub fn client(&self) -> Result<Client, Stopped> {
         self.client.upgrade()
     }

@@ -1,8 +1,11 @@
 //! Errors of the client and of starting a member.
 
 use crate::{
-    enrol::EnrolError, identity::IdentityError, node::NodeError, open::OpenError, store::StoreError,
-    tags::TagError,
+    enrol::{EnrolError, OpenError},
+    pki::identity::IdentityError,
+    proto::NodeError,
+    store::StoreError,
+    types::tags::TagError,
 };
 use ifrit_core::event::Refused;
 use std::{io, net::SocketAddr, path::PathBuf};

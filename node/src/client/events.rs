@@ -2,7 +2,7 @@
 
 use crate::{
     driver::events::{Broadcast, Subscription},
-    event::Event,
+    types::event::Event,
 };
 use futures_util::stream::Stream;
 use std::{

@@ -1,7 +1,7 @@
 //! This member's metrics, for a registry of the program.
 
 use super::{Client, Stopped, WeakClient};
-use crate::{driver::inbox::Call, metrics::Sample, node::Node};
+use crate::{driver::inbox::Call, metrics::Sample, proto::Node};
 use futures_channel::oneshot;
 use ifrit_core::time::Mono;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};

@@ -31,18 +31,20 @@ pub use self::{
 };
 // The rest of what a program needs, so that a driver crate can offer all with one line.
 pub use crate::{
-    app::{BroadcastError, CODE_ERROR, Failure, RequestError, StreamError, Verdict},
     driver::{
         LEAVE_MARGIN, STOP_LIMIT,
         codes::{CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE},
         events::Broadcast,
         inbox::CALLS_MAX,
     },
-    event::{DownReason, Event, Evidence},
-    identity::Identity,
     limits::Limits,
-    member::Member,
-    tags::{TagError, Tags},
+    pki::identity::Identity,
+    proto::app::{BroadcastError, CODE_ERROR, Failure, RequestError, StreamError, Verdict},
+    types::{
+        event::{DownReason, Event, Evidence},
+        member::Member,
+        tags::{TagError, Tags},
+    },
 };
 pub use bytes::Bytes;
 pub use ifrit_core::{
@@ -54,15 +56,14 @@ pub use ifrit_core::{
 };
 
 use crate::{
-    app::AppSigner,
     driver::{
         clock::Clock,
         events::Publisher,
         inbox::{Call, CommandReply, RequestReply, Shutdown, Ticket},
     },
-    host::dialable,
-    node::Node,
+    proto::{Node, app::AppSigner},
     store::Warning,
+    types::addr::dialable,
 };
 use address::AutoAddress;
 use async_channel::Sender;

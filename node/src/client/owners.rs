@@ -5,7 +5,7 @@
 //! `mix(first 8 bytes of SHA-256(key) XOR first 8 bytes of the id)`, big-endian, where `mix` is the last step of SplitMix64.
 
 use super::{Client, Stopped};
-use crate::{member::Member, node::Node};
+use crate::{proto::Node, types::member::Member};
 use ifrit_core::id::MemberId;
 use sha2::{Digest, Sha256};
 
@@ -17,9 +17,9 @@ impl Client {
     /// [`Client::owns`]. This is no lock: during a partition each side has an owner.
     ///
     /// ```
-    /// # use ifrit_node::{app::RequestError, client::{Client, Context}};
+    /// # use ifrit_node::{RequestError, client::{Client, Context}};
     /// # use bytes::Bytes;
-    /// # use ifrit_node::app::Failure;
+    /// # use ifrit_node::Failure;
     /// async fn get(me: &Client, key: &str) -> Result<Bytes, Failure> {
     ///     let owner = me.owner(key).await?.ok_or_else(|| Failure::new(503, "nobody is live"))?;
     ///     Ok(me.request(owner.id, key.to_owned()).await?)

@@ -4,8 +4,8 @@ use super::{
     Broadcast, Broadcasts, Bytes, CODE_NO_HANDLER, Context, MessageStream, WeakClient, context::ClientSlot,
 };
 use crate::{
-    app::Failure,
     driver::handler::{Handler, HandlerSet, StreamHandler},
+    proto::app::Failure,
 };
 use futures_util::{FutureExt, future::BoxFuture};
 use std::{future::Future, panic::AssertUnwindSafe, sync::Arc};

@@ -3,9 +3,9 @@
 mod io;
 
 use crate::{
-    app::StreamError,
     driver::inbox::{Batch, StreamCall, StreamHalf, StreamHalves, StreamReply},
     limits::STREAM_MESSAGE_MAX,
+    proto::app::StreamError,
 };
 use bytes::{Buf, Bytes};
 use futures_channel::oneshot;

@@ -1,7 +1,7 @@
 //! Values: what each member publishes for all.
 
 use super::{Client, ClientError, Stopped, WeakClient};
-use crate::{driver::events::Subscription, event::Event, node::Node};
+use crate::{driver::events::Subscription, proto::Node, types::event::Event};
 use bytes::Bytes;
 use futures_util::{
     FutureExt,

@@ -1,7 +1,10 @@
 //! The live members, as a stream of snapshots.
 
 use super::{Client, Stopped, WeakClient};
-use crate::{driver::events::Subscription, event::Event, member::Member};
+use crate::{
+    driver::events::Subscription,
+    types::{event::Event, member::Member},
+};
 use futures_util::{
     FutureExt,
     future::{BoxFuture, poll_fn},
@@ -73,7 +76,7 @@ impl Client {
     pub async fn watch(&self) -> Result<Watch, Stopped> {
         let events = self.shared.member.events.clone();
         // Inside the loop, so that no event falls between the subscription and the look.
-        let look = move |node: &crate::node::Node| (events.subscribe(), live(node));
+        let look = move |node: &crate::proto::Node| (events.subscribe(), live(node));
         let (events, members) = self.query(look).await?;
         let members: BTreeMap<_, _> = members.into_iter().map(|member| (member.id, member)).collect();
         let changes = members.values().cloned().map(Change::Added).collect();
@@ -83,14 +86,14 @@ impl Client {
 }
 
 /// The other live members, by id.
-pub(super) fn live(node: &crate::node::Node) -> Vec<Member> {
+pub(super) fn live(node: &crate::proto::Node) -> Vec<Member> {
     let (view, me) = (node.view(), node.view().me());
     let others = view.live_members().filter(|id| *id != me);
     others.filter_map(|id| view.member(&id)).map(Member::from).collect()
 }
 
 /// All members in any state, by id.
-fn all(node: &crate::node::Node) -> Vec<Member> {
+fn all(node: &crate::proto::Node) -> Vec<Member> {
     node.view().members().map(Member::from).collect()
 }
 

@@ -1,7 +1,7 @@
 //! Events for subscribers. Each subscriber has a bounded queue; one that is too slow learns how much it
 //! missed.
 
-use crate::{event::Event, limits::Limits, node::NodeEvent};
+use crate::{limits::Limits, proto::NodeEvent, types::event::Event};
 use bytes::Bytes;
 use ifrit_core::id::MemberId;
 use std::{

@@ -7,8 +7,8 @@ use super::{
     tasks::Tasks,
 };
 use crate::{
-    app::Failure,
     limits::{Limits, fair_share},
+    proto::app::Failure,
 };
 use async_channel::Sender;
 use bytes::Bytes;

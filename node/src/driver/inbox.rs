@@ -2,9 +2,11 @@
 
 use super::codes::{CODE_DROPPED, CODE_PANIC};
 use crate::{
-    app::{BroadcastError, Failure, RequestError, RequestToken, StreamError, StreamId},
     enrol::{EnrolError, News},
-    node::{Node, Save},
+    proto::{
+        Node, Save,
+        app::{BroadcastError, Failure, RequestError, RequestToken, StreamError, StreamId},
+    },
     store::{Store, StoreError},
 };
 use async_channel::Sender;

@@ -4,8 +4,8 @@
 //! member. Level warn means that somebody should look. A [`Gate`] limits what peers can cause at will.
 
 use crate::{
-    event::{DownReason, Event},
-    gate::Gate,
+    limits::log_throttle::Gate,
+    types::event::{DownReason, Event},
 };
 use ifrit_core::id::MemberId;
 use std::{collections::BTreeMap, num::NonZeroU64, time::Instant};
@@ -75,7 +75,7 @@ fn gate_of(event: &Event) -> Option<Option<MemberId>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::Member;
+    use crate::types::member::Member;
     use ifrit_core::view::State;
     use std::time::Duration;
 

@@ -13,7 +13,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod codes;
-pub(crate) mod datagrams;
+mod datagrams;
 pub(crate) mod events;
 pub(crate) mod handler;
 pub(crate) mod inbox;
@@ -22,6 +22,7 @@ mod pause;
 mod persister;
 pub(crate) mod renewer;
 mod runtime;
+pub(crate) mod socket;
 mod streams;
 pub(crate) mod tasks;
 #[cfg(test)]
@@ -39,7 +40,6 @@ pub use self::{
 use self::{
     clock::Clock,
     codes::CODE_TIMEOUT,
-    datagrams::{BufferedSocket, Path},
     events::{Broadcast, Publisher},
     handler::{HandlerKind, HandlerPool, HandlerSet, StreamHandler},
     inbox::{Answer, AnswerTo, Call, CommandReply, RequestReply, Shutdown, TaskResult},
@@ -47,17 +47,17 @@ use self::{
     pause::{Alarm, when, yield_now, yield_now_and_then},
     persister::Persister,
     renewer::CertificateRenewer,
+    socket::{BufferedSocket, Path},
     streams::StreamMux,
     tasks::{Lookups, Tasks},
     trace::TraceWriter,
     waits::{Conditions, PendingBroadcasts, Requests},
 };
 use crate::{
-    app::RequestError,
-    event::Event,
     limits::{FIRST_EVENTS_KEPT, Limits, REQUEST_MAX},
-    node::{Input, Node, NodeEvent, Output},
+    proto::{Input, Node, NodeEvent, Output, app::RequestError},
     store::Store,
+    types::event::Event,
 };
 use async_channel::Receiver;
 use bytes::Bytes;

@@ -5,7 +5,7 @@ use super::{
     runtime::Runtime,
     tasks::Tasks,
 };
-use crate::{node::Save, store::Store};
+use crate::{proto::Save, store::Store};
 use ifrit_core::time::Mono;
 use std::{mem, time::Duration};
 

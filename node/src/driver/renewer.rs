@@ -21,8 +21,8 @@ use super::{
 };
 use crate::{
     enrol::{self, EnrolError, News, protocol::FIRST_CALL},
-    identity::Identity,
-    node::{Contacts, Input, Node},
+    pki::identity::Identity,
+    proto::{Contacts, Input, Node},
 };
 use ifrit_core::{
     certificate::{Certificate, Root},
@@ -400,7 +400,10 @@ fn spread(wait: Duration, rng: &mut Rng) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{authority::Authority, driver::testing::AtOnce, identity::generate_key};
+    use crate::{
+        driver::testing::AtOnce,
+        pki::{authority::Authority, identity::generate_key},
+    };
     use async_channel::Receiver;
     use ifrit_core::{
         crypto::Signer,

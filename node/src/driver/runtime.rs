@@ -1,7 +1,7 @@
 //! What the loop needs from an async runtime.
 
 use super::datagrams::{Datagrams, ReadBuffer};
-use crate::transport;
+use crate::proto::transport;
 use rustls::crypto::CryptoProvider;
 use std::{
     future::Future,

@@ -16,12 +16,14 @@ use super::{
     tasks::Tasks,
 };
 use crate::{
-    app::{StreamError, StreamId, StreamRead},
     limits::{
         STREAM_BYTES_PER_PEER, STREAM_BYTES_TOTAL, STREAM_MESSAGE_MAX, STREAMS_FROM_PEER, STREAMS_TOTAL,
         fair_share,
     },
-    node::{Node, NodeEvent},
+    proto::{
+        Node, NodeEvent,
+        app::{StreamError, StreamId, StreamRead},
+    },
 };
 use async_channel::Sender;
 use bytes::Bytes;

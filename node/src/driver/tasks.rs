@@ -1,7 +1,7 @@
 //! Background tasks that report to the loop: blocking work, and the application's handlers.
 
 use super::{inbox::TaskResult, runtime::Runtime};
-use crate::host::dialable;
+use crate::types::addr::dialable;
 use async_channel::{Receiver, Sender};
 use std::{collections::BTreeMap, future::Future, net::ToSocketAddrs};
 use tracing::{Instrument, Span};

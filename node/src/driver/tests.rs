@@ -2,8 +2,8 @@
 //! when the loop waits.
 
 use super::*;
-use crate::{
-    node::NodeConfig,
+use crate::proto::{
+    NodeConfig,
     transport::tests::world::{START, addr, authority, identity},
 };
 use ifrit_core::{

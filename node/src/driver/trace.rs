@@ -1,7 +1,7 @@
 //! Writes a member's trace to its file, on a thread of its own, so that the loop never waits for the disk.
 
 use super::{runtime::Runtime, tasks::in_span};
-use crate::file;
+use crate::store::file;
 use futures_util::{FutureExt, pin_mut, select_biased};
 use ifrit_core::recorder::Recorder;
 use std::{
@@ -126,7 +126,7 @@ fn write<W: Write>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{crypto::RingVerifier, transport::tests::world};
+    use crate::{pki::verifier::RingVerifier, proto::transport::tests::world};
     use ifrit_core::{
         action::Action,
         config::{Config, PersistedState, RecoveryPolicy, Seeds},

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
     use crate::driver::{
         Socket,
-        datagrams::{BufferedSocket, Path, WAITING_MAX},
+        socket::{BufferedSocket, Path, WAITING_MAX},
     };
     use std::future;
 

@@ -1,9 +1,9 @@
 //! Callers that wait, and what they wait for.
 
 use super::inbox::{BroadcastReply, Condition, RequestReply, Ticket};
-use crate::{
+use crate::proto::{
+    Node,
     app::{BroadcastError, RequestError, RequestId},
-    node::Node,
 };
 use bytes::Bytes;
 use futures_channel::oneshot;

@@ -1,7 +1,7 @@
 //! Sends one request over TLS 1.3 to a server that is identified by the fingerprint of its root.
 
 use super::{DEADLINE, EnrolError};
-use crate::authority::SERVICE_NAME;
+use crate::pki::authority::SERVICE_NAME;
 use ifrit_core::{
     crypto::{Hash, hash},
     time::Wall,

@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::{
-    ca::{self, ROOT_VALIDITY, Server, wall},
-    identity::{ROOT_FILE, root_pem},
+    ca::{self, Server, wall},
+    pki::{ROOT_VALIDITY, root_pem},
+    store::ROOT_FILE,
 };
 use ifrit_core::{certificate::Root, params::Wish};
 use rustls::{ServerConnection, StreamOwned};
@@ -74,7 +75,7 @@ fn an_answer_that_was_lost_comes_again_for_the_same_invite() {
     let invite = host.invite(1).to_string();
     let (dir, mut store) = newcomer();
     let first = enrol(&invite, &mut store, &[], *NOW).expect("it enrols");
-    std::fs::remove_file(dir.path().join(crate::identity::CERTIFICATE_FILE)).expect("as if it never came");
+    std::fs::remove_file(dir.path().join(crate::store::CERTIFICATE_FILE)).expect("as if it never came");
     let again = enrol(&invite, &mut store, &[], *NOW).expect("it enrols");
     assert_eq!(first.certificate, again.certificate);
 }
@@ -105,7 +106,7 @@ fn bad_invites_have_errors_of_their_own_and_leave_no_identity() {
     assert!(matches!(&behind, EnrolError::Clock(text) if text.contains("behind")), "{behind}");
     let ahead = enrol(&good.to_string(), *NOW + ROOT_VALIDITY * 2);
     assert!(matches!(&ahead, EnrolError::Clock(text) if text.contains("ahead")), "{ahead}");
-    assert!(dir.path().join(crate::identity::KEY_FILE).exists(), "the key is kept for the next try");
+    assert!(dir.path().join(crate::store::KEY_FILE).exists(), "the key is kept for the next try");
     request(&good, &generate_key(), None, *NOW).expect("none of it took a use");
 }
 
@@ -120,7 +121,7 @@ fn a_thief_that_shows_the_right_root_is_refused() {
         let public = ifrit_core::crypto::Signer::public_key(&key);
         let leaf = authority.issue_service(&public, Wall(NOW.0 - 1000), *NOW + HOUR, 1);
         let chain = vec![leaf.into(), host.server.ca().root().der().to_vec().into()];
-        let key = rustls_pki_types::PrivatePkcs8KeyDer::from(crate::identity::pkcs8(&key));
+        let key = rustls_pki_types::PrivatePkcs8KeyDer::from(crate::pki::identity::pkcs8(&key));
         (chain, key.into())
     };
     let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
@@ -181,7 +182,7 @@ fn a_member_renews_with_its_certificate() {
 fn a_half_written_key_of_an_enrolment_that_never_ended_is_made_anew() {
     let host = Host::start();
     let (dir, mut store) = newcomer();
-    std::fs::write(dir.path().join(crate::identity::KEY_FILE), b"-----BEGIN PRIV").expect("writable");
+    std::fs::write(dir.path().join(crate::store::KEY_FILE), b"-----BEGIN PRIV").expect("writable");
     enrol(&host.invite(1).to_string(), &mut store, &[], *NOW).expect("it enrols");
     Identity::load(Path::new(dir.path())).expect("all there");
 }

@@ -1,10 +1,6 @@
 //! The numbers of a running member at one moment.
 
-use crate::{
-    counters::{Counters, Queue},
-    node::Node,
-    offenders::Offence,
-};
+use crate::proto::{Counters, Node, Offence, Queue};
 use ifrit_core::{
     counters::Counters as CoreCounters,
     id::MemberId,
@@ -13,7 +9,7 @@ use ifrit_core::{
 };
 use std::time::Duration;
 
-/// All numbers from which the [`METRICS`](super::METRICS) are made.
+/// All numbers from which the [`METRICS`](crate::METRICS) are made.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Sample {

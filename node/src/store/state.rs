@@ -1,7 +1,6 @@
 //! A state file and its previous version.
 
-use super::StoreError;
-use crate::file;
+use super::{StoreError, file};
 use sha2::{Digest, Sha256};
 use std::{
     fs, io,

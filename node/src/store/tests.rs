@@ -1,5 +1,5 @@
-use super::*;
-use crate::identity::{KEY_FILE, generate_key, save_key};
+use super::{KEY_FILE, save_key, *};
+use crate::pki::identity::generate_key;
 
 fn temporary() -> tempfile::TempDir {
     tempfile::tempdir().expect("a directory")

@@ -69,7 +69,7 @@ use crate::{
 use ifrit_core::{crypto::P256Signer, limits::SEEDS_MAX, params::Wish};
 use ifrit_node::{
     client::{Builder, Client},
-    identity::Identity,
+    pki::Identity,
 };
 use std::{
     fmt,

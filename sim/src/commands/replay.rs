@@ -2,7 +2,7 @@
 
 use super::CommandResult;
 use ifrit_core::recorder::{self, Ended, ReplayError, Replayed};
-use ifrit_node::crypto::RingVerifier;
+use ifrit_node::pki::RingVerifier;
 use ifrit_sim::{
     report,
     trace::{

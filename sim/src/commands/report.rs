@@ -1,7 +1,7 @@
 //! `report TRACE`: makes an HTML page about a simulation or about a real member.
 
 use super::CommandResult;
-use ifrit_node::crypto::RingVerifier;
+use ifrit_node::pki::RingVerifier;
 use ifrit_sim::{report, trace::Trace};
 use std::{
     fs,

@@ -1,7 +1,7 @@
 //! Ideal signatures: nobody can forge one, and signing and checking cost one hash each.
 
 use ifrit_core::crypto::{Hash, PublicKey, Signature, Signer, Verifier};
-use ifrit_node::crypto::RingVerifier;
+use ifrit_node::pki::RingVerifier;
 use sha2::{Digest, Sha256};
 use std::{
     collections::HashMap,

@@ -15,7 +15,7 @@ use ifrit_core::{
     revocation::{self, Entry, Revocations},
     time::Wall,
 };
-use ifrit_node::authority::Authority;
+use ifrit_node::pki::Authority;
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, OnceLock},

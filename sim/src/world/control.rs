@@ -20,11 +20,7 @@ use ifrit_core::{
     shared::SharedView,
     time::{Mono, Now},
 };
-use ifrit_node::{
-    identity::Identity,
-    limits::Limits,
-    node::{Node, NodeConfig, NodeEvent},
-};
+use ifrit_node::{Node, NodeConfig, NodeEvent, limits::Limits, pki::Identity};
 
 /// The time between a member's goodbye and the end of its process.
 const GOODBYE: Duration = Duration::from_secs(2);

@@ -19,7 +19,7 @@ use ifrit_core::{
     id::MemberId,
     time::Mono,
 };
-use ifrit_node::node::Input;
+use ifrit_node::Input;
 use std::rc::Rc;
 
 /// How long a turn takes after which the member has more to do at once: about the cost of 64 signature

@@ -14,7 +14,7 @@ use ifrit_core::{
     revocation::{Fields, Revocations},
     view::State,
 };
-use ifrit_node::authority::Authority;
+use ifrit_node::pki::Authority;
 use ifrit_sim::{
     Setup, World,
     pki::Crypto,

@@ -9,7 +9,7 @@ use ifrit_core::{
     revocation::{Fields, Revocations},
     time::{Mono, Wall},
 };
-use ifrit_node::authority::Authority;
+use ifrit_node::pki::Authority;
 use ifrit_sim::{Setup, World, pki::Crypto, wire::revocations};
 use std::time::Duration;
 

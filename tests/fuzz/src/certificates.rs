@@ -5,7 +5,7 @@ use ifrit_core::{
     certificate::{Certificate, Root, end_of, member_uri},
     limits::BUNDLE_MAX,
 };
-use ifrit_node::crypto::RingVerifier;
+use ifrit_node::pki::RingVerifier;
 
 pub(crate) fn run(bytes: &[u8]) {
     let Some((kind, bytes)) = bytes.split_first() else { return };

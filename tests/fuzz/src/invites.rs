@@ -1,7 +1,7 @@
 //! Invites: a line of text that somebody copied, typed or invented.
 
 use ifrit_core::crypto::hash;
-use ifrit_node::invite::{INVITE_MAX, INVITE_MEMBERS_MAX, Invite, InviteError};
+use ifrit_node::pki::{INVITE_MAX, INVITE_MEMBERS_MAX, Invite, InviteError};
 
 /// The input of the check characters, with which the fuzzer makes valid ones.
 const HASH_CHECK: &[u8] = b"ifrit invite check 1";

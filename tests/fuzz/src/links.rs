@@ -10,11 +10,7 @@ use ifrit_core::{
     seed::Seed,
     time::{Mono, Now},
 };
-use ifrit_node::{
-    identity::Identity,
-    limits::Limits,
-    node::{Input, Node, NodeConfig, Output},
-};
+use ifrit_node::{Input, Node, NodeConfig, Output, limits::Limits, pki::Identity};
 use ifrit_sim::world::quic::tls::TlsRng;
 use std::{
     collections::VecDeque,

@@ -2,7 +2,7 @@
 
 use crate::world::key;
 use ifrit_core::crypto::{P256Signer, Signer};
-use ifrit_node::ca::{CSR_MAX, requested_key};
+use ifrit_node::pki::{CSR_MAX, requested_key};
 use std::sync::LazyLock;
 
 /// All keys that can have signed a request.

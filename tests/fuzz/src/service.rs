@@ -13,8 +13,9 @@ use ifrit_core::{
     time::{Mono, Now},
 };
 use ifrit_node::{
-    ca::{Ca, DATABASE_FILE, Service, generate_csr},
-    identity::ROOT_FILE,
+    ca::{Ca, DATABASE_FILE, Service},
+    pki::generate_csr,
+    store::ROOT_FILE,
 };
 use serde_json::Value;
 use std::{

@@ -6,7 +6,7 @@ use ifrit_core::{
     params::{NetworkParams, Wish},
     time::Wall,
 };
-use ifrit_node::authority::Authority;
+use ifrit_node::pki::Authority;
 use std::{sync::LazyLock, time::Duration};
 
 /// 2026-01-01 in ms.

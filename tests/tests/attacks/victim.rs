@@ -14,7 +14,7 @@ use ifrit_core::{
     seed::Seed,
     time::{Mono, Now, Wall},
 };
-use ifrit_node::{authority::Authority, crypto::RingVerifier};
+use ifrit_node::pki::{Authority, RingVerifier};
 use ifrit_sim::wire::{Bundle, records};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -4,7 +4,7 @@ use crate::{cluster::Cluster, driver::Driver};
 use futures_util::future::join_all;
 use ifrit_core::{id::MemberId, limits::BROADCAST_MAX};
 use ifrit_node::{
-    app::BroadcastError,
+    BroadcastError,
     client::{Broadcast, Broadcasts, Bytes, Client},
     limits::BROADCAST_BURST,
 };

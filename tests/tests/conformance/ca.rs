@@ -3,10 +3,10 @@
 use crate::driver::Driver;
 use futures_util::future::join_all;
 use ifrit_node::{
-    ca::{self, BODY_MAX, CaError, SERVICE_NAME, ServeError, Server, wall},
+    ca::{self, BODY_MAX, CaError, ServeError, Server, wall},
     client::Client,
     enrol::{self, EnrolError, Enrolment},
-    identity::generate_key,
+    pki::{SERVICE_NAME, generate_key},
     testing::Network,
 };
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, crypto::ring::default_provider};

@@ -11,10 +11,9 @@ use ifrit_core::{
     view::{State, View},
 };
 use ifrit_node::{
-    authority::Authority,
     ca::wall,
     client::{Builder, Client},
-    identity::{Identity, generate_key},
+    pki::{Authority, Identity, generate_key},
 };
 use std::time::Duration;
 use tempfile::TempDir;

@@ -6,7 +6,7 @@ use crate::{
 };
 use futures_util::{FutureExt, SinkExt, StreamExt, TryStreamExt, future::join, stream::iter};
 use ifrit_node::{
-    app::StreamError,
+    StreamError,
     client::{CODE_NO_HANDLER, MessageStream},
     limits::STREAM_MESSAGE_MAX,
 };

@@ -2,7 +2,7 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use ifrit_core::id::MemberId;
-use ifrit_node::identity::Identity;
+use ifrit_node::pki::Identity;
 use ifrit_tokio::{Client, RequestError};
 use std::{
     io::{BufRead, BufReader},

@@ -7,9 +7,9 @@ use futures_util::{
 };
 use ifrit_core::{event::Refused, view::View};
 use ifrit_node::{
-    app::RequestError,
+    RequestError,
     client::{CALLS_MAX, Client, ClientError, StartError, Stopped},
-    identity::{Identity, IdentityError, generate_key},
+    pki::{Identity, IdentityError, generate_key},
 };
 use std::{
     net::{SocketAddr, UdpSocket},

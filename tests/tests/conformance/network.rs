@@ -11,10 +11,9 @@ use ifrit_core::{
     view::{State, View},
 };
 use ifrit_node::{
-    app::RequestError,
+    Node, RequestError,
     client::{Bytes, CODE_BUSY, CODE_NO_HANDLER, CODE_PANIC, Client, Event, Events, Failure},
     limits::{Limits, REQUESTS_PER_PEER},
-    node::Node,
 };
 use std::{future::pending, net::SocketAddr, pin::pin, time::Duration};
 

@@ -2,12 +2,10 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use ifrit_node::{
+    METRICS, Metric,
     client::Client,
     driver::Runtime,
-    metrics::{
-        METRICS, Metric,
-        prometheus_client::{encoding::text::encode, registry::Registry},
-    },
+    prometheus_client::{encoding::text::encode, registry::Registry},
 };
 use std::{
     io::{self, Write},

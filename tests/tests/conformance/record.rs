@@ -9,7 +9,10 @@ use ifrit_core::{
     recorder::{Ended, ReplayError, replay},
     view::State,
 };
-use ifrit_node::{client::StartError, crypto::RingVerifier, identity::Identity};
+use ifrit_node::{
+    client::StartError,
+    pki::{Identity, RingVerifier},
+};
 use std::{os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc};
 use tempfile::TempDir;
 

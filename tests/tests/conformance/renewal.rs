@@ -134,10 +134,7 @@ pub(crate) async fn r14_revoked_is_out_everywhere_and_stays_out<D: Driver>() {
     cluster.members[0].set_revocations(cluster.revoke(1, &[id])).await.expect("the CA's");
     cluster.everywhere::<D>("it is revoked", move |view| state_of(&view, &id) == Some(State::Revoked)).await;
     cluster.complete::<D>().await;
-    assert_eq!(
-        cluster.members[1].request(id, "hello").await,
-        Err(ifrit_node::app::RequestError::UnknownMember)
-    );
+    assert_eq!(cluster.members[1].request(id, "hello").await, Err(ifrit_node::RequestError::UnknownMember));
     gone.stop().await.ok();
 
     let again = cluster.members.remove(1);

@@ -6,7 +6,7 @@ use ifrit_core::{
     crypto::{Signature, Signed},
     note::Note,
 };
-use ifrit_node::{app::Verdict, crypto::RingVerifier};
+use ifrit_node::{Verdict, pki::RingVerifier};
 use std::time::Duration;
 
 const LONG: Duration = Duration::from_secs(60);

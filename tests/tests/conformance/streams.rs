@@ -10,7 +10,7 @@ use futures_util::{
 };
 use ifrit_core::{id::MemberId, view::State};
 use ifrit_node::{
-    app::{Failure, StreamError},
+    Failure, StreamError,
     client::{
         Bytes, CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, CODE_TOO_LARGE, Client, Context,
         MessageStream, Service,

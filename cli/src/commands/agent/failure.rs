@@ -7,7 +7,10 @@ use crate::{
 };
 use ifrit_core::config::ConfigError;
 use ifrit_node::{
-    enrol::EnrolError, identity::IdentityError, node::NodeError, open::OpenError, store::StoreError,
+    NodeError,
+    enrol::{EnrolError, OpenError},
+    pki::IdentityError,
+    store::StoreError,
 };
 use ifrit_tokio::StartError;
 use std::io;

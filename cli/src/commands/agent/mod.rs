@@ -17,7 +17,7 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::Args;
-use ifrit_node::{identity::CERTIFICATE_FILE, store::check_unused};
+use ifrit_node::store::{CERTIFICATE_FILE, check_unused};
 use ifrit_tokio::{Builder, Client, Event, Events, MemberId};
 use serde_json::json;
 use servers::Servers;

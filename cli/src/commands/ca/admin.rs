@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use ifrit_core::crypto::PublicKey;
 use ifrit_node::{
     ca::{Ca, CaError, Enrolled, InviteRow, IssuedRow, LogRow, Rotated, invite_id, list_to_pem, wall},
-    identity::CERTIFICATE_FILE,
+    store::CERTIFICATE_FILE,
 };
 use serde::{Deserialize, Serialize};
 use std::{

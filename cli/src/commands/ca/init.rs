@@ -15,8 +15,8 @@ use ifrit_core::{
 };
 use ifrit_node::{
     ca::{Ca, wall},
-    identity::ROOT_FILE,
-    open,
+    enrol,
+    store::ROOT_FILE,
 };
 use serde_json::json;
 use std::{
@@ -131,7 +131,8 @@ fn make_open(dir: &Path, wish: &Wish) -> anyhow::Result<Root> {
     if file.exists() {
         return Err(bad_input(format!("{} exists already: choose another directory", file.display())));
     }
-    let (root, pem) = open::create(wish, wall()).map_err(|error| bad_input(error.to_string()))?;
+    let (root, pem) =
+        enrol::create_open_network(wish, wall()).map_err(|error| bad_input(error.to_string()))?;
     std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     std::fs::write(&file, pem).with_context(|| format!("cannot write {}", file.display()))?;
     Ok(root)

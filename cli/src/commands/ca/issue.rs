@@ -9,8 +9,8 @@ use crate::{
 use clap::Args;
 use ifrit_core::crypto::Signer;
 use ifrit_node::{
-    ca::Contacts,
-    identity::{Identity, generate_key},
+    Contacts,
+    pki::{Identity, generate_key},
     store::{Store, StoreError},
 };
 use serde_json::json;

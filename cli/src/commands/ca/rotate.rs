@@ -11,7 +11,7 @@ use crate::{
 };
 use anyhow::Context;
 use clap::Args;
-use ifrit_node::{ca::DATABASE_FILE, identity::ROOT_FILE};
+use ifrit_node::{ca::DATABASE_FILE, store::ROOT_FILE};
 use serde_json::json;
 use std::{path::PathBuf, time::Duration};
 

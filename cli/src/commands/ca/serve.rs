@@ -15,7 +15,10 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::Args;
-use ifrit_node::ca::{self, CONTACTS_MAX, ServeError, Server};
+use ifrit_node::{
+    ca::{self, ServeError, Server},
+    limits::CONTACTS_MAX,
+};
 use serde_json::json;
 use std::{os::unix::net::UnixStream, pin::pin};
 

@@ -6,7 +6,7 @@ use ifrit_core::{
     accusation::{Accusation, Fields},
     view::State,
 };
-use ifrit_node::identity::Identity;
+use ifrit_node::pki::Identity;
 use ifrit_tokio::{Client, Event, Events, Evidence};
 use std::time::Instant;
 

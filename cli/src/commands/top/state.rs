@@ -1,7 +1,7 @@
 //! What the screen shows.
 
 use crate::model::{EventRow, MemberRow};
-use ifrit_node::metrics::Figure;
+use ifrit_node::Figure;
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Instant,

@@ -1,9 +1,12 @@
 //! Power failures while the CA writes, and again during the recovery.
 
 use super::*;
-use crate::invite::Invite;
+use crate::{ca::invites::secret_hash, pki::invite::Invite};
 use ifrit_core::seed::{Rng, Seed};
-use std::sync::{Mutex, MutexGuard};
+use std::{
+    io,
+    sync::{Mutex, MutexGuard},
+};
 
 const NOW: Wall = Wall(1_767_225_600_000);
 

@@ -1,10 +1,19 @@
 use super::*;
 use crate::{
-    ca::{CONTACTS_MAX, Holds, INVITE_MEMORY, InviteState, generate_csr, invite_id},
-    identity::{ROOT_FILE, load_root},
-    invite::Invite,
+    ca::{Enrolled, Holds, INVITE_MEMORY, InviteState, Refusal, invite_id},
+    limits::CONTACTS_MAX,
+    pki::invite::Invite,
+    pki::{AuthorityError, CsrError, SECRET_LEN, generate_csr},
+    proto::Contacts,
+    store::{ROOT_FILE, load_root},
 };
-use ifrit_core::{crypto::Signer, params::Params};
+use ifrit_core::{
+    certificate::{Certificate, CertificateError},
+    crypto::{P256Verifier, Signer},
+    id::MemberId,
+    params::Params,
+};
+use std::net::SocketAddr;
 
 const NOW: Wall = Wall(1_767_225_600_000);
 const HOUR: Duration = Duration::from_secs(3600);

@@ -1,8 +1,11 @@
 use super::*;
 use crate::{
-    ca::{BURST, generate_csr},
-    identity::generate_key,
-    invite::{Invite, base32},
+    ca::BURST,
+    pki::{
+        generate_csr,
+        identity::generate_key,
+        invite::{Invite, base32},
+    },
 };
 use ifrit_core::{
     params::Wish,

@@ -1,7 +1,10 @@
 //! Peers that begin messages and do not end them, against whole nodes in virtual time.
 
 use super::*;
-use crate::{driver::testing::AtOnce, node::tests::World, transport::tests::world::id};
+use crate::{
+    driver::testing::AtOnce,
+    proto::{tests::World, transport::tests::world::id},
+};
 use ifrit_core::id::MemberId;
 use std::sync::{Arc, Mutex};
 

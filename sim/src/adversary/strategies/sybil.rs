@@ -18,7 +18,7 @@ use ifrit_core::{
     params::Wish,
     time::Wall,
 };
-use ifrit_node::authority::Authority;
+use ifrit_node::pki::Authority;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "sybil", params: PARAMS, make };
 

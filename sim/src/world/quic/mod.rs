@@ -21,7 +21,7 @@ use ifrit_core::{
     member::Member,
     time::{Mono, Now},
 };
-use ifrit_node::node::{self, Input, Node, NodeConfig, NodeError, NodeEvent};
+use ifrit_node::{Input, Node, NodeConfig, NodeError, NodeEvent, Output, Save};
 use serde::Serialize;
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
@@ -136,31 +136,30 @@ impl QuicNode {
     fn next_step(&mut self, now: Now) -> Step {
         loop {
             let (seed, addr) = match self.node.poll(now) {
-                node::Output::Datagram { to, ecn, segment, bytes, .. } => {
+                Output::Datagram { to, ecn, segment, bytes, .. } => {
                     let segment = segment.unwrap_or(bytes.len()).max(1);
                     let sent = self.sent.entry(to).or_default();
                     let first = *sent + 1;
                     *sent += bytes.len().div_ceil(segment) as u64;
                     return Step::Send { to, ecn, segment, bytes: bytes.to_vec(), first };
                 }
-                node::Output::Resolve { seed, name } => (seed, name.parse::<SocketAddr>().ok()),
-                node::Output::Persist { seq, what: node::Save::EpochCeiling(ceiling) } => {
+                Output::Resolve { seed, name } => (seed, name.parse::<SocketAddr>().ok()),
+                Output::Persist { seq, what: Save::EpochCeiling(ceiling) } => {
                     return Step::Persist { seq, write: DiskWrite::EpochCeiling(ceiling) };
                 }
-                node::Output::Persist { seq, what: node::Save::Records(records) } => {
+                Output::Persist { seq, what: Save::Records(records) } => {
                     return Step::Persist { seq, write: DiskWrite::Records(Records::Bytes(records)) };
                 }
                 // The world gives each life the certificate that it has renewed last.
-                node::Output::Persist {
-                    what: node::Save::Certificate(_) | node::Save::Root(_) | node::Save::Wills(_),
-                    ..
-                } => continue,
-                node::Output::Notify(NodeEvent::Member(notice)) => return Step::Notify(notice),
-                node::Output::Notify(event) => {
+                Output::Persist { what: Save::Certificate(_) | Save::Root(_) | Save::Wills(_), .. } => {
+                    continue;
+                }
+                Output::Notify(NodeEvent::Member(notice)) => return Step::Notify(notice),
+                Output::Notify(event) => {
                     self.events.push(event);
                     continue;
                 }
-                node::Output::Wait { until, .. } => return Step::Wait { until },
+                Output::Wait { until, .. } => return Step::Wait { until },
             };
             self.node.handle(now, Input::Resolved { seed, addrs: addr.as_slice() }).ok();
         }

@@ -2,18 +2,8 @@
 
 use crate::member::{Orders, addr, has, sees};
 use anyhow::{Context, Result};
-use ifrit_tokio::{
-    Client, Identity, MemberId, ValueChange, builder,
-    ifrit_node::{
-        authority::Authority,
-        identity::generate_key,
-        ifrit_core::{accusation::Fields, crypto::Signer, id::NetworkId, params::Wish, time::Wall},
-    },
-};
-use std::{
-    path::Path,
-    time::{Duration, SystemTime},
-};
+use ifrit_tokio::{Client, Identity, MemberId, ValueChange, builder, ifrit_node::{pki::{Authority, generate_key}, ifrit_core::{accusation::Fields, crypto::Signer, id::NetworkId, params::Wish, time::Wall}}};
+use std::{path::Path, time::{Duration, SystemTime}};
 use tokio::select;
 
 const DAY: Duration = Duration::from_secs(86_400);

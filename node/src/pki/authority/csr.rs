@@ -1,0 +1,63 @@
+//! Certificate requests (PKCS #10, RFC 2986): created by members, checked by the CA.
+
+use super::x509::{ecdsa, key_info, signature};
+use crate::pki::verifier::RingVerifier;
+use der::{Decode, Encode};
+use ifrit_core::crypto::{P256Signer, PublicKey, Signature, Signer, Verifier};
+use p256::ecdsa::Signature as P256Signature;
+use x509_cert::{
+    name::Name,
+    request::{CertReq, CertReqInfo, Version},
+};
+
+/// Size of a request. Ours have about 230 bytes; other tools add names and extensions.
+pub const CSR_MAX: usize = 2048;
+
+/// Why a request is rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CsrError {
+    /// The request exceeds [`CSR_MAX`], or is not PKCS #10.
+    #[error("not a certificate request (PKCS #10, DER, at most {CSR_MAX} bytes)")]
+    Malformed,
+    /// The signature does not prove possession of the key.
+    #[error("the request is not signed by the key that it names")]
+    NoProof,
+    /// The request does not use ECDSA on P-256 with SHA-256, or its key is compressed.
+    #[error("the request needs an uncompressed ECDSA P-256 key, and a signature with SHA-256")]
+    WrongKind,
+}
+
+/// Creates a request for `key` (DER). It contains no name, since the CA would ignore it.
+pub fn generate_csr(key: &P256Signer) -> Vec<u8> {
+    let info = CertReqInfo {
+        version: Version::V1,
+        subject: Name::default(),
+        public_key: key_info(&key.public_key()),
+        attributes: Default::default(),
+    };
+    let signature = signature(&info.to_der().expect("one key"), key);
+    CertReq { info, algorithm: ecdsa(), signature }.to_der().expect("one key and one signature")
+}
+
+/// Returns the request's public key, if the signature proves possession of the private key. The CA uses
+/// nothing else of a request.
+///
+/// # Errors
+/// [`CsrError`].
+pub fn requested_key(csr: &[u8]) -> Result<PublicKey, CsrError> {
+    if csr.len() > CSR_MAX {
+        return Err(CsrError::Malformed);
+    }
+    let CertReq { info, algorithm, signature } = CertReq::from_der(csr).map_err(|_| CsrError::Malformed)?;
+    let point = info.public_key.subject_public_key.raw_bytes().try_into();
+    let key = PublicKey(point.map_err(|_| CsrError::WrongKind)?);
+    if info.public_key != key_info(&key) || key.0[0] != 4 || algorithm != ecdsa() {
+        return Err(CsrError::WrongKind);
+    }
+    let signature = P256Signature::from_der(signature.raw_bytes()).map_err(|_| CsrError::NoProof)?;
+    // Other tools also create signatures with a high s.
+    let signature = Signature(signature.normalize_s().to_bytes().into());
+    let signed = info.to_der().map_err(|_| CsrError::Malformed)?;
+    if RingVerifier.verify(&key, &signed, &signature) { Ok(key) } else { Err(CsrError::NoProof) }
+}

@@ -1,0 +1,114 @@
+//! Signatures of the application's data, with the member's key.
+
+use crate::pki::{identity::Identity, verifier::RingVerifier};
+use ifrit_core::{
+    application,
+    cause::Cause,
+    crypto::{P256Signer, PublicKey, Signature, Signed, Signer, Verifier},
+    id::MemberId,
+    note::Note,
+    params::NetworkParams,
+};
+
+/// The result of checking a signature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Verdict {
+    /// The member's application signed exactly these bytes in this network. The member may have left since.
+    Valid,
+    /// The bytes, the signer or the network differ, or it is not a signature of an application.
+    Invalid,
+    /// The member's certificate is not known here, so the signature cannot be checked. It is not in the view
+    /// yet, or no longer.
+    Unknown,
+}
+
+/// Signs for the application with the member's key.
+#[derive(Clone, Debug)]
+pub(crate) struct AppSigner {
+    network: NetworkParams,
+    me: MemberId,
+    key: P256Signer,
+}
+
+impl AppSigner {
+    pub(crate) fn new(identity: &Identity) -> Self {
+        Self { network: identity.root.params, me: identity.id(), key: identity.signer.clone() }
+    }
+
+    pub(crate) fn network(&self) -> &NetworkParams {
+        &self.network
+    }
+
+    pub(crate) fn me(&self) -> MemberId {
+        self.me
+    }
+
+    /// R25: signs the wills that follow this member's note.
+    pub(crate) fn wills(&self, note: &Note) -> Vec<(Cause, Signed)> {
+        note.wills(&mut self.key.clone()).collect()
+    }
+
+    /// Signs a body that already has its prefix.
+    pub(super) fn sign_as_is(&self, body: &[u8]) -> Signature {
+        self.key.clone().sign(body)
+    }
+
+    /// Signs `bytes` with a prefix, so that the signature is never valid for a message of the protocol.
+    pub(crate) fn sign(&self, bytes: &[u8]) -> Signature {
+        self.key.clone().sign(&application::body(&self.network, &self.me, bytes))
+    }
+
+    /// Checks a signature of `id`, whose key is `key`. This member's own key is always known.
+    pub(crate) fn verify(
+        &self,
+        id: &MemberId,
+        key: Option<PublicKey>,
+        bytes: &[u8],
+        signature: &Signature,
+    ) -> Verdict {
+        let Some(key) = key.or_else(|| (*id == self.me).then(|| self.key.public_key())) else {
+            return Verdict::Unknown;
+        };
+        let body = application::body(&self.network, id, bytes);
+        if RingVerifier.verify(&key, &body, signature) { Verdict::Valid } else { Verdict::Invalid }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proto::transport::tests::world::{authority, identity};
+    use ifrit_core::accusation::Accusation;
+    use proptest::prelude::*;
+
+    fn signer(n: u8) -> AppSigner {
+        AppSigner::new(&identity(&authority(1), n))
+    }
+
+    #[test]
+    fn a_signature_is_of_one_member_in_one_network_over_one_text() {
+        let (one, two) = (signer(1), signer(2));
+        let signature = one.sign(b"text");
+        let key = Some(one.key.public_key());
+        assert_eq!(two.verify(&one.me, key, b"text", &signature), Verdict::Valid);
+        assert_eq!(two.verify(&one.me, key, b"texts", &signature), Verdict::Invalid);
+        assert_eq!(two.verify(&two.me, key, b"text", &signature), Verdict::Invalid, "the id is signed too");
+        assert_eq!(two.verify(&one.me, None, b"text", &signature), Verdict::Unknown);
+        assert_eq!(one.verify(&one.me, None, b"text", &signature), Verdict::Valid, "oneself is known");
+        let abroad = AppSigner::new(&identity(&authority(9), 2));
+        assert_eq!(abroad.verify(&one.me, key, b"text", &signature), Verdict::Invalid);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(256))]
+
+        /// No body signed for an application can be read as a record of the protocol.
+        #[test]
+        fn what_an_application_signs_is_no_record(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
+            let signer = signer(1);
+            let signed = [application::body(&signer.network, &signer.me, &bytes), vec![0; 64]].concat();
+            prop_assert!(Note::parse(&signed, &signer.network).is_err());
+            prop_assert!(Accusation::parse(&signed, &signer.network).is_err());
+        }
+    }
+}

@@ -1,0 +1,422 @@
+//! One member behind two calls: [`Node::handle`] takes an input, [`Node::poll`] says what to do.
+
+pub(crate) mod api;
+pub(crate) mod app;
+mod config;
+mod counters;
+mod figures;
+mod history;
+mod offenders;
+mod seeds;
+mod streams;
+#[cfg(test)]
+pub(crate) mod tests;
+pub(crate) mod transport;
+mod turn;
+mod wills;
+
+pub use self::{
+    api::{Contacts, Input, NodeEvent, Output, Save, WaitFor},
+    app::{
+        BroadcastError, CODE_ERROR, Failure, RequestError, RequestId, RequestToken, StreamError, StreamId,
+        StreamRead, Verdict,
+    },
+    config::{NodeConfig, NodeError},
+    counters::{Counters, Queue},
+    history::{History, Transition},
+    offenders::{Offence, Offenders},
+    wills::Wills,
+};
+
+use self::{
+    app::{App, AppSigner},
+    seeds::Seeds,
+    transport::{Links, Packet},
+};
+use crate::{
+    limits::{GOSSIP_MAX, RECORD_WAITING_MAX, TURN_WORK},
+    pki::verifier::RingVerifier,
+};
+use bytes::Bytes;
+use ifrit_core::{
+    action::WaitReason,
+    config::{Config, ConfigError, LocalIdentity, PersistedState},
+    crypto::Signature,
+    event::{Event, Lane, Refused},
+    id::MemberId,
+    limits::SEEDS_MAX,
+    member::Member,
+    note::Note,
+    recorder::Recorder,
+    seed::Seed,
+    time::{Mono, Now},
+    view::View,
+};
+use rustls::crypto::CryptoProvider;
+use std::{
+    collections::{BTreeSet, VecDeque},
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// An [`Output`] without borrows, to be returned by the next [`Node::poll`].
+#[derive(Debug)]
+enum PendingOutput {
+    Resolve(u16),
+    Persist(u64, Save),
+    Notify(NodeEvent),
+}
+
+/// A core and its recorder.
+type Made = (Member, Option<Box<Recorder>>);
+
+/// The number of saves that the core did not ask for. The core counts its own from 1.
+const UNCOUNTED: u64 = u64::MAX;
+
+/// One member of the network. It does no I/O.
+///
+/// Give it every input through [`Node::handle`], then call [`Node::poll`] until it returns [`Output::Wait`],
+/// and wake it at the time given there. Every call takes the time of both clocks. If the monotonic clock goes
+/// back, it counts as standing still.
+#[derive(Debug)]
+pub struct Node {
+    member: Member,
+    /// If the run is recorded, every call to the core goes through the recorder.
+    recorder: Option<Box<Recorder>>,
+    links: Links,
+    app: App,
+    seeds: Seeds,
+    history: History,
+    pending: VecDeque<PendingOutput>,
+    /// The last datagram that was returned: the output borrows it.
+    packet: Option<Packet>,
+    now: Now,
+    /// When the core wants to be woken, and why.
+    core_until: Option<Mono>,
+    core_reason: WaitReason,
+    /// Whether the core may have new actions.
+    undrained: bool,
+    /// Whether the core refused a link event in this turn: all later ones wait.
+    is_blocked: bool,
+    /// When to offer frames again that the core refused.
+    retry_at: Mono,
+    /// Work that streams may still cause in this turn.
+    budget: usize,
+    /// Members whose link only open requests need: the core has hung up.
+    lingering: BTreeSet<MemberId>,
+    /// Members found at a seed's address, until their link is checked.
+    strays: BTreeSet<MemberId>,
+    /// Whether the core still has to learn that the seeds have changed.
+    has_new_seeds: bool,
+    stopped: bool,
+    /// For which epoch, and for how many contacts, wills were last signed (R25).
+    willed: (u64, usize),
+}
+
+impl Node {
+    /// Makes a node. `origin` is the instant of [`Mono`]`(0)`.
+    ///
+    /// # Errors
+    /// [`NodeError`]; then there is no node.
+    pub fn new(config: NodeConfig, origin: Instant, now: Now) -> Result<Self, NodeError> {
+        Self::with_provider(config, origin, now, Arc::new(transport::provider()))
+    }
+
+    /// The same with another source of keys and randomness for TLS: the simulator's is repeatable. It must
+    /// offer TLS 1.3 with AES-128-GCM.
+    #[doc(hidden)]
+    pub fn with_provider(
+        config: NodeConfig,
+        origin: Instant,
+        now: Now,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Self, NodeError> {
+        Self::make(config, origin, now, provider, |core, me, stored, seed| {
+            Ok((Member::new(core, me, stored, seed, now)?, None))
+        })
+    }
+
+    /// The same, but the run of the core is recorded for [`replay`](ifrit_core::recorder::replay): take the
+    /// bytes from [`Node::recorder`] and keep them. If more than [`RECORD_WAITING_MAX`] wait there, the
+    /// record has a gap and ends.
+    ///
+    /// # Errors
+    /// [`NodeError`]; then there is no node.
+    pub fn recorded(config: NodeConfig, origin: Instant, now: Now) -> Result<Self, NodeError> {
+        Self::recorded_with_provider(config, origin, now, Arc::new(transport::provider()))
+    }
+
+    pub(crate) fn recorded_with_provider(
+        config: NodeConfig,
+        origin: Instant,
+        now: Now,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Self, NodeError> {
+        Self::make(config, origin, now, provider, |core, me, stored, seed| {
+            let (member, recorder) = Recorder::start(core, me, stored, seed, now, RECORD_WAITING_MAX)?;
+            Ok((member, Some(Box::new(recorder))))
+        })
+    }
+
+    /// The recorder, if the run is recorded.
+    pub fn recorder(&mut self) -> Option<&mut Recorder> {
+        self.recorder.as_deref_mut()
+    }
+
+    fn make(
+        config: NodeConfig,
+        origin: Instant,
+        now: Now,
+        provider: Arc<CryptoProvider>,
+        member: impl FnOnce(Config, LocalIdentity, PersistedState, Seed) -> Result<Made, ConfigError>,
+    ) -> Result<Self, NodeError> {
+        if config.seeds.len() > SEEDS_MAX {
+            return Err(NodeError::TooManySeeds);
+        }
+        let app = App::new(AppSigner::new(&config.identity), &config.limits);
+        let links = Links::new(&config.identity, config.seed.child("links"), origin, provider)
+            .map_err(|error| NodeError::Tls(error.to_string()))?;
+        let seeds = Seeds::new(config.seeds, config.contacts);
+        let core = Config {
+            root: config.identity.root.clone(),
+            addrs: config.addrs,
+            tags: config.tags,
+            seeds: seeds.count(),
+            recovery: config.recovery,
+            verifier: Arc::new(RingVerifier),
+        };
+        let (member, recorder) =
+            member(core, config.identity.local(), config.stored, config.seed.child("core"))?;
+        let mut node = Self {
+            member,
+            recorder,
+            links,
+            app,
+            seeds,
+            history: History::new(config.limits.history),
+            pending: VecDeque::new(),
+            packet: None,
+            now,
+            core_until: None,
+            core_reason: WaitReason::Idle,
+            undrained: true,
+            is_blocked: false,
+            retry_at: Mono(0),
+            budget: TURN_WORK,
+            lingering: BTreeSet::new(),
+            strays: BTreeSet::new(),
+            has_new_seeds: false,
+            stopped: false,
+            willed: (0, 0),
+        };
+        node.index_member_addrs();
+        Ok(node)
+    }
+
+    /// Tells the links the addresses of all known members, whose handshakes have a budget of their own.
+    fn index_member_addrs(&mut self) {
+        for member in self.member.view().members() {
+            self.links.set_member_addrs(member.id, member.addrs);
+        }
+    }
+
+    /// Takes one input and begins a new turn.
+    ///
+    /// # Errors
+    /// Only commands are refused, and a refused command has changed nothing. After [`Refused::Backpressure`]
+    /// offer it again when the node has returned [`Output::Wait`].
+    pub fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
+        let now = self.begin_turn(now);
+        match input {
+            Input::Datagram { bytes, .. } if Note::begins(bytes, self.app.signer().network()) => {
+                self.links.counters.datagrams_in += 1;
+                self.links.counters.bytes_in += bytes.len() as u64;
+                // A datagram may get lost, so a refused one may too.
+                let _ = self.core(now, Event::Will { bytes });
+            }
+            Input::Datagram { from, local, ecn, bytes } => self.links.datagram(now, from, local, ecn, bytes),
+            Input::Resolved { seed, addrs } => self.resolved(now, seed, addrs),
+            Input::Persisted { seq } => return self.core(now, Event::Persisted { seq }),
+            Input::Command(command) => return self.command(now, command),
+            Input::Wake => {}
+        }
+        Ok(())
+    }
+
+    /// What to do next. Call this until it returns [`Output::Wait`]: only that gives the next deadline.
+    pub fn poll(&mut self, now: Now) -> Output<'_> {
+        let now = self.advance(now);
+        loop {
+            if let Some(pending) = self.pending.pop_front() {
+                return self.tell(pending);
+            }
+            if let Some(event) = self.app.next_event() {
+                return Output::Notify(event);
+            }
+            if let Some(packet) = self.links.next_packet() {
+                let Packet { to, local, ecn, segment, bytes } = self.packet.insert(packet);
+                return Output::Datagram { to: *to, local: *local, ecn: *ecn, segment: *segment, bytes };
+            }
+            if !self.step(now) {
+                // Last, so that no rebuttal waits for these signatures.
+                if let Some(wills) = self.next_wills() {
+                    return Output::Persist { seq: UNCOUNTED, what: Save::Wills(wills) };
+                }
+                let (until, why) = self.wait(now);
+                return Output::Wait { until, why };
+            }
+        }
+    }
+
+    /// Read-only queries on the core.
+    pub fn view(&self) -> View<'_> {
+        self.member.view()
+    }
+
+    /// The core itself, for the simulator's checks.
+    #[doc(hidden)]
+    pub fn member(&self) -> &Member {
+        &self.member
+    }
+
+    /// The last transitions with their evidence.
+    pub fn history(&self) -> &History {
+        &self.history
+    }
+
+    /// Sends a request to a member. Exactly one [`NodeEvent::Reply`] follows, at the latest after `timeout`.
+    ///
+    /// `body` has at most [`REQUEST_MAX`](crate::limits::REQUEST_MAX) bytes. Dials the member if there is no
+    /// link to it.
+    pub fn request(&mut self, now: Now, to: MemberId, body: Bytes, timeout: Duration) -> RequestId {
+        let now = self.advance(now);
+        let id = self.app.request(now, to, body, timeout, &mut self.links, &self.member.view());
+        if self.stopped {
+            self.app.cancel(now, id, &mut self.links);
+        }
+        id
+    }
+
+    /// Sends a request to the member at `addr`; [`NodeEvent::Reply`] says who that is. Otherwise like
+    /// [`Node::request`].
+    pub fn request_addr(&mut self, now: Now, addr: SocketAddr, body: Bytes, timeout: Duration) -> RequestId {
+        let now = self.advance(now);
+        let id = self.app.request_addr(now, addr, body, timeout, &mut self.links);
+        if self.stopped {
+            self.app.cancel(now, id, &mut self.links);
+        }
+        id
+    }
+
+    /// Cancels a request. Its [`NodeEvent::Reply`] follows, unless it has ended already.
+    pub fn cancel(&mut self, now: Now, id: RequestId) {
+        let now = self.advance(now);
+        self.app.cancel(now, id, &mut self.links);
+    }
+
+    /// Answers a request. Does nothing if the requester has gone, or has its answer already.
+    pub fn respond(&mut self, now: Now, token: RequestToken, answer: Result<Bytes, Failure>) {
+        let now = self.advance(now);
+        self.app.respond(now, token, answer, &mut self.links);
+    }
+
+    /// Signs bytes of the application with this member's key. The 64 bytes can be checked with
+    /// [`Node::verify`] of any member. What is signed is never the bytes alone
+    /// ([`application`](ifrit_core::application)), so they may come from a stranger.
+    pub fn sign(&self, bytes: &[u8]) -> Signature {
+        self.app.signer().sign(bytes)
+    }
+
+    /// Whether the application of `id` signed `bytes`. Costs a signature check; asks no other member.
+    pub fn verify(&self, id: &MemberId, bytes: &[u8], signature: &Signature) -> Verdict {
+        self.app.signer().verify(id, self.view().key(id), bytes, signature)
+    }
+
+    /// Sends `body` to all members and returns its number in this run. Each member receives it once, and this
+    /// member's broadcasts in their order, as long as a path of correct members leads there. Members that
+    /// come later or were cut off get what is still kept. At most
+    /// [`BROADCAST_MAX`](ifrit_core::limits::BROADCAST_MAX) bytes. This member itself gets no event.
+    ///
+    /// # Errors
+    /// Nothing was sent.
+    pub fn broadcast(&mut self, now: Now, body: &[u8]) -> Result<u64, BroadcastError> {
+        let now = self.advance(now);
+        if self.stopped {
+            return Err(BroadcastError::Stopped);
+        }
+        let view = self.member.view();
+        self.app.broadcast(now, view.epoch(), body, &mut self.links, &view)
+    }
+
+    /// Sets the gossip of this member's application; `None` ends it. Once per Δ it goes to the closest live
+    /// members on both sides on one ring, and the rings take turns. They get [`NodeEvent::Gossip`], this
+    /// member gets their answers as [`NodeEvent::GossipReply`]. Lost gossip is not repeated, and a neighbour
+    /// that does not answer delays nobody.
+    ///
+    /// # Errors
+    /// The content is over [`GOSSIP_MAX`]; the previous one stays.
+    pub fn set_gossip(&mut self, now: Now, content: Option<Bytes>) -> Result<(), Refused> {
+        self.advance(now);
+        if self.app.set_gossip(content) { Ok(()) } else { Err(Refused::TooLarge { limit: GOSSIP_MAX }) }
+    }
+
+    /// Replaces the operator's seeds. Only the first [`SEEDS_MAX`] count.
+    pub fn set_seeds(&mut self, now: Now, seeds: Vec<String>) {
+        self.seeds.set_named(seeds);
+        self.take_seeds(now);
+    }
+
+    /// Replaces what the CA said of other members. Useful while this member has not joined, is
+    /// [unconfirmed](View::unconfirmed), or does not know one of them.
+    pub fn set_contacts(&mut self, now: Now, contacts: Contacts) {
+        self.seeds.set_contacts(contacts);
+        self.take_seeds(now);
+    }
+
+    fn take_seeds(&mut self, now: Now) {
+        let now = self.advance(now);
+        // If the core refuses this for back-pressure, the next turn repeats it.
+        self.has_new_seeds = true;
+        self.tell_seeds(now);
+    }
+
+    /// Sends `frame` over the link to a member as if the core had sent it. False if there is no link, or no
+    /// room on its lane.
+    ///
+    /// For demonstrations and tests of lying members. No peer can trigger this, and an attacker with this
+    /// member's key could do the same anyway.
+    #[doc(hidden)]
+    pub fn send_as_is(&mut self, now: Now, to: MemberId, lane: Lane, frame: &[u8]) -> bool {
+        let now = self.advance(now);
+        self.links.has_room(&to, lane) && self.links.send_frame(now, to, lane, frame)
+    }
+
+    /// Call this when datagrams leave from another address: the socket was bound anew, or the machine has
+    /// moved. Links that this member dialed go on; links that it accepted end and are dialed anew. To tell
+    /// the others the new address, use [`Command::SetAddrs`](ifrit_core::event::Command::SetAddrs).
+    pub fn moved(&mut self, now: Now) {
+        let now = self.advance(now);
+        self.links.moved(now);
+    }
+
+    /// Closes all links and ends all requests. The view is saved, so that the next start finds other members
+    /// without seeds. Call [`Node::poll`] until it returns [`Output::Wait`], then drop the node.
+    pub fn stop(&mut self, now: Now) {
+        let now = self.advance(now);
+        if !self.stopped {
+            self.pending.push_back(PendingOutput::Persist(UNCOUNTED, Save::Records(self.snapshot())));
+        }
+        self.stopped = true;
+        self.app.end_all(now, &mut self.links);
+        self.links.close_all(now);
+    }
+
+    fn tell(&self, pending: PendingOutput) -> Output<'_> {
+        match pending {
+            PendingOutput::Resolve(seed) => Output::Resolve { seed, name: self.seeds.name(seed) },
+            PendingOutput::Persist(seq, what) => Output::Persist { seq, what },
+            PendingOutput::Notify(event) => Output::Notify(event),
+        }
+    }
+}

@@ -1,0 +1,423 @@
+//! Incoming handshakes, and the limits that keep strangers from exhausting this member.
+
+use super::{
+    CloseReason, Links, cut,
+    link::{Direction, Link, Stage},
+};
+use crate::{
+    limits::{rate::Limiter, *},
+    types::addr::host_of,
+};
+use ifrit_core::{id::MemberId, time::Mono};
+use quinn_proto::{ConnectionId, Incoming};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    net::{IpAddr, SocketAddr},
+    panic::{AssertUnwindSafe, catch_unwind},
+    time::{Duration, Instant},
+};
+
+/// Counts incoming handshakes and their cost, in total and per host.
+pub(super) struct Handshakes {
+    /// In progress, or failed and not yet forgotten.
+    open: usize,
+    /// With hosts that have not proved their address.
+    unproved: Limiter<()>,
+    all: Limiter<()>,
+    by_addr: Limiter<IpAddr>,
+    by_host: Limiter<IpAddr>,
+    /// The same for the first handshakes of each host, which count here only.
+    first: Limiter<()>,
+    first_by_host: Limiter<IpAddr>,
+    /// The same for the addresses in members' notes, which no outsider can prove.
+    members: Limiter<()>,
+    by_member: Limiter<SocketAddr>,
+    pub(super) member_addrs: MemberAddrs,
+    tokens: UsedTokens,
+    shedder: LoadShedder,
+}
+
+impl Default for Handshakes {
+    fn default() -> Self {
+        Self {
+            open: 0,
+            unproved: Limiter::new(UNPROVED_BURST, UNPROVED_REFILL),
+            all: Limiter::new(ACCEPTS_BURST, ACCEPT_REFILL),
+            by_addr: Limiter::new(ACCEPTS_PER_HOST, ACCEPT_REFILL_PER_HOST),
+            by_host: Limiter::new(
+                ACCEPTS_PER_HOST * ADDRS_PER_SUBNET,
+                ACCEPT_REFILL_PER_HOST / ADDRS_PER_SUBNET,
+            ),
+            first: Limiter::new(FIRST_ACCEPTS_BURST, FIRST_ACCEPT_REFILL),
+            first_by_host: Limiter::new(FIRST_ACCEPTS_PER_HOST, FIRST_ACCEPT_REFILL_PER_HOST),
+            members: Limiter::new(MEMBER_ACCEPTS_BURST, MEMBER_ACCEPT_REFILL),
+            by_member: Limiter::new(ACCEPTS_PER_MEMBER, ACCEPT_REFILL_PER_MEMBER),
+            member_addrs: MemberAddrs::default(),
+            tokens: UsedTokens::default(),
+            shedder: LoadShedder::default(),
+        }
+    }
+}
+
+impl Handshakes {
+    pub(super) fn open(&self) -> usize {
+        self.open
+    }
+
+    /// A handshake has succeeded, or is forgotten.
+    pub(super) fn end(&mut self) {
+        self.open -= 1;
+    }
+
+    /// Whether to drop a handshake of an outsider, which will repeat it. Existing links need the CPU time first: a seed that
+    /// accepts all newcomers at once answers accusations too late.
+    fn must_shed(&self, from: SocketAddr, now: Mono) -> bool {
+        self.is_overloaded_for(from, now) && !self.shedder.admits(from.ip(), now)
+    }
+
+    fn is_overloaded_for(&self, from: SocketAddr, now: Mono) -> bool {
+        self.shedder.is_overloaded(now) && !self.member_addrs.contains(from)
+    }
+
+    /// Whether a host must prove its address before its handshake. If not, counts the handshake. Under overload every
+    /// outsider must, or forged addresses would fill each batch.
+    fn must_prove(&mut self, from: SocketAddr, now: Mono) -> bool {
+        let must = self.open >= HALF_OPEN_RETRY
+            || self.is_overloaded_for(from, now)
+            || !self.unproved.admits(&(), now);
+        if !must {
+            self.unproved.charge((), now);
+        }
+        must
+    }
+
+    /// Whether to begin a handshake with a peer that has proved its address with the Retry token for `id`. Each token starts
+    /// one handshake.
+    fn admit(&mut self, from: SocketAddr, id: ConnectionId, now: Mono) -> bool {
+        !self.tokens.contains(from, id, now)
+            && (self.charge_member(from, now) || self.charge_host(from.ip(), now))
+    }
+
+    fn charge_member(&mut self, from: SocketAddr, now: Mono) -> bool {
+        let is_allowed = self.member_addrs.contains(from)
+            && self.by_member.admits(&from, now)
+            && self.members.admits(&(), now);
+        if is_allowed {
+            self.by_member.charge(from, now);
+            self.members.charge((), now);
+        }
+        is_allowed
+    }
+
+    fn charge_host(&mut self, ip: IpAddr, now: Mono) -> bool {
+        let host = host_of(ip);
+        if !self.by_addr.admits(&ip, now) || !self.by_host.admits(&host, now) {
+            return false;
+        }
+        if self.first_by_host.admits(&host, now) && self.first.admits(&(), now) {
+            self.first_by_host.charge(host, now);
+            self.first.charge((), now);
+        } else if self.all.admits(&(), now) {
+            self.all.charge((), now);
+        } else {
+            return false;
+        }
+        self.by_addr.charge(ip, now);
+        self.by_host.charge(host, now);
+        true
+    }
+}
+
+/// Admits outsiders in batches while this member is short of CPU time.
+#[derive(Default)]
+struct LoadShedder {
+    overloaded_until: Mono,
+    batch_ends: Mono,
+    /// The handshakes of each host in the last batch.
+    batch: BTreeMap<IpAddr, u32>,
+}
+
+impl LoadShedder {
+    fn on_lag(&mut self, lag: Duration, now: Mono) {
+        if lag > OVERLOAD_LAG {
+            self.overloaded_until = now + OVERLOAD_MEMORY;
+        }
+    }
+
+    fn is_overloaded(&self, now: Mono) -> bool {
+        now < self.overloaded_until
+    }
+
+    fn admits(&self, ip: IpAddr, now: Mono) -> bool {
+        let own = self.batch.get(&host_of(ip)).copied().unwrap_or(0);
+        now >= self.batch_ends
+            || own < OVERLOAD_BATCH_PER_HOST && self.batch.values().sum::<u32>() < OVERLOAD_BATCH
+    }
+
+    fn charge(&mut self, ip: IpAddr, now: Mono) {
+        if now >= self.batch_ends {
+            self.batch_ends = now + OVERLOAD_BATCH_PERIOD;
+            self.batch.clear();
+        }
+        *self.batch.entry(host_of(ip)).or_default() += 1;
+    }
+}
+
+/// The Retry tokens that were accepted and have not expired. The rate limits above bound their number, to about 8000.
+#[derive(Default)]
+struct UsedTokens {
+    used: BTreeSet<(SocketAddr, ConnectionId)>,
+    by_age: VecDeque<(Mono, (SocketAddr, ConnectionId))>,
+}
+
+impl UsedTokens {
+    fn contains(&mut self, from: SocketAddr, id: ConnectionId, now: Mono) -> bool {
+        while let Some((_, token)) =
+            self.by_age.front().filter(|(at, _)| now.since(*at) > RETRY_TOKEN_LIFETIME)
+        {
+            self.used.remove(token);
+            self.by_age.pop_front();
+        }
+        self.used.contains(&(from, id))
+    }
+
+    fn insert(&mut self, from: SocketAddr, id: ConnectionId, now: Mono) {
+        self.used.insert((from, id));
+        self.by_age.push_back((now, (from, id)));
+    }
+}
+
+/// The addresses in the notes of known members.
+#[derive(Default)]
+pub(super) struct MemberAddrs {
+    by_member: BTreeMap<MemberId, Vec<SocketAddr>>,
+    /// How many members name each.
+    counts: BTreeMap<SocketAddr, usize>,
+}
+
+impl MemberAddrs {
+    pub(super) fn set(&mut self, member: MemberId, addrs: Vec<SocketAddr>) {
+        addrs.iter().for_each(|addr| *self.counts.entry(canonical(*addr)).or_default() += 1);
+        let before = if addrs.is_empty() {
+            self.by_member.remove(&member)
+        } else {
+            self.by_member.insert(member, addrs)
+        };
+        for addr in before.into_iter().flatten().map(canonical) {
+            match self.counts.get_mut(&addr) {
+                Some(count @ 2..) => *count -= 1,
+                _ => drop(self.counts.remove(&addr)),
+            }
+        }
+    }
+
+    fn contains(&self, addr: SocketAddr) -> bool {
+        self.counts.contains_key(&canonical(addr))
+    }
+}
+
+/// A dual-stack socket sees IPv4 addresses as IPv6 ones.
+fn canonical(addr: SocketAddr) -> SocketAddr {
+    SocketAddr::new(addr.ip().to_canonical(), addr.port())
+}
+
+impl Links {
+    /// This member's loop has run `lag` later than it asked for.
+    pub(crate) fn on_lag(&mut self, lag: Duration, now: Mono) {
+        self.handshakes.shedder.on_lag(lag, now);
+    }
+
+    /// A member's note names these addresses; none if the member is forgotten.
+    pub(crate) fn set_member_addrs(&mut self, member: MemberId, addrs: Vec<SocketAddr>) {
+        self.handshakes.member_addrs.set(member, addrs);
+    }
+
+    /// Handles the first packet of a connection.
+    pub(super) fn incoming(&mut self, at: Instant, incoming: Incoming, answer: &mut Vec<u8>) {
+        answer.clear();
+        let crowded = self.handshakes.open >= HALF_OPEN_MAX;
+        let now = Mono(0) + at.saturating_duration_since(self.origin);
+        let has_proved = !incoming.may_retry();
+        if self.handshakes.must_shed(incoming.remote_address(), now) {
+            self.counters.refusals += 1;
+            self.endpoint.ignore(incoming);
+        } else if !has_proved && self.handshakes.must_prove(incoming.remote_address(), now) {
+            self.counters.retries += 1;
+            if let Ok(transmit) = self.endpoint.retry(incoming, answer) {
+                self.respond(&transmit, answer);
+            }
+        } else if has_proved
+            && !self.handshakes.admit(incoming.remote_address(), *incoming.orig_dst_cid(), now)
+        {
+            self.counters.refusals += 1;
+            self.endpoint.ignore(incoming);
+        } else if (crowded || self.endpoint.open_connections() >= LINKS_MAX)
+            && !self.make_room(incoming.remote_address(), at)
+        {
+            self.counters.refusals += 1;
+            let transmit = self.endpoint.refuse(incoming, answer);
+            self.respond(&transmit, answer);
+        } else {
+            if self.handshakes.is_overloaded_for(incoming.remote_address(), now) {
+                self.handshakes.shedder.charge(incoming.remote_address().ip(), now);
+            }
+            self.accept(at, incoming, answer);
+        }
+    }
+
+    /// Ends one incoming handshake to make room for one from `newcomer`. Returns whether that was possible.
+    /// Hosts can be compared here, because above [`HALF_OPEN_RETRY`] handshakes each has proved its address. A member's
+    /// address displaces any outsider's handshake at once.
+    ///
+    /// Closed links go first. Quinn keeps each for three probe timeouts, which include the delays that the
+    /// peer reports, so up to 49 s. A peer that still sends to such a link gets a stateless reset.
+    fn make_room(&mut self, newcomer: SocketAddr, at: Instant) -> bool {
+        let crowded = self.handshakes.open >= HALF_OPEN_MAX;
+        let is_over = |link: &Link| link.stage == Stage::Closed && (link.half_open || !crowded);
+        let over = self.connections.iter().find(|(_, link)| is_over(link)).map(|(slot, _)| slot);
+        if let Some(slot) = over {
+            self.expel(slot, at);
+            return true;
+        }
+        // The number of handshakes of each host, and its oldest.
+        let mut of: BTreeMap<IpAddr, (usize, Reverse<(Instant, usize)>)> = BTreeMap::new();
+        let is_open = |link: &Link| link.accepted() && link.stage == Stage::Handshake;
+        let is_outsider = |link: &Link| !self.handshakes.member_addrs.contains(link.conn.remote_address());
+        let open = || self.connections.iter().filter(|(_, link)| is_open(link));
+        let has_priority =
+            self.handshakes.member_addrs.contains(newcomer) && open().any(|(_, link)| is_outsider(link));
+        // One handshake from each member's address gets its time, whoever else shares its host.
+        let mut protected = BTreeSet::new();
+        let mut is_protected = |link: &Link| {
+            has_priority
+                || at < link.started + HALF_OPEN_PATIENCE && protected.insert(link.conn.remote_address())
+        };
+        for (slot, link) in open().filter(|(_, link)| is_outsider(link) || !is_protected(link)) {
+            let this = Reverse((link.started, slot));
+            let (count, oldest) = of.entry(host_of(link.conn.remote_address().ip())).or_insert((0, this));
+            (*count, *oldest) = (*count + 1, this.max(*oldest));
+        }
+        let own = of.get(&host_of(newcomer.ip())).map_or(0, |(count, _)| *count);
+        let Some(&(count, Reverse((started, slot)))) = of.values().max() else { return false };
+        if !has_priority && own + 1 >= count && at < started + HALF_OPEN_PATIENCE {
+            return false;
+        }
+        self.counters.accepts_displaced += 1;
+        self.lose(slot, at, CloseReason::Crowded);
+        self.expel(slot, at);
+        true
+    }
+
+    /// Sends the last packet of a closed link, and forgets the link.
+    fn expel(&mut self, slot: usize, at: Instant) {
+        let mut buf = Vec::new();
+        while let Some(transmit) = self.with(slot, |link| link.transmit(at, &mut buf)).flatten() {
+            self.push_packet(&transmit, cut(&mut buf, transmit.size));
+        }
+        // A panic inside has removed it already.
+        if self.connections.get(slot).is_some() {
+            self.discard(slot);
+        }
+    }
+
+    fn accept(&mut self, at: Instant, incoming: Incoming, answer: &mut Vec<u8>) {
+        let token = (!incoming.may_retry()).then(|| (incoming.remote_address(), *incoming.orig_dst_cid()));
+        let accept = || self.endpoint.accept(incoming, at, answer, None).map_err(Box::new);
+        match catch_unwind(AssertUnwindSafe(accept)) {
+            Ok(Ok((handle, conn))) => {
+                self.handshakes.open += 1;
+                // Only now, or a corrupted copy of the packet would use up the token.
+                if let Some((from, id)) = token {
+                    self.handshakes.tokens.insert(
+                        from,
+                        id,
+                        Mono(0) + at.saturating_duration_since(self.origin),
+                    );
+                }
+                self.connections.insert(Link::new(conn, handle, Direction::Accepted, at));
+            }
+            Ok(Err(error)) => {
+                self.counters.accepts_failed += 1;
+                if let Some(transmit) = error.response {
+                    self.respond(&transmit, answer);
+                }
+            }
+            Err(_) => self.counters.panics += 1,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn forged_addresses_use_up_the_time_of_no_host() {
+        let mut handshakes = Handshakes::default();
+        let taken =
+            (0..10_000).filter(|_| !handshakes.must_prove("10.9.9.9:7".parse().unwrap(), Mono(0))).count();
+        assert_eq!(taken, UNPROVED_BURST as usize, "the others get a Retry");
+        assert!(handshakes.charge_host(IpAddr::from([10, 0, 0, 1]), Mono(0)));
+    }
+
+    #[test]
+    fn overload_admits_outsiders_in_batches_and_members_always() {
+        let (mut handshakes, member) = (Handshakes::default(), "10.0.0.1:7".parse().unwrap());
+        handshakes.member_addrs.set(MemberId([1; 32]), vec![member]);
+        handshakes.shedder.on_lag(OVERLOAD_LAG * 2, Mono(0));
+        let outsider = |host: u8| SocketAddr::from(([10, 0, 0, host], 8));
+        let mut admitted = |host: u8, now: Mono| {
+            let (from, mut count) = (outsider(host), 0);
+            while count < 1000 && !handshakes.must_shed(from, now) {
+                handshakes.shedder.charge(from.ip(), now);
+                count += 1;
+            }
+            count
+        };
+        let half = OVERLOAD_BATCH_PER_HOST;
+        assert_eq!([1, 2, 3].map(|host| admitted(host, Mono(0))), [half, half, 0]);
+        let next = Mono(0) + OVERLOAD_BATCH_PERIOD;
+        assert_eq!([3, 2, 1].map(|host| admitted(host, next)), [half, half, 0]);
+        assert!(!handshakes.must_shed(member, next) && !handshakes.must_prove(member, next));
+        assert!(handshakes.must_prove(outsider(4), next), "a forged address takes no place in a batch");
+        assert!(!handshakes.must_shed(outsider(1), Mono(0) + OVERLOAD_MEMORY));
+    }
+
+    /// How many of 10,000 handshakes are admitted at once.
+    fn flood(handshakes: &mut Handshakes, from: impl Fn(u16) -> String) -> usize {
+        let id = |n: u16| ConnectionId::new(&n.to_be_bytes());
+        (0..10_000).filter(|n| handshakes.admit(from(*n).parse().unwrap(), id(*n), Mono(0))).count()
+    }
+
+    #[test]
+    fn one_address_cannot_use_up_the_budget_of_its_subnet() {
+        let mut handshakes = Handshakes::default();
+        flood(&mut handshakes, |_| "[fd00::666]:7".into());
+        assert!(flood(&mut handshakes, |_| "[fd00::1]:7".into()) > 0);
+    }
+
+    #[test]
+    fn outsiders_cannot_use_up_the_budget_of_a_member() {
+        let mut handshakes = Handshakes::default();
+        handshakes.member_addrs.set(MemberId([1; 32]), vec!["10.0.0.1:7".parse().unwrap()]);
+        flood(&mut handshakes, |_| "[::ffff:10.0.0.1]:8".into());
+        flood(&mut handshakes, |n| format!("10.1.{}.{}:7", n / 256, n % 256));
+        assert_eq!(flood(&mut handshakes, |_| "[::ffff:10.0.0.1]:7".into()), ACCEPTS_PER_MEMBER as usize);
+    }
+
+    #[test]
+    fn hosts_that_dial_all_the_time_do_not_delay_a_newcomer() {
+        let (mut handshakes, mut taken) = (Handshakes::default(), 0);
+        let host = |n: u8| IpAddr::from([10, 0, 0, n]);
+        for ms in (0..20_000).step_by(10) {
+            let now = Mono(0) + Duration::from_millis(ms);
+            taken += (1..=40).filter(|n| handshakes.charge_host(host(*n), now)).count();
+            if ms % 1000 == 0 {
+                let newcomer = host(100 + (ms / 1000) as u8);
+                assert!(handshakes.charge_host(newcomer, now), "after {ms} ms");
+            }
+        }
+        assert!((4_000..6_000).contains(&taken), "{taken}: a quarter of a core");
+    }
+}

@@ -1,0 +1,370 @@
+//! TLS 1.3 with certificates on both sides.
+//!
+//! A member normally shows only its own certificate. After a change of root, members with a certificate of
+//! the new root also show the cross certificate and that root. So a member that was offline and knows only
+//! the old root can learn the new one from any of them, without the CA.
+
+use crate::pki::verifier::RingVerifier;
+use ifrit_core::{
+    certificate::{Certificate, CertificateError as ProfileError, Root},
+    id::MemberId,
+    time::Wall,
+};
+use quinn_proto::crypto::rustls::{QuicClientConfig, QuicServerConfig};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
+    SignatureScheme,
+    client::{
+        Resumption,
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+    },
+    crypto::{CryptoProvider, ring as suites, verify_tls12_signature, verify_tls13_signature},
+    server::{
+        NoServerSessionStorage,
+        danger::{ClientCertVerified, ClientCertVerifier},
+    },
+    time_provider::TimeProvider,
+};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, TrustAnchor, UnixTime};
+use std::{
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+use webpki::{EndEntityCert, KeyUsage};
+
+/// The application protocol that both sides must support.
+const ALPN: &[u8] = b"ifrit/1";
+/// The server name used when any member may answer. Ids are longer.
+pub(super) const ANYBODY: &str = "seed";
+
+/// The last known wall clock, because TLS must not read the system's.
+#[derive(Debug, Default)]
+pub(super) struct WallClock(AtomicU64);
+
+impl WallClock {
+    pub(super) fn set(&self, now: Wall) {
+        self.0.store(now.0, Ordering::Relaxed);
+    }
+
+    pub(super) fn get(&self) -> Wall {
+        Wall(self.0.load(Ordering::Relaxed))
+    }
+}
+
+impl TimeProvider for WallClock {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(unix(self.get()))
+    }
+}
+
+/// The trusted root, and this member's identity.
+#[derive(Debug)]
+pub(super) struct Tls {
+    checker: Arc<CertificateChecker>,
+    clock: Arc<WallClock>,
+    provider: Arc<CryptoProvider>,
+    key: PrivateKeyDer<'static>,
+}
+
+impl Tls {
+    pub(super) fn new(
+        root: Root,
+        me: MemberId,
+        key: PrivateKeyDer<'static>,
+        clock: Arc<WallClock>,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Self, Error> {
+        let checker = Arc::new(CertificateChecker::new(root, me, clock.clone(), provider.clone())?);
+        Ok(Self { checker, clock, provider, key })
+    }
+
+    /// Trusts another root from now on. Earlier configurations keep the old one.
+    pub(super) fn trust(&mut self, root: Root) -> Result<(), Error> {
+        let checker =
+            CertificateChecker::new(root, self.checker.me, self.clock.clone(), self.provider.clone())?;
+        self.checker = Arc::new(checker);
+        Ok(())
+    }
+
+    /// The member that a certificate belongs to.
+    pub(super) fn id_of(&self, certificate: &[u8]) -> Option<MemberId> {
+        let parse = |root: &Root| Certificate::parse(certificate, root).ok().map(|leaf| leaf.id);
+        parse(&self.checker.trusted.root).or_else(|| parse(&self.learned()?))
+    }
+
+    /// A successor of the trusted root that a peer has shown.
+    pub(super) fn learned(&self) -> Option<Root> {
+        self.checker.learned.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The certificates to show.
+    fn chain(&self, certificate: &[u8]) -> Vec<CertificateDer<'static>> {
+        let root = &self.checker.trusted.root;
+        let leaf = Certificate::parse(certificate, root);
+        let mut chain = vec![owned(certificate)];
+        if let Some(former) = root.former().filter(|_| leaf.is_ok_and(|leaf| !leaf.is_of_former()))
+            && former.until + allowance(root) >= self.clock.get()
+        {
+            chain.extend([owned(former.cross()), owned(root.der())]);
+        }
+        chain
+    }
+
+    /// For dialing. No server name is sent, and no session is resumed, because resumption would skip the
+    /// certificate checks.
+    pub(super) fn client(&self, certificate: &[u8]) -> Result<QuicClientConfig, Error> {
+        let builder = ClientConfig::builder_with_details(self.provider.clone(), self.clock.clone());
+        let mut config = builder
+            .with_protocol_versions(&[&rustls::version::TLS13])?
+            .dangerous()
+            .with_custom_certificate_verifier(self.checker.clone())
+            .with_client_auth_cert(self.chain(certificate), self.key.clone_key())?;
+        config.alpn_protocols = vec![ALPN.to_vec()];
+        config.enable_sni = false;
+        config.resumption = Resumption::disabled();
+        QuicClientConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
+    }
+
+    /// For accepting. A client certificate is required; there are no session tickets and no early data.
+    pub(super) fn server(&self, certificate: &[u8]) -> Result<QuicServerConfig, Error> {
+        let builder = ServerConfig::builder_with_details(self.provider.clone(), self.clock.clone());
+        let mut config = builder
+            .with_protocol_versions(&[&rustls::version::TLS13])?
+            .with_client_cert_verifier(self.checker.clone())
+            .with_single_cert(self.chain(certificate), self.key.clone_key())?;
+        config.alpn_protocols = vec![ALPN.to_vec()];
+        config.send_tls13_tickets = 0;
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.max_early_data_size = 0;
+        QuicServerConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
+    }
+}
+
+fn owned(certificate: &[u8]) -> CertificateDer<'static> {
+    CertificateDer::from(certificate.to_vec())
+}
+
+/// One cipher suite and one group: all members support them, and an attacker has no choice.
+pub(crate) fn provider() -> CryptoProvider {
+    CryptoProvider {
+        cipher_suites: vec![suites::cipher_suite::TLS13_AES_128_GCM_SHA256],
+        kx_groups: vec![suites::kx_group::X25519],
+        ..suites::default_provider()
+    }
+}
+
+/// A root in the form that webpki needs.
+#[derive(Debug)]
+struct TrustedRoots {
+    root: Root,
+    /// The root, and for a time also the former one. A certificate names its issuer.
+    anchors: Vec<TrustAnchor<'static>>,
+}
+
+impl TrustedRoots {
+    fn new(root: Root) -> Result<Self, Error> {
+        let former = root.former().map(|former| &former.root);
+        let anchors = [Some(&root), former].into_iter().flatten().map(anchor).collect::<Result<_, _>>()?;
+        Ok(Self { root, anchors })
+    }
+}
+
+/// Checks a peer's certificate: issued by this network's root, valid now, and of the expected member.
+#[derive(Debug)]
+struct CertificateChecker {
+    trusted: TrustedRoots,
+    /// A successor of the root that was needed to accept a peer's certificate.
+    learned: Mutex<Option<Root>>,
+    me: MemberId,
+    clock: Arc<WallClock>,
+    provider: Arc<CryptoProvider>,
+}
+
+impl CertificateChecker {
+    fn new(
+        root: Root,
+        me: MemberId,
+        clock: Arc<WallClock>,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Self, Error> {
+        Ok(Self { trusted: TrustedRoots::new(root)?, learned: Mutex::default(), me, clock, provider })
+    }
+
+    /// Cheap checks come first, the signature last.
+    fn check(
+        &self,
+        leaf: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        usage: KeyUsage,
+    ) -> Result<MemberId, Error> {
+        if !matches!(chain, [] | [_, _]) {
+            return Err(refused(
+                "the chain is neither a leaf alone nor one with the root that follows another",
+            ));
+        }
+        match (Certificate::parse(leaf, &self.trusted.root), chain) {
+            (Ok(certificate), _) => self.check_by(&self.trusted, leaf, &certificate, usage),
+            (Err(ProfileError::OtherRoot), [cross, root]) => {
+                let ours = &self.trusted.root;
+                let next = ours.successor(&[root, ours.der(), cross].concat(), &RingVerifier);
+                let next =
+                    TrustedRoots::new(next.ok_or_else(|| refused(&ProfileError::OtherRoot.to_string()))?)?;
+                let certificate = Certificate::parse(leaf, &next.root);
+                let certificate = certificate.map_err(|error| refused(&error.to_string()))?;
+                let id = self.check_by(&next, leaf, &certificate, usage)?;
+                *self.learned.lock().unwrap_or_else(PoisonError::into_inner) = Some(next.root);
+                Ok(id)
+            }
+            (Err(error), _) => Err(refused(&error.to_string())),
+        }
+    }
+
+    fn check_by(
+        &self,
+        trusted: &TrustedRoots,
+        leaf: &CertificateDer<'_>,
+        certificate: &Certificate,
+        usage: KeyUsage,
+    ) -> Result<MemberId, Error> {
+        if certificate.id == self.me {
+            return Err(refused("this is my own certificate"));
+        }
+        let time = self.time_within(certificate)?;
+        let leaf = EndEntityCert::try_from(leaf).map_err(|error| refused(&error.to_string()))?;
+        leaf.verify_for_usage(
+            &[webpki::ring::ECDSA_P256_SHA256],
+            &trusted.anchors,
+            &[],
+            time,
+            usage,
+            None,
+            None,
+        )
+        .map_err(|error| refused(&error.to_string()))?;
+        Ok(certificate.id)
+    }
+
+    /// The time to give to webpki. Since webpki has no tolerance for wrong clocks, this moves the current
+    /// time into the certificate's validity, by at most the network's tolerance.
+    fn time_within(&self, certificate: &Certificate) -> Result<UnixTime, Error> {
+        let now = self.clock.get();
+        if !certificate.is_current(now, allowance(&self.trusted.root)) {
+            let ended = now > certificate.not_after;
+            let why = if ended { CertificateError::Expired } else { CertificateError::NotValidYet };
+            return Err(Error::InvalidCertificate(why));
+        }
+        Ok(unix(now.clamp(certificate.not_before, certificate.not_after)))
+    }
+
+    fn verify_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, leaf, signature, &self.provider.signature_verification_algorithms)
+    }
+}
+
+fn allowance(root: &Root) -> Duration {
+    Duration::from_secs(u64::from(root.params.allowance_s))
+}
+
+fn anchor(root: &Root) -> Result<TrustAnchor<'static>, Error> {
+    let der = owned(root.der());
+    let anchor = webpki::anchor_from_trusted_cert(&der).map_err(|error| Error::General(error.to_string()))?;
+    Ok(anchor.to_owned())
+}
+
+fn refused(why: &str) -> Error {
+    Error::InvalidCertificate(CertificateError::Other(rustls::OtherError(Arc::from(Box::<
+        dyn std::error::Error + Send + Sync,
+    >::from(
+        why.to_owned()
+    )))))
+}
+
+fn unix(wall: Wall) -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_millis(wall.0))
+}
+
+impl ServerCertVerifier for CertificateChecker {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let id = self.check(leaf, chain, KeyUsage::server_auth())?;
+        let name = name.to_str();
+        if name != ANYBODY && MemberId::from_base32(&name) != Ok(id) {
+            return Err(Error::InvalidCertificate(CertificateError::NotValidForName));
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, leaf, signature, &self.provider.signature_verification_algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verify_signature(message, leaf, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        vec![SignatureScheme::ECDSA_NISTP256_SHA256]
+    }
+}
+
+impl ClientCertVerifier for CertificateChecker {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        _now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.check(leaf, chain, KeyUsage::client_auth())?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, leaf, signature, &self.provider.signature_verification_algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verify_signature(message, leaf, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        vec![SignatureScheme::ECDSA_NISTP256_SHA256]
+    }
+}

@@ -1,0 +1,41 @@
+//! Wills: notes signed in advance that report how this process exited (R25).
+
+use super::app::AppSigner;
+use ifrit_core::{cause::Cause, crypto::Signed, note::Note};
+use std::net::SocketAddr;
+
+/// The wills that follow a member's current note. [`Store::save`](crate::store::Store::save) signs and saves them.
+#[derive(Clone, Debug)]
+pub struct Wills {
+    signer: AppSigner,
+    note: Note,
+    to: Vec<SocketAddr>,
+}
+
+impl Wills {
+    pub(super) fn new(signer: AppSigner, note: Note, to: Vec<SocketAddr>) -> Self {
+        Self { signer, note, to }
+    }
+
+    pub(crate) fn note(&self) -> &Note {
+        &self.note
+    }
+
+    /// Returns the addresses to which a will is sent.
+    pub(crate) fn contacts(&self) -> &[SocketAddr] {
+        &self.to
+    }
+
+    /// Signs one will for each cause. This is too slow to do in the node's loop.
+    pub(crate) fn sign(&self) -> impl Iterator<Item = (Cause, Signed)> {
+        self.signer.wills(&self.note).into_iter()
+    }
+}
+
+impl PartialEq for Wills {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.note, &self.to) == (&other.note, &other.to)
+    }
+}
+
+impl Eq for Wills {}

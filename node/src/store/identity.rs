@@ -1,0 +1,133 @@
+//! The files that store a member's identity.
+
+use super::file;
+use crate::pki::{
+    identity::{Identity, IdentityError, pem, pkcs8, root_pem},
+    verifier::RingVerifier,
+};
+use ifrit_core::{certificate::Root, crypto::P256Signer};
+use p256::{SecretKey, pkcs8::DecodePrivateKey};
+use rustls_pki_types::{
+    CertificateDer, PrivatePkcs8KeyDer,
+    pem::{self, PemObject},
+};
+use std::{fs, io, path::Path};
+
+/// The network's root certificate, PEM.
+pub const ROOT_FILE: &str = "root.pem";
+/// The member's certificate, PEM.
+pub const CERTIFICATE_FILE: &str = "cert.pem";
+/// The member's private key, PKCS #8 PEM, mode 0600.
+pub const KEY_FILE: &str = "key.pem";
+
+impl Identity {
+    /// Reads the three files from `dir`.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub fn load(dir: &Path) -> Result<Self, IdentityError> {
+        let root = load_certificates(&dir.join(ROOT_FILE))?;
+        let certificate = load_certificate(&dir.join(CERTIFICATE_FILE))?;
+        let signer = load_key(&dir.join(KEY_FILE))?;
+        Self::new(&root, &certificate, signer)
+    }
+
+    /// Writes the three files to `dir`, which is created with mode 0700 if missing. Each file is replaced
+    /// atomically. The certificate comes last, because its presence means that the enrolment is complete.
+    ///
+    /// # Errors
+    /// [`IdentityError::Io`]. Files written before the error stay.
+    pub fn save(&self, dir: &Path) -> Result<(), IdentityError> {
+        save_key(&self.signer, dir)?;
+        write(&dir.join(ROOT_FILE), &root_pem(&self.root))?;
+        save_certificate(dir, self.certificate.der())
+    }
+}
+
+/// Reads the key in `dir`, if there is one. An interrupted enrolment continues with it.
+///
+/// # Errors
+/// [`IdentityError`], except for a missing file.
+pub fn load_key_of(dir: &Path) -> Result<Option<P256Signer>, IdentityError> {
+    match load_key(&dir.join(KEY_FILE)) {
+        Ok(key) => Ok(Some(key)),
+        Err(IdentityError::Missing(_)) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Reads a network's root certificate from a PEM file such as [`ROOT_FILE`]. After a change of root, the file
+/// also contains the former root and the cross certificate.
+///
+/// # Errors
+/// [`IdentityError`].
+pub fn load_root(path: &Path) -> Result<Root, IdentityError> {
+    Ok(Root::from_bundle(&load_certificates(path)?, &RingVerifier)?)
+}
+
+/// Replaces the root in `dir` by the one in a [bundle](Root::bundle).
+pub(crate) fn save_root(dir: &Path, bundle: &[u8]) -> Result<(), IdentityError> {
+    write(&dir.join(ROOT_FILE), &root_pem(&Root::from_bundle(bundle, &RingVerifier)?))
+}
+
+/// Writes the key to `dir`, which is created with mode 0700 if missing.
+///
+/// # Errors
+/// [`IdentityError::Io`]. An old key then remains.
+pub fn save_key(key: &P256Signer, dir: &Path) -> Result<(), IdentityError> {
+    let path = dir.join(KEY_FILE);
+    file::private_dir(dir).map_err(|source| IdentityError::Io { path: dir.into(), source })?;
+    write(&path, &pem("PRIVATE KEY", &pkcs8(key)))
+}
+
+/// Replaces the certificate in `dir` by a renewed one (DER).
+pub(crate) fn save_certificate(dir: &Path, certificate: &[u8]) -> Result<(), IdentityError> {
+    write(&dir.join(CERTIFICATE_FILE), &pem("CERTIFICATE", certificate))
+}
+
+fn load_key(path: &Path) -> Result<P256Signer, IdentityError> {
+    let damaged = |what: String| IdentityError::Damaged { path: path.into(), what };
+    let pem = read(path)?;
+    if file::is_open_to_others(path) {
+        tracing::warn!(path = %path.display(), "others may read this private key: chmod 600 it");
+    }
+    let der = PrivatePkcs8KeyDer::from_pem_slice(&pem).map_err(|error| damaged(error.to_string()))?;
+    let secret = SecretKey::from_pkcs8_der(der.secret_pkcs8_der())
+        .map_err(|_| damaged("not a PKCS #8 key of P-256".into()))?;
+    P256Signer::from_scalar(&secret.to_bytes().into()).ok_or_else(|| damaged("the key is zero".into()))
+}
+
+fn load_certificate(path: &Path) -> Result<Vec<u8>, IdentityError> {
+    let der = CertificateDer::from_pem_slice(&read(path)?);
+    Ok(der.map_err(|error| damaged(path, &error))?.to_vec())
+}
+
+/// Reads one or more certificates, and joins their DER.
+fn load_certificates(path: &Path) -> Result<Vec<u8>, IdentityError> {
+    let pem = read(path)?;
+    let ders: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
+    match ders {
+        Ok(ders) if ders.is_empty() => Err(damaged(path, &pem::Error::NoItemsFound)),
+        Ok(ders) => Ok(ders.iter().flat_map(|der| der.iter().copied()).collect()),
+        Err(error) => Err(damaged(path, &error)),
+    }
+}
+
+fn damaged(path: &Path, error: &pem::Error) -> IdentityError {
+    IdentityError::Damaged { path: path.into(), what: error.to_string() }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, IdentityError> {
+    fs::read(path).map_err(|source| match source.kind() {
+        io::ErrorKind::NotFound => IdentityError::Missing(path.into()),
+        _ => IdentityError::Io { path: path.into(), source },
+    })
+}
+
+fn write(path: &Path, text: &str) -> Result<(), IdentityError> {
+    file::write_atomic(path, text.as_bytes())
+        .map_err(|source| IdentityError::Io { path: path.into(), source })
+}
+
+#[cfg(test)]
+mod tests;
