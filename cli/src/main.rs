@@ -14,26 +14,15 @@
 //! Exit codes: 0 success, 1 a failure that may pass, 2 wrong input.
 #![forbid(unsafe_code)]
 
+mod agent;
+mod api;
 mod commands;
-mod control;
-mod directory;
-mod error;
-mod http;
-mod keeper;
-mod logging;
-mod metrics;
-mod model;
 mod output;
-mod parameters;
 mod settings;
-mod signals;
-mod systemd;
-mod tags;
-mod web;
 
+use agent::logging::Logging;
 use commands::Cli;
-use logging::Logging;
-use output::Out;
+use output::{Out, error};
 use settings::values::{LogFilter, LogFormat};
 use std::process::ExitCode;
 

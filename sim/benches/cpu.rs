@@ -19,10 +19,7 @@ use ifrit_node::{
     limits::Limits,
     pki::{Identity, RingVerifier},
 };
-use ifrit_sim::{
-    pki::{Credentials, Crypto, Pki},
-    rng::CounterRng,
-};
+use ifrit_sim::world::{CounterRng, Credentials, Crypto, Pki};
 use std::{collections::VecDeque, net::SocketAddr, time::Instant};
 
 /// The certificates of a world are valid from 2026-01-01 on.

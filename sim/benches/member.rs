@@ -20,9 +20,8 @@ use ifrit_core::{
 };
 use ifrit_node::pki::RingVerifier;
 use ifrit_sim::{
-    pki::{Credentials, Crypto, Pki},
-    rng::CounterRng,
     wire::{Bundle, records},
+    world::{CounterRng, Credentials, Crypto, Pki},
 };
 use known::{drain, fields, held, member, now};
 use std::{sync::Arc, time::Duration};

@@ -7,7 +7,7 @@
 //! `cargo run --release -p ifrit-sim --example broadcast_cost`
 
 use ifrit_node::NodeEvent;
-use ifrit_sim::{Setup, World, world::net::Latency};
+use ifrit_sim::{Setup, World, world::Latency};
 use std::time::Duration;
 
 const MEMBERS: usize = 100;

@@ -30,7 +30,7 @@
 //! A scenario is a TOML file; [`scenario`] lists all keys. Examples are in `sim/scenarios/`. A small one:
 //!
 //! ```
-//! # use ifrit_sim::{run, scenario::Scenario};
+//! # use ifrit_sim::{ scenario::Scenario};
 //! let text = r#"
 //! format = 1
 //! name = "two-crashes"
@@ -45,7 +45,7 @@
 //! "#;
 //! // This does the same as `ifrit-sim run two-crashes.toml --seed 1`.
 //! let scenario = Scenario::parse("two-crashes.toml", text, None)?;
-//! let outcome = run::run(&scenario, 1, run::Options::default())?;
+//! let outcome = ifrit_sim::run(&scenario, 1, ifrit_sim::Options::default())?;
 //! assert!(outcome.passed(), "{:?}", outcome.violations);
 //! # Ok::<(), ifrit_sim::scenario::Error>(())
 //! ```
@@ -140,22 +140,25 @@
 
 pub mod adversary;
 pub mod app;
-#[doc = include_str!("checks.md")]
-pub mod checks {}
 pub mod invariant;
 mod numbers;
-pub mod pki;
-mod queue;
-pub mod report;
-pub mod rng;
-pub mod run;
+mod report;
+mod rng;
+mod run;
 pub mod scenario;
 pub mod search;
-pub mod shrink;
-pub mod snapshot;
-pub mod testing;
+mod testing;
 pub mod trace;
 pub mod wire;
 pub mod world;
 
-pub use world::{Setup, World};
+pub use self::{
+    report::{excused_removals, is_member_trace, member_page, report_page, report_summary, run_command},
+    run::{
+        Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener, Options, Outcome, Rates, Traffic,
+        Transitions, Verdict, ViewSizes, Violation, run,
+    },
+    scenario::Scenario,
+    testing::{Transcript, letter},
+    world::{Setup, World},
+};

@@ -10,7 +10,7 @@ use ifrit_core::{
 };
 use ifrit_sim::{
     Setup, World,
-    world::state_machine::{ProcessInit, StateMachine},
+    world::{ProcessInit, StateMachine},
 };
 use std::{any::Any, time::Duration};
 

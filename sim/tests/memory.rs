@@ -7,10 +7,7 @@ mod counting;
 mod known;
 
 use ifrit_core::params::Wish;
-use ifrit_sim::{
-    pki::{Crypto, Pki},
-    rng::CounterRng,
-};
+use ifrit_sim::world::{CounterRng, Crypto, Pki};
 
 #[test]
 fn a_known_member_takes_at_most_1200_bytes() {

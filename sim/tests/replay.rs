@@ -11,7 +11,7 @@ use ifrit_core::{
     recorder::{Ended, Mismatch, Recorder, ReplayError, replay},
     seed::Seed,
 };
-use ifrit_sim::{Setup, World, pki::Crypto};
+use ifrit_sim::{Setup, World, world::Crypto};
 use sha2::{Digest, Sha256};
 use std::{sync::Arc, time::Duration};
 

@@ -11,10 +11,7 @@ use ifrit_core::{
 };
 use ifrit_sim::{
     Setup, World,
-    world::{
-        net::Latency,
-        state_machine::{ProcessInit, StateMachine},
-    },
+    world::{Latency, ProcessInit, StateMachine},
 };
 use std::{any::Any, collections::VecDeque, net::SocketAddr, time::Duration};
 

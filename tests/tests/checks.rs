@@ -1,4 +1,4 @@
-//! Checks the table of findings (`sim/src/checks.md`). Each finding of both reviews has a scenario, a golden
+//! Checks the table of findings (`sim/src/invariant/checks.md`). Each finding of both reviews has a scenario, a golden
 //! file or a planted bug, and everything that the table names exists. `sim/tests/bugs` shows that planted
 //! bugs are caught.
 
@@ -29,7 +29,7 @@ fn sources(dir: impl AsRef<Path>) -> String {
 
 /// Each finding, with the kind and name of everything that covers it.
 fn table() -> Vec<(String, Vec<(String, String)>)> {
-    let text = read("sim/src/checks.md");
+    let text = read("sim/src/invariant/checks.md");
     let (_, table) = text.split_once("| finding |").expect("the table of findings");
     let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
     rows.map(|row| {
@@ -89,9 +89,9 @@ fn whatever_the_table_names_exists() {
 
 #[test]
 fn every_invariant_is_in_the_table() {
-    let text = read("sim/src/checks.md");
+    let text = read("sim/src/invariant/checks.md");
     for invariant in ifrit_sim::invariant::all() {
         let name = invariant.name();
-        assert!(text.contains(&format!("| `{name}` |")), "{name} is not in sim/src/checks.md");
+        assert!(text.contains(&format!("| `{name}` |")), "{name} is not in sim/src/invariant/checks.md");
     }
 }

@@ -7,10 +7,9 @@
 
 use ifrit_core::{event::Command, id::MemberId, tags::FRAME_ANNOUNCE, time::Mono, view::State};
 use ifrit_sim::{
-    Setup, World,
-    testing::{Transcript, letter},
+    Setup, Transcript, World, letter,
     wire::Bundle,
-    world::interceptor::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 use std::{fs, path::Path, time::Duration};
 

@@ -1,10 +1,7 @@
 //! Scenarios that once failed, reduced by `ifrit-sim shrink`. Each file says what was wrong. All of them must
 //! pass.
 
-use ifrit_sim::{
-    run::{self, Options},
-    scenario::Scenario,
-};
+use ifrit_sim::{Options, scenario::Scenario};
 use std::{fs, path::Path};
 
 #[test]
@@ -20,7 +17,7 @@ fn what_once_failed_passes() {
         let scenario = Scenario::read(&file, None).unwrap_or_else(|error| panic!("{error}"));
         for seed in scenario.seeds.iter().copied() {
             let outcome =
-                run::run(&scenario, seed, Options::default()).unwrap_or_else(|error| panic!("{error}"));
+                ifrit_sim::run(&scenario, seed, Options::default()).unwrap_or_else(|error| panic!("{error}"));
             assert!(outcome.passed(), "{} with seed {seed}: {:#?}", file.display(), outcome.violations);
         }
     }

@@ -1,9 +1,7 @@
 //! `ifrit config show`.
 
 use crate::{
-    error::bad_input,
-    output::{BOLD, DIM, Out, columns, paint},
-    parameters,
+    output::{BOLD, DIM, Out, columns, error::bad_input, paint, parameters},
     settings::{DEFAULT, Flags, Loaded, Settings, agent::AgentSettings, as_toml},
 };
 use clap::{Args, Subcommand};

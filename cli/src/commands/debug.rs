@@ -5,13 +5,18 @@
 
 use super::args::RunningAgent;
 use crate::{
-    control::{
-        Request, Response,
-        client::{ANSWER_TIMEOUT, ask, unexpected},
+    api::{
+        control::{
+            Request, Response,
+            client::{ANSWER_TIMEOUT, ask, unexpected},
+        },
+        model::{AboutRow, MemberRow},
     },
-    error::{bad_input, exit_code},
-    model::{AboutRow, MemberRow},
-    output::{BOLD, Out, paint},
+    output::{
+        BOLD, Out,
+        error::{bad_input, exit_code},
+        paint,
+    },
 };
 use anyhow::Context;
 use clap::{Args, Subcommand};

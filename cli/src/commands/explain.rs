@@ -2,13 +2,15 @@
 
 use super::args::RunningAgent;
 use crate::{
-    control::{
-        Request, Response,
-        client::{ANSWER_TIMEOUT, ask, unexpected},
-    },
-    model::{
-        AccusationRow, ExplainRow, PastRow, WatcherRow,
-        text::{numbers, short, style_of, tags, what},
+    api::{
+        control::{
+            Request, Response,
+            client::{ANSWER_TIMEOUT, ask, unexpected},
+        },
+        model::{
+            AccusationRow, ExplainRow, PastRow, WatcherRow,
+            text::{numbers, short, style_of, tags, what},
+        },
     },
     output::{BAD, BOLD, DIM, Out, paint, span_ms},
 };
@@ -133,7 +135,7 @@ fn past(row: &PastRow) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::MemberRow;
+    use crate::api::model::MemberRow;
 
     #[test]
     fn an_explanation_names_watchers_rings_and_timers() {

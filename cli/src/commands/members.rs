@@ -2,16 +2,18 @@
 
 use super::args::RunningAgent;
 use crate::{
-    control::{
-        Request, Response,
-        client::{ANSWER_TIMEOUT, ask, unexpected},
-    },
-    model::{
-        MemberRow,
-        text::{self, short, style_of},
+    api::{
+        control::{
+            Request, Response,
+            client::{ANSWER_TIMEOUT, ask, unexpected},
+        },
+        model::{
+            MemberRow,
+            text::{self, short, style_of},
+        },
     },
     output::{Out, span_ms, table},
-    tags,
+    settings::tags,
 };
 use anstyle::Style;
 use clap::Args;

@@ -1,7 +1,7 @@
 //! `ifrit metrics`.
 
 use crate::{
-    control::{
+    api::control::{
         Request, Response,
         client::{ANSWER_TIMEOUT, ask, unexpected},
     },

@@ -2,11 +2,13 @@
 
 use super::args::RunningAgent;
 use crate::{
-    control::{
-        Request, Response,
-        client::{ask, unexpected},
+    api::{
+        control::{
+            Request, Response,
+            client::{ask, unexpected},
+        },
+        model::{EVENTS, EventRow, text},
     },
-    model::{EVENTS, EventRow, text},
     output::Out,
 };
 use anyhow::bail;

@@ -2,13 +2,15 @@
 
 use super::args::RunningAgent;
 use crate::{
-    control::{
-        Request, Response,
-        client::{ANSWER_TIMEOUT, ask, unexpected},
-    },
-    model::{
-        PongRow, WatchedRow,
-        text::{numbers, short},
+    api::{
+        control::{
+            Request, Response,
+            client::{ANSWER_TIMEOUT, ask, unexpected},
+        },
+        model::{
+            PongRow, WatchedRow,
+            text::{numbers, short},
+        },
     },
     output::{BAD, Out, WARN, paint, table},
 };

@@ -4,11 +4,7 @@
 //! were measured.
 
 use super::args::{Ppm, Preset, share};
-use crate::{
-    error::bad_input,
-    output::{BOLD, DIM, Out, columns, paint, span},
-    parameters,
-};
+use crate::output::{BOLD, DIM, Out, columns, error::bad_input, paint, parameters, span};
 use clap::Args;
 use ifrit_core::{
     id::NetworkId,

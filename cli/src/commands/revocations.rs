@@ -2,13 +2,14 @@
 
 use super::args::RunningAgent;
 use crate::{
-    control::{
-        Request, Response,
-        client::{ANSWER_TIMEOUT, ask, unexpected},
+    api::{
+        control::{
+            Request, Response,
+            client::{ANSWER_TIMEOUT, ask, unexpected},
+        },
+        model::{RevocationsRow, RevokedRow},
     },
-    error::bad_input,
-    model::{RevocationsRow, RevokedRow},
-    output::{BAD, DIM, Out, paint, when},
+    output::{BAD, DIM, Out, error::bad_input, paint, when},
 };
 use clap::Args;
 use ifrit_node::ca::list_from_pem;

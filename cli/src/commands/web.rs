@@ -2,7 +2,7 @@
 
 use super::args::RunningAgent;
 use crate::{
-    control::{
+    api::control::{
         Request, Response,
         client::{ANSWER_TIMEOUT, ask, unexpected},
     },

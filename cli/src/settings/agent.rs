@@ -2,12 +2,10 @@
 
 use super::{
     flags::{Settings, defaults},
+    tags::{self, Name, Tag},
     values::{Endpoint, HostName, HostPort, LogFilter, LogFormat, Secret, Size, Span, ip_port},
 };
-use crate::{
-    error::bad_input,
-    tags::{self, Name, Tag},
-};
+use crate::output::error::bad_input;
 use clap::{ArgAction, Args};
 use ifrit_core::config::RecoveryPolicy;
 use ifrit_node::{Tags, limits::Limits, pki::Invite};

@@ -1,7 +1,7 @@
 //! The settings file.
 
 use super::flags::{Settings, arguments};
-use crate::error::bad_input;
+use crate::output::error::bad_input;
 use anyhow::Context;
 use clap::ArgMatches;
 use std::{collections::BTreeMap, io::ErrorKind, path::PathBuf};

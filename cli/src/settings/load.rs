@@ -4,7 +4,7 @@ use super::{
     file::{File, nearest},
     flags::{Flags, Settings, arguments, variable},
 };
-use crate::error::bad_input;
+use crate::output::error::bad_input;
 use clap::parser::ValueSource;
 use std::{collections::BTreeMap, path::PathBuf};
 

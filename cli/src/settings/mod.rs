@@ -8,10 +8,12 @@
 
 pub(crate) mod agent;
 pub(crate) mod ca;
+pub(crate) mod directory;
 mod file;
 mod flags;
 mod load;
 mod reload;
+pub(crate) mod tags;
 #[cfg(test)]
 mod tests;
 pub(crate) mod values;

@@ -50,7 +50,7 @@ fn errors_name_the_file_line_key_and_nearest_key() {
     ] {
         let (_dir, path) = with_file(text);
         let error = load(&["--dir", &path]).expect_err(text);
-        assert_eq!(crate::error::exit_code(&error), 2);
+        assert_eq!(crate::output::error::exit_code(&error), 2);
         parts.iter().for_each(|part| assert!(error.to_string().contains(part), "{text}: {error}"));
     }
 }

@@ -1,6 +1,6 @@
 //! Values that are written as the same text in flags, variables and the file.
 
-use crate::tags::{Name, Tag};
+use super::tags::{Name, Tag};
 use bytesize::ByteSize;
 use clap::ValueEnum;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};

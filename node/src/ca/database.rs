@@ -233,6 +233,4 @@ pub(super) fn log(
 }
 
 #[cfg(test)]
-mod crash;
-#[cfg(test)]
 mod tests;

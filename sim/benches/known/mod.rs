@@ -14,8 +14,8 @@ use ifrit_core::{
     time::{Mono, Now, Wall},
 };
 use ifrit_sim::{
-    pki::Pki,
     wire::{Bundle, records},
+    world::Pki,
 };
 use std::sync::Arc;
 

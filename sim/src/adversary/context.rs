@@ -135,7 +135,7 @@ impl AdversaryCtx<'_> {
     }
 }
 
-/// Filters for [`Interceptor::on_send`](crate::world::interceptor::Interceptor::on_send). They return `true`
+/// Filters for [`Interceptor::on_send`](crate::world::Interceptor::on_send). They return `true`
 /// if the message can pass unchanged. Otherwise they send what is left of it.
 impl AdversaryCtx<'_> {
     /// Removes the records that `is_hidden` chooses.

@@ -55,16 +55,19 @@
 
 mod liar;
 mod runtime;
-mod wire;
+mod udp;
 
 pub use runtime::{Virtual, VirtualSocket};
 
-use self::{runtime::lock, wire::Wire};
+use self::{runtime::lock, udp::Wire};
 use crate::{
     adversary::{self, StrategyInput},
-    pki::{Crypto, Pki},
     rng::{CounterRng, Decision},
-    world::{net::Latency, quic::tls::TlsRng},
+    world::{
+        net::Latency,
+        pki::{Crypto, Pki},
+        quic::tls::TlsRng,
+    },
 };
 use ifrit_core::{crypto::P256Signer, limits::SEEDS_MAX, params::Wish};
 use ifrit_node::{
@@ -171,7 +174,7 @@ impl Network {
                 runtime: None,
                 client: None,
                 tls_rng: TlsRng::new([0; 32]),
-                addr: SocketAddr::new(wire::machine(member), wire::PORT),
+                addr: SocketAddr::new(udp::machine(member), udp::PORT),
                 lives: 0,
                 now: Duration::ZERO,
                 paused_until: Duration::ZERO,

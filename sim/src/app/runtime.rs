@@ -1,7 +1,7 @@
 //! The runtime of one member: tokio's on one thread, with a clock that the network moves.
 
-use super::wire::Wire;
-use crate::{pki::WALL_START, world::quic::tls};
+use super::udp::Wire;
+use crate::world::{pki::WALL_START, quic::tls};
 use ifrit_node::driver::{Datagrams, ReadBuffer, Runtime, Socket};
 use rustls::crypto::CryptoProvider;
 use std::{

@@ -1,7 +1,7 @@
 //! A correct member never reports a correct one for misbehaviour (R10), or for a note flood of its own making (R12).
 
 use super::{Findings, Invariant};
-use crate::{snapshot::Snapshot, world::Observation};
+use crate::world::{Observation, snapshot::Snapshot};
 use ifrit_core::action::Notification;
 
 #[derive(Debug, Default)]

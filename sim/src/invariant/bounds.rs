@@ -2,7 +2,7 @@
 //! checks 64 members per second, in turn.
 
 use super::{Findings, Invariant};
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 
 /// How many members per second.
 const PER_LOOK: usize = 64;

@@ -4,7 +4,7 @@ use super::{
     Finding,
     notes::{EachNote, Held},
 };
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use ifrit_core::certificate::Certificate;
 
 pub(super) const CERTIFIED: EachNote = EachNote { name: "certified", wrong };

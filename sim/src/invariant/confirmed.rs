@@ -2,7 +2,7 @@
 //! Byzantine contact may have shown it only other Byzantine members.
 
 use super::{Findings, Invariant};
-use crate::{snapshot::Snapshot, world::Observation};
+use crate::world::{Observation, snapshot::Snapshot};
 use ifrit_core::action::Notification;
 
 #[derive(Debug, Default)]

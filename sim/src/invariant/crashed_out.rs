@@ -6,7 +6,7 @@
 //! no such excuse, unless there are more Byzantine members than the cluster tolerates.
 
 use super::{Findings, Invariant, overdue::Overdue, ring_order::RingOrder};
-use crate::snapshot::{MemberFacts, Snapshot};
+use crate::world::snapshot::{MemberFacts, Snapshot};
 use ifrit_core::time::Mono;
 
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 //! note can direct many packets at one member. It checks every ten seconds.
 
 use super::{Findings, Invariant};
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use ifrit_core::{limits::DIAL_WAIT_MIN, time::Mono};
 use std::collections::BTreeMap;
 

@@ -10,7 +10,7 @@ use super::{
     Findings, Invariant,
     ring_order::{RingOrder, state},
 };
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use ifrit_core::{
     limits::SUPPORTS,
     time::Mono,

@@ -2,7 +2,7 @@
 //! (R12, R15). It checks what at most 64 observers know, in turn.
 
 use super::{Findings, Invariant};
-use crate::{snapshot::Snapshot, world::Observation};
+use crate::world::{Observation, snapshot::Snapshot};
 use ifrit_core::{action::Notification, time::Mono};
 use std::collections::BTreeMap;
 

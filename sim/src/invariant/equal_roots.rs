@@ -2,7 +2,7 @@
 //! two members per second with their successors by number.
 
 use super::{Findings, Invariant};
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use ifrit_core::{id::MemberId, view::View};
 use std::collections::BTreeMap;
 

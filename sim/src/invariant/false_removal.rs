@@ -7,9 +7,9 @@ use super::{
     Findings, Invariant,
     ring_order::{RingOrder, Row},
 };
-use crate::{
+use crate::world::{
+    Observation,
     snapshot::{Excuse, Removal, Snapshot},
-    world::Observation,
 };
 use ifrit_core::action::Notification;
 use std::collections::BTreeSet;
@@ -59,9 +59,9 @@ impl Invariant for FalseRemoval {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
+    use crate::world::{
+        Setup, World,
         snapshot::{GroundTruth, Views},
-        world::{Setup, World},
     };
     use ifrit_core::time::Mono;
     use std::sync::Arc;

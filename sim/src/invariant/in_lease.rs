@@ -5,7 +5,7 @@ use super::{
     Finding,
     notes::{EachNote, Held},
 };
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use ifrit_core::note::Note;
 
 pub(super) const IN_LEASE: EachNote = EachNote { name: "in-lease", wrong };

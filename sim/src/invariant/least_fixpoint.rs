@@ -5,7 +5,7 @@ use super::{
     Findings, Invariant,
     ring_order::{RingOrder, is_clear},
 };
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use ifrit_core::{
     time::Mono,
     view::{HeldAccusation, MemberView, State, Suspicion, View},

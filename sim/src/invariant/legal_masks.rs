@@ -4,7 +4,7 @@ use super::{
     Finding,
     notes::{EachNote, Held},
 };
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 
 pub(super) const LEGAL_MASKS: EachNote = EachNote { name: "legal-masks", wrong };
 

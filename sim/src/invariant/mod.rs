@@ -5,6 +5,8 @@
 //! An invariant must not use the core's own computations: `ring_order` computes the rings again, and
 //! `overdue` measures how long something has been wrong. Expensive checks take a few members per virtual
 //! second, in turn; the first lines of the file say how many.
+//!
+#![doc = include_str!("checks.md")]
 
 mod blame;
 mod bounds;
@@ -36,9 +38,9 @@ mod tells_all;
 mod valid_accusations;
 mod values_equal;
 
-use crate::{
+use crate::world::{
+    Observation,
     snapshot::{MemberFacts, Snapshot},
-    world::Observation,
 };
 use core::time::Duration;
 use ifrit_core::view::View;
@@ -161,9 +163,9 @@ impl Snapshot<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
+    use crate::world::{
+        Setup, World,
         snapshot::{GroundTruth, Views},
-        world::{Setup, World},
     };
     use ifrit_core::time::Mono;
 

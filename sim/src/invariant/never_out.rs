@@ -6,7 +6,7 @@ use super::{
     lost::{Acquaintances, is_confirmed, is_lost},
     overdue::Overdue,
 };
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use ifrit_core::{certificate::Certificate, time::Mono, view::State};
 
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@
 //! such a member may have to answer for ever (R17).
 
 use super::{Findings, Invariant, ring_order::RingOrder};
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use ifrit_core::{
     limits::{NOTE_BUCKET, RING_BACK_MIN},
     time::Mono,

@@ -3,7 +3,7 @@
 //! second, in turn.
 
 use super::{Finding, Findings, Invariant};
-use crate::{snapshot::Snapshot, world::Observation};
+use crate::world::{Observation, snapshot::Snapshot};
 use core::time::Duration;
 use ifrit_core::{action::Notification, id::MemberId, view::View};
 

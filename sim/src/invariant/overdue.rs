@@ -1,6 +1,6 @@
 //! Pairs of an observer and a subject that are wrong, and for how long.
 
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use core::time::Duration;
 use ifrit_core::time::Mono;
 use std::collections::BTreeMap;

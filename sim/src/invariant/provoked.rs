@@ -5,7 +5,7 @@
 //! runs without disturbances, in which no correct member has more than t Byzantine ones directly before it.
 
 use super::{Findings, Invariant, note_rate::are_rings_kept};
-use crate::{snapshot::Snapshot, world::Observation};
+use crate::world::{Observation, snapshot::Snapshot};
 use ifrit_core::{
     action::Notification,
     limits::{

@@ -1,6 +1,6 @@
 //! The order of all members on each ring, computed without the core's tables.
 
-use crate::{snapshot::Snapshot, world::World};
+use crate::world::{World, snapshot::Snapshot};
 use ifrit_core::view::{State, View};
 
 /// By ring: members by place, and places by member.

@@ -9,7 +9,7 @@ use super::{
     Findings, Invariant,
     ring_order::{RingOrder, state},
 };
-use crate::{snapshot::Snapshot, world::Observation};
+use crate::world::{Observation, snapshot::Snapshot};
 use core::time::Duration;
 use ifrit_core::{accusation::Accusation, action::Notification, mask::Mask, time::Mono, view::State};
 use std::{

@@ -2,7 +2,7 @@
 //! go down.
 
 use super::{Findings, Invariant};
-use crate::{snapshot::Snapshot, world::Observation};
+use crate::world::{Observation, snapshot::Snapshot};
 use ifrit_core::{action::Notification, time::Mono};
 use std::collections::BTreeMap;
 

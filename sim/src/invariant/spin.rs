@@ -2,7 +2,7 @@
 //! processor.
 
 use super::{Findings, Invariant};
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use std::collections::BTreeSet;
 
 /// This many in a row are no accident. Two can happen, if two deadlines are close together.

@@ -6,7 +6,7 @@
 //! is over, it looks for them in [`SAMPLE`] views.
 
 use super::{Findings, Invariant};
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use core::{cmp::Reverse, time::Duration};
 use ifrit_core::{
     id::MemberId,

@@ -2,7 +2,7 @@
 //! includes members that start later.
 
 use super::{Findings, Invariant};
-use crate::{snapshot::Snapshot, world::Observation};
+use crate::world::{Observation, snapshot::Snapshot};
 use ifrit_core::{action::Notification, time::Mono, view::State};
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 //! one observer per second, in turn.
 
 use super::{Findings, Invariant};
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use ifrit_core::view::State;
 
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@ use super::{
     Findings, Invariant,
     ring_order::{RingOrder, is_clear},
 };
-use crate::{snapshot::Snapshot, world::Observation};
+use crate::world::{Observation, snapshot::Snapshot};
 use ifrit_core::action::Notification;
 
 #[derive(Debug, Default)]

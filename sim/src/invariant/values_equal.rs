@@ -9,7 +9,7 @@ use super::{
     Findings, Invariant,
     lost::{Acquaintances, is_lost},
 };
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use ifrit_core::{id::MemberId, view::View};
 
 /// How many pairs per second, and how many owners for each.

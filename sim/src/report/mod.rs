@@ -15,7 +15,7 @@ mod time;
 mod words;
 
 pub use member::{is_member_trace, member_page};
-pub use terminal::{excused_removals, summary};
+pub use terminal::{excused_removals, report_summary};
 pub use words::run_command;
 
 use crate::{numbers, trace::Trace};
@@ -24,7 +24,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 const STYLE: &str = include_str!("style.css");
 
 /// The page about a simulation.
-pub fn page(trace: &Trace) -> String {
+pub fn report_page(trace: &Trace) -> String {
     let header = &trace.header;
     let outcome = &trace.outcome;
     let is_pass = outcome.passed();

@@ -1,15 +1,14 @@
 //! The summary for the terminal: at most 80 columns, the verdict first, the command to repeat the run last.
 
 use super::words;
-use crate::snapshot::Excuse;
 use crate::{
     numbers,
     run::{Expectation, Violation},
     trace::{Band, MemberSummary, Sample, SubjectState, Trace},
+    world::snapshot::Excuse,
 };
 use anstyle::{AnsiColor, Style};
-use std::collections::BTreeMap;
-use std::fmt::Display;
+use std::{collections::BTreeMap, fmt::Display};
 
 const GOOD: Style = AnsiColor::Green.on_default().bold();
 const BAD: Style = AnsiColor::Red.on_default().bold();
@@ -32,7 +31,7 @@ const NAMED: usize = 3;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
 /// The run in a few lines, with colours. Print it with `anstream`, which removes them for files.
-pub fn summary(trace: &Trace) -> String {
+pub fn report_summary(trace: &Trace) -> String {
     let mut lines = vec![verdict(trace), String::new()];
     lines.extend(trace.expectations.iter().map(expectation));
     if !trace.expectations.is_empty() {

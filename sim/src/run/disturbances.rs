@@ -2,8 +2,7 @@
 
 use crate::{
     scenario::ppm,
-    snapshot::GroundTruth,
-    world::{World, net::Latency},
+    world::{World, net::Latency, snapshot::GroundTruth},
 };
 use core::time::Duration;
 use ifrit_core::{params::Params, time::Mono};
@@ -48,7 +47,7 @@ pub(super) struct Disturbances {
     cut: Option<u64>,
     /// Members whose clocks differ from others by more than the network allows.
     far: BTreeSet<usize>,
-    /// By member: whether its view and others' view of it count; see [`expected`](super::expected).
+    /// By member: whether its view and others' view of it count; see [`expected`](crate::expected).
     pub(super) blurred: Vec<bool>,
 }
 

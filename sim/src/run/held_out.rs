@@ -1,7 +1,7 @@
 //! Counts how long correct running members did not see each other as live. Only a partition excuses that.
 
 use super::outcome::{HeldOut, round};
-use crate::snapshot::Snapshot;
+use crate::world::snapshot::Snapshot;
 use ifrit_core::time::Mono;
 use std::collections::{BTreeMap, BTreeSet};
 

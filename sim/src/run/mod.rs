@@ -12,25 +12,24 @@
 mod active_period;
 mod disturbances;
 mod expectations;
-mod expected;
-mod figures;
+mod expected_views;
 mod held_out;
 mod meter;
 mod outcome;
 mod runner;
 mod selector;
+mod stats;
 mod timeline;
 
 pub use expectations::Expectation;
-pub use expected::Expected;
+pub use expected_views::Expected;
 pub use outcome::{
     Detection, FalseRemovals, HeldOut, Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes, Violation,
 };
 
 use crate::{
     scenario::{Action, Adversary, Error, Scenario},
-    snapshot::Snapshot,
-    world::Observation,
+    world::{Observation, snapshot::Snapshot},
 };
 
 /// Watches a run without changing it. Reports are made from what a listener saw.

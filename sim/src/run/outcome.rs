@@ -1,6 +1,6 @@
 //! The outcome of a run, which `--json` prints as one line. Keys are added, but never changed.
 
-use crate::snapshot::Excuse;
+use crate::world::snapshot::Excuse;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;

@@ -15,7 +15,7 @@
 //! | `preset` | `"lan"` | or `"wan"`, `"local"` |
 //! | `crypto` | `"ideal"` | or `"real"` |
 //! | `stack` | `"core"` | or `"node"`: members with their QUIC and TLS, for up to about 100 members |
-//! | `cpu` | | makes work take time (see [`cpu`](crate::world::cpu)): `{ share = 0.1 }` gives each member a tenth of a core, `{ cores = 2 }` lets all members share one machine |
+//! | `cpu` | | makes work take time (see [`cpu`](crate::world)): `{ share = 0.1 }` gives each member a tenth of a core, `{ cores = 2 }` lets all members share one machine |
 //! | `[network_params]` | | of the CA: `p_byz` (0.1), `epsilon` (0.001) or `rings`; `members` (expected members), `patience` (how long a member may pause without being reported down; from the preset), `lease` (24 h) |
 //! | `[links]` | | `latency` (uniform 0.5 to 5 ms): `{ kind = "uniform", min, max }`, `{ kind = "exp", min, mean, max }`, `{ kind = "fixed", value }`; `loss`, `duplicate`, `reorder` (shares of packets), `bandwidth` (bytes per second that each member can send) |
 //! | `[[adversary]]` | | `strategy`, `members`, `from` (start), `until` (end), `params`: see [`adversary`](crate::adversary). With `params = { around = N }` the members that `members` counts are the ones directly before member N on the rings; with `inside` N is one of them |
@@ -54,18 +54,18 @@
 mod action;
 mod document;
 mod expect;
-pub mod generate;
+pub(crate) mod generate;
 mod parse;
+mod shrink;
 mod write;
 
 pub use action::{Action, At, Contacts, Selector};
 pub use document::Error;
 pub use expect::Expect;
+pub use generate::{FEATURES, generate, generated_name, generated_seed};
+pub use shrink::{Failures, ShrinkResult, shrink};
 
-use crate::{
-    pki::Crypto,
-    world::{Setup, World, cpu::Cpu, net::Latency, quic::Stack},
-};
+use crate::world::{Setup, World, cpu::Cpu, net::Latency, pki::Crypto, quic::Stack};
 use core::time::Duration;
 use ifrit_core::{
     id::NetworkId,
@@ -214,7 +214,7 @@ impl PartialEq for Line {
 
 impl Scenario {
     /// Reads and checks a file. `members` overrides the number in the file. `generated:SEED` stands for a
-    /// random [scenario](crate::scenario::generate).
+    /// random [scenario](crate::scenario).
     ///
     /// # Errors
     /// The file cannot be read, or is not valid.
@@ -228,8 +228,8 @@ impl Scenario {
     /// The file cannot be read.
     pub fn text(path: &Path) -> Result<String, Error> {
         let file = path.display().to_string();
-        if let Some(seed) = generate::seed_of(&file) {
-            return Ok(generate::scenario(seed));
+        if let Some(seed) = generated_seed(&file) {
+            return Ok(generate(seed));
         }
         std::fs::read_to_string(path).map_err(|error| Error {
             file,

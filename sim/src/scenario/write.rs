@@ -1,6 +1,6 @@
 //! Writes the values of a scenario that TOML has no type for.
 
-use crate::{pki::Crypto, world::net::Latency};
+use crate::world::{net::Latency, pki::Crypto};
 use core::time::Duration;
 use ifrit_core::params::Preset;
 use serde::{Serialize, Serializer};

@@ -5,12 +5,12 @@ use super::{
     roles::{Roles, before},
 };
 use crate::{
-    pki::Pki,
     rng::CounterRng,
     wire::{Bundle, records},
     world::{
         Setup, World,
         interceptor::{AdversaryCtx, Interceptor, Message},
+        pki::Pki,
     },
 };
 use core::time::Duration;

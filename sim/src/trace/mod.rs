@@ -16,11 +16,12 @@ mod json;
 mod labels;
 mod recorder;
 mod removals;
-pub mod replay;
+mod replay;
 mod samples;
 
 pub use json::ReadError;
 pub use recorder::TraceRecorder;
+pub use replay::{Difference, Repetition, repeat};
 
 use crate::run::{Expectation, Outcome, Rates};
 use serde::{Deserialize, Serialize};

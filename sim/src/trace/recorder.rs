@@ -14,8 +14,10 @@ use super::{
 use crate::{
     run::{Expectation, Expected, Listener, Outcome},
     scenario::{Action, Adversary, Scenario},
-    snapshot::{GroundTruth, Snapshot, Views},
-    world::Observation,
+    world::{
+        Observation,
+        snapshot::{GroundTruth, Snapshot, Views},
+    },
 };
 use ifrit_core::{accusation::Accusation, action::Notification, time::Mono};
 use std::collections::BTreeMap;
@@ -27,7 +29,7 @@ const RINGS: u8 = 2;
 /// Most members in a trace; of more, the unusual ones are kept.
 const SUMMARIES: usize = 1_000;
 
-/// A [`Listener`](crate::run::Listener) that records a run; [`finish`](Self::finish) turns it into a trace.
+/// A [`Listener`](crate::Listener) that records a run; [`finish`](Self::finish) turns it into a trace.
 #[derive(Debug)]
 pub struct TraceRecorder {
     header: Header,
@@ -305,7 +307,9 @@ fn was(truth: &GroundTruth, observer: usize, charge: &AccusationKey, at: Mono) -
         SubjectState::Gone
     } else if !truth.connected(observer, charge.accused) {
         SubjectState::Apart
-    } else if truth.removal(observer, charge.accused, charge.epoch, at) == crate::snapshot::Removal::False {
+    } else if truth.removal(observer, charge.accused, charge.epoch, at)
+        == crate::world::snapshot::Removal::False
+    {
         SubjectState::Healthy
     } else {
         SubjectState::Disturbed

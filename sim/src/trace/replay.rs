@@ -5,8 +5,8 @@
 use crate::{
     run::{self, Expected, Listener, Options, Outcome},
     scenario::{Error, Scenario},
-    snapshot::Snapshot,
     trace::{Sample, Trace},
+    world::snapshot::Snapshot,
 };
 use ifrit_core::time::Mono;
 use std::fmt;

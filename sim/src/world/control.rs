@@ -219,7 +219,7 @@ impl World {
 
 /// The surroundings of members.
 impl World {
-    /// Partitions the network; see [`Conditions::partition`](super::net::Conditions::partition).
+    /// Partitions the network; see [`Conditions::partition`](crate::world::Conditions::partition).
     pub fn partition(&mut self, groups: &[Vec<usize>], oneway: bool) {
         self.net.conditions.partition(groups, oneway);
     }

@@ -19,33 +19,44 @@
 
 mod control;
 mod converged;
-pub mod cpu;
+pub(crate) mod cpu;
 mod disk;
 mod event;
-pub mod interceptor;
-pub mod net;
+pub(crate) mod interceptor;
+pub(crate) mod net;
+pub(crate) mod pki;
 mod process;
-pub mod quic;
+pub(crate) mod queue;
+pub(crate) mod quic;
 mod record_store;
 mod run;
 mod schedule;
-pub mod state_machine;
+pub(crate) mod snapshot;
+pub(crate) mod state_machine;
 mod views;
+
+pub use self::{
+    cpu::Cpu,
+    interceptor::{AdversaryCtx, AdversaryStats, Interceptor, Message},
+    net::{Conditions, Latency, Net},
+    pki::{Credentials, Crypto, Ideal, IdealSigner, Pki},
+    quic::{
+        SENDING_STRATEGIES, Stack,
+        tls::{TlsRng, provider},
+    },
+    snapshot::{Excuse, GroundTruth, MemberFacts, Removal, Snapshot, Views},
+    state_machine::{ProcessInit, Spawn, StateMachine, spawn_member},
+};
+pub use crate::rng::{CounterRng, Decision};
 
 use self::{
     disk::Disk,
     event::EventKind,
-    net::{Conditions, Latency, Net},
     process::{Clock, IdleWakeups, Process, Program, Uptime, WakeTimer},
-    quic::Stack,
     record_store::RecordStore,
     schedule::Schedule,
-    state_machine::{Spawn, StateMachine},
 };
-use crate::{
-    pki::{Crypto, Pki},
-    rng::{CounterRng, Decision, mix},
-};
+use crate::rng::mix;
 use core::{
     net::{Ipv4Addr, SocketAddr},
     time::Duration,

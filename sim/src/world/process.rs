@@ -3,10 +3,10 @@
 use super::{
     disk::Disk,
     interceptor::Adversary,
+    pki::{Credentials, WALL_START},
     quic::QuicNode,
     state_machine::{StateMachine, member_of},
 };
-use crate::pki::{Credentials, WALL_START};
 use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{
     counters::Counters,

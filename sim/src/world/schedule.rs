@@ -3,8 +3,8 @@
 use super::{
     cpu::{Cpu, Processors},
     event::{EventKind, SimEvent},
+    queue::Queue,
 };
-use crate::queue::Queue;
 use core::time::Duration;
 use ifrit_core::time::Mono;
 use std::collections::VecDeque;

@@ -17,8 +17,8 @@ mod values;
 
 use ifrit_core::planted::{Bug, Mark, plant, take_count};
 use ifrit_sim::{
-    run::{self, Options, Outcome},
-    scenario::{Scenario, generate},
+    Options, Outcome,
+    scenario::{self, Scenario},
 };
 use std::{
     collections::BTreeSet,
@@ -36,10 +36,12 @@ fn alone() -> MutexGuard<'static, ()> {
 /// Runs `generated:SEED`, or a scenario file with each of its seeds. A run starts when its outcome is needed.
 fn outcomes(name: &str) -> impl Iterator<Item = Outcome> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/bugs").join(name);
-    let is_file = generate::seed_of(name).is_none();
+    let is_file = scenario::generated_seed(name).is_none();
     let scenario = Scenario::read(if is_file { &path } else { Path::new(name) }, None).expect("a scenario");
     let seeds = scenario.seeds.clone();
-    seeds.into_iter().map(move |seed| run::run(&scenario, seed, Options::default()).expect("it can be run"))
+    seeds
+        .into_iter()
+        .map(move |seed| ifrit_sim::run(&scenario, seed, Options::default()).expect("it can be run"))
 }
 
 /// The first violation.
@@ -88,7 +90,7 @@ fn every_planted_bug_is_caught() {
         }
         let listed =
             list::SCENARIOS.iter().filter(|(listed, _)| *listed == bug).flat_map(|(_, names)| names.iter());
-        let names = listed.map(|name| (*name).to_owned()).chain((0..more).map(generate::name));
+        let names = listed.map(|name| (*name).to_owned()).chain((0..more).map(scenario::generated_name));
         match names.into_iter().find_map(|name| Some((with_bug(bug, || caught_by(outcomes(&name)))?, name))) {
             Some((how, name)) => {
                 println!("{:20} {name:22} {}", format!("{bug:?}"), how.chars().take(110).collect::<String>());
@@ -116,7 +118,7 @@ fn a_sweep_of_256_seeds_reaches_every_mark() {
     Mark::ALL.iter().for_each(|mark| _ = take_count(*mark));
     let (mut seeds, mut failed) = (vec![0; Mark::ALL.len()], Vec::new());
     for seed in 0..SEEDS {
-        if let Some(how) = caught_by(outcomes(&generate::name(seed))) {
+        if let Some(how) = caught_by(outcomes(&scenario::generated_name(seed))) {
             println!("seed {seed}: {how}");
             failed.push(seed);
         }

@@ -17,8 +17,8 @@ use ifrit_core::{
 use ifrit_node::pki::Authority;
 use ifrit_sim::{
     Setup, World,
-    pki::Crypto,
     wire::{Bundle, revocations},
+    world::Crypto,
 };
 
 /// The scripts, by the bug that each catches.

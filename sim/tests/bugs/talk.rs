@@ -15,7 +15,7 @@ use ifrit_core::{
 use ifrit_sim::{
     Setup, World,
     wire::{Bundle, hello, read_records},
-    world::interceptor::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 use std::{
     sync::{

@@ -10,7 +10,7 @@ use ifrit_core::{
 use ifrit_sim::{
     Setup, World,
     wire::Bundle,
-    world::interceptor::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use crate::{
 use ifrit_core::{id::MemberId, planted::Bug, tags::FRAME_VALUES};
 use ifrit_sim::{
     World,
-    world::interceptor::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 
 /// The scripts, by the bug that each catches.

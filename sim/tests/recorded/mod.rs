@@ -7,7 +7,7 @@ use ifrit_core::{
     recorder::Recorder,
     time::Now,
 };
-use ifrit_sim::world::state_machine::{ProcessInit, StateMachine};
+use ifrit_sim::world::{ProcessInit, StateMachine};
 use std::{any::Any, cell::RefCell};
 
 thread_local! {

@@ -1,10 +1,8 @@
 //! A made-up trace with one of everything.
 
 use ifrit_sim::{
-    run::{
-        Detection, Expectation, FalseRemovals, HeldOut, Outcome, Rates, Traffic, Transitions, Verdict,
-        ViewSizes, Violation,
-    },
+    Detection, Expectation, FalseRemovals, HeldOut, Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes,
+    Violation,
     trace::{
         Band, Edge, FORMAT, FinalState, Header, HeatMap, MemberSummary, Removal, Ring, Sample, Seconds,
         Spread, SubjectState, TRACE, Trace,
@@ -168,7 +166,7 @@ fn outcome() -> Outcome {
         view: ViewSizes { min: 9, mean: 9.0, max: 9, expected: 9 },
         converged_at_s: Some(33.5),
         false_removals: FalseRemovals { pairs: 1, members: 1 },
-        excused_removals: [(ifrit_sim::snapshot::Excuse::SlowNetwork, 1)].into(),
+        excused_removals: [(ifrit_sim::world::Excuse::SlowNetwork, 1)].into(),
         held_out: HeldOut { reports: 3, members: 2, pair_s: 9, worst_s: 1.0 },
         transitions: Transitions { healthy: 2, disturbed_max: 0 },
         detection: Detection { first_s: Some(4.0), p50_s: Some(4.5), p99_s: Some(5.2), all_s: Some(5.2) },

@@ -5,8 +5,7 @@ mod made_up;
 
 use browser::{Browser, Scheme, WIDTH};
 use ifrit_sim::{
-    Setup, World, report,
-    run::{self, Options},
+    Options, Setup, World,
     scenario::Scenario,
     trace::{ReadError, SubjectState, Trace, TraceRecorder},
 };
@@ -53,7 +52,7 @@ fn what_is_no_chronicle_is_refused_with_a_reason() {
 
 #[test]
 fn the_summary_is_what_a_tired_person_reads() {
-    let styled = report::summary(&made_up::trace());
+    let styled = ifrit_sim::report_summary(&made_up::trace());
     let text = anstream::adapter::strip_str(&styled).to_string();
     assert!(styled.contains("\u{1b}[1m\u{1b}[31m✗ FAIL"), "the verdict has a colour");
     assert!(!text.contains('\u{1b}'), "and no text of a file has");
@@ -69,7 +68,7 @@ fn the_summary_is_what_a_tired_person_reads() {
 
 #[test]
 fn the_page_says_all_and_runs_nothing_of_the_file() {
-    let page = report::page(&made_up::trace());
+    let page = ifrit_sim::report_page(&made_up::trace());
     for text in [
         "✗ fail",
         "&lt;b&gt;made&lt;/b&gt; &amp; &quot;up&quot;",
@@ -119,7 +118,7 @@ fn look_at(browser: &Browser, name: &str, page: &str) {
 #[ignore = "long: .ci/run runs it"]
 fn a_page_is_legible_light_and_dark() {
     let Some(browser) = Browser::find() else { return };
-    look_at(&browser, "made-up", &report::page(&made_up::trace()));
+    look_at(&browser, "made-up", &ifrit_sim::report_page(&made_up::trace()));
 }
 
 #[test]
@@ -127,7 +126,7 @@ fn a_page_is_printed_as_wide_as_its_pictures_need() {
     let Some(browser) = Browser::find() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("page.html");
-    fs::write(&file, report::page(&made_up::trace())).expect("room on the disk");
+    fs::write(&file, ifrit_sim::report_page(&made_up::trace())).expect("room on the disk");
     let sheets = browser.sheets(&file);
     assert!((4..=12).contains(&sheets.len()), "{} sheets", sheets.len());
     assert!(sheets.iter().all(|(width, height)| width > height), "{sheets:?}");
@@ -150,7 +149,7 @@ converged_within = "10s"
 fn trace_of(file: &str, text: &str, members: usize) -> Trace {
     let scenario = Scenario::parse(file, text, Some(members)).expect("a scenario");
     let mut recorder = TraceRecorder::new(&scenario, text, 1, None);
-    let outcome = run::run(&scenario, 1, Options { listener: Some(&mut recorder) }).expect("it runs");
+    let outcome = ifrit_sim::run(&scenario, 1, Options { listener: Some(&mut recorder) }).expect("it runs");
     let trace = recorder.finish(outcome);
     assert_eq!(Trace::read(&json(&trace)).expect("what was written can be read"), trace);
     trace
@@ -176,7 +175,7 @@ fn the_liar_is_drawn_as_it_was() {
         trace.samples.iter().filter(|sample| sample.wrong > 0).map(|sample| sample.at_s).collect();
     assert!(wrong.first() == Some(&60.0) && wrong.last() < Some(&68.0), "wrong from the crash on: {wrong:?}");
     let Some(browser) = Browser::find() else { return };
-    look_at(&browser, "liar", &report::page(&trace));
+    look_at(&browser, "liar", &ifrit_sim::report_page(&trace));
 }
 
 #[test]
@@ -193,7 +192,7 @@ fn the_partition_is_drawn_as_it_was() {
     );
     assert!(trace.observers.cells.iter().all(|row| row[19] == 518), "15 of 29 are wrong");
     let Some(browser) = Browser::find() else { return };
-    look_at(&browser, "partition", &report::page(&trace));
+    look_at(&browser, "partition", &ifrit_sim::report_page(&trace));
 }
 
 #[test]
@@ -208,7 +207,7 @@ fn a_recorded_member_has_a_page() {
     drop(world);
     let traces = crate::recorded::take_traces();
     let (_, trace) = traces.into_iter().find(|(index, _)| *index == 0).expect("it has ended");
-    let page = report::member_page(&trace, verifier.clone()).expect("a recorded run");
+    let page = ifrit_sim::member_page(&trace, verifier.clone()).expect("a recorded run");
     for text in [
         "✓ replays",
         "the run ended normally",
@@ -223,17 +222,17 @@ fn a_recorded_member_has_a_page() {
         page.contains("<span class=\"when\">0 s</span> <span>it has joined")
             || page.contains("<span class=\"when\">0 s</span><span>it has joined")
     );
-    let cut = report::member_page(&trace[..trace.len() / 2], verifier.clone()).expect("its first half");
+    let cut = ifrit_sim::member_page(&trace[..trace.len() / 2], verifier.clone()).expect("its first half");
     assert!(cut.contains("✓ replays") && cut.contains("then the record was cut"));
     let is_damaged = |at: usize| {
         let mut damaged = trace.clone();
         damaged[at] ^= 1;
-        let page = report::member_page(&damaged, verifier.clone()).expect("what came before the damage");
+        let page = ifrit_sim::member_page(&damaged, verifier.clone()).expect("what came before the damage");
         page.contains("✗ does not replay") && page.contains("is damaged")
     };
     // Damage to a length can look like a cut. A length has four bytes, so this tries five.
     assert!((0..5).any(|more| is_damaged(trace.len() / 2 + more)));
-    assert!(report::member_page(b"ifrit tr", verifier).is_err());
+    assert!(ifrit_sim::member_page(b"ifrit tr", verifier).is_err());
     let Some(browser) = Browser::find() else { return };
     look_at(&browser, "member", &page);
 }

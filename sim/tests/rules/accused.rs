@@ -5,7 +5,7 @@ use ifrit_core::{action::Notification, event::Lane, id::MemberId, time::Mono, vi
 use ifrit_sim::{
     World,
     wire::{Bundle, read_records},
-    world::interceptor::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 use std::time::Duration;
 

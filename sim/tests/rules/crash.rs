@@ -281,20 +281,20 @@ fn r4_half_of_the_network_pauses_and_removes_nobody() {
 fn r11_a_silent_member_does_not_slow_its_neighbours() {
     #[derive(Debug)]
     struct Silent;
-    impl ifrit_sim::world::interceptor::Interceptor for Silent {
+    impl ifrit_sim::world::Interceptor for Silent {
         fn on_send(
             &mut self,
-            _: &mut ifrit_sim::world::interceptor::AdversaryCtx<'_>,
+            _: &mut ifrit_sim::world::AdversaryCtx<'_>,
             _: ifrit_core::id::MemberId,
-            _: ifrit_sim::world::interceptor::Message<'_>,
+            _: ifrit_sim::world::Message<'_>,
         ) -> bool {
             false
         }
         fn on_receive(
             &mut self,
-            _: &mut ifrit_sim::world::interceptor::AdversaryCtx<'_>,
+            _: &mut ifrit_sim::world::AdversaryCtx<'_>,
             _: ifrit_core::id::MemberId,
-            _: ifrit_sim::world::interceptor::Message<'_>,
+            _: ifrit_sim::world::Message<'_>,
         ) -> bool {
             false
         }

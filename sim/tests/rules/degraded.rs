@@ -4,7 +4,7 @@ use super::{converged, s};
 use ifrit_core::{action::Notification, id::MemberId, time::Mono, view::State};
 use ifrit_sim::{
     World,
-    world::interceptor::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 
 const NOBODY: [usize; 0] = [];

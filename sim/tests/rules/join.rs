@@ -14,7 +14,7 @@ use ifrit_core::{
 use ifrit_sim::{
     Setup, World,
     wire::{Bundle, announce, down, read_records, redirect, want},
-    world::interceptor::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 

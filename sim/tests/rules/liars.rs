@@ -6,7 +6,7 @@ use ifrit_sim::{
     Setup, World,
     adversary::strategy,
     wire::{Bundle, read_records},
-    world::interceptor::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 
 fn conspire(world: &mut World, name: &str, liars: &[usize]) {

@@ -5,7 +5,7 @@ use ifrit_core::id::MemberId;
 use ifrit_sim::{
     World,
     wire::read_records,
-    world::interceptor::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ use ifrit_core::{
 use ifrit_sim::{
     Setup, World,
     wire::{Bundle, holds, revocations},
-    world::interceptor::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 use std::sync::{
     Arc,

@@ -6,7 +6,7 @@ use ifrit_core::{id::MemberId, mask::Mask, time::Mono};
 use ifrit_sim::{
     World,
     wire::{Bundle, read_records},
-    world::interceptor::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 
 /// Sends only those notes of its own that the test writes for it.

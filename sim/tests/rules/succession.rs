@@ -10,7 +10,7 @@ use ifrit_core::{
     time::{Mono, Wall},
 };
 use ifrit_node::pki::Authority;
-use ifrit_sim::{Setup, World, pki::Crypto, wire::revocations};
+use ifrit_sim::{Setup, World, wire::revocations, world::Crypto};
 use std::time::Duration;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);

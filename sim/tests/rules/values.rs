@@ -14,7 +14,7 @@ use ifrit_core::{
 use ifrit_sim::{
     Setup, World,
     wire::{self, read_values, read_values_wanted},
-    world::interceptor::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 use std::{collections::BTreeMap, time::Duration};
 

@@ -7,7 +7,7 @@ use ifrit_core::{
 use ifrit_sim::{
     Setup, World,
     wire::{Bundle, read_records, read_wanted, redirect},
-    world::interceptor::{AdversaryCtx, Interceptor, Message},
+    world::{AdversaryCtx, Interceptor, Message},
 };
 use std::{collections::BTreeSet, time::Duration};
 

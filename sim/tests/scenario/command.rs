@@ -1,9 +1,6 @@
 //! The command: exit codes, JSON lines, and the same digest in every process.
 
-use ifrit_sim::{
-    run::{Options, Outcome, run},
-    scenario::Scenario,
-};
+use ifrit_sim::{Options, Outcome, run, scenario::Scenario};
 use std::{
     path::PathBuf,
     process::{Command, Output},

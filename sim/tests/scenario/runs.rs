@@ -1,9 +1,6 @@
 //! The figures of runs whose truth is known, and all scenarios with few members.
 
-use ifrit_sim::{
-    run::{Options, Outcome, run},
-    scenario::Scenario,
-};
+use ifrit_sim::{Options, Outcome, run, scenario::Scenario};
 
 fn outcome(text: &str, seed: u64) -> Outcome {
     let head = "format = 1\nname = \"x\"\n";
@@ -138,7 +135,7 @@ fn every_scenario_holds_with_few_members() {
     let mut failed = Vec::new();
     for file in super::files() {
         let scenario = Scenario::read(&file, None).unwrap_or_else(|error| panic!("{error}"));
-        let is_whole = scenario.stack == ifrit_sim::world::quic::Stack::Node;
+        let is_whole = scenario.stack == ifrit_sim::world::Stack::Node;
         let small = Scenario::read(&file, Some(scenario.members.min(16)));
         let Ok(mut small) = small else { continue }; // it names members by number, or more than that
         if is_whole || small.until.as_secs() > 400 || !small.adversary.is_empty() {

@@ -9,7 +9,7 @@ mod own_words;
 mod silent;
 
 use ifrit_core::{action::Notification, counters::Counters, time::Mono};
-use ifrit_sim::{Setup, World, adversary, world::interceptor::AdversaryStats};
+use ifrit_sim::{Setup, World, adversary, world::AdversaryStats};
 use std::time::Duration;
 
 /// Seconds.

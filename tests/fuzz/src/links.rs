@@ -11,7 +11,7 @@ use ifrit_core::{
     time::{Mono, Now},
 };
 use ifrit_node::{Input, Node, NodeConfig, Output, limits::Limits, pki::Identity};
-use ifrit_sim::world::quic::tls::TlsRng;
+use ifrit_sim::world::TlsRng;
 use std::{
     collections::VecDeque,
     net::SocketAddr,

@@ -1,7 +1,6 @@
 //! QUIC without encryption. All else is as in production. So changes to a packet reach the code behind the
 //! decryption, as if a member with a valid certificate had sent them.
 
-use ifrit_sim::world::quic::tls;
 use rustls::{
     Error, SupportedCipherSuite, Tls13CipherSuite,
     crypto::{
@@ -29,7 +28,10 @@ static SUITE: LazyLock<Tls13CipherSuite> = LazyLock::new(|| {
 
 /// The simulator's deterministic provider, without encryption.
 pub(crate) fn provider() -> CryptoProvider {
-    CryptoProvider { cipher_suites: vec![SupportedCipherSuite::Tls13(&SUITE)], ..tls::provider() }
+    CryptoProvider {
+        cipher_suites: vec![SupportedCipherSuite::Tls13(&SUITE)],
+        ..ifrit_sim::world::provider()
+    }
 }
 
 struct Open;

@@ -1,8 +1,7 @@
 //! Why an agent does not start, and what to do.
 
 use crate::{
-    error::bad_input,
-    output::span,
+    output::{error::bad_input, span},
     settings::{Settings, agent::AgentSettings},
 };
 use ifrit_core::config::ConfigError;

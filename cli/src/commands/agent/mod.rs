@@ -5,15 +5,14 @@ mod reload;
 mod servers;
 
 use crate::{
-    control::{handlers::LeaveRequest, server},
-    directory::check_no_ca,
-    error::bad_input,
-    keeper,
-    logging::Logging,
-    output::{BOLD, Out, paint},
-    settings::{self, Flags, Loaded, Reload, Settings, agent::AgentSettings},
-    signals::{Hangups, Signals},
-    systemd,
+    agent::{
+        logging::Logging,
+        signals::{Hangups, Signals},
+        supervisor, systemd,
+    },
+    api::control::{handlers::LeaveRequest, server},
+    output::{BOLD, Out, error::bad_input, paint},
+    settings::{self, Flags, Loaded, Reload, Settings, agent::AgentSettings, directory::check_no_ca},
 };
 use anyhow::{Context, bail};
 use clap::Args;
@@ -64,8 +63,8 @@ pub(crate) fn run(args: &AgentArgs, out: Out) -> anyhow::Result<()> {
         return out.text(settings::write(&loaded).trim_end());
     }
     let logging = Logging::start(&loaded.settings.log, loaded.settings.log_format);
-    let wants_keeper = loaded.settings.keeper && loaded.settings.dir.is_some() && !keeper::is_kept();
-    if wants_keeper && let Some(code) = keeper::keep(&loaded.settings) {
+    let wants_keeper = loaded.settings.keeper && loaded.settings.dir.is_some() && !supervisor::is_kept();
+    if wants_keeper && let Some(code) = supervisor::keep(&loaded.settings) {
         std::process::exit(code.into());
     }
     let settings = loaded.start()?;
@@ -88,7 +87,7 @@ async fn live(
     logging: Logging,
     out: Out,
 ) -> anyhow::Result<()> {
-    let (mut signals, hangups, mut keeper) = (Signals::new()?, Hangups::new()?, keeper::Watch::new()?);
+    let (mut signals, hangups, mut keeper) = (Signals::new()?, Hangups::new()?, supervisor::Watch::new()?);
     // A second agent would otherwise only learn that a port is in use.
     check_unused(settings.dir())?;
     let mut servers = Servers::bind(&settings).await?;
@@ -158,7 +157,7 @@ async fn live(
         }
         End::KeeperKilled => {
             client.abort().await.ok();
-            keeper::report_killed_keeper(&dir);
+            supervisor::report_killed_keeper(&dir);
             bail!("the agent's parent process was killed")
         }
         End::Died => bail!("the member has stopped because of an error: see the log"),

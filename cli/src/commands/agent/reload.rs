@@ -1,10 +1,8 @@
 //! Changes settings of a running agent on SIGHUP.
 
 use crate::{
-    logging::Logging,
+    agent::{logging::Logging, signals::Hangups, systemd},
     settings::{Reload, agent::AgentSettings},
-    signals::Hangups,
-    systemd,
 };
 use ifrit_tokio::Client;
 use tokio::sync::watch;

@@ -1,6 +1,9 @@
 //! The agent's HTTP servers: metrics and the web page.
 
-use crate::{http, metrics, settings::agent::AgentSettings, web::Web};
+use crate::{
+    api::{http, metrics, web::Web},
+    settings::agent::AgentSettings,
+};
 use ifrit_tokio::Client;
 use tokio::{sync::watch, task::JoinSet};
 

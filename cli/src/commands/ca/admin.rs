@@ -1,7 +1,10 @@
 //! How the operator's commands reach the CA: they open its database, or, while `ifrit ca serve` has it open,
 //! they use a Unix socket in the CA's directory (mode 0600). Request and response are one line of JSON each.
 
-use crate::{error::bad_input, model::RevocationsRow, output::span};
+use crate::{
+    api::model::RevocationsRow,
+    output::{error::bad_input, span},
+};
 use anyhow::{Context, bail};
 use ifrit_core::crypto::PublicKey;
 use ifrit_node::{

@@ -3,9 +3,7 @@
 use super::admin::explain;
 use crate::{
     commands::args::{Ppm, Preset, share},
-    error::bad_input,
-    output::{BOLD, DIM, Out, hex, paint, span},
-    parameters,
+    output::{BOLD, DIM, Out, error::bad_input, hex, paint, parameters, span},
 };
 use anyhow::Context;
 use clap::Args;

@@ -4,10 +4,7 @@ use super::{
     admin::{PAGE, Request, Response, ask, unexpected},
     list::{print_table, until},
 };
-use crate::{
-    error::bad_input,
-    output::{DIM, GOOD, Out, WARN, when},
-};
+use crate::output::{DIM, GOOD, Out, WARN, error::bad_input, when};
 use clap::Args;
 use ifrit_node::ca::{InviteState, wall};
 use serde_json::json;

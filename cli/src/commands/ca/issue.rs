@@ -2,9 +2,8 @@
 
 use super::admin::{Request, Response, ask, unexpected};
 use crate::{
-    directory::check_no_ca,
-    error::bad_input,
-    output::{BOLD, DIM, Out, paint},
+    output::{BOLD, DIM, Out, error::bad_input, paint},
+    settings::directory::check_no_ca,
 };
 use clap::Args;
 use ifrit_core::crypto::Signer;

@@ -3,8 +3,7 @@
 use super::admin::{Request, Response, ask, unexpected};
 use crate::{
     commands::revocations::{import, print},
-    error::bad_input,
-    output::{BOLD, DIM, Out, WARN, paint},
+    output::{BOLD, DIM, Out, WARN, error::bad_input, paint},
 };
 use anyhow::Context;
 use clap::Args;

@@ -6,8 +6,7 @@ use super::{
 };
 use crate::{
     commands::revocations::import,
-    error::bad_input,
-    output::{BOLD, DIM, Out, hex, paint, when},
+    output::{BOLD, DIM, Out, error::bad_input, hex, paint, when},
 };
 use anyhow::Context;
 use clap::Args;

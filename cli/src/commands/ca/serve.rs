@@ -5,13 +5,13 @@ use super::{
     init::check_lifetime,
 };
 use crate::{
-    directory::bind_socket,
-    error::bad_input,
-    logging::Logging,
-    output::{BOLD, DIM, Out, paint},
-    settings::{self, Flags, Loaded, Reload, Settings, ca::CaSettings},
-    signals::{Hangups, Signals},
-    systemd,
+    agent::{
+        logging::Logging,
+        signals::{Hangups, Signals},
+        systemd,
+    },
+    output::{BOLD, DIM, Out, error::bad_input, paint},
+    settings::{self, Flags, Loaded, Reload, Settings, ca::CaSettings, directory::bind_socket},
 };
 use anyhow::{Context, bail};
 use clap::Args;

@@ -7,7 +7,7 @@ mod peer;
 mod steps;
 mod timeline;
 
-use crate::{output::Out, signals::Signals};
+use crate::{agent::signals::Signals, output::Out};
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use network::Network;

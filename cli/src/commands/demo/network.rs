@@ -1,7 +1,7 @@
 //! The demo's network: the CA and the members.
 
 use super::peer::Peer;
-use crate::parameters;
+use crate::output::parameters;
 use anyhow::{Context, anyhow};
 use ifrit_core::{
     id::MemberId,

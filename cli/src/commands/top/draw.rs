@@ -2,7 +2,7 @@
 
 use super::state::State;
 use crate::{
-    model::{
+    api::model::{
         MemberRow,
         text::{label, mark, plain_event},
     },
@@ -144,7 +144,7 @@ fn colour(what: &str) -> Style {
 #[cfg(test)]
 mod tests {
     use super::{super::state::tests::figure, *};
-    use crate::model::EventRow;
+    use crate::api::model::EventRow;
     use ratatui::{Terminal, backend::TestBackend};
     use std::time::Instant;
 

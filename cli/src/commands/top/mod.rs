@@ -5,13 +5,14 @@ mod state;
 
 use super::args::RunningAgent;
 use crate::{
-    control::{
-        Request, Response,
-        client::{ANSWER_TIMEOUT, ask, unexpected},
+    api::{
+        control::{
+            Request, Response,
+            client::{ANSWER_TIMEOUT, ask, unexpected},
+        },
+        model::EventRow,
     },
-    error::bad_input,
-    model::EventRow,
-    output::Out,
+    output::{Out, error::bad_input},
 };
 use clap::Args;
 use ratatui::{

@@ -1,6 +1,6 @@
 //! What the screen shows.
 
-use crate::model::{EventRow, MemberRow};
+use crate::api::model::{EventRow, MemberRow};
 use ifrit_node::Figure;
 use std::{
     collections::{BTreeMap, VecDeque},

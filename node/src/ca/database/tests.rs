@@ -1,3 +1,5 @@
+mod crash;
+
 use super::*;
 use crate::{
     ca::{Enrolled, Holds, INVITE_MEMORY, InviteState, Refusal, invite_id},

@@ -7,24 +7,24 @@ use super::{
     active_period::ActivePeriod,
     disturbances::{Disturbance, DisturbanceKind, Disturbances},
     expectations::{Extra, judge},
-    expected::Expected,
-    figures::Figures,
+    expected_views::Expected,
     held_out::HeldOutCounter,
     meter::{Meter, peak_rss_bytes},
     outcome::round,
     selector::Chooser,
+    stats::Figures,
     timeline::{self, Occurrence},
 };
 use crate::{
     adversary::{self, StrategyInput},
     invariant::{self, Finding, Findings, Invariant, UNDETECTED},
-    queue::Queue,
     rng::{CounterRng, Decision},
     scenario::{Action, Adversary, Error, Scenario, Selector, Start},
-    snapshot::{GroundTruth, Snapshot, Views},
     world::{
         Observation, World,
+        queue::Queue,
         quic::{self, Stack},
+        snapshot::{GroundTruth, Snapshot, Views},
     },
 };
 use core::time::Duration;

@@ -70,11 +70,10 @@ fn has_more_dead(scenario: &Scenario) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::generate;
 
     #[test]
     fn the_seeds_of_ci_cover_every_feature_several_times() {
-        let parse = |seed| Scenario::parse("generated", &generate::scenario(seed), None).unwrap();
+        let parse = |seed| Scenario::parse("generated", &crate::scenario::generate(seed), None).unwrap();
         let scenarios: Vec<_> = (0..256).map(parse).collect();
         for (name, has) in FEATURES {
             let count = scenarios.iter().filter(|scenario| has(scenario)).count();

@@ -22,19 +22,19 @@ use ifrit_core::params::Params;
 use std::fmt::Write as _;
 
 /// The name that stands for the file of such a scenario: `generated:SEED`.
-pub fn name(seed: u64) -> String {
+pub fn generated_name(seed: u64) -> String {
     format!("{NAME}{seed}")
 }
 
 /// The seed in such a name.
-pub fn seed_of(name: &str) -> Option<u64> {
+pub fn generated_seed(name: &str) -> Option<u64> {
     name.strip_prefix(NAME)?.parse().ok()
 }
 
 const NAME: &str = "generated:";
 
 /// The text of the scenario for `seed`.
-pub fn scenario(seed: u64) -> String {
+pub fn generate(seed: u64) -> String {
     let mut text = if seed.is_multiple_of(2) { mixed(seed) } else { themes::scenario(seed) };
     if keeps_delta(&Scenario::parse("generated", &text, None).expect("what is generated is legal")) {
         text += "\n[expect]\nfalse_removals = 0\n";

@@ -22,7 +22,7 @@
 //! - **Bandwidth**, if limited, is the sender's. Packets queue for its uplink, and are lost if they would
 //!   wait longer than 200 ms. Acknowledgements alone, probes and handshakes are exempt.
 //!
-//! `tests/full.rs` compares this model with [real nodes](super::quic): idle members send 3 % fewer bytes
+//! `tests/full.rs` compares this model with [real nodes](crate::world): idle members send 3 % fewer bytes
 //! without loss, 22 % fewer with 10 % loss. Not modelled: congestion, flow control across lanes, and
 //! duplicate packets, which QUIC drops.
 //!

@@ -1,11 +1,11 @@
 //! Real nodes, `stack = "node"`: QUIC, TLS and the core as in production, over virtual UDP.
 //!
-//! Each UDP packet takes its own time and is lost on its own. The [link model](super::net) is not used, and
+//! Each UDP packet takes its own time and is lost on its own. The [link model](crate::world) is not used, and
 //! so can be compared with these nodes. Good for about 100 members: a handshake costs four signatures, and
-//! one end of a link 20 kB. Signatures are real. The [`Interceptor`](super::interceptor::Interceptor) of an
+//! one end of a link 20 kB. Signatures are real. The [`Interceptor`](crate::world::Interceptor) of an
 //! adversary can send, but not filter: what its node sends is encrypted.
 
-pub mod tls;
+pub(crate) mod tls;
 
 use self::tls::TlsRng;
 use super::{

@@ -3,12 +3,7 @@
 use crate::{END, Views};
 use anyhow::Result;
 use ifrit_core::action::Notification;
-use ifrit_sim::{
-    run::{self, Expected, Listener, Options},
-    scenario::{Adversary, Scenario},
-    snapshot::Snapshot,
-    world::Observation,
-};
+use ifrit_sim::{ Expected, Listener, Options, scenario::{Adversary, Scenario}, world::{Snapshot, Observation}};
 
 const SCENARIO: &str = r#"
 format = 1
@@ -48,7 +43,7 @@ impl Listener for Record {
 pub fn run(seed: u64) -> Result<(Views, usize)> {
     let scenario = Scenario::parse("one-liar.toml", SCENARIO, None)?;
     let mut record = Record::default();
-    run::run(&scenario, seed, Options { listener: Some(&mut record) })?;
+    ifrit_sim::run(&scenario, seed, Options { listener: Some(&mut record) })?;
     record.views.truncate(END); // the last second is reported twice
     Ok((record.views, record.accused))
 }

@@ -1,0 +1,330 @@
+//! What tools can ask about the running member.
+
+use super::Reply;
+use crate::{
+    agent::logging::recent,
+    api::model::{AboutRow, ExplainRow, MemberRow, PastRow, PongRow, RevocationsRow, WatchedRow, in_ms},
+    output::error::bad_input,
+    settings::{Settings, agent::AgentSettings, as_toml},
+};
+use anyhow::Context;
+use ifrit_core::{
+    event::Refused,
+    id::MemberId,
+    revocation::Revocations,
+    view::{MemberView, State, View},
+};
+use ifrit_node::{Node, Tags, ca::list_from_pem};
+use ifrit_tokio::{Client, ClientError, Explained, RequestError};
+use std::time::{Duration, Instant};
+
+/// The longest timeout of `ifrit ping`.
+const PING_LIMIT: Duration = Duration::from_secs(60);
+
+/// Characters that the beginning of a member id needs. Fewer would often fit several members.
+const PREFIX_MIN: usize = 4;
+
+/// How many ids an error lists, if a beginning fits several members.
+const NAMED_MAX: usize = 5;
+
+pub(crate) async fn members(client: &Client) -> anyhow::Result<Vec<MemberRow>> {
+    let (me, rings, now) = (client.id(), client.network().rings, client.now().mono);
+    let look = |node: &Node| {
+        let view = node.view();
+        (view.members().collect::<Vec<_>>(), view.watched().collect::<Vec<_>>(), revoked(&view))
+    };
+    let (members, watched, revoked) = client.query(look).await?;
+    // Both are sorted by id.
+    let mut watched = watched.into_iter().peekable();
+    let row = |member: &MemberView| {
+        while watched.next_if(|watched| watched.id < member.id).is_some() {}
+        let trip = watched.next_if(|watched| watched.id == member.id).map(|watched| watched.round_trip);
+        let trip = trip.filter(|trip| trip.count > 0).map(|trip| in_ms(trip.mean));
+        MemberRow { rtt_ms: trip, ..MemberRow::new(member, me, rings, now) }
+    };
+    let revoked = revoked.iter().map(|member| MemberRow::new(member, me, rings, now));
+    Ok(members.iter().map(row).chain(revoked).collect())
+}
+
+pub(super) async fn explain(client: &Client, member: &str) -> anyhow::Result<ExplainRow> {
+    let id = resolve(client, member).await?;
+    let why = client.explain(id).await?;
+    if client.query(move |node| node.view().state_of(&id) == Some(State::Revoked)).await? {
+        let why = why.unwrap_or(Explained { now: None, history: Vec::new() });
+        let row = ExplainRow::new(id, &why, client.id(), client.network().rings, client.now().mono);
+        return Ok(row.revoked());
+    }
+    let why = why.ok_or_else(|| unknown(member))?;
+    Ok(ExplainRow::new(id, &why, client.id(), client.network().rings, client.now().mono))
+}
+
+/// Sends a text to a member and waits for its reply.
+pub(super) async fn send(
+    client: &Client,
+    member: &str,
+    text: String,
+    timeout: Duration,
+) -> anyhow::Result<Reply> {
+    let started = Instant::now();
+    let to = resolve_other(client, member).await?;
+    let reply = client.request_with(to, text, timeout).await;
+    let reply = reply.map_err(|error| explain_failure(error, member, timeout))?;
+    Ok(Reply {
+        from: to.to_string(),
+        text: String::from_utf8_lossy(&reply).into_owned(),
+        ms: in_ms(started.elapsed()),
+    })
+}
+
+pub(super) async fn ping(client: &Client, member: &str, timeout: Duration) -> anyhow::Result<PongRow> {
+    let to = resolve_other(client, member).await?;
+    let started = Instant::now();
+    let (rtt_ms, error) = match client.ping(to, timeout.min(PING_LIMIT)).await {
+        Ok(()) => (Some(in_ms(started.elapsed())), None),
+        Err(error) => (None, Some(explain_failure(error, member, timeout).to_string())),
+    };
+    Ok(PongRow { from: to.to_string(), sequence: 0, rtt_ms, error })
+}
+
+pub(super) async fn round_trips(client: &Client) -> anyhow::Result<Vec<WatchedRow>> {
+    Ok(client.query(|node| node.view().watched().map(|watched| WatchedRow::from(&watched)).collect()).await?)
+}
+
+/// The events that the agent remembers, oldest first.
+pub(crate) async fn history(client: &Client) -> anyhow::Result<Vec<PastRow>> {
+    let now = client.now().mono;
+    Ok(client.history().await?.iter().map(|seen| PastRow::new(seen, now)).collect())
+}
+
+/// Imports a list, if one is given, and returns the agent's list.
+pub(super) async fn revocations(client: &Client, import: Option<&str>) -> anyhow::Result<RevocationsRow> {
+    if let Some(text) = import {
+        let list = list_from_pem(text).context("not a revocation list")?;
+        client.set_revocations(list).await.map_err(|error| match error {
+            ClientError::Refused(Refused::WrongRevocations) => {
+                bad_input("this network's CA has not signed that list: it belongs to another network")
+            }
+            error => error.into(),
+        })?;
+    }
+    let list = client.query(|node| node.view().revocations().cloned()).await?;
+    Ok(list.as_ref().map(RevocationsRow::new).unwrap_or_default())
+}
+
+pub(super) async fn about(client: &Client, settings: &AgentSettings) -> anyhow::Result<AboutRow> {
+    let now = client.now();
+    let network = client.query(|node| node.view().root().params).await?;
+    Ok(AboutRow {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        id: client.id().to_string(),
+        network: network.id.to_string(),
+        dir: std::path::absolute(settings.dir())?.display().to_string(),
+        listens: client.local_addr().to_string(),
+        pid: std::process::id(),
+        uptime_ms: now.mono.0 / 1_000_000,
+        joined: client.query(|node| node.view().joined()).await?,
+        rings: network.rings,
+        patience_ms: network.patience_ms,
+        warnings: client.warnings().iter().map(ToString::to_string).collect(),
+        settings: as_toml(settings).iter().map(|(key, value)| format!("{key} = {value}")).collect(),
+        log: recent::lines(),
+    })
+}
+
+fn explain_failure(error: RequestError, member: &str, timeout: Duration) -> anyhow::Error {
+    match error {
+        RequestError::TooLarge { limit } => bad_input(format!("the text is too long: at most {limit} bytes")),
+        RequestError::UnknownMember => unknown(member),
+        RequestError::Timeout => anyhow::anyhow!(
+            "no reply from {member} within {}: `ifrit explain` shows its state",
+            humantime::format_duration(timeout)
+        ),
+        RequestError::Unreachable => {
+            anyhow::anyhow!("cannot reach {member}: `ifrit explain` shows its state and addresses")
+        }
+        RequestError::Refused => anyhow::anyhow!(
+            "{member} refused the request: it does not see this agent as live, or gets too many requests from it"
+        ),
+        other => anyhow::anyhow!("{member}: {other}"),
+    }
+}
+
+/// The revoked members. The view does not list them any more.
+fn revoked(view: &View<'_>) -> Vec<MemberView> {
+    let listed = view.revocations().into_iter().flat_map(Revocations::entries);
+    listed.filter(|entry| entry.id != view.me()).filter_map(|entry| view.member(&entry.id)).collect()
+}
+
+/// Finds a member by its id, by the beginning of its id, or by its name. Members that were replaced may have had the
+/// same name, so live ones come first. A name proves nothing, so only one live member may have it.
+async fn resolve(client: &Client, text: &str) -> anyhow::Result<MemberId> {
+    find(client, text, None).await
+}
+
+/// `last` is meant only if no other member has the name.
+async fn find(client: &Client, text: &str, last: Option<MemberId>) -> anyhow::Result<MemberId> {
+    if let Ok(id) = text.parse() {
+        return Ok(id);
+    }
+    let (prefix, name) = (Prefix::parse(text), text.to_owned());
+    let look = move |node: &Node| {
+        let mut found = Found::default();
+        let view = node.view();
+        for member in view.members().chain(revoked(&view)) {
+            let begins = prefix.as_ref().is_ok_and(|prefix| prefix.fits(&member.id));
+            let has_name =
+                || Tags::decode(&member.tags).is_some_and(|own| own.name.as_deref() == Some(&*name));
+            if begins || has_name() {
+                found.add(&member, begins, last == Some(member.id));
+            }
+        }
+        (prefix, found)
+    };
+    let (prefix, found) = client.query(look).await?;
+    match found.best() {
+        [] => prefix.and_then(|_| pick(text, &[])),
+        best => pick(text, best),
+    }
+}
+
+/// Members that a text may mean, a few of each kind.
+#[derive(Debug, Default)]
+struct Found {
+    by_id: Vec<MemberId>,
+    live: Vec<MemberId>,
+    others: Vec<MemberId>,
+    last: Vec<MemberId>,
+}
+
+impl Found {
+    fn add(&mut self, member: &MemberView, is_id: bool, is_last: bool) {
+        let list = match member.state {
+            _ if is_id => &mut self.by_id,
+            _ if is_last => &mut self.last,
+            state if state.is_live() => &mut self.live,
+            // Its name is free again.
+            State::Revoked => return,
+            _ => &mut self.others,
+        };
+        if list.len() <= NAMED_MAX {
+            list.push(member.id);
+        }
+    }
+
+    fn best(&self) -> &[MemberId] {
+        let lists = [&self.by_id, &self.live, &self.others, &self.last];
+        lists.into_iter().find(|list| !list.is_empty()).map_or(&[], |list| list)
+    }
+}
+
+async fn resolve_other(client: &Client, text: &str) -> anyhow::Result<MemberId> {
+    match find(client, text, Some(client.id())).await? {
+        id if id == client.id() => Err(bad_input(format!("{text} is this agent: choose another member"))),
+        id => Ok(id),
+    }
+}
+
+fn pick(text: &str, found: &[MemberId]) -> anyhow::Result<MemberId> {
+    match found {
+        [] => Err(unknown(text)),
+        [one] => Ok(*one),
+        several => {
+            let mut names: Vec<_> = several.iter().take(NAMED_MAX).map(MemberId::to_string).collect();
+            if several.len() > NAMED_MAX {
+                names.push("...".to_owned());
+            }
+            Err(bad_input(format!(
+                "{text} fits several members, so give the id of one, or enough of its beginning:\n  {}",
+                names.join("\n  ")
+            )))
+        }
+    }
+}
+
+fn unknown(text: &str) -> anyhow::Error {
+    bad_input(format!("there is no member {text}: `ifrit members` lists all that this agent knows"))
+}
+
+/// The beginning of a member id, or all of it, without `m-`, in lower case.
+struct Prefix(String);
+
+impl Prefix {
+    fn parse(text: &str) -> anyhow::Result<Self> {
+        let lower = text.to_ascii_lowercase();
+        let rest = lower.strip_prefix("m-").unwrap_or(&lower);
+        if rest.len() < PREFIX_MIN {
+            return Err(bad_input(format!(
+                "no member is called {text:?}, and it is too short for an id: give at least {PREFIX_MIN} characters"
+            )));
+        }
+        if !rest.bytes().all(|c| c.is_ascii_lowercase() || (b'2'..=b'7').contains(&c)) {
+            return Err(bad_input(format!(
+                "no member is called {text:?}, and it is not a member id, which has letters and the digits 2 to 7"
+            )));
+        }
+        Ok(Self(rest.to_owned()))
+    }
+
+    fn fits(&self, id: &MemberId) -> bool {
+        id.base32().starts_with(&self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::output::error::exit_code;
+    use ifrit_core::{mask::Mask, time::Mono};
+
+    #[test]
+    fn members_are_found_by_id_or_its_beginning() {
+        let id = MemberId([0xa7; 32]);
+        let full = id.to_string();
+        for text in [&full, &full[2..], &full[..6], &full[2..6], &full.to_uppercase()] {
+            assert!(Prefix::parse(text).expect(text).fits(&id), "{text}");
+        }
+        assert!(!Prefix::parse("aaaa").expect("well-formed").fits(&id));
+    }
+
+    #[test]
+    fn of_members_with_one_name_the_live_ones_are_meant_and_never_revoked_ones() {
+        let member = |n, state| MemberView {
+            id: MemberId([n; 32]),
+            state,
+            since: Mono(0),
+            epoch: 1,
+            mask: Mask::all(3),
+            addrs: Vec::new(),
+            tags: Vec::new(),
+            cause: None,
+        };
+        let best = |states: &[State]| {
+            let mut found = Found::default();
+            (1..).zip(states).for_each(|(n, state)| found.add(&member(n, *state), false, n == 20));
+            found.best().iter().map(|id| id.0[0]).collect::<Vec<_>>()
+        };
+        // Ten that are down do not crowd out the live one.
+        assert_eq!(best(&[&[State::Down; 10][..], &[State::Accused, State::Revoked]].concat()), [11]);
+        assert_eq!(best(&[State::Left, State::Revoked]), [1]);
+        assert_eq!(best(&[State::Live, State::Live]), [1, 2], "both are named");
+        assert!(best(&[State::Revoked]).is_empty());
+        let with_itself = [&[State::Revoked; 18][..], &[State::Left, State::Live]].concat();
+        assert_eq!(best(&with_itself), [19], "the agent does not ping itself");
+    }
+
+    #[test]
+    fn wrong_member_names_are_explained() {
+        for (text, why) in
+            [("m-abc", "too short"), ("", "too short"), ("m-ab1d", "not a member id"), ("hélloo", "not a")]
+        {
+            let Err(error) = Prefix::parse(text) else { panic!("{text} is accepted") };
+            assert_eq!(exit_code(&error), 2);
+            assert!(error.to_string().contains(why), "{error}");
+        }
+        let [a, b] = [MemberId([1; 32]), MemberId([2; 32])];
+        assert_eq!(exit_code(&pick("abcd", &[]).expect_err("none")), 2);
+        assert_eq!(pick("abcd", &[a]).expect("one"), a);
+        let several = pick("abcd", &[a, b]).expect_err("two");
+        assert!(exit_code(&several) == 2 && several.to_string().contains(&b.to_string()));
+    }
+}

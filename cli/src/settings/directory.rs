@@ -1,0 +1,71 @@
+//! The directories of agents and CAs: a check that nobody confuses the two, and private sockets in them.
+
+use crate::output::error::bad_input;
+use anyhow::Context;
+use ifrit_node::ca::DATABASE_FILE;
+use std::{
+    fs::Permissions,
+    os::unix::fs::{MetadataExt, PermissionsExt},
+    path::{Path, PathBuf},
+};
+use tokio::net::UnixListener;
+
+/// Prefix and length of the names of temporary directories.
+const TEMPORARY: (&str, usize) = (".c", 6);
+
+/// The file of a socket, which is removed at the end, unless another agent has replaced it.
+#[derive(Debug)]
+pub(crate) struct PrivateSocket {
+    path: PathBuf,
+    inode: u64,
+}
+
+impl Drop for PrivateSocket {
+    fn drop(&mut self) {
+        if std::fs::metadata(&self.path).is_ok_and(|found| found.ino() == self.inode) {
+            let _ = std::fs::remove_file(&self.path);
+        }
+    }
+}
+
+/// An agent's files do not belong beside a CA's key.
+pub(crate) fn check_no_ca(dir: &Path) -> anyhow::Result<()> {
+    if dir.join(DATABASE_FILE).exists() {
+        return Err(bad_input(format!(
+            "{} is a CA's directory: give an agent's directory, or a new one",
+            dir.display()
+        )));
+    }
+    Ok(())
+}
+
+/// Removes temporary directories of agents that were killed while they created their socket.
+pub(crate) fn remove_unfinished(dir: &Path) -> anyhow::Result<()> {
+    for entry in std::fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        let is_ours = name.to_string_lossy().starts_with(TEMPORARY.0) && name.len() == TEMPORARY.1;
+        if is_ours && entry.file_type()?.is_dir() {
+            std::fs::remove_dir_all(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Creates a socket at `path` in `dir`. The caller has locked the directory, so an existing file is stale.
+///
+/// It is created in a directory of mode 0700 and then moved, so that other users can never connect.
+pub(crate) fn bind_socket(dir: &Path, path: PathBuf) -> anyhow::Result<(UnixListener, PrivateSocket)> {
+    let private = tempfile::Builder::new().prefix(TEMPORARY.0).rand_bytes(4).tempdir_in(dir)?;
+    let temporary = private.path().join("s");
+    let listener = UnixListener::bind(&temporary).with_context(|| {
+        format!(
+            "cannot create a control socket in {}: is the path longer than about 90 bytes?",
+            dir.display()
+        )
+    })?;
+    std::fs::set_permissions(&temporary, Permissions::from_mode(0o600))?;
+    let inode = std::fs::metadata(&temporary)?.ino();
+    std::fs::rename(&temporary, &path).with_context(|| format!("cannot create {}", path.display()))?;
+    Ok((listener, PrivateSocket { path, inode }))
+}

@@ -1,0 +1,106 @@
+//! Runs several simulations at once, each in its own process, and reports them in order.
+
+use super::progress;
+use ifrit_sim::Outcome;
+use indicatif::ProgressBar;
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    process::{Command, Output},
+    sync::{
+        atomic::{AtomicUsize, Ordering},
+        mpsc,
+    },
+    thread,
+};
+
+#[derive(Clone, Debug)]
+pub(super) struct Job {
+    pub(super) file: PathBuf,
+    pub(super) seed: u64,
+    pub(super) members: Option<usize>,
+}
+
+impl Job {
+    /// Runs it, and returns its outcome.
+    pub(super) fn outcome(&self) -> Result<Outcome, String> {
+        let output = self.output(&["--json"])?;
+        serde_json::from_slice(&output.stdout).map_err(|_| self.error(&output))
+    }
+
+    /// Runs it, and returns the summary that it printed, and whether it passed.
+    pub(super) fn summary(&self) -> Result<(String, bool), String> {
+        let output = self.output(&[])?;
+        match output.status.code() {
+            Some(code @ (0 | 1)) => Ok((String::from_utf8_lossy(&output.stdout).into(), code == 0)),
+            _ => Err(self.error(&output)),
+        }
+    }
+
+    fn output(&self, args: &[&str]) -> Result<Output, String> {
+        let program = std::env::current_exe().map_err(|error| error.to_string())?;
+        let mut command = Command::new(program);
+        command.arg("run").arg(&self.file).args(["--seed", &self.seed.to_string()]).args(args);
+        if let Some(members) = self.members {
+            command.args(["--members", &members.to_string()]);
+        }
+        // With colours: they are removed when the summary is printed to a file.
+        command.env("CLICOLOR_FORCE", "1").output().map_err(|error| error.to_string())
+    }
+
+    fn error(&self, output: &Output) -> String {
+        let text = String::from_utf8_lossy(&output.stderr);
+        let text = text.trim_start_matches("error: ").trim_end();
+        match output.status.code() {
+            Some(2) => text.into(),
+            _ => format!("{} with seed {} broke down: {text}", self.file.display(), self.seed),
+        }
+    }
+}
+
+/// Runs all jobs with `run`, `at_once` of them at a time, and calls `report` for each in order.
+///
+/// # Errors
+/// The first error of a job.
+pub(super) fn run<T: Send>(
+    jobs: &[Job],
+    at_once: usize,
+    run: impl Fn(&Job) -> Result<T, String> + Sync,
+    mut report: impl FnMut(&Job, T),
+) -> Result<(), String> {
+    let bar = if jobs.len() < 2 { ProgressBar::hidden() } else { progress::bar(Some(jobs.len())) };
+    let next = AtomicUsize::new(0);
+    let at_once = at_once.clamp(1, jobs.len().max(1));
+    thread::scope(|scope| {
+        let (to, from) = mpsc::sync_channel(at_once);
+        for _ in 0..at_once {
+            let (to, next, run) = (to.clone(), &next, &run);
+            scope.spawn(move || {
+                while let Some((i, job)) = take(next, jobs) {
+                    if to.send((i, run(job))).is_err() {
+                        return;
+                    }
+                }
+            });
+        }
+        drop(to);
+        let mut early = BTreeMap::new();
+        let mut next_in_order = 0;
+        for (i, outcome) in from {
+            bar.inc(1);
+            early.insert(i, outcome);
+            while let Some(outcome) = early.remove(&next_in_order) {
+                let outcome = outcome.inspect_err(|_| bar.finish_and_clear())?;
+                bar.suspend(|| report(&jobs[next_in_order], outcome));
+                next_in_order += 1;
+            }
+        }
+        bar.finish_and_clear();
+        Ok(())
+    })
+}
+
+fn take<'a>(next: &AtomicUsize, jobs: &'a [Job]) -> Option<(usize, &'a Job)> {
+    let i = next.fetch_add(1, Ordering::Relaxed);
+    Some((i, jobs.get(i)?))
+}

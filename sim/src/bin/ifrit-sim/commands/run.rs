@@ -1,0 +1,87 @@
+//! `run FILE`: runs one scenario with each of its seeds.
+
+use super::{
+    CommandResult,
+    jobs::{self, Job},
+    report::save,
+};
+use ifrit_sim::{Options, scenario::Scenario, trace::TraceRecorder};
+use std::path::PathBuf;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// The scenario file
+    file: PathBuf,
+    /// Run only this seed
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Number of members, instead of that in the scenario
+    #[arg(long)]
+    members: Option<usize>,
+    /// Print one JSON line per seed, in order
+    #[arg(long)]
+    json: bool,
+    /// Seeds to run at the same time, each in its own process
+    #[arg(long, default_value_t = 1)]
+    jobs: usize,
+    /// Write a trace for `report` and `replay` (one seed only)
+    #[arg(long, value_name = "OUT")]
+    trace: Option<PathBuf>,
+    /// Write an HTML page about the run (one seed only)
+    #[arg(long, value_name = "OUT.html")]
+    report: Option<PathBuf>,
+}
+
+pub(crate) fn run(args: &Args) -> CommandResult {
+    let scenario = Scenario::read(&args.file, args.members).map_err(|error| error.to_string())?;
+    match (args.seed, &scenario.seeds[..]) {
+        (Some(seed), _) | (None, &[seed]) => run_here(args, &scenario, seed),
+        (None, _) if args.trace.is_some() || args.report.is_some() => {
+            Err("the scenario has several seeds, but a trace or a report is about one run: add --seed".into())
+        }
+        (None, seeds) => run_each(args, seeds),
+    }
+}
+
+fn run_here(args: &Args, scenario: &Scenario, seed: u64) -> CommandResult {
+    if args.json && args.trace.is_none() && args.report.is_none() {
+        let outcome =
+            ifrit_sim::run(scenario, seed, Options::default()).map_err(|error| error.to_string())?;
+        anstream::println!("{}", outcome.line());
+        return Ok(outcome.passed());
+    }
+    let text = Scenario::text(&args.file).map_err(|error| error.to_string())?;
+    let mut recorder = TraceRecorder::new(scenario, &text, seed, args.members);
+    let options = Options { listener: Some(&mut recorder) };
+    let outcome = ifrit_sim::run(scenario, seed, options).map_err(|error| error.to_string())?;
+    let trace = recorder.finish(outcome);
+    match args.json {
+        true => anstream::println!("{}", trace.outcome.line()),
+        false => anstream::print!("{}", ifrit_sim::report_summary(&trace)),
+    }
+    if let Some(file) = &args.trace {
+        save(file, |out| trace.write(out))?;
+    }
+    if let Some(file) = &args.report {
+        save(file, |out| out.write_all(ifrit_sim::report_page(&trace).as_bytes()))?;
+    }
+    Ok(trace.outcome.passed())
+}
+
+fn run_each(args: &Args, seeds: &[u64]) -> CommandResult {
+    let job = |seed: &u64| Job { file: args.file.clone(), seed: *seed, members: args.members };
+    let all: Vec<_> = seeds.iter().map(job).collect();
+    let mut passed = true;
+    if args.json {
+        jobs::run(&all, args.jobs, Job::outcome, |_, outcome| {
+            passed &= outcome.passed();
+            anstream::println!("{}", outcome.line());
+        })?;
+    } else {
+        jobs::run(&all, args.jobs, Job::summary, |_, (summary, has_passed)| {
+            passed &= has_passed;
+            anstream::println!("{summary}");
+        })?;
+    }
+    Ok(passed)
+}

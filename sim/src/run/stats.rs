@@ -1,0 +1,279 @@
+//! Counts the figures of a run.
+
+use super::outcome::{Detection, FalseRemovals, Rates, Transitions, round};
+use crate::world::{
+    World,
+    snapshot::{Excuse, GroundTruth, Removal, Views},
+};
+use core::time::Duration;
+use ifrit_core::time::Mono;
+use std::collections::BTreeMap;
+
+#[derive(Debug)]
+pub(super) struct Figures {
+    /// By observer: the subjects that it wrongly declared down.
+    removed: Views,
+    removals: FalseRemovals,
+    excused: BTreeMap<Excuse, u64>,
+    /// By observer: the subjects that it has seen as live since both started. The first sight is no change of
+    /// state.
+    met: Views,
+    /// By observer: the subjects that stopped being live for it while they were disturbed.
+    gone: Views,
+    healthy: u64,
+    /// By member: when it joined since its last start. Before that it declares nobody down.
+    joined: Vec<Option<Mono>>,
+    /// By disturbed subject and observer: how many changes of state.
+    disturbed: BTreeMap<usize, Vec<u16>>,
+    crashes: BTreeMap<usize, Crash>,
+    /// For each pair of a crashed member and an observer: how long it took.
+    detected: Vec<Duration>,
+    undetected: Vec<Undetected>,
+    /// By member: what it had sent before the run, and how long it had run.
+    before: Vec<(u64, Duration)>,
+}
+
+/// A crash that some members have yet to detect.
+#[derive(Debug)]
+struct Crash {
+    at: Mono,
+    /// By observer: whether it has yet to detect the crash.
+    waiting: Vec<bool>,
+}
+
+/// A crash that some healthy members did not detect in time.
+#[derive(Debug)]
+pub(super) struct Undetected {
+    pub(super) member: usize,
+    pub(super) at: Mono,
+    pub(super) observers: Vec<usize>,
+}
+
+impl Figures {
+    pub(super) fn new(members: usize) -> Self {
+        Self {
+            removed: Views::new(members),
+            removals: FalseRemovals::default(),
+            excused: BTreeMap::new(),
+            met: Views::new(members),
+            gone: Views::new(members),
+            healthy: 0,
+            joined: vec![None; members],
+            disturbed: BTreeMap::new(),
+            crashes: BTreeMap::new(),
+            detected: Vec::new(),
+            undetected: Vec::new(),
+            before: vec![(0, Duration::ZERO); members],
+        }
+    }
+
+    /// The run starts with these views.
+    pub(super) fn begin(&mut self, views: &Views, world: &World) {
+        self.met = views.clone();
+        for member in 0..self.before.len() {
+            self.before[member] = (world.sent(member), world.uptime(member));
+            let joined = world.running_member(member).is_some_and(|member| member.view().joined());
+            self.joined[member] = joined.then(|| world.now());
+        }
+    }
+
+    /// A process starts. Observers that still see its last life as live have met it already.
+    pub(super) fn starts(&mut self, member: usize, views: &Views, now: Mono) {
+        self.joined[member] = None;
+        self.crashes.remove(&member);
+        for observer in 0..self.joined.len() {
+            self.met.set(observer, member, views.live(observer, member), now);
+        }
+    }
+
+    /// A member has joined: enough contacts confirm its view.
+    pub(super) fn joins(&mut self, member: usize, now: Mono) {
+        self.joined[member].get_or_insert(now);
+    }
+
+    /// A process ends. If it crashed, others should detect that.
+    pub(super) fn ends(&mut self, member: usize, crash: bool, truth: &GroundTruth, views: &Views, now: Mono) {
+        self.met.clear(member, now);
+        for crash in self.crashes.values_mut() {
+            crash.waiting[member] = false;
+        }
+        if crash {
+            let should = |observer: usize| {
+                observer != member
+                    && truth.is_healthy(observer, now)
+                    && truth.connected(observer, member)
+                    && views.live(observer, member)
+            };
+            let waiting = (0..truth.facts.len()).map(should).collect();
+            self.crashes.insert(member, Crash { at: now, waiting });
+        }
+    }
+
+    /// `observer` declared `subject` down because of a note of this epoch. If the note is from an earlier
+    /// life, that was right, and `observer` has yet to meet the present one.
+    pub(super) fn down(
+        &mut self,
+        observer: usize,
+        subject: usize,
+        epoch: u64,
+        truth: &GroundTruth,
+        now: Mono,
+    ) {
+        match truth.removal(observer, subject, epoch, now) {
+            Removal::Legitimate => {}
+            Removal::Excused(excuse) => *self.excused.entry(excuse).or_default() += 1,
+            Removal::False => {
+                self.removals.pairs += u64::from(self.removed.set(observer, subject, true, now))
+            }
+        }
+        if epoch < truth.facts[subject].born {
+            self.met.set(observer, subject, false, now);
+        }
+    }
+
+    /// `observer` changed the state of `subject`.
+    pub(super) fn changed(
+        &mut self,
+        observer: usize,
+        subject: usize,
+        live: bool,
+        truth: &GroundTruth,
+        now: Mono,
+    ) {
+        if !live {
+            self.notices(observer, subject, truth, now);
+        }
+        // Records of an earlier life say nothing about the present one.
+        let first_sight =
+            if live { self.met.set(observer, subject, true, now) } else { !self.met.live(observer, subject) };
+        let fact = &truth.facts[observer];
+        if first_sight || !fact.correct || !fact.runs() || fact.left.is_some() {
+            return;
+        }
+        // If a member went down while it was disturbed, its return has the same cause, no matter when it
+        // comes.
+        let returns =
+            self.gone.set(observer, subject, !live && truth.is_disturbed(subject, now), now) && live;
+        let disturbed = truth.is_disturbed(subject, now) || returns;
+        if truth.is_healthy(observer, now) && truth.is_healthy(subject, now) && !returns {
+            self.healthy += 1;
+        } else if truth.facts[subject].correct && truth.facts[subject].runs() && disturbed {
+            let seen = self.disturbed.entry(subject).or_insert_with(|| vec![0; truth.facts.len()]);
+            seen[observer] = seen[observer].saturating_add(1);
+        }
+    }
+
+    fn notices(&mut self, observer: usize, subject: usize, truth: &GroundTruth, now: Mono) {
+        let Some(crash) = self.crashes.get_mut(&subject) else { return };
+        if core::mem::take(&mut crash.waiting[observer]) && truth.is_healthy(observer, now) {
+            self.detected.extend(self.joined[observer].map(|joined| now.since(crash.at.max(joined))));
+        }
+    }
+
+    /// The run is over. Returns the crashes that were not detected in time.
+    pub(super) fn end(&mut self, truth: &GroundTruth, now: Mono) -> &[Undetected] {
+        for (member, crash) in &self.crashes {
+            // Members cannot know yet of a crash that has just happened.
+            let late = self.waiting(crash, truth, now).filter(|(_, waited)| *waited >= truth.grace);
+            let observers: Vec<_> = late.map(|(observer, _)| observer).collect();
+            if !observers.is_empty() {
+                self.undetected.push(Undetected { member: *member, at: crash.at, observers });
+            }
+        }
+        &self.undetected
+    }
+
+    /// The longest time for which a healthy member has not detected a crash.
+    pub(super) fn unnoticed(&self, truth: &GroundTruth, now: Mono) -> Option<Duration> {
+        let waiting = self.crashes.values().flat_map(|crash| self.waiting(crash, truth, now));
+        waiting.map(|(_, waited)| waited).max()
+    }
+
+    /// Healthy joined members that have not detected this crash, and for how long: since the crash or since
+    /// their join.
+    fn waiting(
+        &self,
+        crash: &Crash,
+        truth: &GroundTruth,
+        now: Mono,
+    ) -> impl Iterator<Item = (usize, Duration)> {
+        let waits = (0..).zip(&crash.waiting).filter(|(_, waits)| **waits);
+        waits.filter_map(move |(observer, _)| {
+            let joined = self.joined[observer].filter(|_| truth.is_healthy(observer, now))?;
+            Some((observer, now.since(crash.at.max(joined))))
+        })
+    }
+
+    pub(super) fn false_removals(&self, members: usize) -> FalseRemovals {
+        let removed = |subject: &usize| (0..members).any(|observer| self.removed.live(observer, *subject));
+        let members = if self.removals.pairs == 0 { 0 } else { (0..members).filter(removed).count() as u64 };
+        FalseRemovals { members, ..self.removals }
+    }
+
+    pub(super) fn excused_removals(&self) -> BTreeMap<Excuse, u64> {
+        self.excused.clone()
+    }
+
+    pub(super) fn transitions(&self) -> Transitions {
+        let most = self.disturbed.values().flatten().max().copied().unwrap_or(0);
+        Transitions { healthy: self.healthy, disturbed_max: most.into() }
+    }
+
+    pub(super) fn detection(&mut self) -> Detection {
+        self.detected.sort_unstable();
+        let at = |share: f64| nearest(&self.detected, share).map(|span| round(span.as_secs_f64()));
+        Detection {
+            first_s: at(0.0),
+            p50_s: at(0.5),
+            p99_s: at(0.99),
+            all_s: at(1.0).filter(|_| self.undetected.is_empty()),
+        }
+    }
+
+    /// Bytes per second of correct members, and the mean of their bytes.
+    pub(super) fn traffic(&self, truth: &GroundTruth, world: &World) -> (Rates, f64) {
+        let correct = self.before.iter().enumerate().filter(|(member, _)| truth.facts[*member].correct);
+        let sent =
+            correct.map(|(member, (sent, ran))| (world.sent(member) - sent, world.uptime(member) - *ran));
+        let sent = sent.filter(|(_, ran)| !ran.is_zero());
+        let sent: Vec<_> = sent.map(|(bytes, ran)| (bytes as f64, ran.as_secs_f64())).collect();
+        let mut rates: Vec<_> = sent.iter().map(|(bytes, ran)| bytes / ran).collect();
+        rates.sort_by(f64::total_cmp);
+        let mean = |sum: f64| if sent.is_empty() { 0.0 } else { sum / sent.len() as f64 };
+        let rates = Rates {
+            mean: round(mean(rates.iter().sum())),
+            p99: round(nearest(&rates, 0.99).unwrap_or(0.0)),
+            max: round(nearest(&rates, 1.0).unwrap_or(0.0)),
+        };
+        (rates, mean(sent.iter().map(|(bytes, _)| bytes).sum()))
+    }
+}
+
+/// The value at this share of sorted values, by nearest rank.
+fn nearest<T: Copy>(sorted: &[T], share: f64) -> Option<T> {
+    let rank = (sorted.len() as f64 * share).ceil() as usize;
+    sorted.get(rank.saturating_sub(1)).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn detection_counts_from_the_later_of_crash_and_join() {
+        let at = |seconds| Mono(0) + Duration::from_secs(seconds);
+        let mut truth =
+            GroundTruth::new(3, 3, at(0), &World::converged(crate::Setup::new(3, 1)).params(), at(0));
+        let (views, mut figures) = (Views::full(3, at(0)), Figures::new(3));
+        figures.joins(0, at(1));
+        truth.facts[2].crashed = Some(at(10));
+        figures.ends(2, true, &truth, &views, at(10));
+        assert_eq!(figures.unnoticed(&truth, at(20)), Some(Duration::from_secs(10)));
+        figures.changed(0, 2, false, &truth, at(14));
+        assert_eq!(figures.unnoticed(&truth, at(20)), None, "1 has not joined");
+        figures.joins(1, at(30));
+        figures.changed(1, 2, false, &truth, at(33));
+        let found = figures.detection();
+        assert_eq!((found.first_s, found.all_s), (Some(3.0), Some(4.0)));
+    }
+}
