@@ -3,7 +3,7 @@
 // is, and answers the same question. You can kill and restart it at any time.
 #![expect(clippy::disallowed_methods, reason = "this is the edge: here clocks are read, to be handed in")]
 use ifrit_node::{
-    Input, Node, NodeConfig, NodeEvent, Output,
+    Input, Node, NodeConfig, NodeEvent, Output, StreamEvent,
     ifrit_core::{
         action::Notification,
         config::RecoveryPolicy,
@@ -54,7 +54,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             }
             Output::Persist { seq, what } => {
                 store.save(&what)?; // save first, then confirm (R15)
-                node.handle(now(), Input::Persisted { seq })?;
+                if let Some(seq) = seq {
+                    node.handle(now(), Input::Persisted { seq })?;
+                }
             }
             Output::Resolve { seed, name } => {
                 let addrs: Vec<_> = name.to_socket_addrs().map(Iterator::collect).unwrap_or_default();
@@ -63,21 +65,21 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             Output::Notify(event) => match event {
                 NodeEvent::Member(Notification::Up { member, .. }) if member != me => {
                     println!("{member} is up");
-                    node.request(now(), member, "who are you?".into(), Duration::from_secs(10)); // ends with a Reply
+                    node.requests(now()).send(member, "who are you?".into(), Duration::from_secs(10)); // ends with a Reply
                 }
                 NodeEvent::Member(notice) => println!("{notice:?}"),
                 NodeEvent::Request { token, from, body } => {
                     println!("{from} asks: {}", String::from_utf8_lossy(&body));
-                    node.respond(now(), token, Ok(format!("{me}, in a loop of its own").into()));
+                    node.requests(now()).respond(token, Ok(format!("{me}, in a loop of its own").into()));
                 }
                 NodeEvent::Reply { result: Ok(body), .. } => {
                     println!("reply: {}", String::from_utf8_lossy(&body))
                 }
                 NodeEvent::Reply { result: Err(error), .. } => println!("no reply: {error}"),
                 // A member that does not use a stream must close it, or the other side waits.
-                NodeEvent::StreamOpened { id, .. } => {
-                    node.stop_stream(now(), id, 0);
-                    node.reset_stream(now(), id, 0);
+                NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => {
+                    node.stream(now(), id).stop(0);
+                    node.stream(now(), id).reset(0);
                 }
                 other => println!("{other:?}"),
             },

@@ -75,9 +75,11 @@ mod types;
 pub use self::metrics::{Figure, METRICS, Metric, Sample, prometheus_client};
 pub use self::{
     proto::{
-        BroadcastError, CODE_ERROR, Contacts, Counters, Failure, History, Input, Node, NodeConfig, NodeError,
-        NodeEvent, Offence, Offenders, Output, Queue, RequestError, RequestId, RequestToken, Save,
-        StreamError, StreamId, StreamRead, Transition, Verdict, WaitFor, Wills,
+        AppCounters, Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER,
+        CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Contacts, Counters, Failure, History, Input, Node,
+        NodeConfig, NodeError, NodeEvent, Offence, Offenders, Output, Queue, Received, RequestError,
+        RequestId, RequestToken, Requests, Save, Sent, Stream, StreamError, StreamEvent, StreamId, Target,
+        Transition, TransportCounters, Verdict, WaitFor, Wills,
     },
     types::{
         addr::{dialable, host_of},

@@ -121,7 +121,7 @@ fn links(pki: &Pki) {
         }
     });
     each("HANDSHAKE, one end, first words too", 2 * PAIRS, || pairs.iter_mut().for_each(|pair| pair.run(20)));
-    assert!(pairs.iter().all(|pair| pair.nodes[0].counters().links == 1), "all are linked");
+    assert!(pairs.iter().all(|pair| pair.nodes[0].counters().transport.links == 1), "all are linked");
     pairs.truncate(10);
     let before: u64 = pairs.iter().map(|pair| pair.packets).sum();
     let start = cpu();

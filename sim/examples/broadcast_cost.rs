@@ -6,6 +6,7 @@
 //!
 //! `cargo run --release -p ifrit-sim --example broadcast_cost`
 
+use ifrit_node::Broadcast;
 use ifrit_node::NodeEvent;
 use ifrit_sim::{Setup, World, world::Latency};
 use std::time::Duration;
@@ -23,7 +24,7 @@ fn sent(world: &World) -> u64 {
 
 /// How many members have received a broadcast since the last call.
 fn told(world: &mut World) -> usize {
-    let is_broadcast = |event: &NodeEvent| matches!(event, NodeEvent::Broadcast { .. });
+    let is_broadcast = |event: &NodeEvent| matches!(event, NodeEvent::Broadcast(Broadcast::Message { .. }));
     (0..MEMBERS).filter(|member| world.take_node_events(*member).iter().any(is_broadcast)).count()
 }
 

@@ -38,7 +38,7 @@ pub struct CounterRng {
 }
 
 /// One round of SplitMix64's finaliser: every input bit reaches every output bit.
-pub fn mix(mut z: u64) -> u64 {
+pub(crate) fn mix(mut z: u64) -> u64 {
     z = z.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -74,7 +74,7 @@ impl CounterRng {
 }
 
 /// Maps 64 random bits to a number below `bound`.
-pub fn below(bits: u64, bound: u64) -> u64 {
+pub(crate) fn below(bits: u64, bound: u64) -> u64 {
     ((u128::from(bits) * u128::from(bound)) >> 64) as u64
 }
 
@@ -82,7 +82,7 @@ pub fn below(bits: u64, bound: u64) -> u64 {
 /// the same.
 ///
 /// The mantissa's logarithm is linear between powers of two: at most 0.06 too high, 0.04 on average.
-pub fn exponential(bits: u64) -> u64 {
+pub(crate) fn exponential(bits: u64) -> u64 {
     const LN2: u128 = 2_977_044_472; // ln 2 · 2³²
     let bits = bits | 1;
     let zeros = bits.leading_zeros();

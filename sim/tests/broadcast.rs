@@ -1,6 +1,7 @@
 //! Broadcasts among members with QUIC, in virtual time: with loss, a partition and a restart.
 
 use ifrit_core::{id::MemberId, view::State};
+use ifrit_node::Broadcast;
 use ifrit_node::NodeEvent;
 use ifrit_sim::{Setup, World};
 use std::{collections::BTreeMap, time::Duration};
@@ -60,7 +61,7 @@ impl Net {
         let mut heard: BTreeMap<u64, Vec<Vec<u8>>> = BTreeMap::new();
         for event in &self.told[member] {
             match event {
-                NodeEvent::Broadcast { author, run, sequence, body } => {
+                NodeEvent::Broadcast(Broadcast::Message { author, run, sequence, body }) => {
                     let expected = next.entry((*author, *run)).or_default();
                     assert_eq!(sequence, expected, "{author} at {member}");
                     *expected += 1;
@@ -68,7 +69,7 @@ impl Net {
                         heard.entry(*run).or_default().push(body.to_vec());
                     }
                 }
-                NodeEvent::BroadcastMissed { author, run, from, to } => {
+                NodeEvent::Broadcast(Broadcast::Missed { author, run, from, to }) => {
                     let expected = next.entry((*author, *run)).or_default();
                     assert_eq!(from, expected, "{author} at {member}");
                     *expected = *to;

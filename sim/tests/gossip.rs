@@ -48,7 +48,7 @@ impl Net {
             NodeEvent::Gossip { token, from, content } => {
                 assert_eq!(from, self.world.id(0));
                 *self.got.entry((member, number(&content))).or_default() += 1;
-                self.world.with_node(member, |node, now| node.respond(now, token, Ok(content)));
+                self.world.with_node(member, |node, now| node.requests(now).respond(token, Ok(content)));
             }
             NodeEvent::GossipReply { from, body } => {
                 assert_eq!(member, 0);

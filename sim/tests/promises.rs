@@ -2,6 +2,7 @@
 //! restart.
 
 use ifrit_node::{NodeEvent, RequestError, RequestId, StreamError, StreamId};
+use ifrit_node::{Received, StreamEvent};
 use ifrit_sim::{Setup, World};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -27,7 +28,7 @@ impl Asking {
     fn ask(&mut self, world: &mut World, body: &[u8]) {
         let to = world.id(3);
         let id = world
-            .with_node(0, |node, now| node.request(now, to, body.to_vec().into(), SECOND * 30))
+            .with_node(0, |node, now| node.requests(now).send(to, body.to_vec().into(), SECOND * 30))
             .expect("it runs");
         self.asked.insert(id, body.to_vec());
     }
@@ -36,7 +37,7 @@ impl Asking {
         for event in world.take_node_events(3) {
             if let NodeEvent::Request { token, body, .. } = event {
                 self.handled.push(body.to_vec());
-                world.with_node(3, |node, now| node.respond(now, token, Ok(body)));
+                world.with_node(3, |node, now| node.requests(now).respond(token, Ok(body)));
             }
         }
         for event in world.take_node_events(0) {
@@ -124,9 +125,13 @@ impl Talk {
         for end in 0..2 {
             for event in world.take_node_events(self.ends[end].0) {
                 match event {
-                    NodeEvent::StreamOpened { id, .. } => self.ends[end].1 = Some(id),
-                    NodeEvent::StreamOpen { result: Err(why), .. } => self.over[end] = Some(why),
-                    NodeEvent::StreamEnded { id, why } if Some(id) == self.ends[end].1 => {
+                    NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => self.ends[end].1 = Some(id),
+                    NodeEvent::Stream(StreamEvent::Connected { result: Err(why), .. }) => {
+                        self.over[end] = Some(why)
+                    }
+                    NodeEvent::Stream(StreamEvent::Ended { id, reason: why })
+                        if Some(id) == self.ends[end].1 =>
+                    {
                         self.over[end] = Some(why)
                     }
                     _ => {}
@@ -134,12 +139,21 @@ impl Talk {
             }
         }
         let [(from, out), (to, into)] = self.ends;
-        let rest = self.bytes[self.written..].to_vec().into();
-        let written = out
-            .and_then(|id| world.with_node(from, |node, now| node.write_stream(now, id, &rest, 0).ok())?);
-        self.written += written.unwrap_or(0);
-        let seen = &mut self.seen;
-        into.map(|id| world.with_node(to, |node, now| node.read_stream(now, id, usize::MAX, seen).ok()));
+        for message in self.bytes[self.written..].chunks(30_000) {
+            let send = |id| {
+                world.with_node(from, |node, now| node.stream(now, id).send(message.to_vec().into()).ok())?
+            };
+            if out.and_then(send).is_none() {
+                break;
+            }
+            self.written += message.len();
+        }
+        out.map(|id| world.with_node(from, |node, now| node.stream(now, id).flush().ok()));
+        while let Some(Ok(Received::Message(message))) =
+            into.and_then(|id| world.with_node(to, |node, now| node.stream(now, id).recv()))
+        {
+            self.seen.extend(message);
+        }
         world.run_for(SECOND / 50);
     }
 

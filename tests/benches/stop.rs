@@ -87,7 +87,7 @@ async fn once<R: Runtime>(runtime: &R) -> Duration {
     }
     load(runtime, &stays, stops.id());
     load(runtime, &stops, stays.id());
-    while stops.query(|node| node.counters().stream_bytes_in).await.unwrap() < WARM {}
+    while stops.query(|node| node.counters().app.stream_bytes_in).await.unwrap() < WARM {}
     let began = Instant::now();
     stops.stop().await.unwrap();
     let took = began.elapsed();

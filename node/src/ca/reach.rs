@@ -53,9 +53,9 @@ pub(super) fn answers(addr: SocketAddr) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::transport::{
-        Links, provider,
-        tests::world::{START, authority, identity, origin},
+    use crate::proto::{
+        Transport, provider,
+        tests::network::{START, authority, identity, origin},
     };
     use ifrit_core::{
         seed::Seed,
@@ -69,10 +69,10 @@ mod tests {
         let addr = socket.local_addr().unwrap();
         let member = thread::spawn(move || {
             let identity = identity(&authority(1), 1);
-            let mut links = Links::new(&identity, Seed([1; 32]), origin(), Arc::new(provider())).unwrap();
+            let mut links = Transport::new(&identity, Seed([1; 32]), origin(), Arc::new(provider())).unwrap();
             let mut question = [0; 2_000];
             let (len, from) = socket.recv_from(&mut question).unwrap();
-            links.datagram(Now { mono: Mono(0), wall: START }, from, None, None, &question[..len]);
+            links.handle_datagram(Now { mono: Mono(0), wall: START }, from, None, None, &question[..len]);
             let answer = links.next_packet().expect("an answer");
             socket.send_to(&answer.bytes, answer.to).unwrap();
         });

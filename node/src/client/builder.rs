@@ -22,10 +22,7 @@ use crate::{
     enrol::{self, enrol},
     limits::Limits,
     pki::{identity::Identity, invite::Invite},
-    proto::{
-        Input, Node, NodeConfig,
-        app::{AppSigner, Failure},
-    },
+    proto::{AppSigner, Failure, Input, Node, NodeConfig},
     store::{SavedState, Store},
     types::tags::Tags,
 };
@@ -65,6 +62,7 @@ pub struct Builder<R> {
     broadcasts: Option<BroadcastHandler>,
     streams: Option<StreamHandler>,
     record: Option<PathBuf>,
+    #[cfg(feature = "fault-injection")]
     minor: Option<u16>,
     limits: Limits,
     recovery: RecoveryPolicy,
@@ -90,6 +88,7 @@ impl<R: Runtime> Builder<R> {
             broadcasts: None,
             streams: None,
             record: None,
+            #[cfg(feature = "fault-injection")]
             minor: None,
             limits: Limits::default(),
             recovery: RecoveryPolicy::default(),
@@ -297,7 +296,7 @@ impl<R: Runtime> Builder<R> {
     }
 
     /// Speaks another minor version of the protocol than this build's, to test builds against each other.
-    #[doc(hidden)]
+    #[cfg(feature = "fault-injection")]
     pub fn set_protocol_minor(mut self, minor: u16) -> Self {
         self.minor = Some(minor);
         self
@@ -369,6 +368,7 @@ impl<R: Runtime> Builder<R> {
         let config = NodeConfig { identity, addrs, tags, seeds, contacts, stored, seed, limits, recovery };
         let make = if trace.is_some() { Node::recorded_with_provider } else { Node::with_provider };
         let mut node = make(config, clock.origin(), clock.now(), provider)?;
+        #[cfg(feature = "fault-injection")]
         if let Some(minor) = self.minor {
             let command = Input::Command(Command::SetProtocolMinor(minor));
             node.handle(clock.now(), command).expect("a node that has done nothing yet has room");

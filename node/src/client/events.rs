@@ -1,9 +1,6 @@
 //! Subscriptions to events and broadcasts.
 
-use crate::{
-    driver::events::{Broadcast, Subscription},
-    types::event::Event,
-};
+use crate::{driver::events::Subscription, proto::Broadcast, types::event::Event};
 use futures_util::stream::Stream;
 use std::{
     pin::Pin,

@@ -2,9 +2,6 @@
 //!
 //! The member itself runs in the loop of [`driver`](crate::driver). A client sends commands to that loop
 //! through a bounded queue and never touches the member's state, so it can be cloned and used from any task.
-//!
-//! A message on a [`MessageStream`] is sent as its length (u32, big-endian) and its bytes. A program that
-//! drives a [`Node`] itself must send the same format.
 
 mod address;
 mod builder;
@@ -31,15 +28,13 @@ pub use self::{
 };
 // The rest of what a program needs, so that a driver crate can offer all with one line.
 pub use crate::{
-    driver::{
-        LEAVE_MARGIN, STOP_LIMIT,
-        codes::{CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE},
-        events::Broadcast,
-        inbox::CALLS_MAX,
-    },
+    driver::{LEAVE_MARGIN, STOP_LIMIT, inbox::CALLS_MAX},
     limits::Limits,
     pki::identity::Identity,
-    proto::app::{BroadcastError, CODE_ERROR, Failure, RequestError, StreamError, Verdict},
+    proto::{
+        Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER, CODE_PANIC,
+        CODE_TIMEOUT, CODE_TOO_LARGE, Failure, RequestError, StreamError, Verdict,
+    },
     types::{
         event::{DownReason, Event, Evidence},
         member::Member,
@@ -59,9 +54,9 @@ use crate::{
     driver::{
         clock::Clock,
         events::Publisher,
-        inbox::{Call, CommandReply, RequestReply, Shutdown, Ticket},
+        inbox::{Call, CommandReply, Shutdown, Ticket},
     },
-    proto::{Node, app::AppSigner},
+    proto::{AppSigner, Node, Target},
     store::Warning,
     types::addr::dialable,
 };
@@ -286,7 +281,7 @@ impl Client {
     /// link.
     ///
     /// For demonstrations and tests of lying members; see [`Node::send_as_is`].
-    #[doc(hidden)]
+    #[cfg(feature = "fault-injection")]
     pub async fn send_as_is(&self, to: MemberId, frame: Vec<u8>) -> Result<bool, Stopped> {
         let (done, sent) = oneshot::channel();
         self.call(Call::SendAsIs(to, frame, done)).await?;
@@ -325,9 +320,7 @@ impl Client {
         body: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<Bytes, RequestError> {
-        let body = body.into();
-        let call = |ticket, reply| Call::Request { ticket, to, body, timeout, reply };
-        Ok(self.ask(call).await?.1)
+        Ok(self.send_request(Target::Member(to), body.into(), timeout).await?.1)
     }
 
     /// Sends the same request to several members, up to [`EACH_AT_ONCE`] at a time, and gives the answers as they
@@ -364,7 +357,7 @@ impl Client {
     /// # Errors
     /// As for [`Client::request`].
     pub async fn ping(&self, to: MemberId, timeout: Duration) -> Result<(), RequestError> {
-        self.ask(|ticket, reply| Call::Ping { ticket, to, timeout, reply }).await.map(drop)
+        self.send_request(Target::Echo(to), Bytes::new(), timeout).await.map(drop)
     }
 
     /// Sends a request to the member at `addr`, whichever it is, and waits up to [`REQUEST_TIMEOUT`]. Returns
@@ -384,17 +377,20 @@ impl Client {
         body: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<(MemberId, Bytes), RequestError> {
-        let body = body.into();
-        self.ask(|ticket, reply| Call::RequestAddr { ticket, to: dialable(addr), body, timeout, reply }).await
+        self.send_request(Target::Addr(dialable(addr)), body.into(), timeout).await
     }
 
-    async fn ask(
+    async fn send_request(
         &self,
-        call: impl FnOnce(Ticket, RequestReply) -> Call,
+        to: Target,
+        body: Bytes,
+        timeout: Duration,
     ) -> Result<(MemberId, Bytes), RequestError> {
         let ticket = self.shared.tickets.fetch_add(1, Ordering::Relaxed);
         let (reply, answer) = oneshot::channel();
-        self.call(call(ticket, reply)).await.map_err(|_| RequestError::Cancelled)?;
+        self.call(Call::Request { ticket, to, body, timeout, reply })
+            .await
+            .map_err(|_| RequestError::Cancelled)?;
         let has_cancelled_calls = &self.shared.member.has_cancelled_calls;
         let mut cancel = CancelOnDrop { ticket, calls: Some(&self.calls), has_cancelled_calls };
         let result = answer.await.unwrap_or(Err(RequestError::Cancelled));

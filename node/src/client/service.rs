@@ -5,7 +5,7 @@ use super::{
 };
 use crate::{
     driver::handler::{Handler, HandlerSet, StreamHandler},
-    proto::app::Failure,
+    proto::Failure,
 };
 use futures_util::{FutureExt, future::BoxFuture};
 use std::{future::Future, panic::AssertUnwindSafe, sync::Arc};

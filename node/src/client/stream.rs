@@ -5,7 +5,7 @@ mod io;
 use crate::{
     driver::inbox::{Batch, StreamCall, StreamHalf, StreamHalves, StreamReply},
     limits::STREAM_MESSAGE_MAX,
-    proto::app::StreamError,
+    proto::StreamError,
 };
 use bytes::{Buf, Bytes};
 use futures_channel::oneshot;
@@ -144,10 +144,10 @@ impl StreamSender {
 
     /// Sends raw bytes, without the length in front. For tests of how the other side handles malformed
     /// messages.
-    #[doc(hidden)]
+    #[cfg(feature = "fault-injection")]
     pub async fn send_as_is(&mut self, message: Vec<u8>) -> Result<(), StreamError> {
         poll_fn(|cx| self.poll_settled(cx)).await?;
-        self.call(|done| StreamCall::Send { message: message.into(), as_is: true, done })?;
+        self.call(|done| StreamCall::SendAsIs(message.into(), done))?;
         poll_fn(|cx| self.poll_settled(cx)).await
     }
 
@@ -172,7 +172,7 @@ impl StreamSender {
         if message.len() > STREAM_MESSAGE_MAX {
             return Err(StreamError::TooLarge { limit: STREAM_MESSAGE_MAX });
         }
-        self.call(|done| StreamCall::Send { message, as_is: false, done })
+        self.call(|done| StreamCall::Send(message, done))
     }
 
     fn call(&mut self, call: impl FnOnce(StreamReply<()>) -> StreamCall) -> Result<(), StreamError> {

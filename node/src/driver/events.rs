@@ -1,74 +1,13 @@
 //! Events for subscribers. Each subscriber has a bounded queue; one that is too slow learns how much it
 //! missed.
 
-use crate::{limits::Limits, proto::NodeEvent, types::event::Event};
-use bytes::Bytes;
-use ifrit_core::id::MemberId;
+use crate::{limits::Limits, proto::Broadcast, types::event::Event};
 use std::{
     collections::VecDeque,
     future::poll_fn,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     task::{Context, Poll, Waker},
 };
-
-/// An item of [`Broadcasts`](crate::client::Broadcasts).
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Broadcast {
-    /// The next message of an author. Each arrives once, and those of one run arrive in order.
-    Message {
-        /// The member that sent it. Its signature is valid.
-        author: MemberId,
-        /// The author's run. Later runs have higher numbers.
-        run: u64,
-        /// The message's number in that run, starting at 0.
-        sequence: u64,
-        /// The message.
-        body: Bytes,
-    },
-    /// No member has these messages any more. The ones after them follow.
-    Missed {
-        /// The member that sent them.
-        author: MemberId,
-        /// The author's run.
-        run: u64,
-        /// The first missing number.
-        from: u64,
-        /// The number after the last missing one.
-        to: u64,
-    },
-    /// A member has signed two different messages with the same number. Other members may have received the
-    /// other one.
-    Twice {
-        /// The member.
-        author: MemberId,
-        /// Its run.
-        run: u64,
-        /// The message received here, as signed: see [`ifrit_core::broadcast`].
-        one: Bytes,
-        /// The other one.
-        other: Bytes,
-    },
-    /// The reader was too slow, and items before the next one were dropped.
-    Lagged {
-        /// How many items were dropped.
-        missed: u64,
-    },
-}
-
-impl Broadcast {
-    /// Converts a node's event, if it is about a broadcast.
-    pub(super) fn of(event: NodeEvent) -> Result<Self, NodeEvent> {
-        Ok(match event {
-            NodeEvent::Broadcast { author, run, sequence, body } => {
-                Self::Message { author, run, sequence, body }
-            }
-            NodeEvent::BroadcastMissed { author, run, from, to } => Self::Missed { author, run, from, to },
-            NodeEvent::BroadcastTwice { author, run, one, other } => Self::Twice { author, run, one, other },
-            event => return Err(event),
-        })
-    }
-}
 
 /// An item that can be published.
 pub(crate) trait Publish: Clone {
@@ -94,7 +33,7 @@ impl Publish for Broadcast {
     fn bytes(&self) -> usize {
         match self {
             Self::Message { body, .. } => body.len(),
-            Self::Twice { one, other, .. } => one.len() + other.len(),
+            Self::Equivocation { one, other, .. } => one.len() + other.len(),
             Self::Missed { .. } | Self::Lagged { .. } => 0,
         }
     }
@@ -248,7 +187,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
     use futures_util::FutureExt;
+    use ifrit_core::id::MemberId;
 
     const NOTICE: Event = Event::SeedsUnreachable;
 

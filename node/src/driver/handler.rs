@@ -1,14 +1,13 @@
 //! The application's handlers, and the limits on how many run at a time.
 
 use super::{
-    codes::{CODE_BUSY, CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT},
     inbox::{Answer, AnswerTo, StreamHalves, TaskResult},
     runtime::Runtime,
     tasks::Tasks,
 };
 use crate::{
     limits::{Limits, fair_share},
-    proto::app::Failure,
+    proto::{CODE_BUSY, CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, Failure},
 };
 use async_channel::Sender;
 use bytes::Bytes;

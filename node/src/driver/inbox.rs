@@ -1,11 +1,10 @@
 //! Everything that is sent to the loop: calls of clients, and results of background tasks.
 
-use super::codes::{CODE_DROPPED, CODE_PANIC};
 use crate::{
     enrol::{EnrolError, News},
     proto::{
-        Node, Save,
-        app::{BroadcastError, Failure, RequestError, RequestToken, StreamError, StreamId},
+        BroadcastError, CODE_DROPPED, CODE_PANIC, Failure, Node, RequestError, RequestToken, Save,
+        StreamError, StreamId, Target,
     },
     store::{Store, StoreError},
 };
@@ -55,20 +54,7 @@ pub(crate) enum Call {
     SetGossip(Option<Bytes>, CommandReply),
     Request {
         ticket: Ticket,
-        to: MemberId,
-        body: Bytes,
-        timeout: Duration,
-        reply: RequestReply,
-    },
-    Ping {
-        ticket: Ticket,
-        to: MemberId,
-        timeout: Duration,
-        reply: RequestReply,
-    },
-    RequestAddr {
-        ticket: Ticket,
-        to: SocketAddr,
+        to: Target,
         body: Bytes,
         timeout: Duration,
         reply: RequestReply,
@@ -80,6 +66,7 @@ pub(crate) enum Call {
         reply: StreamReply<StreamHalves>,
     },
     Query(Box<dyn FnOnce(&Node) + Send>),
+    #[cfg(feature = "fault-injection")]
     SendAsIs(MemberId, Vec<u8>, oneshot::Sender<bool>),
     Broadcast(Bytes, BroadcastReply),
     /// Evaluates a condition after each notification, and at this interval.
@@ -92,12 +79,10 @@ pub(crate) enum Call {
 
 /// What a program asks of half a stream: one thing at a time, so the number of these is bounded.
 pub(crate) enum StreamCall {
-    /// With `as_is`, the length is left out.
-    Send {
-        message: Bytes,
-        as_is: bool,
-        done: StreamReply<()>,
-    },
+    Send(Bytes, StreamReply<()>),
+    /// Sends bytes without a length prefix.
+    #[cfg(feature = "fault-injection")]
+    SendAsIs(Bytes, StreamReply<()>),
     Finish(StreamReply<()>),
     Receive(oneshot::Sender<Batch>),
     /// The program has dropped the half. The peer gets the error code, unless the half had ended before.

@@ -12,7 +12,6 @@
 //! or dropped.
 
 pub(crate) mod clock;
-pub(crate) mod codes;
 mod datagrams;
 pub(crate) mod events;
 pub(crate) mod handler;
@@ -39,8 +38,7 @@ pub use self::{
 
 use self::{
     clock::Clock,
-    codes::CODE_TIMEOUT,
-    events::{Broadcast, Publisher},
+    events::Publisher,
     handler::{HandlerKind, HandlerPool, HandlerSet, StreamHandler},
     inbox::{Answer, AnswerTo, Call, CommandReply, RequestReply, Shutdown, TaskResult},
     log::EventLog,
@@ -55,7 +53,7 @@ use self::{
 };
 use crate::{
     limits::{FIRST_EVENTS_KEPT, Limits, REQUEST_MAX},
-    proto::{Input, Node, NodeEvent, Output, app::RequestError},
+    proto::{Broadcast, CODE_TIMEOUT, Input, Node, NodeEvent, Output, RequestError, Target},
     store::Store,
     types::event::Event,
 };
@@ -65,7 +63,7 @@ use futures_channel::oneshot;
 use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
 use ifrit_core::{
     action::Notification,
-    event::{Command, Lane, Refused},
+    event::{Command, Refused},
     id::MemberId,
     time::{Mono, Now},
 };
@@ -127,8 +125,7 @@ pub(crate) struct Driver<R: Runtime> {
     mux: StreamMux,
     trace: Option<TraceWriter>,
     alarm: Alarm,
-    /// When the node wants to be called again; `None` if the last drain ran out of its budget.
-    until: Option<Mono>,
+    node_state: NodeState,
     phase: Phase,
     leave_limit: Duration,
     stopping: Vec<oneshot::Sender<()>>,
@@ -163,6 +160,15 @@ enum Phase {
     Stopping(Mono),
     /// Aborted. A save in progress has until this time.
     Aborted(Mono),
+}
+
+/// The state in which the last turn left the node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NodeState {
+    /// The node may have more output, so the next turn must follow immediately.
+    Busy,
+    /// The node waits for input, or for this deadline.
+    Waiting(Option<Mono>),
 }
 
 /// What ended a wait.
@@ -202,7 +208,7 @@ impl<R: Runtime> Driver<R> {
             mux,
             trace: parts.trace,
             alarm: Alarm::default(),
-            until: Some(Mono(0)),
+            node_state: NodeState::Waiting(Some(Mono(0))),
             phase: Phase::Running,
             leave_limit: parts.delta + LEAVE_MARGIN,
             stopping: Vec::new(),
@@ -213,7 +219,7 @@ impl<R: Runtime> Driver<R> {
     pub(crate) async fn run(mut self) {
         let mut reason = WakeReason::Ready;
         while !self.turn(reason) {
-            reason = if (self.until.is_none() || self.udp.has_more()) && self.is_alive() {
+            reason = if (self.node_state == NodeState::Busy || self.udp.has_more()) && self.is_alive() {
                 yield_now().await;
                 WakeReason::Ready
             } else {
@@ -294,8 +300,15 @@ impl<R: Runtime> Driver<R> {
         matches!(self.phase, Phase::Running | Phase::Leaving(_))
     }
 
+    fn node_deadline(&self) -> Option<Mono> {
+        match self.node_state {
+            NodeState::Busy => None,
+            NodeState::Waiting(deadline) => deadline,
+        }
+    }
+
     fn wake(&mut self, now: Now) {
-        if self.until.is_some_and(|until| until <= now.mono) {
+        if self.node_deadline().is_some_and(|deadline| deadline <= now.mono) {
             self.feed(now, Input::Wake);
         }
     }
@@ -350,12 +363,12 @@ impl<R: Runtime> Driver<R> {
                 }
                 Output::Notify(event) => self.on_event(now, event),
                 Output::Wait { until, .. } => {
-                    self.until = Some(until.unwrap_or(Mono::NEVER));
+                    self.node_state = NodeState::Waiting(until);
                     return now;
                 }
             }
         }
-        self.until = None;
+        self.node_state = NodeState::Busy;
         now
     }
 
@@ -387,10 +400,8 @@ impl<R: Runtime> Driver<R> {
             NodeEvent::GossipReply { from, body } => {
                 self.start_handler(now, HandlerKind::GossipReply, AnswerTo::Nobody, from, body)
             }
-            event => match Broadcast::of(event) {
-                Ok(broadcast) => self.broadcasts.publish(&broadcast),
-                Err(event) => self.mux.on_event(now, &mut self.node, &self.tasks, event),
-            },
+            NodeEvent::Stream(event) => self.mux.on_event(now, &mut self.node, &self.tasks, event),
+            NodeEvent::Broadcast(broadcast) => self.broadcasts.publish(&broadcast),
         }
     }
 
@@ -415,7 +426,7 @@ impl<R: Runtime> Driver<R> {
     fn answer(&mut self, now: Now, to: AnswerTo, answer: Answer) {
         match to {
             AnswerTo::Nobody => {}
-            AnswerTo::Peer(token) => self.node.respond(now, token, answer),
+            AnswerTo::Peer(token) => self.node.requests(now).respond(token, answer),
             AnswerTo::Myself(reply) => {
                 let answer = match answer {
                     Ok(body) if body.len() > REQUEST_MAX => {
@@ -467,37 +478,27 @@ impl<R: Runtime> Driver<R> {
             }
             Call::SetSeeds(seeds) => self.node.set_seeds(now, seeds),
             Call::Moved => self.node.moved(now),
-            // The caller is gone already; its cancellation may have found no room.
-            Call::Request { reply, .. } | Call::RequestAddr { reply, .. } if reply.is_canceled() => {}
-            Call::Request { to, body, timeout, reply, .. } if to == self.node.view().me() => {
-                self.ask_myself(now, body, timeout, reply);
-            }
-            Call::Ping { to, reply, .. } if to == self.node.view().me() => {
-                _ = reply.send(Ok((to, Bytes::new())));
-            }
-            Call::Request { ticket, to, body, timeout, reply } => {
-                let id = self.node.request(now, to, body, timeout);
-                self.requests.add(id, ticket, reply);
-            }
-            Call::Ping { ticket, to, timeout, reply } => {
-                let id = self.node.ping(now, to, timeout);
-                self.requests.add(id, ticket, reply);
-            }
-            Call::RequestAddr { ticket, to, body, timeout, reply } => {
-                let id = self.node.request_addr(now, to, body, timeout);
-                self.requests.add(id, ticket, reply);
-            }
+            Call::Request { ticket, to, body, timeout, reply } => match to {
+                // The caller is gone, and its cancellation may not have fitted into the queue.
+                _ if reply.is_canceled() => {}
+                Target::Member(to) if to == self.node.view().me() => {
+                    self.ask_myself(now, body, timeout, reply)
+                }
+                Target::Echo(to) if to == self.node.view().me() => _ = reply.send(Ok((to, body))),
+                _ => self.requests.add(self.node.requests(now).send(to, body, timeout), ticket, reply),
+            },
             Call::Cancel(ticket) => {
                 if let Some(id) = self.requests.cancel(ticket) {
-                    self.node.cancel(now, id);
+                    self.node.requests(now).cancel(id);
                 }
             }
             Call::OpenStream { to, timeout, reply } => {
                 self.mux.open(now, &mut self.node, to, timeout, reply);
             }
             Call::Query(look) => look(&self.node),
+            #[cfg(feature = "fault-injection")]
             Call::SendAsIs(to, frame, done) => {
-                _ = done.send(self.node.send_as_is(now, to, Lane::Urgent, &frame));
+                _ = done.send(self.node.send_as_is(now, to, ifrit_core::event::Lane::Urgent, &frame));
             }
             Call::Broadcast(body, done) => {
                 self.pending_broadcasts.add(body, done);
@@ -551,7 +552,7 @@ impl<R: Runtime> Driver<R> {
     fn close(&mut self, now: Now) {
         self.node.stop(now);
         self.phase = Phase::Stopping(now.mono + STOP_LIMIT);
-        self.until = None;
+        self.node_state = NodeState::Busy;
     }
 
     /// Moves to the next phase when it is time. Returns whether the member has ended.
@@ -559,7 +560,7 @@ impl<R: Runtime> Driver<R> {
         match self.phase {
             Phase::Running => false,
             Phase::Leaving(limit) => {
-                let said = self.until.is_some() && self.node.counters().links == 0;
+                let said = self.node_state != NodeState::Busy && self.node.counters().transport.links == 0;
                 let ca_knows = self.renewer.as_ref().is_none_or(CertificateRenewer::has_left);
                 if said && ca_knows || now >= limit {
                     self.close(self.now());
@@ -567,7 +568,8 @@ impl<R: Runtime> Driver<R> {
                 false
             }
             Phase::Stopping(limit) => {
-                let quiet = self.until.is_some() && !self.udp.is_full() && !self.persister.is_busy();
+                let quiet =
+                    self.node_state != NodeState::Busy && !self.udp.is_full() && !self.persister.is_busy();
                 quiet || now >= limit
             }
             Phase::Aborted(limit) => !self.persister.is_busy() || now >= limit,
@@ -586,7 +588,7 @@ impl<R: Runtime> Driver<R> {
         let waits =
             [self.persister.deadline(), self.conditions.deadline(), self.pending_broadcasts.deadline()];
         let waits = waits.into_iter().chain([renewer.and_then(CertificateRenewer::deadline)]);
-        let soonest = [self.until, limit, again, self.first_events].into_iter().chain(waits);
+        let soonest = [self.node_deadline(), limit, again, self.first_events].into_iter().chain(waits);
         soonest.flatten().min()
     }
 

@@ -45,11 +45,13 @@ impl Persister {
     }
 
     /// Saves something. Returns its number if it counts as saved at once, because there is no store.
-    pub(crate) fn save<R: Runtime>(&mut self, tasks: &Tasks<R>, seq: u64, what: Save) -> Option<u64> {
+    pub(crate) fn save<R: Runtime>(&mut self, tasks: &Tasks<R>, seq: Option<u64>, what: Save) -> Option<u64> {
         match self.store {
-            StoreState::None => return Some(seq),
+            StoreState::None => return seq,
             StoreState::Lost => return None,
-            StoreState::Idle(_) | StoreState::Saving => self.enqueue(SaveRequest { seqs: vec![seq], what }),
+            StoreState::Idle(_) | StoreState::Saving => {
+                self.enqueue(SaveRequest { seqs: Vec::from_iter(seq), what })
+            }
         }
         if self.retry_at.is_none() {
             self.start(tasks);
@@ -174,9 +176,9 @@ mod tests {
         let (tasks, done) = Tasks::new(AtOnce);
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("new")));
         for n in 1..=4 {
-            assert_eq!(persister.save(&tasks, n, Save::EpochCeiling(n * 1_000)), None);
+            assert_eq!(persister.save(&tasks, Some(n), Save::EpochCeiling(n * 1_000)), None);
         }
-        assert!(persister.save(&tasks, 5, Save::Records(vec![1])).is_none() && persister.is_busy());
+        assert!(persister.save(&tasks, Some(5), Save::Records(vec![1])).is_none() && persister.is_busy());
         let mut told = Vec::new();
         while let Ok(ended) = done.try_recv() {
             assert!(done.is_empty(), "one at a time");
@@ -194,9 +196,9 @@ mod tests {
         let (tasks, done) = Tasks::new(AtOnce);
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("new")));
         // While one is under way the others wait, in whatever order they came.
-        assert_eq!(persister.save(&tasks, 1, Save::EpochCeiling(1_000)), None);
-        assert_eq!(persister.save(&tasks, 2, Save::Certificate(vec![1])), None);
-        assert_eq!(persister.save(&tasks, 3, Save::Root(vec![2])), None);
+        assert_eq!(persister.save(&tasks, Some(1), Save::EpochCeiling(1_000)), None);
+        assert_eq!(persister.save(&tasks, Some(2), Save::Certificate(vec![1])), None);
+        assert_eq!(persister.save(&tasks, Some(3), Save::Root(vec![2])), None);
         let mut order = Vec::new();
         while let Ok(TaskResult::Saved(Some(saved))) = done.try_recv() {
             order.push(saved.request.seqs[0]);
@@ -211,14 +213,14 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (tasks, done) = Tasks::new(AtOnce);
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("new")));
-        assert_eq!(persister.save(&tasks, 1, Save::EpochCeiling(1_000)), None);
+        assert_eq!(persister.save(&tasks, Some(1), Save::EpochCeiling(1_000)), None);
         let Ok(TaskResult::Saved(Some(saved))) = done.try_recv() else { panic!("it was saved") };
         let full = std::io::Error::from(std::io::ErrorKind::StorageFull);
         let failed = Err(StoreError::Io { path: dir.path().into(), source: full });
         assert!(
             persister.on_saved(&tasks, Mono(0), Some(FinishedSave { result: failed, ..saved })).is_empty()
         );
-        assert_eq!(persister.save(&tasks, 2, Save::EpochCeiling(2_000)), None);
+        assert_eq!(persister.save(&tasks, Some(2), Save::EpochCeiling(2_000)), None);
         persister.retry(&tasks, Mono(0));
         assert!(done.is_empty(), "not before its time");
         persister.retry(&tasks, persister.deadline().expect("a retry"));
@@ -232,7 +234,7 @@ mod tests {
     #[test]
     fn without_a_store_everything_counts_as_saved() {
         let (tasks, done) = Tasks::new(AtOnce);
-        assert_eq!(Persister::new(None).save(&tasks, 7, Save::EpochCeiling(1)), Some(7));
+        assert_eq!(Persister::new(None).save(&tasks, Some(7), Save::EpochCeiling(1)), Some(7));
         assert!(done.is_empty());
     }
 }

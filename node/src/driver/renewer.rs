@@ -132,7 +132,7 @@ impl CertificateRenewer {
             shown.into_iter().for_each(|shown| self.update_identity(view.root(), shown));
             let addr = view.member(&view.me()).and_then(|me| me.addrs.first().copied());
             let is_settled = view.joined() && !view.unconfirmed();
-            let has_answer = !view.joined() && node.counters().links > 0;
+            let has_answer = !view.joined() && node.counters().transport.links > 0;
             let joins_within = has_answer.then(|| view.params().delta * 4);
             self.poll(tasks, now, MemberStatus { addr, live: view.live(), is_settled, joins_within });
         }

@@ -1,7 +1,7 @@
 //! What the loop needs from an async runtime.
 
 use super::datagrams::{Datagrams, ReadBuffer};
-use crate::proto::transport;
+use crate::proto;
 use rustls::crypto::CryptoProvider;
 use std::{
     future::Future,
@@ -60,7 +60,7 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     /// Keys and random numbers: those of the operating system, except in the simulator, where they repeat.
     #[doc(hidden)]
     fn crypto(&self) -> Arc<CryptoProvider> {
-        Arc::new(transport::provider())
+        Arc::new(proto::provider())
     }
 }
 

@@ -4,7 +4,7 @@
 use super::*;
 use crate::proto::{
     NodeConfig,
-    transport::tests::world::{START, addr, authority, identity},
+    tests::network::{START, addr, authority, identity},
 };
 use ifrit_core::{
     config::{PersistedState, RecoveryPolicy},
@@ -123,8 +123,13 @@ fn ending(how: Shutdown) -> (Duration, Duration) {
     // A handshake that the socket does not accept, and a request without a time limit.
     let (reply, _answer) = oneshot::channel();
     let to = addr(9);
-    let request =
-        Call::RequestAddr { ticket: 0, to, body: vec![7; 1000].into(), timeout: Duration::MAX, reply };
+    let request = Call::Request {
+        ticket: 0,
+        to: Target::Addr(to),
+        body: vec![7; 1000].into(),
+        timeout: Duration::MAX,
+        reply,
+    };
     let (done, mut ended) = oneshot::channel();
     for call in [request, Call::Shutdown { how, done }] {
         assert!(calls.try_send(call).is_ok());

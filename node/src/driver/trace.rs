@@ -126,7 +126,7 @@ fn write<W: Write>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{pki::verifier::RingVerifier, proto::transport::tests::world};
+    use crate::{pki::verifier::RingVerifier, proto::tests::network};
     use ifrit_core::{
         action::Action,
         config::{Config, PersistedState, RecoveryPolicy, Seeds},
@@ -157,11 +157,11 @@ mod tests {
     }
 
     fn now() -> Now {
-        Now { mono: Mono(1), wall: world::START + std::time::Duration::from_secs(60) }
+        Now { mono: Mono(1), wall: network::START + std::time::Duration::from_secs(60) }
     }
 
     fn recorded(waiting_max: usize) -> (Member, Recorder) {
-        let me = world::identity(&world::authority(0), 1);
+        let me = network::identity(&network::authority(0), 1);
         let verifier = Arc::new(RingVerifier);
         let config = Config {
             root: me.root.clone(),

@@ -1,10 +1,7 @@
 //! Callers that wait, and what they wait for.
 
 use super::inbox::{BroadcastReply, Condition, RequestReply, Ticket};
-use crate::proto::{
-    Node,
-    app::{BroadcastError, RequestError, RequestId},
-};
+use crate::proto::{BroadcastError, Node, RequestError, RequestId};
 use bytes::Bytes;
 use futures_channel::oneshot;
 use ifrit_core::{

@@ -33,7 +33,7 @@ use crate::{
         identity::{Identity, IdentityError, generate_key},
         invite::{Invite, InviteError, base32},
     },
-    proto::api::Contacts,
+    proto::Contacts,
     store::{Store, StoreError, load_key_of, save_key},
 };
 use ifrit_core::{

@@ -1,6 +1,6 @@
 //! The messages between a member and the CA: JSON over HTTPS. Keys of later versions are ignored.
 
-use crate::proto::api::Contacts;
+use crate::proto::Contacts;
 use data_encoding::BASE64;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use std::net::{IpAddr, SocketAddr};

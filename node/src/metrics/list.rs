@@ -201,41 +201,41 @@ pub const METRICS: &[Metric] = &[
     ),
     counter("sent", "purpose", "Bytes sent to members, by purpose", |s| {
         let application = [
-            ("requests", s.node.request_bytes_out),
-            ("streams", s.node.stream_bytes_out),
-            ("broadcasts", s.node.broadcast_bytes_out),
+            ("requests", s.node.app.request_bytes_out),
+            ("streams", s.node.app.stream_bytes_out),
+            ("broadcasts", s.node.app.broadcast_bytes_out),
         ];
         each(s.core.sent.each().into_iter().chain(application))
     })
     .in_unit("bytes"),
     counter("received", "purpose", "Bytes received from members, by purpose", |s| {
         let application = [
-            ("requests", s.node.request_bytes_in),
-            ("streams", s.node.stream_bytes_in),
-            ("broadcasts", s.node.broadcast_bytes_in),
+            ("requests", s.node.app.request_bytes_in),
+            ("streams", s.node.app.stream_bytes_in),
+            ("broadcasts", s.node.app.broadcast_bytes_in),
         ];
         each(s.core.received.each().into_iter().chain(application))
     })
     .in_unit("bytes"),
     counter("udp", "direction", "All UDP payload, with what QUIC and TLS add", |s| {
-        each([("sent", s.node.bytes_out), ("received", s.node.bytes_in)])
+        each([("sent", s.node.transport.bytes_out), ("received", s.node.transport.bytes_in)])
     })
     .in_unit("bytes"),
     counter(
         "udp_datagrams",
         "direction",
         "UDP datagrams; IP and UDP headers add 28 or 48 bytes to each",
-        |s| each([("sent", s.node.datagrams_out), ("received", s.node.datagrams_in)]),
+        |s| each([("sent", s.node.transport.datagrams_out), ("received", s.node.transport.datagrams_in)]),
     ),
-    gauge("links", "", "Open links to members", |s| number(s.node.links as f64)),
-    counter("links_lost", "", "Open links that broke", |s| count(s.node.links_lost)),
+    gauge("links", "", "Open links to members", |s| number(s.node.transport.links as f64)),
+    counter("links_lost", "", "Open links that broke", |s| count(s.node.transport.links_lost)),
     counter("handshakes", "outcome", "Handshakes that this member started, and those of others", |s| {
         let n = &s.node;
         each([
-            ("dialled", n.dials),
-            ("dial_failed", n.dials_failed),
-            ("accepted", n.accepts),
-            ("accept_failed", n.accepts_failed),
+            ("dialled", n.transport.dials),
+            ("dial_failed", n.transport.dials_failed),
+            ("accepted", n.transport.accepts),
+            ("accept_failed", n.transport.accepts_failed),
         ])
     }),
     counter("inputs_refused", "reason", "Input from the network that this member refused", |s| {
@@ -245,25 +245,25 @@ pub const METRICS: &[Metric] = &[
             ("queue_full", s.core.dropped),
             ("unknown", s.core.unknown),
             ("rule_broken", s.core.misbehaved),
-            ("framing_broken", n.malformed),
-            ("stray_datagram", n.strays),
-            ("ping_flood", n.pings_dropped),
-            ("handshake_retry", n.retries),
-            ("handshake_no_room", n.refusals),
-            ("handshake_displaced", n.accepts_displaced),
-            ("stream", n.streams_refused),
-            ("request", n.requests_refused),
-            ("broadcast_garbage", n.broadcast_garbage),
-            ("quic_panic", n.panics),
+            ("framing_broken", n.transport.malformed),
+            ("stray_datagram", n.transport.strays),
+            ("ping_flood", n.transport.pings_dropped),
+            ("handshake_retry", n.transport.retries),
+            ("handshake_no_room", n.transport.refusals),
+            ("handshake_displaced", n.transport.accepts_displaced),
+            ("stream", n.app.streams_refused),
+            ("request", n.app.requests_refused),
+            ("broadcast_garbage", n.app.broadcast_garbage),
+            ("quic_panic", n.transport.panics),
         ])
     }),
     counter("requests", "direction", "Requests between applications", |s| {
-        each([("sent", s.node.requests_out), ("received", s.node.requests_in)])
+        each([("sent", s.node.app.requests_out), ("received", s.node.app.requests_in)])
     }),
     counter("streams", "direction", "Message streams opened", |s| {
-        each([("sent", s.node.streams_out), ("received", s.node.streams_in)])
+        each([("sent", s.node.app.streams_out), ("received", s.node.app.streams_in)])
     }),
-    counter("broadcasts_received", "", "Broadcasts received", |s| count(s.node.broadcasts_in)),
+    counter("broadcasts_received", "", "Broadcasts received", |s| count(s.node.app.broadcasts_in)),
     gauge("queue", "queue", "Length of the longest queue of each kind", |s| {
         each(s.queues.iter().map(|queue| (queue.name, queue.depth as u64)))
     }),

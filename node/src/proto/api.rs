@@ -1,16 +1,7 @@
 //! What goes into a [`Node`](crate::Node), and what comes out of it.
 
-use super::{
-    app::api::{RequestError, RequestId, RequestToken, StreamError, StreamId},
-    wills::Wills,
-};
-use bytes::Bytes;
-use ifrit_core::{
-    action::{Notification, WaitReason},
-    event::Command,
-    id::MemberId,
-    time::Mono,
-};
+use super::{app::NodeEvent, wills::Wills};
+use ifrit_core::{action::WaitReason, event::Command, time::Mono};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 
@@ -73,120 +64,6 @@ pub enum Save {
     Root(Vec<u8>),
 }
 
-/// An event for the application.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NodeEvent {
-    /// The view changed, or something is wrong.
-    Member(Notification),
-    /// The end of a request of this member; exactly one per request.
-    Reply {
-        /// Which request.
-        id: RequestId,
-        /// The member that was asked; `None` if nobody was found at the request's address.
-        from: Option<MemberId>,
-        /// The reply's body.
-        result: Result<Bytes, RequestError>,
-    },
-    /// A live member sends a request; answer with [`Node::respond`](crate::Node::respond).
-    Request {
-        /// Names the request.
-        token: RequestToken,
-        /// The requester: the identity that its link proved.
-        from: MemberId,
-        /// The body.
-        body: Bytes,
-    },
-    /// The outcome of [`Node::open_stream`](crate::Node::open_stream); exactly one per call.
-    StreamOpen {
-        /// Which stream.
-        id: StreamId,
-        /// After an error the stream no longer exists.
-        result: Result<(), StreamError>,
-    },
-    /// A live member has opened a stream: read it, write to it, or give it up.
-    StreamOpened {
-        /// Names the stream.
-        id: StreamId,
-        /// Who opened it: the identity that its link proved.
-        from: MemberId,
-    },
-    /// [`Node::read_stream`](crate::Node::read_stream) may return bytes again, after it was
-    /// [`Blocked`](crate::StreamRead::Blocked).
-    StreamReadable {
-        /// Which stream.
-        id: StreamId,
-    },
-    /// [`Node::write_stream`](crate::Node::write_stream) may take bytes again, after it took fewer than given.
-    StreamWritable {
-        /// Which stream.
-        id: StreamId,
-    },
-    /// After [`Node::finish_stream`](crate::Node::finish_stream): the peer's transport has every byte, or will never have them.
-    StreamDelivered {
-        /// Which stream.
-        id: StreamId,
-        /// An error if the peer reads no more.
-        result: Result<(), StreamError>,
-    },
-    /// Gossip of a neighbour's application. [`Node::respond`](crate::Node::respond) can answer it.
-    Gossip {
-        /// Names it.
-        token: RequestToken,
-        /// The neighbour: the identity that its link proved.
-        from: MemberId,
-        /// The content.
-        content: Bytes,
-    },
-    /// A neighbour's answer to this member's gossip.
-    GossipReply {
-        /// The neighbour.
-        from: MemberId,
-        /// The answer.
-        body: Bytes,
-    },
-    /// The next broadcast of a member: each once, and those of one run in order.
-    Broadcast {
-        /// Who sent it; the signature is valid.
-        author: MemberId,
-        /// The author's run: a later one has a higher number.
-        run: u64,
-        /// The number of the broadcast in that run, from 0.
-        sequence: u64,
-        /// The message.
-        body: Bytes,
-    },
-    /// Broadcasts of a member that nobody has any more. Those after them follow.
-    BroadcastMissed {
-        /// Who sent them.
-        author: MemberId,
-        /// In which run.
-        run: u64,
-        /// The first that is missing.
-        from: u64,
-        /// The first that is not.
-        to: u64,
-    },
-    /// A member has signed two broadcasts with one number, so members may have received different ones. Every member that
-    /// sees both reports it, once per run.
-    BroadcastTwice {
-        /// Who signed them.
-        author: MemberId,
-        /// In which run.
-        run: u64,
-        /// The one received here, as it was signed: see [`ifrit_core::broadcast`].
-        one: Bytes,
-        /// The other one.
-        other: Bytes,
-    },
-    /// A stream has ended in both directions, and what was left of it is lost.
-    StreamEnded {
-        /// Which stream; it no longer exists.
-        id: StreamId,
-        /// [`StreamError::Lost`] or [`StreamError::Stopped`].
-        why: StreamError,
-    },
-}
-
 /// One thing to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
@@ -212,10 +89,11 @@ pub enum Output<'a> {
         /// `host:port`.
         name: &'a str,
     },
-    /// Put something on disk, then confirm it with [`Input::Persisted`].
+    /// Write state to disk.
     Persist {
-        /// The number to confirm.
-        seq: u64,
+        /// The number to confirm with [`Input::Persisted`] once the write is durable. `None` if the node does not wait
+        /// for this write.
+        seq: Option<u64>,
         /// What to save.
         what: Save,
     },

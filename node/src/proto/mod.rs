@@ -1,37 +1,41 @@
-//! One member behind two calls: [`Node::handle`] takes an input, [`Node::poll`] says what to do.
+//! One member as a sans-IO state machine: [`Node::handle`] takes inputs, and [`Node::poll`] returns outputs.
+//!
+//! Nothing in this directory uses sockets, files, threads or clocks.
 
-pub(crate) mod api;
-pub(crate) mod app;
+mod api;
+mod app;
 mod config;
-mod counters;
-mod figures;
 mod history;
 mod offenders;
 mod seeds;
-mod streams;
+mod stats;
 #[cfg(test)]
 pub(crate) mod tests;
-pub(crate) mod transport;
+mod transport;
 mod turn;
 mod wills;
 
+#[cfg(all(test, feature = "ca"))]
+pub(crate) use self::transport::Transport;
 pub use self::{
-    api::{Contacts, Input, NodeEvent, Output, Save, WaitFor},
+    api::{Contacts, Input, Output, Save, WaitFor},
     app::{
-        BroadcastError, CODE_ERROR, Failure, RequestError, RequestId, RequestToken, StreamError, StreamId,
-        StreamRead, Verdict,
+        Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER, CODE_PANIC,
+        CODE_TIMEOUT, CODE_TOO_LARGE, Failure, NodeEvent, Received, RequestError, RequestId, RequestToken,
+        Requests, Sent, Stream, StreamError, StreamEvent, StreamId, Target, Verdict,
     },
     config::{NodeConfig, NodeError},
-    counters::{Counters, Queue},
     history::{History, Transition},
     offenders::{Offence, Offenders},
+    stats::{AppCounters, Counters, Queue, TransportCounters},
     wills::Wills,
 };
+pub(crate) use self::{app::AppSigner, transport::provider};
 
 use self::{
-    app::{App, AppSigner},
+    app::{App, Session},
     seeds::Seeds,
-    transport::{Links, Packet},
+    transport::Packet,
 };
 use crate::{
     limits::{GOSSIP_MAX, RECORD_WAITING_MAX, TURN_WORK},
@@ -42,7 +46,7 @@ use ifrit_core::{
     action::WaitReason,
     config::{Config, ConfigError, LocalIdentity, PersistedState},
     crypto::Signature,
-    event::{Event, Lane, Refused},
+    event::{Event, Refused},
     id::MemberId,
     limits::SEEDS_MAX,
     member::Member,
@@ -55,7 +59,6 @@ use ifrit_core::{
 use rustls::crypto::CryptoProvider;
 use std::{
     collections::{BTreeSet, VecDeque},
-    net::SocketAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -64,15 +67,12 @@ use std::{
 #[derive(Debug)]
 enum PendingOutput {
     Resolve(u16),
-    Persist(u64, Save),
+    Persist(Option<u64>, Save),
     Notify(NodeEvent),
 }
 
 /// A core and its recorder.
 type Made = (Member, Option<Box<Recorder>>);
-
-/// The number of saves that the core did not ask for. The core counts its own from 1.
-const UNCOUNTED: u64 = u64::MAX;
 
 /// One member of the network. It does no I/O.
 ///
@@ -84,10 +84,11 @@ pub struct Node {
     member: Member,
     /// If the run is recorded, every call to the core goes through the recorder.
     recorder: Option<Box<Recorder>>,
-    links: Links,
+    transport: transport::Transport,
     app: App,
     seeds: Seeds,
     history: History,
+    offenders: Offenders,
     pending: VecDeque<PendingOutput>,
     /// The last datagram that was returned: the output borrows it.
     packet: Option<Packet>,
@@ -111,7 +112,7 @@ pub struct Node {
     has_new_seeds: bool,
     stopped: bool,
     /// For which epoch, and for how many contacts, wills were last signed (R25).
-    willed: (u64, usize),
+    willed: Option<(u64, usize)>,
 }
 
 impl Node {
@@ -120,7 +121,7 @@ impl Node {
     /// # Errors
     /// [`NodeError`]; then there is no node.
     pub fn new(config: NodeConfig, origin: Instant, now: Now) -> Result<Self, NodeError> {
-        Self::with_provider(config, origin, now, Arc::new(transport::provider()))
+        Self::with_provider(config, origin, now, Arc::new(provider()))
     }
 
     /// The same with another source of keys and randomness for TLS: the simulator's is repeatable. It must
@@ -144,7 +145,7 @@ impl Node {
     /// # Errors
     /// [`NodeError`]; then there is no node.
     pub fn recorded(config: NodeConfig, origin: Instant, now: Now) -> Result<Self, NodeError> {
-        Self::recorded_with_provider(config, origin, now, Arc::new(transport::provider()))
+        Self::recorded_with_provider(config, origin, now, Arc::new(provider()))
     }
 
     pub(crate) fn recorded_with_provider(
@@ -175,8 +176,9 @@ impl Node {
             return Err(NodeError::TooManySeeds);
         }
         let app = App::new(AppSigner::new(&config.identity), &config.limits);
-        let links = Links::new(&config.identity, config.seed.child("links"), origin, provider)
-            .map_err(|error| NodeError::Tls(error.to_string()))?;
+        let transport =
+            transport::Transport::new(&config.identity, config.seed.child("links"), origin, provider)
+                .map_err(|error| NodeError::Tls(error.to_string()))?;
         let seeds = Seeds::new(config.seeds, config.contacts);
         let core = Config {
             root: config.identity.root.clone(),
@@ -191,7 +193,8 @@ impl Node {
         let mut node = Self {
             member,
             recorder,
-            links,
+            transport,
+            offenders: Offenders::default(),
             app,
             seeds,
             history: History::new(config.limits.history),
@@ -208,7 +211,7 @@ impl Node {
             strays: BTreeSet::new(),
             has_new_seeds: false,
             stopped: false,
-            willed: (0, 0),
+            willed: None,
         };
         node.index_member_addrs();
         Ok(node)
@@ -217,7 +220,7 @@ impl Node {
     /// Tells the links the addresses of all known members, whose handshakes have a budget of their own.
     fn index_member_addrs(&mut self) {
         for member in self.member.view().members() {
-            self.links.set_member_addrs(member.id, member.addrs);
+            self.transport.acceptor().set_member_addrs(member.id, member.addrs);
         }
     }
 
@@ -230,12 +233,14 @@ impl Node {
         let now = self.begin_turn(now);
         match input {
             Input::Datagram { bytes, .. } if Note::begins(bytes, self.app.signer().network()) => {
-                self.links.counters.datagrams_in += 1;
-                self.links.counters.bytes_in += bytes.len() as u64;
+                self.transport.counters_mut().datagrams_in += 1;
+                self.transport.counters_mut().bytes_in += bytes.len() as u64;
                 // A datagram may get lost, so a refused one may too.
                 let _ = self.core(now, Event::Will { bytes });
             }
-            Input::Datagram { from, local, ecn, bytes } => self.links.datagram(now, from, local, ecn, bytes),
+            Input::Datagram { from, local, ecn, bytes } => {
+                self.transport.handle_datagram(now, from, local, ecn, bytes)
+            }
             Input::Resolved { seed, addrs } => self.resolved(now, seed, addrs),
             Input::Persisted { seq } => return self.core(now, Event::Persisted { seq }),
             Input::Command(command) => return self.command(now, command),
@@ -254,14 +259,14 @@ impl Node {
             if let Some(event) = self.app.next_event() {
                 return Output::Notify(event);
             }
-            if let Some(packet) = self.links.next_packet() {
+            if let Some(packet) = self.transport.next_packet() {
                 let Packet { to, local, ecn, segment, bytes } = self.packet.insert(packet);
                 return Output::Datagram { to: *to, local: *local, ecn: *ecn, segment: *segment, bytes };
             }
             if !self.step(now) {
                 // Last, so that no rebuttal waits for these signatures.
                 if let Some(wills) = self.next_wills() {
-                    return Output::Persist { seq: UNCOUNTED, what: Save::Wills(wills) };
+                    return Output::Persist { seq: None, what: Save::Wills(wills) };
                 }
                 let (until, why) = self.wait(now);
                 return Output::Wait { until, why };
@@ -280,45 +285,63 @@ impl Node {
         &self.member
     }
 
+    /// Returns the counters of the transport and of application traffic.
+    pub fn counters(&self) -> Counters {
+        Counters { transport: self.transport.counters(), app: self.app.counters() }
+    }
+
+    /// Returns the counters of the membership protocol.
+    pub fn core_counters(&self) -> ifrit_core::counters::Counters {
+        self.member.counters()
+    }
+
+    /// Returns the peers that have violated the protocol.
+    pub fn offenders(&self) -> &Offenders {
+        &self.offenders
+    }
+
+    /// Returns the length and the limit of every queue. Takes O(links) time.
+    pub fn queues(&self) -> Vec<Queue> {
+        let core = self.member.view().load().each().map(|(name, depth, limit)| Queue { name, depth, limit });
+        core.into_iter().chain(self.transport.queues()).chain(self.app.queues()).collect()
+    }
+
     /// The last transitions with their evidence.
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// Sends a request to a member. Exactly one [`NodeEvent::Reply`] follows, at the latest after `timeout`.
+    /// Returns a handle for sending, cancelling and responding to requests.
     ///
-    /// `body` has at most [`REQUEST_MAX`](crate::limits::REQUEST_MAX) bytes. Dials the member if there is no
-    /// link to it.
-    pub fn request(&mut self, now: Now, to: MemberId, body: Bytes, timeout: Duration) -> RequestId {
-        let now = self.advance(now);
-        let id = self.app.request(now, to, body, timeout, &mut self.links, &self.member.view());
-        if self.stopped {
-            self.app.cancel(now, id, &mut self.links);
-        }
-        id
+    /// ```
+    /// # use {ifrit_core::{id::MemberId, time::Now}, ifrit_node::{Node, Target}, std::time::Duration};
+    /// # fn example(node: &mut Node, now: Now, peer: MemberId) {
+    /// let timeout = Duration::from_secs(10);
+    /// let hello = node.requests(now).send(peer, "hello".into(), timeout);
+    /// let ping = node.requests(now).send(Target::Echo(peer), "".into(), timeout);
+    /// # }
+    /// ```
+    pub fn requests(&mut self, now: Now) -> Requests<'_> {
+        self.session(now).requests()
     }
 
-    /// Sends a request to the member at `addr`; [`NodeEvent::Reply`] says who that is. Otherwise like
-    /// [`Node::request`].
-    pub fn request_addr(&mut self, now: Now, addr: SocketAddr, body: Bytes, timeout: Duration) -> RequestId {
-        let now = self.advance(now);
-        let id = self.app.request_addr(now, addr, body, timeout, &mut self.links);
-        if self.stopped {
-            self.app.cancel(now, id, &mut self.links);
-        }
-        id
+    /// Opens a message stream, and dials the member if there is no link to it. Exactly one [`StreamEvent::Connected`]
+    /// follows, within `timeout`. If the member refuses the stream, the first send or receive fails.
+    pub fn open_stream(&mut self, now: Now, to: MemberId, timeout: Duration) -> StreamId {
+        self.session(now).open_stream(to, timeout)
     }
 
-    /// Cancels a request. Its [`NodeEvent::Reply`] follows, unless it has ended already.
-    pub fn cancel(&mut self, now: Now, id: RequestId) {
+    /// Returns a handle on a message stream.
+    pub fn stream(&mut self, now: Now, id: StreamId) -> Stream<'_> {
         let now = self.advance(now);
-        self.app.cancel(now, id, &mut self.links);
+        self.app
+            .session(now, &mut self.transport, &self.member, &mut self.offenders)
+            .stream(id, &mut self.budget)
     }
 
-    /// Answers a request. Does nothing if the requester has gone, or has its answer already.
-    pub fn respond(&mut self, now: Now, token: RequestToken, answer: Result<Bytes, Failure>) {
+    fn session(&mut self, now: Now) -> Session<'_> {
         let now = self.advance(now);
-        self.app.respond(now, token, answer, &mut self.links);
+        self.app.session(now, &mut self.transport, &self.member, &mut self.offenders)
     }
 
     /// Signs bytes of the application with this member's key. The 64 bytes can be checked with
@@ -341,12 +364,7 @@ impl Node {
     /// # Errors
     /// Nothing was sent.
     pub fn broadcast(&mut self, now: Now, body: &[u8]) -> Result<u64, BroadcastError> {
-        let now = self.advance(now);
-        if self.stopped {
-            return Err(BroadcastError::Stopped);
-        }
-        let view = self.member.view();
-        self.app.broadcast(now, view.epoch(), body, &mut self.links, &view)
+        self.session(now).broadcast(body)
     }
 
     /// Sets the gossip of this member's application; `None` ends it. Once per Δ it goes to the closest live
@@ -386,10 +404,16 @@ impl Node {
     ///
     /// For demonstrations and tests of lying members. No peer can trigger this, and an attacker with this
     /// member's key could do the same anyway.
-    #[doc(hidden)]
-    pub fn send_as_is(&mut self, now: Now, to: MemberId, lane: Lane, frame: &[u8]) -> bool {
+    #[cfg(any(test, feature = "fault-injection"))]
+    pub fn send_as_is(
+        &mut self,
+        now: Now,
+        to: MemberId,
+        lane: ifrit_core::event::Lane,
+        frame: &[u8],
+    ) -> bool {
         let now = self.advance(now);
-        self.links.has_room(&to, lane) && self.links.send_frame(now, to, lane, frame)
+        self.transport.has_capacity(&to, lane) && self.transport.send_frame(now, to, lane, frame)
     }
 
     /// Call this when datagrams leave from another address: the socket was bound anew, or the machine has
@@ -397,7 +421,7 @@ impl Node {
     /// the others the new address, use [`Command::SetAddrs`](ifrit_core::event::Command::SetAddrs).
     pub fn moved(&mut self, now: Now) {
         let now = self.advance(now);
-        self.links.moved(now);
+        self.transport.on_local_address_changed(now);
     }
 
     /// Closes all links and ends all requests. The view is saved, so that the next start finds other members
@@ -405,11 +429,11 @@ impl Node {
     pub fn stop(&mut self, now: Now) {
         let now = self.advance(now);
         if !self.stopped {
-            self.pending.push_back(PendingOutput::Persist(UNCOUNTED, Save::Records(self.snapshot())));
+            self.pending.push_back(PendingOutput::Persist(None, Save::Records(self.snapshot())));
         }
         self.stopped = true;
-        self.app.end_all(now, &mut self.links);
-        self.links.close_all(now);
+        self.session(now).close();
+        self.transport.close_all(now);
     }
 
     fn tell(&self, pending: PendingOutput) -> Output<'_> {

@@ -1,6 +1,6 @@
 //! Seeds: names to look up, and addresses to try one after the other.
 
-use super::api::Contacts;
+use super::{api::Contacts, transport::DialToken};
 use crate::limits::SEED_ADDRS_MAX;
 use ifrit_core::{config::Seeds as CoreSeeds, limits::SEEDS_MAX};
 use std::{collections::VecDeque, net::SocketAddr};
@@ -21,12 +21,12 @@ pub(super) struct Seeds {
     named: Vec<String>,
     contacts: Option<Contacts>,
     /// Grows whenever the numbers get new meanings.
-    round: u16,
+    generation: u32,
 }
 
 impl Seeds {
     pub(super) fn new(named: Vec<String>, contacts: Option<Contacts>) -> Self {
-        let mut seeds = Self { list: Vec::new(), named, contacts, round: 0 };
+        let mut seeds = Self { list: Vec::new(), named, contacts, generation: 0 };
         seeds.number_anew();
         seeds
     }
@@ -42,8 +42,7 @@ impl Seeds {
     }
 
     fn number_anew(&mut self) {
-        // The top bit of a key marks addresses that requests dial.
-        self.round = self.round.wrapping_add(1) & 0x7fff;
+        self.generation = self.generation.wrapping_add(1);
         let contacts = self.contacts.iter().flat_map(|contacts| &contacts.addrs).map(SocketAddr::to_string);
         let contacts = contacts.filter(|contact| !self.named.contains(contact));
         let seed = |name| Seed { name, addrs: VecDeque::new(), asked: false };
@@ -73,14 +72,13 @@ impl Seeds {
         }
     }
 
-    /// The next address to try, and the key that names this dial to the links.
-    pub(super) fn next(&mut self, seed: u16) -> Option<(u32, SocketAddr)> {
-        let key = self.key(seed);
-        Some((key, self.get(seed)?.addrs.pop_front()?))
+    /// Returns the next address to try, and the token for its dial.
+    pub(super) fn next(&mut self, seed: u16) -> Option<(DialToken, SocketAddr)> {
+        Some((self.token(seed), self.get(seed)?.addrs.pop_front()?))
     }
 
-    pub(super) fn key(&self, seed: u16) -> u32 {
-        u32::from(self.round) << 16 | u32::from(seed)
+    pub(super) fn token(&self, index: u16) -> DialToken {
+        DialToken::Seed { generation: self.generation, index }
     }
 
     /// Whether the core waits for the outcome.
@@ -88,9 +86,12 @@ impl Seeds {
         self.list.get(usize::from(seed)).is_some_and(|seed| seed.asked)
     }
 
-    /// The number behind a key; `None` if it has another meaning now.
-    pub(super) fn number(&self, key: u32) -> Option<u16> {
-        (key >> 16 == u32::from(self.round)).then_some(key as u16)
+    /// Returns the seed that a token refers to, unless the list has been replaced since.
+    pub(super) fn index(&self, token: DialToken) -> Option<u16> {
+        match token {
+            DialToken::Seed { generation, index } => (generation == self.generation).then_some(index),
+            DialToken::Request(_) => None,
+        }
     }
 
     /// The core knows the outcome.

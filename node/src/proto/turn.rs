@@ -1,9 +1,9 @@
 //! One turn: passes events between links and core, the important ones first.
 
 use super::{
-    Node, NodeEvent, PendingOutput, Save, UNCOUNTED, WaitFor, Wills,
+    Node, NodeEvent, PendingOutput, Save, WaitFor, Wills,
     offenders::Offence,
-    transport::{Frame, LinkEvent},
+    transport::{DialToken, Frame, LinkEvent},
 };
 use crate::limits::{REFUSED_RETRY, TURN_WORK, WILL_CONTACTS};
 use ifrit_core::{
@@ -44,17 +44,16 @@ impl Node {
     /// Begins a turn: a fresh budget, another try for what was refused, and all timers that are due.
     pub(super) fn begin_turn(&mut self, now: Now) -> Now {
         let now = self.advance(now);
-        if let Some(due) = self.core_until.into_iter().chain(self.links.deadline()).min() {
-            self.links.on_lag(now.mono.since(due), now.mono);
+        if let Some(due) = self.core_until.into_iter().chain(self.transport.deadline()).min() {
+            self.transport.acceptor().on_lag(now.mono.since(due), now.mono);
         }
         self.budget = TURN_WORK;
         self.is_blocked = false;
         if self.retry_at <= now.mono {
-            self.links.retry_frames();
+            self.transport.retry_frames();
         }
-        self.links.wake(now);
-        self.app.wake(now, &mut self.links, &self.member.view());
-        self.app.pay();
+        self.transport.wake(now);
+        self.session(now).wake();
         self.end_lingering(now);
         self.move_strays(now);
         self.tell_seeds(now);
@@ -87,10 +86,10 @@ impl Node {
         }
         self.core(now, Event::Command(command))?;
         if let Some(der) = certificate {
-            self.pending.push_back(PendingOutput::Persist(UNCOUNTED, Save::Certificate(der.clone())));
+            self.pending.push_back(PendingOutput::Persist(None, Save::Certificate(der.clone())));
             // The core has accepted it: same key, same id. If TLS refuses it all the same, links go on with
             // the old one.
-            let shown = self.links.set_certificate(&der);
+            let shown = self.transport.endpoint().set_certificate(&der);
             shown.map_err(|error| tracing::error!(%error, "TLS refuses the new certificate")).ok();
         }
         Ok(())
@@ -106,24 +105,22 @@ impl Node {
 
     /// Does one piece of work; false if none is left in this turn.
     pub(super) fn step(&mut self, now: Now) -> bool {
-        if self.links.work(now) {
+        if self.transport.work(now) {
             return true;
         }
         if self.stopped {
-            return self.links.next_event().is_some() || self.links.transmit(now);
+            return self.transport.events().pop().is_some() || self.transport.transmit(now);
         }
         self.link_event(now)
             || self.drain(now)
             || (!self.is_blocked && self.streams(now))
             // Last, so that one packet carries everything of this turn.
-            || self.links.transmit(now)
+            || self.transport.transmit(now)
     }
 
     /// When to be woken, and for what.
     pub(super) fn wait(&self, now: Now) -> (Option<Mono>, WaitFor) {
-        let backlog = Lane::ALL.into_iter().any(|lane| self.links.has_readable(lane))
-            || self.app.has_readable()
-            || self.app.owes();
+        let backlog = self.transport.lanes().has_readable() || self.app.has_backlog();
         if self.stopped {
             return (None, WaitFor::Input);
         }
@@ -132,10 +129,10 @@ impl Node {
         }
         let refused = self.is_blocked || self.has_new_seeds;
         let again = refused.then_some(now.mono + REFUSED_RETRY);
-        let again = again.or_else(|| self.links.has_kept_frames().then_some(self.retry_at));
+        let again = again.or_else(|| self.transport.lanes().has_deferred().then_some(self.retry_at));
         let again = again.map(|at| (at, WaitFor::Backlog));
         let core = self.core_until.map(|at| (at, WaitFor::Core(self.core_reason)));
-        let links = self.links.deadline().map(|at| (at, WaitFor::Link));
+        let links = self.transport.deadline().map(|at| (at, WaitFor::Link));
         let requests = self.app.deadline().map(|at| (at, WaitFor::Request));
         let first = [again, core, links, requests].into_iter().flatten().min_by_key(|(at, _)| *at);
         first.map_or((None, WaitFor::Input), |(at, reason)| (Some(at), reason))
@@ -146,18 +143,18 @@ impl Node {
         if self.is_blocked {
             return false;
         }
-        let Some(event) = self.links.next_event() else { return false };
+        let Some(event) = self.transport.events().pop() else { return false };
         if self.tell_core(now, &event) == Err(Refused::Backpressure) {
             // Pings may be lost, as on any network. All other events must arrive, in their order.
             if matches!(event, LinkEvent::Datagram { .. }) {
-                self.links.counters.pings_dropped += 1;
+                self.transport.counters_mut().pings_dropped += 1;
             } else {
                 self.is_blocked = true;
-                self.links.put_back(event);
+                self.transport.events().push_front(event);
             }
             return true;
         }
-        self.app.on_link(now, &event, &mut self.links, &self.member.view());
+        self.session(now).on_link_event(&event);
         true
     }
 
@@ -173,8 +170,8 @@ impl Node {
             }
             LinkEvent::Dialing { member } => Event::Dialing { member: *member },
             LinkEvent::Down { member } => Event::LinkDown { member: *member },
-            LinkEvent::SeedUp { seed, member } => return self.seed_up(now, *seed, *member),
-            LinkEvent::SeedDown { seed } => return self.seed_down(now, *seed),
+            LinkEvent::AddrUp { token, member } => return self.seed_up(now, *token, *member),
+            LinkEvent::AddrDown { token } => return self.seed_down(now, *token),
             LinkEvent::Datagram { from, bytes } => Event::Datagram { from: *from, bytes },
             LinkEvent::Acked { member, round_trip } => {
                 Event::PeerAlive { member: *member, round_trip: *round_trip }
@@ -187,6 +184,7 @@ impl Node {
             | LinkEvent::Writable { .. }
             | LinkEvent::Finished { .. }
             | LinkEvent::Available { .. }
+            | LinkEvent::Malformed { .. }
             | LinkEvent::Gone { .. } => return Ok(()),
         };
         self.core(now, event)
@@ -194,7 +192,7 @@ impl Node {
 
     /// Tells the core of a root that a peer has shown, unless the core knows it.
     fn tell_root(&mut self, now: Now) -> Result<(), Refused> {
-        let Some(root) = self.links.learned_root() else { return Ok(()) };
+        let Some(root) = self.transport.endpoint().learned_root() else { return Ok(()) };
         if root == *self.member.view().root() {
             return Ok(());
         }
@@ -221,8 +219,8 @@ impl Node {
         }
     }
 
-    fn seed_up(&mut self, now: Now, key: u32, member: MemberId) -> Result<(), Refused> {
-        let Some(seed) = self.seeds.number(key) else { return Ok(()) };
+    fn seed_up(&mut self, now: Now, token: DialToken, member: MemberId) -> Result<(), Refused> {
+        let Some(seed) = self.seeds.index(token) else { return Ok(()) };
         self.core(now, Event::SeedUp { seed, member })?;
         self.seeds.done(seed);
         self.strays.insert(member);
@@ -237,16 +235,16 @@ impl Node {
         }
         for member in std::mem::take(&mut self.strays) {
             let known = self.member.view().member(&member);
-            let (Some(at), Some(known)) = (self.links.addr_of(&member), known) else { continue };
+            let (Some(at), Some(known)) = (self.transport.addr_of(&member), known) else { continue };
             if let Some(home) = known.addrs.first().filter(|_| !known.addrs.contains(&at)) {
-                self.links.move_link(now, member, *home);
+                self.transport.move_link(now, member, *home);
             }
         }
     }
 
     /// A seed did not answer at one address: try the next, or give up.
-    fn seed_down(&mut self, now: Now, key: u32) -> Result<(), Refused> {
-        match self.seeds.number(key) {
+    fn seed_down(&mut self, now: Now, token: DialToken) -> Result<(), Refused> {
+        match self.seeds.index(token) {
             Some(seed) => self.try_seed(now, seed),
             None => Ok(()),
         }
@@ -256,15 +254,15 @@ impl Node {
         self.seeds.resolved(seed, addrs);
         if self.try_seed(now, seed) == Err(Refused::Backpressure) {
             // The next turn repeats this, as if an address had failed.
-            self.links.put_back(LinkEvent::SeedDown { seed: self.seeds.key(seed) });
+            self.transport.events().push_front(LinkEvent::AddrDown { token: self.seeds.token(seed) });
         }
     }
 
     fn try_seed(&mut self, now: Now, seed: u16) -> Result<(), Refused> {
-        if let Some((key, addr)) = self.seeds.next(seed) {
-            match self.links.member_at(addr) {
-                Some(member) => self.links.put_back(LinkEvent::SeedUp { seed: key, member }),
-                None => self.links.dial_seed(now, key, addr),
+        if let Some((token, addr)) = self.seeds.next(seed) {
+            match self.transport.member_at(addr) {
+                Some(member) => self.transport.events().push_front(LinkEvent::AddrUp { token, member }),
+                None => self.transport.dial_addr(now, token, addr),
             }
             return Ok(());
         }
@@ -286,10 +284,10 @@ impl Node {
                 Action::Datagram { to, token, bytes } => {
                     requests.push(LinkRequest::Ping { to, token, bytes: bytes.to_vec() })
                 }
-                Action::Frame { to, lane, bytes } => _ = self.links.send_frame(now, to, lane, bytes),
+                Action::Frame { to, lane, bytes } => _ = self.transport.send_frame(now, to, lane, bytes),
                 Action::Dial { member, addr, is_down } => {
                     if is_down {
-                        self.links.doubt(addr);
+                        self.transport.probes().mark_unreachable(addr);
                     }
                     requests.push(LinkRequest::Dial(member, addr));
                 }
@@ -301,17 +299,18 @@ impl Node {
                     let what = match what {
                         Persist::EpochCeiling(ceiling) => Save::EpochCeiling(ceiling),
                         Persist::Records => {
-                            self.willed = (0, 0); // the contacts may have changed too
+                            self.willed = None; // the contacts may have changed too
                             Save::Records(self.snapshot())
                         }
                     };
-                    self.pending.push_back(PendingOutput::Persist(seq, what));
+                    self.pending.push_back(PendingOutput::Persist(Some(seq), what));
                 }
                 Action::Notify(notice) => {
                     let member = notice.subject().and_then(|id| self.member.view().member(&id));
                     let epoch = notice.epoch().or_else(|| member.as_ref().map(|member| member.epoch));
                     if let Some(id) = notice.subject() {
-                        self.links
+                        self.transport
+                            .acceptor()
                             .set_member_addrs(id, member.map(|member| member.addrs).unwrap_or_default());
                     }
                     if let Notification::Joined { .. } = notice {
@@ -321,7 +320,7 @@ impl Node {
                     self.history.record(now, &notice, epoch);
                     self.app.on_members_changed();
                     if let Notification::Misbehaviour { peer, kind } = notice {
-                        self.links.offenders.record(peer, Offence::Core(kind));
+                        self.offenders.record(peer, Offence::Core(kind));
                     }
                     if let Notification::RootRotated { .. } = notice {
                         self.root_succeeded();
@@ -342,15 +341,15 @@ impl Node {
     fn root_succeeded(&mut self) {
         let view = self.member.view();
         let Some(shown) = view.certificate(&view.me()) else { return };
-        let trusted = self.links.trust(view.root(), shown);
+        let trusted = self.transport.endpoint().trust(view.root(), shown);
         trusted.map_err(|error| tracing::error!(%error, "TLS refuses the new root")).ok();
-        self.pending.push_back(PendingOutput::Persist(UNCOUNTED, Save::Root(view.root().bundle())));
+        self.pending.push_back(PendingOutput::Persist(None, Save::Root(view.root().bundle())));
     }
 
     /// Wills for the present note, once each. A member that has not joined or is leaving needs none.
     pub(super) fn next_wills(&mut self) -> Option<Wills> {
         let view = self.member.view();
-        let present = (view.epoch(), view.neighbours().take(WILL_CONTACTS).count());
+        let present = Some((view.epoch(), view.neighbours().take(WILL_CONTACTS).count()));
         if self.stopped || present == self.willed || !view.joined() {
             return None;
         }
@@ -373,26 +372,24 @@ impl Node {
             LinkRequest::Dial(member, addr) => {
                 if self.lingering.remove(&member) {
                     // The core wants a new link; the old one only served requests.
-                    self.links.close(now, member, DisconnectReason::Idle);
+                    self.transport.close(now, member, DisconnectReason::Idle);
                 }
-                self.links.dial(now, member, addr);
+                self.transport.dial(now, member, addr);
             }
             LinkRequest::Seed(seed) if self.seeds.ask(seed) => {
                 self.pending.push_back(PendingOutput::Resolve(seed))
             }
             LinkRequest::Seed(_) => {}
-            LinkRequest::Disconnect(member, DisconnectReason::Idle)
-                if self.app.needs(&member, &self.links) =>
-            {
+            LinkRequest::Disconnect(member, DisconnectReason::Idle) if self.is_used_by_app(&member) => {
                 self.lingering.insert(member);
             }
             LinkRequest::Disconnect(member, reason) => {
                 self.lingering.remove(&member);
-                self.links.close(now, member, reason);
+                self.transport.close(now, member, reason);
             }
             LinkRequest::Ping { to, token, bytes } => {
-                self.app.on_ping(now, to, &mut self.links, &self.member.view());
-                if !self.links.send_ping(now, to, &bytes) {
+                self.session(now).on_ping(to);
+                if !self.transport.send_ping(now, to, &bytes) {
                     // Not a missed ping. If the core is too busy for this event it counts one, which other
                     // members outvote.
                     let _ = self.core(now, Event::SendFailed { token });
@@ -406,7 +403,7 @@ impl Node {
     fn streams(&mut self, now: Now) -> bool {
         for (lane, left) in [(Lane::Urgent, TURN_WORK / 2), (Lane::Records, 0), (Lane::Sync, 0)] {
             if self.budget > left
-                && let Some(frame) = self.links.next_frame(now, lane)
+                && let Some(frame) = self.transport.next_frame(now, lane)
             {
                 self.frame(now, frame);
                 return true;
@@ -415,7 +412,8 @@ impl Node {
         if self.budget == 0 {
             return false;
         }
-        let read = self.app.read(now, self.budget, &mut self.links, &self.member.view());
+        let budget = self.budget;
+        let read = self.session(now).read(budget);
         self.spend(read.unwrap_or(0) + FRAME_WORK as usize);
         read.is_some()
     }
@@ -425,10 +423,10 @@ impl Node {
         let before = self.member.work_done();
         let event = Event::Frame { from: frame.from, lane: frame.lane, bytes: &frame.bytes };
         if self.core(now, event) == Err(Refused::Backpressure) {
-            if !self.links.has_kept_frames() {
+            if !self.transport.lanes().has_deferred() {
                 self.retry_at = now.mono + REFUSED_RETRY;
             }
-            self.links.keep_frame(frame);
+            self.transport.defer_frame(frame);
         }
         self.spend((self.member.work_done() - before) as usize);
     }
@@ -437,13 +435,17 @@ impl Node {
         self.budget = self.budget.saturating_sub(work);
     }
 
+    fn is_used_by_app(&self, member: &MemberId) -> bool {
+        self.transport.link_to(member).is_some_and(|link| self.app.uses(link))
+    }
+
     /// Hangs up links that only requests and streams needed, once these have ended.
     fn end_lingering(&mut self, now: Now) {
-        let over = self.lingering.iter().copied().filter(|member| !self.app.needs(member, &self.links));
+        let over = self.lingering.iter().copied().filter(|member| !self.is_used_by_app(member));
         let over: Vec<_> = over.collect();
         for member in over {
             self.lingering.remove(&member);
-            self.links.close(now, member, DisconnectReason::Idle);
+            self.transport.close(now, member, DisconnectReason::Idle);
         }
     }
 }

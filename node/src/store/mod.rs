@@ -33,7 +33,7 @@ use self::{
 use crate::{
     limits::CONTACTS_MAX,
     pki::identity::{Identity, IdentityError},
-    proto::api::{Contacts, Save},
+    proto::{Contacts, Save},
 };
 use ifrit_core::{config::PersistedState, limits::EPOCH_BLOCK, time::Wall};
 use state::{Kind, StateFile, StateRead};

@@ -18,7 +18,7 @@
 use super::event::SimEvent;
 use core::time::Duration;
 use ifrit_core::{counters::Counters, event::Lane, time::Mono};
-use ifrit_node::Counters as LinkCounters;
+use ifrit_node::TransportCounters as LinkCounters;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 

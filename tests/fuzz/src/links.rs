@@ -90,7 +90,7 @@ impl Net {
                     for queue in end.node.queues() {
                         assert!(queue.depth <= queue.limit, "{queue:?}");
                     }
-                    assert_eq!(end.node.counters().panics, 0);
+                    assert_eq!(end.node.counters().transport.panics, 0);
                     for seed in resolve {
                         self.give(n, Input::Resolved { seed, addrs: &[addr(usize::from(seed))] });
                     }

@@ -185,8 +185,13 @@ pub(crate) async fn junk_is_counted_and_keeps_nobody_waiting<D: Driver>() {
     }
     flood.join().expect("it only sends");
     let counters = member.query(|node| node.counters()).await.expect("it runs");
-    assert!(counters.datagrams_in > 0 && counters.strays > 0 && counters.panics == 0, "{counters:?}");
-    assert_eq!(counters.links, 0);
+    assert!(
+        counters.transport.datagrams_in > 0
+            && counters.transport.strays > 0
+            && counters.transport.panics == 0,
+        "{counters:?}"
+    );
+    assert_eq!(counters.transport.links, 0);
     member.stop().await.expect("it ran");
 }
 

@@ -194,7 +194,7 @@ pub(crate) async fn requests_that_are_dropped_by_the_thousand_are_all_taken_back
     let hour = Duration::from_secs(3600);
     let asks = join_all((0..3 * REQUESTS_PER_PEER).map(|_| asker.request_with(stuck.id(), "hello", hour)));
     let all_asked = async {
-        let sent = |node: &Node| node.counters().requests_out as usize;
+        let sent = |node: &Node| node.counters().app.requests_out as usize;
         while asker.query(sent).await.expect("it runs") < REQUESTS_PER_PEER {}
     };
     D::within("all are on their way", select(Box::pin(asks), pin!(all_asked))).await;

@@ -160,9 +160,9 @@ fn pictures(seen: &Seen) -> Markup {
 /// Bytes since the start, by purpose.
 fn purposes(sample: &Sample) -> Markup {
     let application = [
-        ("requests", sample.node.request_bytes_out, sample.node.request_bytes_in),
-        ("streams", sample.node.stream_bytes_out, sample.node.stream_bytes_in),
-        ("broadcasts", sample.node.broadcast_bytes_out, sample.node.broadcast_bytes_in),
+        ("requests", sample.node.app.request_bytes_out, sample.node.app.request_bytes_in),
+        ("streams", sample.node.app.stream_bytes_out, sample.node.app.stream_bytes_in),
+        ("broadcasts", sample.node.app.broadcast_bytes_out, sample.node.app.broadcast_bytes_in),
     ];
     let core = sample.core.sent.each().into_iter().zip(sample.core.received.each());
     let core = core.map(|((purpose, sent), (_, received))| (purpose, sent, received));
@@ -174,7 +174,7 @@ fn purposes(sample: &Sample) -> Markup {
                 @for (purpose, sent, received) in rows {
                     tr { td { (purpose) } td.n { (bytes(sent as f64)) } td.n { (bytes(received as f64)) } }
                 }
-                tr { td { "all UDP, with QUIC and TLS" } td.n { (bytes(sample.node.bytes_out as f64)) } td.n { (bytes(sample.node.bytes_in as f64)) } }
+                tr { td { "all UDP, with QUIC and TLS" } td.n { (bytes(sample.node.transport.bytes_out as f64)) } td.n { (bytes(sample.node.transport.bytes_in as f64)) } }
             }
         }
     }

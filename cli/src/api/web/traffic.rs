@@ -52,7 +52,11 @@ pub(super) async fn keep(log: &Mutex<Log>, client: Client) {
 
 async fn sample(client: &Client) -> Option<Sample> {
     let counters = client.query(ifrit_node::Node::counters).await.ok()?;
-    Some(Sample { at: client.now().mono, sent: counters.bytes_out, received: counters.bytes_in })
+    Some(Sample {
+        at: client.now().mono,
+        sent: counters.transport.bytes_out,
+        received: counters.transport.bytes_in,
+    })
 }
 
 /// Bytes per second between two samples, each with its age in seconds.

@@ -1,7 +1,7 @@
 //! A message stream as a connection that carries bytes.
 
 use super::MessageStream;
-use crate::proto::app::StreamError;
+use crate::proto::StreamError;
 use bytes::Bytes;
 use std::{
     io,

@@ -7,25 +7,13 @@ use std::{error::Error, fmt, time::Duration};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub(crate) u64);
 
-/// Identifies a request of another member. Answer it with [`Node::respond`](crate::Node::respond).
+/// Identifies a request of another member. Answer it with [`Requests::respond`](crate::Requests::respond).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestToken(pub(crate) u64);
 
 /// Identifies a message stream, whichever side opened it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub(crate) u64);
-
-/// The result of reading a message stream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StreamRead {
-    /// This many bytes were appended.
-    Bytes(usize),
-    /// Nothing is available now. [`NodeEvent::StreamReadable`](crate::NodeEvent::StreamReadable) tells
-    /// when to try again.
-    Blocked,
-    /// The peer has finished, and all bytes were read.
-    Finished,
-}
 
 /// Why a message stream, or one half of it, has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -97,6 +85,23 @@ pub struct Failure {
     pub text: String,
 }
 
+/// [`Failure::code`] if the member has no handler for requests;
+/// [`Reset`](StreamError::Reset) if it has none for streams.
+pub const CODE_NO_HANDLER: u32 = 0xffff_ff00;
+/// [`Failure::code`] if too many requests are being answered;
+/// [`Reset`](StreamError::Reset) if too many streams are being handled.
+pub const CODE_BUSY: u32 = 0xffff_ff01;
+/// [`Failure::code`] and [`Reset`](StreamError::Reset) if the handler
+/// panicked.
+pub const CODE_PANIC: u32 = 0xffff_ff02;
+/// [`Failure::code`] if the handler took longer than
+/// [`HANDLER_LIMIT`](crate::limits::HANDLER_LIMIT).
+pub const CODE_TIMEOUT: u32 = 0xffff_ff03;
+/// [`Reset`](StreamError::Reset) if the other end was dropped before it finished.
+pub const CODE_DROPPED: u32 = 0xffff_ff04;
+/// [`Reset`](StreamError::Reset) if a message exceeded
+/// [`STREAM_MESSAGE_MAX`](crate::limits::STREAM_MESSAGE_MAX).
+pub const CODE_TOO_LARGE: u32 = 0xffff_ff05;
 /// [`Failure::code`] of an error that a handler returned with `?`.
 pub const CODE_ERROR: u32 = 0xffff_ff06;
 
@@ -149,7 +154,7 @@ pub enum RequestError {
     /// was waiting for the rest of its answer, and this request, which was handled, had the most of it.
     #[error("too many requests wait already")]
     Busy,
-    /// Cancelled by [`Node::cancel`](crate::Node::cancel), or because the node stopped. The request may
+    /// Cancelled by [`Requests::cancel`](crate::Requests::cancel), or because the node stopped. The request may
     /// have been handled.
     #[error("cancelled")]
     Cancelled,

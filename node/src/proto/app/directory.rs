@@ -1,10 +1,6 @@
 //! The questions that the application's part asks about the core's view.
 
-use ifrit_core::{
-    crypto::PublicKey,
-    id::MemberId,
-    view::{State, View},
-};
+use ifrit_core::{crypto::PublicKey, id::MemberId, member::Member, view::State};
 use std::net::SocketAddr;
 
 /// The view of the members, as far as the application's part needs it.
@@ -21,37 +17,43 @@ pub(crate) trait Directory {
     fn is_neighbour(&self, member: &MemberId) -> bool;
     /// The nearest live members on both sides of one ring.
     fn beside(&self, ring: u8) -> Vec<MemberId>;
+    /// The local member's current epoch.
+    fn epoch(&self) -> u64;
     /// The next member on one ring that is live or degraded.
     fn successor(&self, ring: u8) -> Option<MemberId>;
 }
 
-impl Directory for View<'_> {
+impl Directory for Member {
     fn admits(&self, member: &MemberId) -> bool {
-        self.accepts_messages_of(member)
+        self.view().accepts_messages_of(member)
     }
 
     fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>> {
-        let known = self.member(member).filter(|view| view.state != State::Revoked);
+        let known = self.view().member(member).filter(|view| view.state != State::Revoked);
         known.map(|view| view.addrs)
     }
 
     fn key(&self, member: &MemberId) -> Option<PublicKey> {
-        Self::key(self, member)
+        self.view().key(member)
     }
 
     fn neighbours(&self) -> Vec<MemberId> {
-        Self::neighbours(self).copied().collect()
+        self.view().neighbours().copied().collect()
     }
 
     fn is_neighbour(&self, member: &MemberId) -> bool {
-        Self::neighbours(self).any(|neighbour| neighbour == member)
+        self.view().neighbours().any(|neighbour| neighbour == member)
     }
 
     fn beside(&self, ring: u8) -> Vec<MemberId> {
-        Self::beside(self, ring)
+        self.view().beside(ring)
+    }
+
+    fn epoch(&self) -> u64 {
+        self.view().epoch()
     }
 
     fn successor(&self, ring: u8) -> Option<MemberId> {
-        Self::successor(self, ring)
+        self.view().successor(ring)
     }
 }

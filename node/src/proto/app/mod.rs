@@ -1,66 +1,19 @@
-//! The application's part of a node: requests, message streams, gossip, broadcasts and signatures.
+//! The application layer of a node: requests, message streams, gossip, broadcasts and signatures.
 //!
-//! # Streams by type
-//! The first byte of every bidirectional stream says what the stream carries (`tags`). One table
-//! (`streams::StreamTable`) holds all streams, each with an `Owner`. A new kind of stream needs a tag, an owner, and an
-//! arm in each of these places:
+//! [`App`] owns the state. A [`Session`] borrows it together with the transport and the view, routes transport events to
+//! the component that owns each QUIC stream, and backs the public handles [`Requests`] and [`Stream`].
 //!
-//! | event | place |
-//! |---|---|
-//! | this member opens a stream | `StreamTable::open`, which returns `None` until there is a link with credit |
-//! | a peer's first byte has arrived | `Parts::read_type` calls the part's `accept`, which returns the owner, or `None` to refuse |
-//! | there are bytes or an end to read | `Parts::read` calls the part's `read`, which returns the number of bytes |
-//! | a blocked stream accepts bytes again, or was stopped by the peer | `Parts::on_writable`: writing 0 bytes means blocked, an error ends that half |
-//! | the peer has received everything | `Parts::on_link`, event `Finished` |
-//! | the link is gone | `Parts::on_link_lost`; the stream has left the table by then |
-//!
-//! A part ends a stream with `links.finish` after the last byte (once `StreamTable::is_typed`), or with `links.reset`,
-//! `links.stop` or, for both halves, `links.abandon`. Then it calls `StreamTable::remove`.
-//!
-//! Each kind has its own quota per peer, so that no kind takes another's room. QUIC allows their sum
-//! ([`PEER_STREAMS_MAX`](crate::limits::PEER_STREAMS_MAX)).
-//!
-//! # Requests
-//! A request has a stream of its own and a time limit, and ends exactly once. The requester sends the body; the other
-//! side answers with a status byte and the body or the failure. The end of each half marks the end of its body. The
-//! link's certificate identifies the requester. Either side resets the stream to cancel or refuse the request.
-//!
-//! # Message streams
-//! Bytes in both directions (`messages`). Each direction ends by a finish, or by a reset or a stop with an error code.
-//! Every stream has its own window (`credit`). It is small at first and grows while the program reads, so an unread
-//! stream blocks nothing else, and a stream that is read can fill a long-distance link. An idle stream keeps its link.
-//!
-//! # Gossip
-//! The application's content goes to two ring neighbours at a time, and their answers come back (`gossip`). Apart from
-//! its type and its time limit, each exchange is a request.
-//!
-//! # Broadcast
-//! A broadcast reaches all members over streams between ring neighbours (`relay`). Its rules are a separate state
-//! machine (`broadcast`).
-//!
-//! # Guarantees
-//! Each entry names the tests that check it. Most of them run whole members under packet loss, partitions and restarts.
-//!
-//! | | order | delivery | duplicates |
-//! |---|---|---|---|
-//! | request, by id or address | none, `requests_keep_no_order` | ends once; after an error the handler may have run, `a_request_is_handled_at_most_once_and_ends_exactly_once` | the handler runs at most once, same test |
-//! | message stream | as sent, in each direction, `a_message_stream_is_in_order_without_gap_or_double_until_it_is_lost` | everything, as long as the link lives; if it breaks, both ends get an error and may not know which of the last bytes arrived; after a successful finish the peer's transport has everything | none, same test |
-//! | gossip | none: only the current content counts | once per Δ to the current neighbours, `gossip_comes_once_per_turn_to_whoever_is_beside`; not repeated, `gossip_goes_on_under_loss_partition_and_restart`; late answers are dropped, `a_neighbour_that_never_answers_delays_no_gossip` | the same content comes again in every round, `gossip_goes_to_neighbours_and_their_answers_come_back` |
-//! | broadcast | as sent, for each run of an author, `broadcasts_arrive_once_and_in_order_under_loss`; none between authors, or between runs of one | to all correct members that have joined and are connected by correct members, while it is kept (10 minutes, 4 MiB per author): `broadcasts_of_both_sides_of_a_partition_arrive_after_it`, `after_a_restart_an_author_says_on_and_a_receiver_catches_up`; lost ones are reported, `what_nobody_keeps_any_more_is_told_as_missed`. Not reported: broadcasts that nobody had fetched when their author crashed. Not guaranteed: the same body everywhere if an author signs two with one number, `two_bodies_for_one_number_are_told_once_by_whoever_sees_both` | none within a run of the receiver; after its own restart it gets again what is still kept, but nothing older (`what_was_said_long_ago_is_told_to_nobody_as_new`) |
-//! | sign, verify | | sends nothing: `an_unknown_signer_is_not_an_invalid_signature` | |
+//! The first byte of every bidirectional QUIC stream is its type (`stream_type`). A new type needs an [`Owner`], an arm in
+//! each match on it in this file, and an arm in `Session::accept`. Each type has its own quota per peer, so that no type
+//! starves another. QUIC allows the sum of the quotas ([`PEER_STREAMS_MAX`](crate::limits::PEER_STREAMS_MAX)).
 
-mod addresses;
-pub(crate) mod api;
+mod api;
 mod broadcast;
-mod credit;
+mod dials;
 mod directory;
-mod gossip;
-mod incoming;
-mod ledger;
-mod messages;
-mod outgoing;
-mod parts;
-mod relay;
+mod event;
+mod io;
+mod requests;
 mod sign;
 mod stream_type;
 mod streams;
@@ -69,306 +22,388 @@ mod tests;
 
 pub use self::{
     api::{
-        BroadcastError, CODE_ERROR, Failure, RequestError, RequestId, RequestToken, StreamError, StreamId,
-        StreamRead,
+        BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT,
+        CODE_TOO_LARGE, Failure, RequestError, RequestId, RequestToken, StreamError, StreamId,
     },
+    event::{Broadcast, NodeEvent, StreamEvent},
+    requests::{Requests, Target},
     sign::Verdict,
+    streams::{Received, Sent, Stream},
 };
 pub(crate) use self::{directory::Directory, sign::AppSigner};
 
 use self::{
-    addresses::{Addresses, LinkUses},
-    gossip::Gossip,
-    parts::Parts,
-    streams::{Io, Purpose, StreamTable},
+    broadcast::Relay,
+    dials::{Addresses, LinkUse, LinkUses, Waiter},
+    io::{Io, Owner, StreamTable},
+    requests::{Gossip, IncomingRequests, OutgoingRequests, Purpose},
+    streams::{Framing, Messages},
 };
 use super::{
-    api::NodeEvent,
-    transport::{LinkEvent, Links},
+    offenders::{Offence, Offenders},
+    stats::{AppCounters, Queue},
+    transport::{LinkEvent, LinkKey, Read, Reset, StreamKey, Transport},
 };
-use crate::limits::Limits;
+use crate::limits::*;
 use bytes::Bytes;
 use ifrit_core::{
     id::MemberId,
     time::{Mono, Now},
 };
-use std::{collections::VecDeque, net::SocketAddr, time::Duration};
+use std::{collections::VecDeque, fmt, time::Duration};
 
-/// Everything that one node's application does.
+/// The state of the application layer.
 #[derive(Debug)]
 pub(crate) struct App {
     signer: AppSigner,
-    gossip: Gossip,
     parts: Parts,
     streams: StreamTable,
     uses: LinkUses,
     addresses: Addresses,
     events: VecDeque<NodeEvent>,
+    counters: AppCounters,
+}
+
+/// The components that use streams. Their shared state is in [`Io`].
+#[derive(Debug)]
+struct Parts {
+    outgoing: OutgoingRequests,
+    incoming: IncomingRequests,
+    gossip: Gossip,
+    messages: Messages,
+    framing: Framing,
+    relay: Relay,
+    /// Whether the node has stopped, so that new operations fail.
+    is_closed: bool,
 }
 
 impl App {
     pub(crate) fn new(signer: AppSigner, limits: &Limits) -> Self {
-        Self {
+        let parts = Parts {
+            outgoing: OutgoingRequests::new(limits.requests),
+            incoming: IncomingRequests::default(),
             gossip: Gossip::new(signer.network()),
-            parts: Parts::new(&signer, limits),
+            messages: Messages::default(),
+            framing: Framing::default(),
+            relay: Relay::new(signer.clone(), limits.broadcast_kept),
+            is_closed: false,
+        };
+        Self {
             signer,
+            parts,
             streams: StreamTable::default(),
             uses: LinkUses::default(),
             addresses: Addresses::default(),
             events: VecDeque::new(),
+            counters: AppCounters::default(),
         }
     }
 
-    /// Lets the parts work, then opens streams for everything that no longer has to wait.
-    fn run<R>(&mut self, now: Now, links: &mut Links, work: impl FnOnce(&mut Parts, &mut Io<'_>) -> R) -> R {
-        let Self { parts, streams, uses, addresses, events, .. } = self;
-        let mut io = Io { now, streams, links, uses, addresses, events };
-        let result = work(parts, &mut io);
-        parts.open_ready(&mut io);
-        result
+    pub(crate) fn session<'a>(
+        &'a mut self,
+        now: Now,
+        transport: &'a mut Transport,
+        view: &'a dyn Directory,
+        offenders: &'a mut Offenders,
+    ) -> Session<'a> {
+        let Self { parts, streams, uses, addresses, events, counters, .. } = self;
+        Session {
+            parts,
+            io: Io { now, transport, view, streams, uses, addresses, events, counters, offenders },
+        }
     }
 
-    /// Signs for the application.
     pub(crate) fn signer(&self) -> &AppSigner {
         &self.signer
     }
 
-    /// The next event for the application.
+    /// Returns the next event for the application.
     pub(crate) fn next_event(&mut self) -> Option<NodeEvent> {
-        self.events.pop_front()
+        // Streams that wait for memory are woken one by one, so that the application can read each before the next.
+        let woken = || Some(NodeEvent::Stream(StreamEvent::Readable { id: self.parts.framing.wake_next()? }));
+        self.events.pop_front().or_else(woken)
     }
 
-    /// Requests of this member in progress, bytes of other members' requests, and bytes of broadcasts kept.
-    pub(crate) fn load(&self) -> (usize, usize, usize) {
-        (self.parts.outgoing.len(), self.parts.incoming.bytes(), self.parts.relay.kept())
-    }
-
-    /// Whether requests or message streams need the link to `member`.
-    pub(crate) fn needs(&self, member: &MemberId, links: &Links) -> bool {
-        links.link_to(member).is_some_and(|link| self.uses.contains(link))
-    }
-
-    /// When [`App::wake`] has something to do.
+    /// Returns the time at which [`Session::wake`] must be called.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        let all = [
-            self.parts.outgoing.deadline(),
-            self.parts.messages.deadline(),
-            self.parts.relay.deadline(),
-            self.gossip.deadline(),
-        ];
-        all.into_iter().flatten().min()
+        let Parts { outgoing, messages, relay, gossip, .. } = &self.parts;
+        [outgoing.deadline(), messages.deadline(), relay.deadline(), gossip.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
-    /// Ends what has timed out, and does what is due.
-    pub(crate) fn wake(&mut self, now: Now, links: &mut Links, view: &impl Directory) {
-        let round = self.gossip.next_round(now.mono);
-        self.run(now, links, |parts, io| {
-            parts.outgoing.wake(io);
-            parts.open_ready(io);
-            parts.messages.wake(io);
-            parts.relay.wake(io, view);
-            round.into_iter().for_each(|round| parts.gossip(&round, io, view));
-        });
+    /// Returns `true` if a stream has data that was not read in this turn.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.streams.has_readable() || self.parts.messages.has_deferred()
     }
 
-    /// The view has changed, and so perhaps the ring neighbours.
+    /// Returns `true` if requests or message streams use this link.
+    pub(crate) fn uses(&self, link: LinkKey) -> bool {
+        self.uses.contains(link)
+    }
+
+    /// Handles a change of the view, which may have changed the ring neighbours.
     pub(crate) fn on_members_changed(&mut self) {
         self.parts.relay.on_members_changed();
     }
 
-    /// Sends a request to `to`. Exactly one `Reply` follows.
-    pub(crate) fn request(
-        &mut self,
-        now: Now,
-        to: MemberId,
-        body: Bytes,
-        timeout: Duration,
-        links: &mut Links,
-        view: &impl Directory,
-    ) -> RequestId {
-        self.run(now, links, |parts, io| parts.outgoing.ask(to, Purpose::Request, body, timeout, io, view))
-    }
-
-    /// Asks the node of `to` for a sign of life. Exactly one `Reply` follows.
-    pub(crate) fn ping(
-        &mut self,
-        now: Now,
-        to: MemberId,
-        timeout: Duration,
-        links: &mut Links,
-        view: &impl Directory,
-    ) -> RequestId {
-        self.run(now, links, |parts, io| {
-            parts.outgoing.ask(to, Purpose::Echo, Bytes::new(), timeout, io, view)
-        })
-    }
-
-    /// Sends a request to the member at `addr`, whichever it is. Exactly one `Reply` follows.
-    pub(crate) fn request_addr(
-        &mut self,
-        now: Now,
-        addr: SocketAddr,
-        body: Bytes,
-        timeout: Duration,
-        links: &mut Links,
-    ) -> RequestId {
-        self.run(now, links, |parts, io| parts.outgoing.ask_addr(addr, body, timeout, io))
-    }
-
-    /// Cancels a request.
-    pub(crate) fn cancel(&mut self, now: Now, id: RequestId, links: &mut Links) {
-        self.run(now, links, |parts, io| parts.outgoing.end(id, Err(RequestError::Cancelled), io));
-    }
-
-    /// Sends the answer to a request. Does nothing if the requester is gone, or has an answer already.
-    pub(crate) fn respond(
-        &mut self,
-        now: Now,
-        token: RequestToken,
-        answer: Result<Bytes, Failure>,
-        links: &mut Links,
-    ) {
-        self.run(now, links, |parts, io| parts.incoming.respond(token, answer, io));
-    }
-
-    /// Sends `bytes` to all members. `epoch` is this member's current one.
-    pub(crate) fn broadcast(
-        &mut self,
-        now: Now,
-        epoch: u64,
-        bytes: &[u8],
-        links: &mut Links,
-        view: &impl Directory,
-    ) -> Result<u64, BroadcastError> {
-        self.run(now, links, |parts, io| parts.relay.publish(io, view, epoch, bytes))
-    }
-
-    /// A ping to `to` is about to leave, and may carry more.
-    pub(crate) fn on_ping(&mut self, now: Now, to: MemberId, links: &mut Links, view: &impl Directory) {
-        self.run(now, links, |parts, io| parts.relay.on_ping(to, io, view));
-    }
-
-    /// Sets the content of the gossip; `None` ends it. Returns false if it is too large.
+    /// Sets the gossip content, or stops gossiping. Returns `false` if the content is too large.
     pub(crate) fn set_gossip(&mut self, content: Option<Bytes>) -> bool {
-        self.gossip.set(content)
+        self.parts.gossip.set(content)
     }
 
-    /// Opens a message stream to a member. Exactly one `StreamOpen` follows.
-    pub(crate) fn open_stream(
-        &mut self,
-        now: Now,
-        to: MemberId,
-        timeout: Duration,
-        links: &mut Links,
-        view: &impl Directory,
-    ) -> StreamId {
-        self.run(now, links, |parts, io| parts.messages.open(to, timeout, io, view))
+    pub(crate) fn counters(&self) -> AppCounters {
+        self.counters
     }
 
-    /// Appends what has arrived on a message stream, at most `max` bytes.
-    pub(crate) fn read_stream(
-        &mut self,
-        now: Now,
-        id: StreamId,
-        max: usize,
-        into: &mut Vec<u8>,
-        links: &mut Links,
-    ) -> Result<StreamRead, StreamError> {
-        self.run(now, links, |parts, io| parts.messages.read(id, max, into, io))
+    pub(crate) fn queues(&self) -> [Queue; 3] {
+        let Parts { outgoing, incoming, relay, .. } = &self.parts;
+        [
+            Queue { name: "requests sent", depth: outgoing.len(), limit: REQUESTS_OUT_MAX },
+            Queue { name: "bytes of requests received", depth: incoming.bytes(), limit: REQUEST_BYTES_TOTAL },
+            Queue { name: "bytes of broadcasts kept", depth: relay.kept(), limit: BROADCAST_KEPT_BYTES },
+        ]
     }
 
-    /// Writes to a message stream as much of `message`, from the byte `from` on, as flow control allows.
-    pub(crate) fn write_stream(
-        &mut self,
-        now: Now,
-        id: StreamId,
-        message: &Bytes,
-        from: usize,
-        links: &mut Links,
-    ) -> Result<usize, StreamError> {
-        self.run(now, links, |parts, io| parts.messages.write(id, message, from, io))
-    }
-
-    /// Ends the sending half of a message stream. `StreamDelivered` tells whether the peer has received
-    /// everything.
-    pub(crate) fn finish_stream(
-        &mut self,
-        now: Now,
-        id: StreamId,
-        links: &mut Links,
-    ) -> Result<(), StreamError> {
-        self.run(now, links, |parts, io| parts.messages.finish(id, io))
-    }
-
-    /// Resets the sending half of a message stream with an error code.
-    pub(crate) fn reset_stream(&mut self, now: Now, id: StreamId, code: u32, links: &mut Links) {
-        self.run(now, links, |parts, io| parts.messages.reset(id, code, io));
-    }
-
-    /// Stops the receiving half of a message stream with an error code.
-    pub(crate) fn stop_stream(&mut self, now: Now, id: StreamId, code: u32, links: &mut Links) {
-        self.run(now, links, |parts, io| parts.messages.stop(id, code, io));
-    }
-
-    /// Remembers that there was no budget for this message stream in this turn.
-    pub(crate) fn owe(&mut self, id: StreamId) {
-        self.parts.messages.owe(id);
-    }
-
-    /// Whether a message stream waits for the next turn's budget.
-    pub(crate) fn owes(&self) -> bool {
-        self.parts.messages.owes()
-    }
-
-    /// A new turn: message streams that found no budget in the last one can be read.
-    pub(crate) fn pay(&mut self) {
-        self.parts.messages.pay(&mut self.events);
-    }
-
-    /// Ends all requests and streams of this member.
-    pub(crate) fn end_all(&mut self, now: Now, links: &mut Links) {
-        self.run(now, links, |parts, io| {
-            parts.outgoing.end_all(io);
-            parts.messages.end_all(io);
-        });
-    }
-
-    /// Whether a stream may have something to read.
-    pub(crate) fn has_readable(&self) -> bool {
-        self.streams.has_readable()
-    }
-
-    /// Handles the events of links and streams.
-    pub(crate) fn on_link(&mut self, now: Now, event: &LinkEvent, links: &mut Links, view: &impl Directory) {
-        self.run(now, links, |parts, io| parts.on_link(event, io, view));
-    }
-
-    /// Reads up to `budget` bytes from one stream. Returns how many, or `None` if there is nothing to read.
-    pub(crate) fn read(
-        &mut self,
-        now: Now,
-        budget: usize,
-        links: &mut Links,
-        view: &impl Directory,
-    ) -> Option<usize> {
-        let (key, owner) = self.streams.next_readable()?;
-        let Some(owner) = owner else { return Some(0) };
-        let read = self.run(now, links, |parts, io| parts.read(key, owner, budget, io, view));
-        if read > 0 {
-            self.streams.queue(key);
-        }
-        Some(read)
-    }
-
-    /// Bytes held for requests of other members and for answers to them.
+    /// Returns the bytes buffered for incoming requests, and for the responses to them.
     #[cfg(test)]
     pub(crate) fn held(&self) -> (usize, usize) {
         (self.parts.incoming.bytes(), self.parts.incoming.answer_bytes())
     }
 
-    /// Streams in the table.
     #[cfg(test)]
     pub(crate) fn streams_held(&self) -> usize {
         self.streams.len()
+    }
+}
+
+/// The application layer with access to the transport and the view.
+pub(crate) struct Session<'a> {
+    parts: &'a mut Parts,
+    io: Io<'a>,
+}
+
+impl fmt::Debug for Session<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Session").field("now", &self.io.now).finish_non_exhaustive()
+    }
+}
+
+impl<'a> Session<'a> {
+    pub(crate) fn requests(self) -> Requests<'a> {
+        Requests(self)
+    }
+
+    /// Returns a handle on a message stream, whose reads are charged to `budget`.
+    pub(crate) fn stream(self, id: StreamId, budget: &'a mut usize) -> Stream<'a> {
+        Stream { session: self, id, budget }
+    }
+
+    /// Opens a message stream. Exactly one [`StreamEvent::Connected`] follows.
+    pub(crate) fn open_stream(&mut self, to: MemberId, timeout: Duration) -> StreamId {
+        let id = self.parts.messages.open(to, timeout, self.parts.is_closed, &mut self.io);
+        self.open_ready();
+        id
+    }
+
+    pub(crate) fn broadcast(&mut self, body: &[u8]) -> Result<u64, BroadcastError> {
+        if self.parts.is_closed {
+            return Err(BroadcastError::Stopped);
+        }
+        self.parts.relay.publish(&mut self.io, body)
+    }
+
+    /// Starts a turn: handles expired timers, and resumes the streams that exhausted the last turn's budget.
+    pub(crate) fn wake(&mut self) {
+        self.parts.outgoing.wake(&mut self.io);
+        self.open_ready();
+        self.parts.messages.wake(&mut self.io);
+        self.parts.relay.wake(&mut self.io);
+        self.parts.gossip.wake(&mut self.parts.outgoing, &mut self.io);
+        self.open_ready();
+        self.parts.messages.resume_deferred(self.io.events);
+    }
+
+    /// Writes the data that should share a packet with the ping that is about to be sent to a member.
+    pub(crate) fn on_ping(&mut self, to: MemberId) {
+        self.parts.relay.on_ping(to, &mut self.io);
+    }
+
+    /// Fails all outgoing requests and all message streams, now and in the future.
+    pub(crate) fn close(&mut self) {
+        self.parts.is_closed = true;
+        self.parts.outgoing.end_all(&mut self.io);
+        self.parts.messages.end_all(&mut self.io);
+        self.parts.framing = Framing::default();
+    }
+
+    /// Opens QUIC streams for the requests and message streams whose member has a link with stream credit.
+    fn open_ready(&mut self) {
+        let Self { parts, io } = self;
+        while let Some(to) = io.addresses.next_ready() {
+            while let Some(link) = io.transport.link_to(&to) {
+                // At this limit, the end of one request opens the next.
+                let allows_requests = io.uses.of(link, LinkUse::Request) < REQUESTS_PER_PEER;
+                let is_opened = match io.addresses.next(&to, allows_requests) {
+                    Some(Waiter::Request(id)) => parts.outgoing.open(id, to, io),
+                    Some(Waiter::Stream(id)) => parts.messages.connect(id, to, io),
+                    None => false,
+                };
+                if !is_opened {
+                    break;
+                }
+                io.addresses.set_reachable(&to);
+            }
+        }
+    }
+
+    /// Handles an event of the transport.
+    pub(crate) fn on_link_event(&mut self, event: &LinkEvent) {
+        let Self { parts, io } = self;
+        match *event {
+            LinkEvent::Up { member, .. } => {
+                io.addresses.set_ready(member);
+                self.open_ready();
+                self.parts.relay.look_for_neighbours(&self.io);
+                self.parts.relay.flush_to(member, &mut self.io);
+            }
+            // A peer can cause hundreds of these with one packet, so only that peer is served.
+            LinkEvent::Available { member } => {
+                if let Some(link) = io.transport.link_to(&member) {
+                    parts.messages.credit.send(member, link, io);
+                }
+                io.addresses.set_ready(member);
+                self.open_ready();
+                self.parts.relay.flush_to(member, &mut self.io);
+            }
+            LinkEvent::Down { member } => {
+                let waiters =
+                    io.addresses.dial_next(io.now, member, io.transport, io.view).unwrap_or_default();
+                for id in waiters.requests {
+                    parts.outgoing.end(id, Err(RequestError::Unreachable), io);
+                }
+                for id in waiters.streams {
+                    parts.messages.fail(id, StreamError::Unreachable, io);
+                }
+            }
+            LinkEvent::AddrUp { token, member } => {
+                for id in io.addresses.end_dial(token) {
+                    parts.outgoing.set_owner(id, member, io);
+                }
+            }
+            LinkEvent::AddrDown { token } => {
+                for id in io.addresses.end_dial(token) {
+                    parts.outgoing.end(id, Err(RequestError::Unreachable), io);
+                }
+            }
+            LinkEvent::Opened { stream, from } => {
+                io.streams.insert(stream, Owner::Unnamed(from));
+                // Data that arrived together with the stream is not reported as readable.
+                io.streams.mark_readable(stream);
+            }
+            LinkEvent::Readable { stream } => io.streams.mark_readable(stream),
+            LinkEvent::Writable { stream } => self.on_writable(stream),
+            LinkEvent::Finished { stream } => match io.streams.owner(stream) {
+                Some(Owner::Messages(id)) => parts.messages.on_delivered(id, io),
+                _ => self.on_writable(stream),
+            },
+            LinkEvent::Gone { link } => self.on_link_lost(link),
+            LinkEvent::Malformed { member } => io.offenders.record(member, Offence::Framing),
+            LinkEvent::Dialing { .. }
+            | LinkEvent::Datagram { .. }
+            | LinkEvent::Acked { .. }
+            | LinkEvent::Written { .. } => {}
+        }
+        self.open_ready();
+    }
+
+    /// Reads up to `budget` bytes from the next readable stream. Returns the work done in bytes, or `None` if no stream
+    /// is readable.
+    pub(crate) fn read(&mut self, budget: usize) -> Option<usize> {
+        let Self { parts, io } = self;
+        let key = io.streams.next_readable()?;
+        let read = match io.streams.owner(key) {
+            None => 0,
+            Some(Owner::Unnamed(from)) => self.accept(key, from),
+            Some(Owner::Out(id)) => parts.outgoing.read(id, key, budget, io),
+            Some(Owner::In(token)) => parts.incoming.read(token, key, budget, io),
+            Some(Owner::Messages(id)) => {
+                parts.messages.on_readable(id, io);
+                0
+            }
+            Some(Owner::Relay(from)) => parts.relay.read(from, key, budget, io),
+            Some(Owner::Credit(_)) => parts.messages.read_grants(key, budget, io),
+        };
+        self.open_ready();
+        if read > 0 {
+            self.io.streams.mark_readable(key);
+        }
+        Some(read)
+    }
+
+    /// Reads the type of an incoming stream, and assigns the stream to its owner. Returns the number of bytes read.
+    fn accept(&mut self, key: StreamKey, from: MemberId) -> usize {
+        let Self { parts, io } = self;
+        let mut header = Vec::new();
+        let owner = match io.transport.stream(key).read(1, &mut header) {
+            Read::Blocked => return 0,
+            Read::Reset(reason) => {
+                io.streams.remove(key);
+                io.transport.stream(key).abandon(reason);
+                return 0;
+            }
+            Read::Bytes(_) => match header[0] {
+                stream_type::REQUEST => parts.incoming.accept(key, from, Purpose::Request, io),
+                stream_type::GOSSIP => parts.incoming.accept(key, from, Purpose::Gossip, io),
+                stream_type::ECHO => parts.incoming.accept(key, from, Purpose::Echo, io),
+                stream_type::RELAY => parts.relay.accept(key, from, io),
+                stream_type::MESSAGES => parts.messages.accept(key, from, io),
+                stream_type::CREDIT => parts.messages.credit.accept(key, from),
+                _ => None,
+            },
+            Read::Finished => None,
+        };
+        if let Some(owner) = owner {
+            io.transport.flow_control(key.link).on_stream_accepted();
+            io.streams.insert(key, owner);
+        } else {
+            tracing::trace!(%from, stream_type = header.first(), "refusing stream");
+            io.counters.streams_refused += 1;
+            io.streams.remove(key);
+            io.transport.stream(key).abandon(Reset::Refused);
+        }
+        header.len()
+    }
+
+    fn on_writable(&mut self, key: StreamKey) {
+        let Self { parts, io } = self;
+        match io.streams.owner(key) {
+            Some(Owner::In(token)) => parts.incoming.flush(token, io),
+            Some(Owner::Relay(to)) => parts.relay.flush_to(to, io),
+            Some(Owner::Out(id)) => parts.outgoing.write(id, io),
+            Some(Owner::Messages(id)) => parts.messages.on_writable(id, io),
+            Some(Owner::Credit(to)) => parts.messages.credit.send(to, key.link, io),
+            Some(Owner::Unnamed(_)) | None => {}
+        }
+    }
+
+    fn on_link_lost(&mut self, link: LinkKey) {
+        let Self { parts, io } = self;
+        for owner in io.streams.remove_link(link) {
+            match owner {
+                Owner::Unnamed(_) | Owner::Relay(_) | Owner::Credit(_) => {}
+                Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Unreachable), io),
+                Owner::In(token) => parts.incoming.forget(token, io.streams),
+                Owner::Messages(id) => {
+                    parts.framing.drop_outgoing(id);
+                    parts.framing.drop_incoming(id);
+                    parts.messages.on_lost(id, StreamError::Lost, io);
+                }
+            }
+        }
+        io.uses.forget(link);
+        parts.messages.credit.forget(link);
+        parts.relay.on_link_lost(link, io);
     }
 }

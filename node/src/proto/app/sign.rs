@@ -77,7 +77,7 @@ impl AppSigner {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::transport::tests::world::{authority, identity};
+    use crate::proto::tests::network::{authority, identity};
     use ifrit_core::accusation::Accusation;
     use proptest::prelude::*;
 

@@ -36,12 +36,12 @@ fn renew(world: &mut World, n: u8, next: &Authority) {
 }
 
 fn believes(world: &World, n: u8, next: &Authority) -> bool {
-    world.nodes[&n].view().root() == next.root()
+    world.ends[&n].view().root() == next.root()
 }
 
 /// Whether it shows a certificate of the new root.
 fn has_renewed(world: &World, n: u8, next: &Authority) -> bool {
-    let view = world.nodes[&n].view();
+    let view = world.ends[&n].view();
     let shown = view.certificate(&id(n)).expect("its own");
     Certificate::parse(shown, next.root()).is_ok_and(|certificate| !certificate.is_of_former())
 }
@@ -52,7 +52,7 @@ fn r14_all_hear_of_the_next_root_renew_and_link_anew() {
     let next = next(&world);
     tell(&mut world, 1, &next);
     world.until(|world| (1..=3).all(|n| believes(world, n, &next)));
-    assert!((1..=3).all(|n| world.roots[&n] == next.root().bundle()), "it is to be on disk");
+    assert!((1..=3).all(|n| world.shared.roots[&n] == next.root().bundle()), "it is to be on disk");
     (1..=3).for_each(|n| renew(&mut world, n, &next));
     assert!((1..=3).all(|n| has_renewed(&world, n, &next)));
     // Every link is made anew, by certificates of the new root.
@@ -62,8 +62,8 @@ fn r14_all_hear_of_the_next_root_renew_and_link_anew() {
         world.until(|world| world.all_live(3));
     }
     let down = |event: &NodeEvent| matches!(event, NodeEvent::Member(Notification::Down { .. }));
-    assert!(!world.told.values().flatten().any(down));
-    assert!(world.nodes.values().all(|node| node.counters().malformed == 0));
+    assert!(!world.ends.values().flat_map(|end| &end.told).any(down));
+    assert!(world.ends.values().all(|node| node.counters().transport.malformed == 0));
 }
 
 #[test]
@@ -79,9 +79,9 @@ fn r14_whoever_knows_only_the_former_root_learns_the_next_from_its_peers() {
     // It was away, and there is no CA to ask.
     world.start(3, &[1]);
     world.until(|world| world.all_live(3) && believes(world, 3, &next));
-    assert_eq!(world.roots[&3], next.root().bundle());
+    assert_eq!(world.shared.roots[&3], next.root().bundle());
     let told = |event: &NodeEvent| matches!(event, NodeEvent::Member(Notification::RootRotated { .. }));
-    assert_eq!(world.told[&3].iter().filter(|event| told(event)).count(), 1, "it is told once");
+    assert_eq!(world.ends[&3].told.iter().filter(|event| told(event)).count(), 1, "it is told once");
     renew(&mut world, 3, &next);
     assert!(has_renewed(&world, 3, &next));
 }
@@ -112,7 +112,7 @@ fn r14_nobody_comes_in_by_a_root_for_which_the_old_one_did_not_sign() {
     world.run(Duration::from_secs(60));
     for n in 1..=2 {
         assert_eq!(world.live(n), 2);
-        assert_eq!(world.nodes[&n].view().root(), world.authority.root());
+        assert_eq!(world.ends[&n].view().root(), world.authority.root());
     }
     assert_eq!((world.live(3), world.live(4)), (1, 1));
 }
@@ -130,9 +130,9 @@ fn r14_whoever_is_revoked_stays_out_when_a_peer_showed_the_next_root_before_the_
     assert!(believes(&world, 1, &next));
     world.crash(1);
     let old = identity(&world.authority, 1);
-    let saved = Identity::new(&world.roots[&1], old.certificate.der(), old.signer).expect("they fit");
+    let saved = Identity::new(&world.shared.roots[&1], old.certificate.der(), old.signer).expect("they fit");
     world.start_as(saved, 1, &[]);
-    assert_eq!(world.nodes[&1].view().revocations(), Some(&list));
+    assert_eq!(world.ends[&1].view().revocations(), Some(&list));
     assert!(believes(&world, 1, &next));
 }
 
@@ -145,8 +145,8 @@ fn r14_a_certificate_that_begins_when_its_root_ends_lets_nobody_in() {
     tell(&mut world, 1, &next);
     let der = world.authority.issue(&key.public_key(), id(2), end + Duration::from_secs(1), end + HOUR, 77);
     world.start_as(Identity::new(world.authority.root().der(), &der, key).expect("its own"), 2, &[1]);
-    world.until(|world| world.nodes[&2].counters().dials_failed > 0);
-    assert_eq!((world.live(1), world.nodes[&1].counters().panics), (1, 0));
+    world.until(|world| world.ends[&2].counters().transport.dials_failed > 0);
+    assert_eq!((world.live(1), world.ends[&1].counters().transport.panics), (1, 0));
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn r14_the_next_root_is_saved_before_a_certificate_of_it() {
     let (next, now) = (next(&world), world.at());
     let key = identity(&world.authority, 1).certificate.key();
     let der = next.issue(&key, id(1), now.wall, now.wall + HOUR * 9, 100);
-    let node = world.nodes.get_mut(&1).expect("runs");
+    let node = &mut world.end(1).node;
     for command in [Command::SetRoot(next.root().bundle()), Command::SetCertificate(der)] {
         node.handle(now, Input::Command(command)).expect("they are good");
     }

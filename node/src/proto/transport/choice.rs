@@ -1,266 +1,158 @@
-//! Decides which one to keep of several links to a member.
+//! Chooses one of several links to the same member.
+//!
+//! If two members dial each other simultaneously, the dial of the lower id wins; the other member closes its own
+//! dial once it has accepted the winner. A link that arrives while another one is up does not replace it
+//! immediately. It becomes a *spare* while the old link is pinged. The spare takes over if the old link is lost (a
+//! restarted peer responds with a stateless reset within one round trip) or stays silent for [`SPARE_WAIT`].
+//! Otherwise the spare is closed.
 
 use super::{
-    CloseReason, LinkEvent, Links,
-    link::{Direction, Stage},
+    Transport,
+    event::{CloseReason, LinkEvent},
+    link::{Link, Stage},
 };
-use crate::limits::{HANDSHAKE_TIMEOUT, SPARE_WAIT};
+use crate::limits::SPARE_WAIT;
 use ifrit_core::id::MemberId;
-use quinn_proto::Connection;
-use rustls_pki_types::CertificateDer;
 use std::time::Instant;
 
-/// The links to one member, as slots.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct PeerLinks {
-    /// The link that the core uses.
-    pub(super) active: Option<usize>,
-    /// Further links, opened by the peer and held back, the newest last. There can be two: a restarted peer
-    /// dials this member by its id and as a seed, and gives up one of them.
-    pub(super) spares: [Option<usize>; 2],
-    /// This member's dial in progress.
-    pub(super) dial: Option<usize>,
-}
-
-impl PeerLinks {
-    /// Removes `slot` from its place.
-    fn forget(&mut self, slot: usize) {
-        let Self { active, spares: [older, newer], dial } = self;
-        for place in [active, older, newer, dial] {
-            if *place == Some(slot) {
-                *place = None;
-            }
-        }
-    }
-
-    /// Keeps `slot` as the newest spare. Returns the oldest if there is no room for it.
-    fn hold(&mut self, slot: usize) -> Option<usize> {
-        let [older, newer] = self.spares;
-        let (kept, gives_way) = if newer.is_some() { (newer, older) } else { (older, None) };
-        self.spares = [kept, Some(slot)];
-        gives_way
-    }
-
-    /// Removes and returns the newest spare.
-    fn take_spare(&mut self) -> Option<usize> {
-        let [older, newer] = &mut self.spares;
-        newer.take().or_else(|| older.take())
-    }
-}
-
-impl Links {
-    /// This end has completed the TLS handshake.
-    pub(super) fn connected(&mut self, slot: usize, at: Instant) {
-        if self.connections.get(slot).is_none_or(|link| link.stage != Stage::Handshake) {
-            // This member closed the link before quinn reported this.
+impl Transport {
+    /// Handles the completion of the TLS handshake at this end.
+    pub(super) fn on_connected(&mut self, slot: usize, at: Instant) {
+        if self.connections.stage(slot) != Some(Stage::Handshake) {
+            // The link was closed before quinn reported this.
             return;
         }
-        let certificate = self.with(slot, |link| certificate_of(&link.conn)).flatten().unwrap_or_default();
-        let id = self.setup.tls.id_of(&certificate);
+        let certificate =
+            self.connections.with(slot, |link| link.peer_certificate()).flatten().unwrap_or_default();
+        let id = self.endpoint.id_of(&certificate);
         let Some(link) = self.connections.get_mut(slot) else { return };
-        let expected = match link.direction {
-            Direction::Dialed(Some(member)) => id == Some(member),
-            Direction::Dialed(None) | Direction::Accepted => true,
+        // The certificate verifier has already checked both conditions.
+        let Some(id) = id.filter(|&id| id != self.me && link.target().is_none_or(|target| target == id))
+        else {
+            return self.abort(slot, at, CloseReason::Misbehaviour);
         };
-        // The certificate verifier has checked both already.
-        let Some(id) = id.filter(|&id| expected && id != self.me) else {
-            return self.lose(slot, at, CloseReason::Misbehaviour);
-        };
-        link.member = Some(id);
-        link.certificate = certificate;
-        if link.accepted() {
-            link.half_open = false;
-            self.handshakes.end();
+        link.on_authenticated(id, certificate);
+        if link.is_incoming() {
+            self.acceptor.on_finished();
             self.counters.accepts += 1;
-            self.arrived(slot, id, at);
+            self.on_accepted(slot, id, at);
         } else {
-            link.stage = Stage::Unconfirmed;
-            self.answered(slot, id, at);
+            self.on_dial_authenticated(slot, id, at);
         }
     }
 
-    /// A peer has dialed this member.
-    fn arrived(&mut self, slot: usize, id: MemberId, at: Instant) {
-        let peer = *self.peers.entry(id).or_default();
-        if peer.active.is_some() || (peer.dial.is_some() && self.me < id) {
-            return self.hold(slot, id, at);
+    fn on_accepted(&mut self, slot: usize, id: MemberId, at: Instant) {
+        let dial = self.peers.dial(&id);
+        if self.peers.active(&id).is_some() || (dial.is_some() && self.me < id) {
+            return self.add_spare(slot, id, at);
         }
-        self.dials.forget(&id);
-        if let Some(loser) = peer.dial {
-            self.move_seeds(loser, slot);
-            self.shut(loser, at, CloseReason::Duplicate);
+        self.dialer.cancel(id);
+        if let Some(loser) = dial {
+            self.supersede(loser, slot, at);
         }
         self.activate(slot, id);
     }
 
-    /// A peer has answered this member's dial. It may still refuse the link.
-    fn answered(&mut self, slot: usize, id: MemberId, at: Instant) {
-        let peer = *self.peers.entry(id).or_default();
-        let other = peer.dial.filter(|&other| other != slot);
-        let replaces = self.connections.get(slot).is_some_and(|link| link.replaces);
-        if let Some(old) = self.up(&id).filter(|_| replaces) {
+    /// Handles a dial that has authenticated its peer. The peer may still refuse the link.
+    fn on_dial_authenticated(&mut self, slot: usize, id: MemberId, at: Instant) {
+        let other = self.peers.dial(&id).filter(|&other| other != slot);
+        if let Some(active) = self.active(&id) {
+            if !self.connections.get(slot).is_some_and(Link::is_replacement) {
+                // This was the dial of an address, or the peer's dial was faster. Keep the existing link.
+                self.resolve_tokens(slot, id);
+                self.peers.set_dial(id, other);
+                return self.close_silently(slot, at, CloseReason::Duplicate);
+            }
             // The peer accepts the new link once it knows that the old one has ended.
-            self.shut(old, at, CloseReason::Duplicate);
-            self.events.push_back(LinkEvent::Down { member: id });
-        } else if self.up(&id).is_some() {
-            // This was the dial of a seed, or the peer's own dial was faster. Keep the existing link.
-            self.tell_seeds(slot, id);
-            self.set_dial(id, other);
-            return self.shut(slot, at, CloseReason::Duplicate);
+            self.close_silently(active, at, CloseReason::Duplicate);
+            self.events.push(LinkEvent::Down { member: id });
         }
         match other {
-            Some(other) if self.connections.get(other).is_some_and(|link| link.member.is_some()) => {
-                self.move_seeds(slot, other);
-                self.shut(slot, at, CloseReason::Duplicate);
-            }
-            // The other dial may wait at an outdated address; this one got an answer.
+            Some(other) if self.connections.member(other).is_some() => self.supersede(slot, other, at),
+            // The other dial may be waiting at a stale address, while this one got a response.
             Some(other) => {
-                self.move_seeds(other, slot);
-                self.shut(other, at, CloseReason::Duplicate);
-                self.adopt(slot, id);
+                self.supersede(other, slot, at);
+                self.peers.set_dial(id, Some(slot));
+                if let Some(link) = self.connections.get_mut(slot) {
+                    link.set_target(id);
+                }
             }
-            None => self.set_dial(id, Some(slot)),
+            None => self.peers.set_dial(id, Some(slot)),
         }
     }
 
-    /// Makes `slot` the dial that counts for `id`.
-    fn adopt(&mut self, slot: usize, id: MemberId) {
-        self.set_dial(id, Some(slot));
-        if let Some(link) = self.connections.get_mut(slot) {
-            link.direction = Direction::Dialed(Some(id));
-        }
-    }
-
-    fn set_dial(&mut self, id: MemberId, slot: Option<usize>) {
-        self.peers.entry(id).or_default().dial = slot;
-    }
-
-    /// The first byte of a lane has arrived. So the peer accepts this link, and has no other working one to
-    /// this member.
-    pub(super) fn confirmed(&mut self, slot: usize, at: Instant) {
-        let Some(id) = self.connections.get(slot).and_then(|link| link.member) else { return };
-        self.dial_over(slot);
-        let peer = self.peers.entry(id).or_default();
-        if let Some(old) = peer.active.take() {
-            self.shut(old, at, CloseReason::Duplicate);
-            self.events.push_back(LinkEvent::Down { member: id });
+    /// Handles the first byte of a lane on an outgoing link. It shows that the peer accepts this link, and has no
+    /// other working link to this member.
+    pub(super) fn on_confirmed(&mut self, slot: usize, id: MemberId, at: Instant) {
+        self.finish_dial(slot);
+        if let Some(old) = self.peers.active(&id) {
+            self.close_silently(old, at, CloseReason::Duplicate);
+            self.events.push(LinkEvent::Down { member: id });
         }
         self.activate(slot, id);
     }
 
     /// Makes a link the active one of its member.
     fn activate(&mut self, slot: usize, member: MemberId) {
-        let peer = self.peers.entry(member).or_default();
-        peer.forget(slot);
-        peer.active = Some(slot);
+        self.peers.set_active(member, slot);
         let Some(link) = self.connections.get_mut(slot) else { return };
-        link.stage = Stage::Up;
-        self.dials.knocks.on_link(member, &link.conn.remote_address());
-        let certificate = std::mem::take(&mut link.certificate);
-        let accepted = link.accepted();
+        let (addr, certificate) = (link.remote_addr(), link.activate());
+        tracing::debug!(%member, %addr, "link established");
+        self.dialer.probes().on_link(member, &addr);
         self.counters.links += 1;
-        self.events.push_back(LinkEvent::Up { member, certificate });
-        self.tell_seeds(slot, member);
-        if accepted {
-            self.with(slot, |link| link.confirm());
-        }
+        self.events.push(LinkEvent::Up { member, certificate });
+        self.resolve_tokens(slot, member);
+        self.connections.with(slot, Link::confirm);
         self.connections.mark_busy(slot);
     }
 
-    /// Holds back a second link, and checks with a ping whether the first one still works.
-    fn hold(&mut self, slot: usize, id: MemberId, at: Instant) {
-        let peer = self.peers.entry(id).or_default();
-        let (active, gives_way) = (peer.active, peer.hold(slot));
-        if let Some(older) = gives_way {
-            self.shut(older, at, CloseReason::Duplicate);
+    /// Puts a second link on standby, and pings the first one to check whether it still works.
+    fn add_spare(&mut self, slot: usize, id: MemberId, at: Instant) {
+        if let Some(evicted) = self.peers.push_spare(id, slot) {
+            self.close_silently(evicted, at, CloseReason::Duplicate);
         }
         if let Some(link) = self.connections.get_mut(slot) {
-            link.stage = Stage::Spare { until: at + SPARE_WAIT };
+            link.set_stage(Stage::Spare { until: at + SPARE_WAIT });
         }
-        if let Some(active) = active {
-            self.with(active, |link| {
-                link.probed = at;
-                link.conn.ping();
-            });
+        if let Some(active) = self.peers.active(&id) {
+            self.connections.with(active, |link| link.check_liveness(at));
             self.connections.mark_busy(active);
         }
     }
 
-    /// The spare has waited long enough. It replaces the first link if that has shown no sign of life.
-    fn decide(&mut self, slot: usize, at: Instant) {
-        let Some(id) = self.connections.get(slot).and_then(|link| link.member) else { return };
-        match self.peers.get(&id).and_then(|peer| peer.active) {
-            Some(active) if self.with(active, |link| link.is_acked_since(link.probed)) == Some(true) => {
-                self.peers.entry(id).or_default().forget(slot);
-                self.shut(slot, at, CloseReason::Duplicate);
+    /// Ends the standby of a spare. It replaces the active link unless that has passed its liveness check.
+    pub(super) fn on_spare_timeout(&mut self, slot: usize, at: Instant) {
+        let Some(id) = self.connections.member(slot) else { return };
+        match self.peers.active(&id) {
+            Some(active) if self.connections.with(active, |link| link.is_alive()) == Some(true) => {
+                self.close_silently(slot, at, CloseReason::Duplicate);
             }
-            // When this link has ended, the spare takes its place.
-            Some(active) => self.lose(active, at, CloseReason::Duplicate),
+            // Ending the active link promotes the spare.
+            Some(active) => self.abort(active, at, CloseReason::Duplicate),
             None => self.activate(slot, id),
         }
     }
 
-    /// The active link to `member` is gone. A spare takes its place.
-    pub(super) fn down(&mut self, member: MemberId) {
-        self.events.push_back(LinkEvent::Down { member });
-        self.promote(member);
-    }
-
-    fn promote(&mut self, member: MemberId) -> bool {
-        let Some(spare) = self.peers.get_mut(&member).and_then(PeerLinks::take_spare) else {
-            return false;
-        };
+    /// Activates the newest spare of a member. Returns `false` if there is none.
+    pub(super) fn promote_spare(&mut self, member: MemberId) -> bool {
+        let Some(spare) = self.peers.pop_spare(&member) else { return false };
         self.activate(spare, member);
         true
     }
 
-    /// A dial has failed.
-    pub(super) fn dial_ended(&mut self, target: Option<MemberId>, known: Option<MemberId>) {
-        let Some(member) = target.or(known) else { return };
-        let linked = self.peers.get(&member).is_some_and(|peer| peer.active.is_some());
-        if !linked && !self.promote(member) && target.is_some() {
-            self.events.push_back(LinkEvent::Down { member });
+    /// Closes the duplicate link `loser`. The dials that wait for it now wait for `winner`.
+    fn supersede(&mut self, loser: usize, winner: usize, at: Instant) {
+        let tokens = self.connections.get_mut(loser).map(Link::take_tokens).unwrap_or_default();
+        if let Some(link) = self.connections.get_mut(winner) {
+            link.add_tokens(tokens);
+        }
+        self.close_silently(loser, at, CloseReason::Duplicate);
+    }
+
+    /// Reports `member` as the result of the address dials that wait for this link.
+    fn resolve_tokens(&mut self, slot: usize, member: MemberId) {
+        for token in self.connections.get_mut(slot).map(Link::take_tokens).unwrap_or_default() {
+            self.events.push(LinkEvent::AddrUp { token, member });
         }
     }
-
-    /// Removes `slot` from the links of `member`.
-    pub(super) fn forget(&mut self, slot: usize, member: MemberId) {
-        let Some(peer) = self.peers.get_mut(&member) else { return };
-        peer.forget(slot);
-        if *peer == PeerLinks::default() {
-            self.peers.remove(&member);
-        }
-    }
-
-    /// Ends a stage that has timed out.
-    pub(super) fn overdue(&mut self, slot: usize, at: Instant) {
-        let Some(link) = self.connections.get_mut(slot) else { return };
-        match link.stage {
-            Stage::Handshake | Stage::Unconfirmed if at >= link.started + HANDSHAKE_TIMEOUT => {
-                self.lose(slot, at, CloseReason::Timeout);
-            }
-            Stage::Handshake | Stage::Unconfirmed if at >= link.in_flight_until() => self.release(slot),
-            Stage::Spare { until } if until <= at => self.decide(slot, at),
-            _ => {}
-        }
-    }
-
-    fn move_seeds(&mut self, from: usize, to: usize) {
-        let seeds = self.connections.get_mut(from).map(|link| std::mem::take(&mut link.seeds));
-        if let (Some(seeds), Some(link)) = (seeds, self.connections.get_mut(to)) {
-            link.seeds.extend(seeds);
-        }
-    }
-
-    fn tell_seeds(&mut self, slot: usize, member: MemberId) {
-        let Some(link) = self.connections.get_mut(slot) else { return };
-        let seeds = std::mem::take(&mut link.seeds);
-        self.events.extend(seeds.into_iter().map(|seed| LinkEvent::SeedUp { seed, member }));
-    }
-}
-
-/// The peer's own certificate.
-fn certificate_of(conn: &Connection) -> Option<Vec<u8>> {
-    let chain = conn.crypto_session().peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
-    Some(chain.first()?.to_vec())
 }

@@ -1,6 +1,11 @@
 //! All connections, by quinn's handle, with their deadlines and the work to do for them.
 
-use super::{event::LinkKey, link::Link};
+use super::{
+    event::LinkKey,
+    link::{Link, Stage},
+};
+use ifrit_core::id::MemberId;
+use quinn_proto::ConnectionHandle;
 use std::{
     collections::{BTreeSet, VecDeque},
     panic::{AssertUnwindSafe, catch_unwind},
@@ -14,6 +19,8 @@ struct Slot {
     generation: u32,
     is_busy: bool,
     is_sender: bool,
+    /// Whether quinn has panicked in this connection. It must not be called again.
+    is_poisoned: bool,
     deadline: Option<Instant>,
 }
 
@@ -21,6 +28,7 @@ struct Slot {
 pub(super) struct Connections {
     slots: Vec<Option<Box<Slot>>>,
     generations: u32,
+    panics: u64,
     /// Links with new events, each listed once.
     busy: VecDeque<usize>,
     /// Links that may have something to send, each listed once.
@@ -29,18 +37,15 @@ pub(super) struct Connections {
     deadlines: BTreeSet<(Instant, usize)>,
 }
 
-/// The QUIC library has panicked.
-pub(super) struct Panicked;
-
 impl Connections {
-    pub(super) fn insert(&mut self, link: Link) {
-        let slot = link.handle.0;
+    pub(super) fn insert(&mut self, ConnectionHandle(slot): ConnectionHandle, link: Link) {
         if slot >= self.slots.len() {
             self.slots.resize_with(slot + 1, || None);
         }
         self.generations = self.generations.wrapping_add(1);
         let generation = self.generations;
-        let entry = Slot { link, generation, is_busy: false, is_sender: false, deadline: None };
+        let entry =
+            Slot { link, generation, is_busy: false, is_sender: false, is_poisoned: false, deadline: None };
         self.slots[slot] = Some(Box::new(entry));
         self.mark_busy(slot);
     }
@@ -79,14 +84,41 @@ impl Connections {
         self.iter().map(|(slot, _)| slot).collect()
     }
 
-    /// Runs `f` on a link and catches panics. `None` if there is no such link.
-    pub(super) fn run<R>(
-        &mut self,
-        slot: usize,
-        f: impl FnOnce(&mut Link) -> R,
-    ) -> Option<Result<R, Panicked>> {
-        let link = self.get_mut(slot)?;
-        Some(catch_unwind(AssertUnwindSafe(|| f(link))).map_err(|_| Panicked))
+    pub(super) fn stage(&self, slot: usize) -> Option<Stage> {
+        self.get(slot).map(Link::stage)
+    }
+
+    pub(super) fn member(&self, slot: usize) -> Option<MemberId> {
+        self.get(slot)?.member()
+    }
+
+    /// Runs `f` on a link. Returns `None` if the link is gone or poisoned. A panic in `f` poisons only this link, which
+    /// is then queued as busy, so that the transport discards it.
+    pub(super) fn with<R>(&mut self, slot: usize, f: impl FnOnce(&mut Link) -> R) -> Option<R> {
+        let entry = self.entry(slot).filter(|entry| !entry.is_poisoned)?;
+        let result = catch_unwind(AssertUnwindSafe(|| f(&mut entry.link)));
+        if result.is_err() {
+            tracing::error!(member = ?entry.link.member(), "the QUIC library panicked: dropping this link");
+            entry.is_poisoned = true;
+            self.panics += 1;
+            self.mark_busy(slot);
+        }
+        result.ok()
+    }
+
+    /// Runs `f` on the link with this key, and queues the link for sending.
+    pub(super) fn update<R>(&mut self, key: LinkKey, f: impl FnOnce(&mut Link) -> R) -> Option<R> {
+        self.by_key(key)?;
+        self.mark_sender(key.slot);
+        self.with(key.slot, f)
+    }
+
+    pub(super) fn is_poisoned(&mut self, slot: usize) -> bool {
+        self.entry(slot).is_some_and(|entry| entry.is_poisoned)
+    }
+
+    pub(super) fn panics(&self) -> u64 {
+        self.panics
     }
 
     /// Queues a link that has new events.
@@ -110,14 +142,18 @@ impl Connections {
     /// The next link with new events. It may be gone.
     pub(super) fn next_busy(&mut self) -> Option<usize> {
         let slot = self.busy.pop_front()?;
-        self.entry(slot).into_iter().for_each(|entry| entry.is_busy = false);
+        if let Some(entry) = self.entry(slot) {
+            entry.is_busy = false;
+        }
         Some(slot)
     }
 
     /// The next link that may have something to send. It may be gone.
     pub(super) fn next_sender(&mut self) -> Option<usize> {
         let slot = self.senders.pop_front()?;
-        self.entry(slot).into_iter().for_each(|entry| entry.is_sender = false);
+        if let Some(entry) = self.entry(slot) {
+            entry.is_sender = false;
+        }
         Some(slot)
     }
 
@@ -125,8 +161,12 @@ impl Connections {
         let Some(entry) = self.entry(slot) else { return };
         let old = std::mem::replace(&mut entry.deadline, at);
         if old != at {
-            old.into_iter().for_each(|old| _ = self.deadlines.remove(&(old, slot)));
-            at.into_iter().for_each(|at| _ = self.deadlines.insert((at, slot)));
+            if let Some(old) = old {
+                self.deadlines.remove(&(old, slot));
+            }
+            if let Some(at) = at {
+                self.deadlines.insert((at, slot));
+            }
         }
     }
 

@@ -18,10 +18,12 @@ pub(crate) enum LinkEvent {
     Dialing { member: MemberId },
     /// The link is gone, or the dial has failed.
     Down { member: MemberId },
-    /// The seed is this member, and there is a link to it.
-    SeedUp { seed: u32, member: MemberId },
-    /// The dial to the seed has failed.
-    SeedDown { seed: u32 },
+    /// The address that was dialed with this token belongs to `member`, and there is a link to it.
+    AddrUp { token: DialToken, member: MemberId },
+    /// The dial of an address has failed.
+    AddrDown { token: DialToken },
+    /// A member violated the framing of a lane, and its link was closed.
+    Malformed { member: MemberId },
     /// A ping or pong.
     Datagram { from: MemberId, bytes: Vec<u8> },
     /// The peer has acknowledged something since the last ping. Also tells the time there and back, as QUIC
@@ -41,6 +43,32 @@ pub(crate) enum LinkEvent {
     Available { member: MemberId },
     /// A link is gone, and all its streams with it.
     Gone { link: LinkKey },
+}
+
+/// Identifies the dial of an address whose owner is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DialToken {
+    /// The seed at `index` in one generation of the seed list.
+    Seed { generation: u32, index: u16 },
+    /// Requests to an address.
+    Request(u64),
+}
+
+/// The peer that a dial should reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DialTarget {
+    Member(MemberId),
+    /// Any member at the dialed address.
+    Any(DialToken),
+}
+
+impl DialTarget {
+    pub(super) fn member(self) -> Option<MemberId> {
+        match self {
+            Self::Member(member) => Some(member),
+            Self::Any(_) => None,
+        }
+    }
 }
 
 /// Identifies a link. Never reused.

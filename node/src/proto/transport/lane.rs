@@ -69,6 +69,7 @@ impl LaneOut {
         [vec![opener(lane)], self.queue.iter().flat_map(|(entry, _)| entry.clone()).collect()].concat()
     }
 
+    #[cfg(any(test, feature = "fault-injection"))]
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }

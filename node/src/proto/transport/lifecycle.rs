@@ -1,308 +1,280 @@
-//! The life of one link: its events, its packets and its end.
+//! Drives one link: its events, its packets and its end.
 
 use super::{
-    CloseReason, LinkEvent, Links, StreamKey, cut,
-    event::in_words,
+    Transport,
+    event::{CloseReason, LinkEvent, StreamKey},
     lane::FramingError,
-    link::{Direction, Link, Stage},
+    link::{Link, Stage},
 };
-use crate::{
-    limits::{BATCHES_PER_SERVICE, PINGS_WAITING_MAX},
-    proto::offenders::Offence,
-};
-use bytes::Bytes;
+use crate::limits::{BATCHES_PER_SERVICE, HANDSHAKE_TIMEOUT, PINGS_WAITING_MAX};
 use ifrit_core::{event::Lane, time::Now};
-use quinn_proto::{ConnectionError, Dir, Event, StreamEvent};
+use quinn_proto::{ConnectionError, ConnectionHandle, Dir, EndpointEvent, Event, StreamEvent};
 use std::time::Instant;
 
-impl Links {
-    /// Handles a link's events. Packets are sent later by [`Links::transmit`], so that an answer and the
-    /// acknowledgement of its request share one packet.
+impl Transport {
+    /// Handles a link's events. Packets are sent later by [`Transport::transmit`], so that a response shares a packet
+    /// with the acknowledgement of its request.
     pub(super) fn service(&mut self, slot: usize, at: Instant) {
-        self.drain(slot, at);
-        self.lanes(slot, at);
+        self.poll_quic(slot, at);
+        self.poll_lanes(slot, at);
         self.connections.mark_sender(slot);
     }
 
-    /// Handles quinn's events, and what may have changed with any call.
-    fn drain(&mut self, slot: usize, at: Instant) {
-        self.endpoint_events(slot);
-        while let Some(event) = self.with(slot, |link| link.conn.poll()).flatten() {
-            self.on_event(slot, at, event);
-        }
-    }
-
-    /// Sends a batch of packets for one link. Returns false if no link has any. A link with more moves to the
-    /// end of the queue.
+    /// Queues a batch of packets for one link. Returns `false` if no link has anything to send. A link with more to
+    /// send moves to the end of the queue.
     pub(crate) fn transmit(&mut self, now: Now) -> bool {
-        let at = self.tick(now);
+        let at = self.endpoint.tick(now);
         let Some(slot) = self.connections.next_sender() else { return false };
-        let mut buf = std::mem::take(&mut self.scratch);
-        buf.clear();
-        let has_more = (0..BATCHES_PER_SERVICE).all(|_| self.send_batch(slot, at, &mut buf));
-        self.scratch = buf;
-        if has_more {
+        self.scratch.clear();
+        if (0..BATCHES_PER_SERVICE).all(|_| self.send_batch(slot, at)) {
             self.connections.mark_sender(slot);
         } else {
-            self.drain(slot, at);
-            self.settle(slot);
+            self.poll_quic(slot, at);
+            if let Some(deadline) = self.connections.with(slot, Link::next_deadline) {
+                self.connections.set_deadline(slot, deadline);
+            }
         }
         true
     }
 
-    /// Sends one batch. Returns false if there was none.
-    fn send_batch(&mut self, slot: usize, at: Instant, buf: &mut Vec<u8>) -> bool {
-        match self.with(slot, |link| link.transmit(at, buf)).flatten() {
-            Some(transmit) => self.push_packet(&transmit, cut(buf, transmit.size)),
-            None => return self.with(slot, Link::acknowledge) == Some(true),
+    /// Queues one batch. Returns `false` if the link has nothing more to send.
+    fn send_batch(&mut self, slot: usize, at: Instant) -> bool {
+        match self.connections.with(slot, |link| link.transmit(at, &mut self.scratch)).flatten() {
+            Some(transmit) => self.packets.push(&transmit, &mut self.scratch),
+            None => return self.connections.with(slot, Link::acknowledge) == Some(true),
         }
         true
     }
 
-    fn endpoint_events(&mut self, slot: usize) {
-        while let Some(event) = self.with(slot, |link| link.conn.poll_endpoint_events()).flatten() {
-            let Some(handle) = self.connections.get(slot).map(|link| link.handle) else { return };
+    /// Handles the events of quinn, which any call on the connection may have produced.
+    fn poll_quic(&mut self, slot: usize, at: Instant) {
+        while let Some(event) =
+            self.connections.with(slot, |link| link.quic().poll_endpoint_events()).flatten()
+        {
             if event.is_drained() {
                 return self.discard(slot);
             }
-            if let Some(answer) = self.endpoint.handle_event(handle, event) {
-                self.with(slot, |link| link.conn.handle_event(answer));
+            if let Some(response) = self.endpoint.quic().handle_event(ConnectionHandle(slot), event) {
+                self.connections.with(slot, |link| link.quic().handle_event(response));
+            }
+        }
+        while let Some(event) = self.connections.with(slot, |link| link.quic().poll()).flatten() {
+            match event {
+                Event::Connected => self.on_connected(slot, at),
+                Event::ConnectionLost { reason } => self.on_lost(slot, at, &reason),
+                Event::DatagramReceived => self.receive_pings(slot, at),
+                Event::Stream(event) => self.on_stream_event(slot, event),
+                Event::HandshakeDataReady | Event::DatagramsUnblocked => {}
             }
         }
     }
 
-    /// Updates the link's deadline.
-    fn settle(&mut self, slot: usize) {
-        if let Some(at) = self.with(slot, Link::next_deadline) {
-            self.connections.set_deadline(slot, at);
-        }
-    }
-
-    fn on_event(&mut self, slot: usize, at: Instant, event: Event) {
-        match event {
-            Event::Connected => self.connected(slot, at),
-            Event::ConnectionLost { reason } => {
-                self.log_loss(slot, at, &reason);
-                self.log_double(slot, at, &reason);
-                self.lost(slot);
-            }
-            Event::DatagramReceived => self.pings(slot, at),
-            Event::Stream(event) => self.on_stream(slot, event),
-            Event::HandshakeDataReady | Event::DatagramsUnblocked => {}
-        }
-    }
-
-    fn on_stream(&mut self, slot: usize, event: StreamEvent) {
-        let Some(link) = self.connections.get(slot).filter(|link| link.stage == Stage::Up) else { return };
-        let Some(member) = link.member else { return };
-        let Some(key) = self.connections.key(slot) else { return };
-        let event = match event {
+    fn on_stream_event(&mut self, slot: usize, event: StreamEvent) {
+        let (Some(link), Some(key)) = (self.connections.get(slot), self.connections.key(slot)) else {
+            return;
+        };
+        let Some(member) = link.active_member() else { return };
+        let stream = |id| StreamKey::new(key, id);
+        self.events.push(match event {
             StreamEvent::Readable { id } if id.dir() == Dir::Uni => {
-                let lane = link.lane_by_stream(id);
-                return lane.map_or((), |lane| self.queue_lane(slot, lane));
+                if let Some(lane) = link.lane_by_stream(id) {
+                    self.lanes.mark_readable(slot, lane, &mut self.connections);
+                }
+                return;
             }
-            StreamEvent::Readable { id } => LinkEvent::Readable { stream: StreamKey::new(key, id) },
+            StreamEvent::Readable { id } => LinkEvent::Readable { stream: stream(id) },
             StreamEvent::Writable { id } | StreamEvent::Stopped { id, .. } if id.dir() == Dir::Bi => {
-                LinkEvent::Writable { stream: StreamKey::new(key, id) }
+                LinkEvent::Writable { stream: stream(id) }
             }
-            StreamEvent::Finished { id } if id.dir() == Dir::Bi => {
-                LinkEvent::Finished { stream: StreamKey::new(key, id) }
-            }
+            StreamEvent::Finished { id } if id.dir() == Dir::Bi => LinkEvent::Finished { stream: stream(id) },
             StreamEvent::Available { dir: Dir::Bi } => LinkEvent::Available { member },
-            // Lanes are checked after every event. New streams are accepted there too.
+            // `poll_lanes` runs after every event. It also accepts new streams.
             _ => return,
-        };
-        self.events.push_back(event);
+        });
     }
 
-    /// Reads and writes lanes as far as possible, and accepts new streams.
-    fn lanes(&mut self, slot: usize, at: Instant) {
-        let Some(link) = self.connections.get(slot) else { return };
-        let (stage, member) = (link.stage, link.member);
-        if !matches!(stage, Stage::Up | Stage::Unconfirmed) {
+    /// Accepts new lanes and streams, and writes the lanes as far as flow control allows.
+    fn poll_lanes(&mut self, slot: usize, at: Instant) {
+        let (Some(link), Some(key)) = (self.connections.get(slot), self.connections.key(slot)) else {
             return;
-        }
-        let Some(member) = member else { return };
-        match self.with(slot, Link::name_lanes) {
-            Some(Ok(named)) => {
-                if stage == Stage::Unconfirmed && !named.is_empty() {
-                    self.confirmed(slot, at);
-                }
-                named.into_iter().for_each(|lane| self.queue_lane(slot, lane));
-            }
-            Some(Err(FramingError)) => return self.malformed(slot, at),
+        };
+        let (stage @ (Stage::Up | Stage::Unconfirmed), Some(member)) = (link.stage(), link.member()) else {
+            return;
+        };
+        let lanes = match self.connections.with(slot, Link::accept_lanes) {
+            Some(Ok(lanes)) => lanes,
+            Some(Err(FramingError)) => return self.on_malformed(slot, at),
             None => return,
-        }
-        if self.connections.get(slot).is_none_or(|link| link.stage != Stage::Up) {
-            return;
-        }
-        self.accept_streams(slot, member);
-        self.flush(slot, at);
-        if let Some(round_trip) = self.with(slot, Link::take_acked).flatten() {
-            self.events.push_back(LinkEvent::Acked { member, round_trip });
-        }
-    }
-
-    fn flush(&mut self, slot: usize, at: Instant) {
-        let mut written = Vec::new();
-        let flushed = self.with(slot, |link| link.flush(|lane, bytes| written.push((lane, bytes))));
-        let Some(member) = self.connections.get(slot).and_then(|link| link.member) else { return };
-        let events = written.into_iter().map(|(lane, bytes)| LinkEvent::Written { member, lane, bytes });
-        self.events.extend(events);
-        if flushed == Some(Err(FramingError)) {
-            self.malformed(slot, at);
-        }
-    }
-
-    fn pings(&mut self, slot: usize, at: Instant) {
-        self.with(slot, |link| link.was_pinged = true);
-        while let Some(bytes) = self.with(slot, |link| link.conn.datagrams().recv()).flatten() {
-            let up = self.connections.get(slot).filter(|link| link.stage == Stage::Up);
-            let Some(from) = up.and_then(|link| link.member) else { continue };
-            self.counters.pings_in += 1;
-            let admitted = self.with(slot, |link| link.admits_ping(at)) == Some(true);
-            if !admitted || self.pings_waiting >= PINGS_WAITING_MAX {
-                self.counters.pings_dropped += 1;
-                continue;
+        };
+        if stage == Stage::Unconfirmed {
+            if lanes.is_empty() {
+                return;
             }
-            self.pings_waiting += 1;
-            self.events.push_back(LinkEvent::Datagram { from, bytes: bytes.to_vec() });
+            self.on_confirmed(slot, member, at);
         }
-    }
-
-    /// Logs why a link ended. A failed dial or handshake is how a wrong certificate or clock shows. Strangers
-    /// can cause any number of them, so one of each kind is logged at info per `LOG_EVERY`, with the number
-    /// of those left out.
-    fn log_loss(&mut self, slot: usize, at: Instant, reason: &ConnectionError) {
-        let Some(link) = self.connections.get(slot) else { return };
-        // A peer cancels its dial when another link to this member is up first. That is no failure, and must not
-        // use up the log throttle.
-        let is_cancelled = matches!(reason, ConnectionError::ConnectionClosed(close)
-            if close.error_code == quinn_proto::TransportErrorCode::APPLICATION_ERROR);
-        let (addr, reason) = (link.conn.remote_address(), in_words(reason));
-        let (gate, what) = match (link.stage, link.accepted()) {
-            (Stage::Handshake, true) if !is_cancelled => (0, "an incoming handshake failed"),
-            (Stage::Handshake | Stage::Unconfirmed, false) => (1, "a dial failed"),
-            _ => return tracing::debug!(%addr, member = ?link.member, %reason, "link lost"),
-        };
-        match self.gates[gate].pass(at) {
-            Some(suppressed) => tracing::info!(%addr, %reason, suppressed, "{what}"),
-            None => tracing::debug!(%addr, %reason, "{what}"),
+        for lane in lanes {
+            self.lanes.mark_readable(slot, lane, &mut self.connections);
         }
-    }
-
-    /// Warns if a peer refuses this member's dial because it has a working link to this member already. If
-    /// that link does not exist here, another process uses this member's key.
-    fn log_double(&mut self, slot: usize, at: Instant, reason: &ConnectionError) {
-        let Some(link) = self.connections.get(slot).filter(|link| link.stage == Stage::Unconfirmed) else {
-            return;
-        };
-        let Some(member) = link.member else { return };
-        let is_refused = matches!(reason, ConnectionError::ApplicationClosed(closed) if closed.error_code == CloseReason::Duplicate.code());
-        let has_other =
-            self.peers.get(&member).is_some_and(|peer| peer.active.is_some() || peer.spares != [None; 2]);
-        if is_refused
-            && !has_other
-            && let Some(suppressed) = self.gates[3].pass(at)
+        while let Some(id) =
+            self.connections.with(slot, |link| link.quic().streams().accept(Dir::Bi)).flatten()
         {
-            tracing::warn!(
-                %member,
-                suppressed,
-                "identity-in-use: this member is connected with another process that uses this one's key: stop one of the two. A copied \
-                 machine or directory needs an identity of its own"
-            );
+            self.events.push(LinkEvent::Opened { stream: StreamKey::new(key, id), from: member });
+        }
+        let on_written = |lane, bytes| self.events.push(LinkEvent::Written { member, lane, bytes });
+        if self.connections.with(slot, |link| link.flush(on_written)) == Some(Err(FramingError)) {
+            self.on_malformed(slot, at);
+        }
+        if let Some(round_trip) = self.connections.with(slot, Link::take_acked).flatten() {
+            self.events.push(LinkEvent::Acked { member, round_trip });
         }
     }
 
-    pub(super) fn malformed(&mut self, slot: usize, at: Instant) {
-        self.counters.malformed += 1;
-        let member = self.connections.get(slot).and_then(|link| link.member);
-        member.into_iter().for_each(|member| self.offenders.record(member, Offence::Framing));
-        if let Some(suppressed) = self.gates[2].pass(at) {
-            tracing::warn!(?member, suppressed, "this member sends invalid frames: its link is closed");
+    fn receive_pings(&mut self, slot: usize, at: Instant) {
+        while let Some(bytes) = self.connections.with(slot, Link::next_ping).flatten() {
+            let Some(link) = self.connections.get_mut(slot) else { return };
+            let Some(from) = link.active_member() else { continue };
+            self.counters.pings_in += 1;
+            if link.admits_ping(at) && self.events.pings() < PINGS_WAITING_MAX {
+                self.events.push(LinkEvent::Datagram { from, bytes: bytes.to_vec() });
+            } else {
+                self.counters.pings_dropped += 1;
+            }
         }
-        self.lose(slot, at, CloseReason::Malformed);
     }
 
-    /// Quinn reports that the connection has ended. Data that arrived before is still delivered.
-    fn lost(&mut self, slot: usize) {
-        if self.connections.get(slot).is_none_or(|link| link.stage != Stage::Up) {
-            return self.ended(slot);
-        }
-        let named = self.with(slot, Link::name_lanes);
+    /// Handles the deadline of a link's current stage, if it has passed.
+    pub(super) fn on_stage_timeout(&mut self, slot: usize, at: Instant) {
         let Some(link) = self.connections.get_mut(slot) else { return };
-        link.stage = Stage::Lost;
-        let left: Vec<_> =
-            Lane::ALL.into_iter().filter(|&lane| link.lanes_in[lane as usize].is_some()).collect();
-        if left.is_empty() || named == Some(Err(FramingError)) {
-            return self.ended(slot);
-        }
-        left.into_iter().for_each(|lane| self.queue_lane(slot, lane));
-    }
-
-    /// Closes a link, tells the peer why, and reports the end.
-    pub(super) fn lose(&mut self, slot: usize, at: Instant, why: CloseReason) {
-        self.with(slot, |link| link.conn.close(at, why.code(), Bytes::new()));
-        self.ended(slot);
-        self.connections.mark_busy(slot);
-    }
-
-    /// Closes a link and tells the peer why. Only streams and seeds learn of it here.
-    pub(super) fn shut(&mut self, slot: usize, at: Instant, why: CloseReason) {
-        self.with(slot, |link| link.conn.close(at, why.code(), Bytes::new()));
-        self.leave(slot);
-        self.connections.mark_busy(slot);
-    }
-
-    /// A link has ended, in whatever stage. Cleans up and reports it.
-    pub(super) fn ended(&mut self, slot: usize) {
-        let Some((stage, direction)) = self.leave(slot) else { return };
-        let Some(link) = self.connections.get(slot) else { return };
-        let (member, addr) = (link.member, link.conn.remote_address());
-        match (stage, direction) {
-            (Stage::Handshake, Direction::Accepted) => self.counters.accepts_failed += 1,
-            (Stage::Handshake | Stage::Unconfirmed, Direction::Dialed(target)) => {
-                self.counters.dials_failed += 1;
-                self.dials.knocks.doubt(addr);
-                self.dial_ended(target, member);
+        match link.stage() {
+            Stage::Handshake | Stage::Unconfirmed if at >= link.started() + HANDSHAKE_TIMEOUT => {
+                self.abort(slot, at, CloseReason::Timeout)
             }
-            (Stage::Up | Stage::Lost, _) => {
-                self.counters.links_lost += 1;
-                if let Some(member) = member {
-                    self.down(member);
-                }
+            Stage::Handshake | Stage::Unconfirmed if at >= link.permit_deadline() && link.take_permit() => {
+                self.dialer.release_permit()
             }
+            Stage::Spare { until } if until <= at => self.on_spare_timeout(slot, at),
             _ => {}
         }
     }
 
-    /// Ends the stage of a link for good; `None` if that was done before.
-    fn leave(&mut self, slot: usize) -> Option<(Stage, Direction)> {
-        let key = self.connections.key(slot)?;
-        Lane::ALL.into_iter().for_each(|lane| self.widen_lane(key, lane, false));
-        let link = self.connections.get_mut(slot)?;
-        let stage = std::mem::replace(&mut link.stage, Stage::Closed);
-        let direction = link.direction.clone();
-        let seeds = std::mem::take(&mut link.seeds);
-        let member = link.member.or(match direction {
-            Direction::Dialed(target) => target,
-            Direction::Accepted => None,
-        });
-        self.connections.set_deadline(slot, None);
-        // This must happen before the slot is used again.
-        member.into_iter().for_each(|member| self.forget(slot, member));
-        self.events.extend(seeds.into_iter().map(|seed| LinkEvent::SeedDown { seed }));
+    pub(super) fn on_malformed(&mut self, slot: usize, at: Instant) {
+        self.counters.malformed += 1;
+        let member = self.connections.member(slot);
+        self.log.malformed(member, at);
+        self.abort(slot, at, CloseReason::Malformed);
+        if let Some(member) = member {
+            self.events.push(LinkEvent::Malformed { member });
+        }
+    }
+
+    /// Handles the end of a connection. Frames that arrived before the end are still delivered.
+    fn on_lost(&mut self, slot: usize, at: Instant, error: &ConnectionError) {
+        let Some(link) = self.connections.get(slot) else { return };
+        self.log.lost(link, at, error);
+        if let (Stage::Unconfirmed, Some(member)) = (link.stage(), link.member())
+            && !self.peers.is_connected(&member)
+        {
+            self.log.refused(member, at, error);
+        }
+        if link.stage() != Stage::Up {
+            return self.on_ended(slot);
+        }
+        let accepted = self.connections.with(slot, Link::accept_lanes);
+        let Some(link) = self.connections.get_mut(slot) else { return };
+        link.set_stage(Stage::Lost);
+        if !link.has_incoming_lanes() || accepted == Some(Err(FramingError)) {
+            return self.on_ended(slot);
+        }
+        for lane in Lane::ALL {
+            self.lanes.mark_readable(slot, lane, &mut self.connections);
+        }
+    }
+
+    /// Closes a link and reports its end.
+    pub(super) fn abort(&mut self, slot: usize, at: Instant, reason: CloseReason) {
+        self.connections.with(slot, |link| link.close(at, reason));
+        self.on_ended(slot);
+        self.connections.mark_busy(slot);
+    }
+
+    /// Closes a link without a [`LinkEvent::Down`]. Only its streams and address dials are notified.
+    pub(super) fn close_silently(&mut self, slot: usize, at: Instant, reason: CloseReason) {
+        self.connections.with(slot, |link| link.close(at, reason));
+        self.detach(slot);
+        self.connections.mark_busy(slot);
+    }
+
+    /// Detaches a link that has ended in any stage, and reports the end.
+    pub(super) fn on_ended(&mut self, slot: usize) {
+        let stage = self.detach(slot);
+        let Some(link) = self.connections.get(slot) else { return };
+        let (target, member) = (link.target(), link.member());
         match stage {
-            Stage::Closed => return None,
-            // It counts as half-open until it is forgotten.
-            Stage::Handshake if direction == Direction::Accepted => {}
-            Stage::Handshake | Stage::Unconfirmed => self.dial_over(slot),
+            Stage::Handshake if link.is_incoming() => self.counters.accepts_failed += 1,
+            Stage::Handshake | Stage::Unconfirmed => {
+                self.counters.dials_failed += 1;
+                self.dialer.probes().mark_unreachable(link.remote_addr());
+                if let Some(member) = target.or(member)
+                    && self.peers.active(&member).is_none()
+                    && !self.promote_spare(member)
+                    && target.is_some()
+                {
+                    self.events.push(LinkEvent::Down { member });
+                }
+            }
+            Stage::Up | Stage::Lost => {
+                self.counters.links_lost += 1;
+                if let Some(member) = member {
+                    self.events.push(LinkEvent::Down { member });
+                    self.promote_spare(member);
+                }
+            }
+            Stage::Spare { .. } | Stage::Closed => {}
+        }
+    }
+
+    /// Marks a link as closed and releases everything that refers to it. Returns its previous stage.
+    fn detach(&mut self, slot: usize) -> Stage {
+        let Some(key) = self.connections.key(slot) else { return Stage::Closed };
+        self.lanes.release(key, &mut self.connections);
+        self.connections.set_deadline(slot, None);
+        let Some(link) = self.connections.get_mut(slot) else { return Stage::Closed };
+        let stage = link.stage();
+        link.set_stage(Stage::Closed);
+        // This must happen before the slot is reused.
+        if let Some(member) = link.member().or_else(|| link.target()) {
+            self.peers.remove_link(&member, slot);
+        }
+        for token in link.take_tokens() {
+            self.events.push(LinkEvent::AddrDown { token });
+        }
+        match stage {
+            // An incoming handshake counts as half-open until it is discarded.
+            Stage::Handshake if link.is_incoming() => {}
+            Stage::Handshake | Stage::Unconfirmed => self.finish_dial(slot),
             Stage::Up | Stage::Lost => {
                 self.counters.links -= 1;
-                self.events.push_back(LinkEvent::Gone { link: key });
+                self.events.push(LinkEvent::Gone { link: key });
             }
-            Stage::Spare { .. } => {}
+            Stage::Spare { .. } | Stage::Closed => {}
         }
-        Some((stage, direction))
+        stage
+    }
+
+    /// Releases the resources of a dial that has succeeded or failed.
+    pub(super) fn finish_dial(&mut self, slot: usize) {
+        if self.connections.get_mut(slot).is_some_and(Link::take_permit) {
+            self.dialer.release_permit();
+        }
+        self.dialer.on_finished();
+    }
+
+    /// Removes a connection that is drained, poisoned or evicted.
+    pub(super) fn discard(&mut self, slot: usize) {
+        self.on_ended(slot);
+        if self.connections.remove(slot).is_some_and(|link| link.is_half_open()) {
+            self.acceptor.on_finished();
+        }
+        self.endpoint.quic().handle_event(ConnectionHandle(slot), EndpointEvent::drained());
     }
 }

@@ -2,12 +2,10 @@
 
 use super::{
     congestion::{PingBypass, last_acked},
+    event::{CloseReason, DialToken},
     lane::{FramingError, LaneIn, LaneOut, lane_of, read},
 };
-use crate::limits::{
-    ACK_DELAY, BATCH_SEGMENTS, DIAL_PATIENCE, HANDSHAKE_TIMEOUT, KEEP_ALIVE, LANE_RESERVE, LINK_WINDOW,
-    PINGS_BURST, PINGS_PER_SECOND, SEED_DIAL_PATIENCE, SEND_WINDOW, STREAM_WINDOW,
-};
+use crate::limits::*;
 use bytes::Bytes;
 use ifrit_core::{
     event::Lane,
@@ -15,16 +13,20 @@ use ifrit_core::{
     rate_limit::{RateLimit, TokenBucket},
     time::Mono,
 };
-use quinn_proto::{Connection, ConnectionHandle, Dir, StreamId, Transmit, VarInt};
-use std::time::{Duration, Instant};
+use quinn_proto::{Connection, ConnectionEvent, Dir, StreamId, Transmit, VarInt};
+use rustls_pki_types::CertificateDer;
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 /// The side that opened a link.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Direction {
-    /// This member dialed this peer; `None` for a seed whose id is unknown.
-    Dialed(Option<MemberId>),
-    /// The peer dialed this member.
-    Accepted,
+    /// Dialed by this member: to a specific member, or to any member at an address.
+    Outgoing(Option<MemberId>),
+    Incoming,
 }
 
 /// The stage of a link.
@@ -50,76 +52,69 @@ pub(super) enum Stage {
 
 /// A QUIC connection and its state.
 pub(super) struct Link {
-    pub(super) conn: Connection,
-    pub(super) handle: ConnectionHandle,
-    pub(super) direction: Direction,
-    pub(super) stage: Stage,
-    pub(super) started: Instant,
-    /// Whether it counts as an incoming handshake.
-    pub(super) half_open: bool,
-    /// The peer's id, once its certificate has been checked.
-    pub(super) member: Option<MemberId>,
-    pub(super) certificate: Vec<u8>,
-    /// Seeds that wait for this dial.
-    pub(super) seeds: Vec<u32>,
-    /// Whether it was dialed to replace an active link.
-    pub(super) replaces: bool,
-    /// Whether it counts towards the limit of dials in progress.
-    pub(super) in_flight: bool,
-    /// When this link was probed, because a spare arrived beside it.
-    pub(super) probed: Instant,
-    /// When the last ping was sent, until it is acknowledged.
+    conn: Connection,
+    direction: Direction,
+    stage: Stage,
+    started: Instant,
+    /// The peer's id, once its certificate has been verified.
+    member: Option<MemberId>,
+    /// The peer's certificate, from the handshake until the link is activated.
+    certificate: Vec<u8>,
+    /// Address dials that wait for this link.
+    tokens: Vec<DialToken>,
+    /// Whether the link was dialed to replace an active link.
+    is_replacement: bool,
+    /// Whether the link counts towards the limit on concurrent dials.
+    has_permit: bool,
+    /// Time of the last liveness check, which the arrival of a spare link triggers.
+    checked: Instant,
+    /// Time at which the last ping was sent, until it is acknowledged.
     pinged: Option<Instant>,
-    /// When the last packet came.
-    pub(super) heard: Instant,
-    /// Whether a ping or pong came in this turn.
-    pub(super) was_pinged: bool,
-    /// Limits the pings and pongs of the peer, on a clock that begins at `started`.
+    last_received: Instant,
+    /// Whether a ping or pong arrived in this turn.
+    was_pinged: bool,
+    /// Rate limit for the peer's pings and pongs, on a clock that starts at `started`.
     pings: TokenBucket,
-    /// When to send a QUIC ping, while requests are open.
-    pub(super) keep_alive: Option<Instant>,
-    pub(super) lanes_out: [LaneOut; 3],
-    pub(super) lanes_in: [Option<LaneIn>; 3],
-    /// Streams whose first byte has not arrived. The peer can open only a limited number.
+    /// Time of the next QUIC ping, while requests or streams are open.
+    keep_alive: Option<Instant>,
+    lanes_out: [LaneOut; 3],
+    lanes_in: [Option<LaneIn>; 3],
+    /// Unidirectional streams whose first byte has not arrived. QUIC limits their number.
     unnamed: Vec<StreamId>,
-    /// Accepted streams of the peer, over the whole life of the link.
-    pub(super) opened: u64,
+    /// First bytes of bidirectional streams that have not been written yet.
+    headers: BTreeMap<StreamId, u8>,
+    /// Total number of streams accepted from the peer.
+    accepted_streams: u64,
     send_window: u64,
-    /// How many unread bytes the peer may have sent, not counting lanes that the core does not read.
+    /// Maximum number of unread bytes from the peer, excluding paused lanes.
     receive_window: u64,
     #[cfg(test)]
-    pub(super) panic_next: bool,
+    panic_next: bool,
 }
 
 impl Link {
-    pub(super) fn new(
-        conn: Connection,
-        handle: ConnectionHandle,
-        direction: Direction,
-        started: Instant,
-    ) -> Self {
+    pub(super) fn new(conn: Connection, direction: Direction, started: Instant) -> Self {
         Self {
             conn,
-            handle,
-            in_flight: direction != Direction::Accepted,
-            half_open: direction == Direction::Accepted,
             direction,
             stage: Stage::Handshake,
             started,
             member: None,
             certificate: Vec::new(),
-            seeds: Vec::new(),
-            replaces: false,
-            probed: started,
+            tokens: Vec::new(),
+            is_replacement: false,
+            has_permit: direction != Direction::Incoming,
+            checked: started,
             pinged: None,
-            heard: started,
+            last_received: started,
             was_pinged: false,
             pings: TokenBucket::default(),
             keep_alive: None,
             lanes_out: Default::default(),
             lanes_in: Default::default(),
             unnamed: Vec::new(),
-            opened: 0,
+            headers: BTreeMap::new(),
+            accepted_streams: 0,
             send_window: SEND_WINDOW,
             receive_window: LINK_WINDOW.into(),
             #[cfg(test)]
@@ -127,13 +122,139 @@ impl Link {
         }
     }
 
-    pub(super) fn accepted(&self) -> bool {
-        self.direction == Direction::Accepted
+    pub(super) fn quic(&mut self) -> &mut Connection {
+        &mut self.conn
+    }
+
+    pub(super) fn stage(&self) -> Stage {
+        self.stage
+    }
+
+    pub(super) fn set_stage(&mut self, stage: Stage) {
+        self.stage = stage;
+    }
+
+    pub(super) fn started(&self) -> Instant {
+        self.started
+    }
+
+    pub(super) fn remote_addr(&self) -> SocketAddr {
+        self.conn.remote_address()
+    }
+
+    /// Returns the authenticated peer.
+    pub(super) fn member(&self) -> Option<MemberId> {
+        self.member
+    }
+
+    /// Returns the peer if this is its active link.
+    pub(super) fn active_member(&self) -> Option<MemberId> {
+        if self.stage == Stage::Up { self.member } else { None }
+    }
+
+    /// Returns the member that was dialed by id.
+    pub(super) fn target(&self) -> Option<MemberId> {
+        match self.direction {
+            Direction::Outgoing(target) => target,
+            Direction::Incoming => None,
+        }
+    }
+
+    /// Makes this outgoing link count as the dial of `member`.
+    pub(super) fn set_target(&mut self, member: MemberId) {
+        self.direction = Direction::Outgoing(Some(member));
+    }
+
+    pub(super) fn is_incoming(&self) -> bool {
+        self.direction == Direction::Incoming
+    }
+
+    /// Returns `true` for an incoming link whose handshake is in progress or has failed.
+    pub(super) fn is_half_open(&self) -> bool {
+        self.is_incoming() && self.member.is_none()
+    }
+
+    pub(super) fn is_replacement(&self) -> bool {
+        self.is_replacement
+    }
+
+    pub(super) fn mark_replacement(&mut self) {
+        self.is_replacement = true;
+    }
+
+    pub(super) fn add_tokens(&mut self, tokens: impl IntoIterator<Item = DialToken>) {
+        self.tokens.extend(tokens);
+    }
+
+    pub(super) fn take_tokens(&mut self) -> Vec<DialToken> {
+        std::mem::take(&mut self.tokens)
+    }
+
+    /// Returns `true` if the link held a dial permit, which the caller must release.
+    pub(super) fn take_permit(&mut self) -> bool {
+        std::mem::take(&mut self.has_permit)
+    }
+
+    /// Returns the leaf certificate that the peer has presented.
+    pub(super) fn peer_certificate(&self) -> Option<Vec<u8>> {
+        let chain =
+            self.conn.crypto_session().peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
+        Some(chain.first()?.to_vec())
+    }
+
+    pub(super) fn on_authenticated(&mut self, member: MemberId, certificate: Vec<u8>) {
+        self.member = Some(member);
+        self.certificate = certificate;
+        if !self.is_incoming() {
+            self.stage = Stage::Unconfirmed;
+        }
+    }
+
+    /// Marks the link as up, and returns the peer's certificate.
+    pub(super) fn activate(&mut self) -> Vec<u8> {
+        self.stage = Stage::Up;
+        std::mem::take(&mut self.certificate)
+    }
+
+    pub(super) fn close(&mut self, now: Instant, reason: CloseReason) {
+        self.conn.close(now, reason.code(), Bytes::new());
+    }
+
+    pub(super) fn on_packet(&mut self, now: Instant, event: ConnectionEvent) {
+        self.last_received = now;
+        self.conn.handle_event(event);
+    }
+
+    pub(super) fn on_timeout(&mut self, now: Instant) {
+        self.conn.handle_timeout(now);
+        if self.keep_alive.is_some_and(|at| at <= now) {
+            self.conn.ping();
+            self.keep_alive = Some(now + KEEP_ALIVE);
+        }
+    }
+
+    /// Starts or stops periodic QUIC pings. Returns `true` if that changed the link's deadline.
+    pub(super) fn set_keep_alive(&mut self, now: Instant, enabled: bool) -> bool {
+        let is_changed = self.keep_alive.is_some() != enabled;
+        if is_changed {
+            self.keep_alive = enabled.then(|| now + KEEP_ALIVE);
+        }
+        is_changed
+    }
+
+    /// Sends a QUIC ping, whose acknowledgement [`Link::is_alive`] reports.
+    pub(super) fn check_liveness(&mut self, now: Instant) {
+        self.checked = now;
+        self.conn.ping();
+    }
+
+    pub(super) fn is_alive(&self) -> bool {
+        self.is_acked_since(self.checked)
     }
 
     /// Whether the peer has acknowledged a packet that was sent at `since` or later, and so was alive then. An ACK frame alone
     /// proves nothing: somebody on the path may have held it back.
-    pub(super) fn is_acked_since(&self, since: Instant) -> bool {
+    fn is_acked_since(&self, since: Instant) -> bool {
         last_acked(&self.conn).is_some_and(|sent| sent >= since)
     }
 
@@ -144,14 +265,14 @@ impl Link {
     }
 
     /// When a pending dial stops counting towards the limit on dials in progress.
-    pub(super) fn in_flight_until(&self) -> Instant {
-        self.started + if self.seeds.is_empty() { DIAL_PATIENCE } else { SEED_DIAL_PATIENCE }
+    pub(super) fn permit_deadline(&self) -> Instant {
+        self.started + if self.tokens.is_empty() { DIAL_PATIENCE } else { SEED_DIAL_PATIENCE }
     }
 
     /// When the current stage times out.
-    pub(super) fn own_deadline(&self) -> Option<Instant> {
+    fn own_deadline(&self) -> Option<Instant> {
         match self.stage {
-            Stage::Handshake | Stage::Unconfirmed if self.in_flight => Some(self.in_flight_until()),
+            Stage::Handshake | Stage::Unconfirmed if self.has_permit => Some(self.permit_deadline()),
             Stage::Handshake | Stage::Unconfirmed => Some(self.started + HANDSHAKE_TIMEOUT),
             Stage::Spare { until } => Some(until),
             Stage::Up => self.keep_alive,
@@ -185,13 +306,19 @@ impl Link {
     /// nothing follows, so that timer would only wake this process once more, and the peer's timer for losses might
     /// run out first.
     pub(super) fn acknowledge(&mut self) -> bool {
-        let due = self.heard + ACK_DELAY;
+        let due = self.last_received + ACK_DELAY;
         // No other timer ends at this very moment.
         let is_due = std::mem::take(&mut self.was_pinged) && self.conn.poll_timeout() == Some(due);
         if is_due {
             self.conn.handle_timeout(due);
         }
         is_due
+    }
+
+    /// Returns the next ping or pong that has arrived.
+    pub(super) fn next_ping(&mut self) -> Option<Bytes> {
+        self.was_pinged = true;
+        self.conn.datagrams().recv()
     }
 
     /// Accepts a ping or pong of the peer, unless it sends too many.
@@ -250,14 +377,15 @@ impl Link {
         Ok(())
     }
 
-    /// Opens the Urgent lane. Its first byte tells the dialer that the link is accepted.
+    /// Opens the Urgent lane of an incoming link. Its first byte confirms the link to the dialer.
     pub(super) fn confirm(&mut self) {
-        let urgent = &mut self.lanes_out[Lane::Urgent as usize];
-        urgent.open(Lane::Urgent, &mut self.conn);
+        if self.is_incoming() {
+            self.lanes_out[Lane::Urgent as usize].open(Lane::Urgent, &mut self.conn);
+        }
     }
 
     /// Accepts new lanes and reads their first bytes. Returns the lanes that were named.
-    pub(super) fn name_lanes(&mut self) -> Result<Vec<Lane>, FramingError> {
+    pub(super) fn accept_lanes(&mut self) -> Result<Vec<Lane>, FramingError> {
         while let Some(stream) = self.conn.streams().accept(Dir::Uni) {
             self.unnamed.push(stream);
         }
@@ -275,7 +403,7 @@ impl Link {
                     named.push(lane);
                 }
                 // A lane of a later version. Refuse the lane, but keep the link.
-                None => drop(self.conn.recv_stream(stream).stop(super::CloseReason::Unknown.code())),
+                None => drop(self.conn.recv_stream(stream).stop(CloseReason::Unknown.code())),
             }
         }
         Ok(named)
@@ -296,11 +424,43 @@ impl Link {
         }
     }
 
-    /// Sends a QUIC ping if it is due.
-    pub(super) fn keep_alive(&mut self, now: Instant) {
-        if self.keep_alive.is_some_and(|at| at <= now) {
-            self.conn.ping();
-            self.keep_alive = Some(now + KEEP_ALIVE);
+    pub(super) fn lane_out(&mut self, lane: Lane) -> &mut LaneOut {
+        &mut self.lanes_out[lane as usize]
+    }
+
+    pub(super) fn lane_in(&mut self, lane: Lane) -> Option<&mut LaneIn> {
+        self.lanes_in[lane as usize].as_mut()
+    }
+
+    pub(super) fn has_incoming_lanes(&self) -> bool {
+        self.lanes_in.iter().any(Option::is_some)
+    }
+
+    pub(super) fn close_incoming_lane(&mut self, lane: Lane) {
+        self.lanes_in[lane as usize] = None;
+    }
+
+    pub(super) fn stream_headers(&mut self) -> &mut BTreeMap<StreamId, u8> {
+        &mut self.headers
+    }
+
+    /// Counts an accepted stream, and raises the peer's stream credit if the peer uses half of it or, up to
+    /// [`STREAMS_BUSY`], has used it many times over. Credit starts low because it costs memory even if unused, and it
+    /// doubles because announcing each new stream would cost packets.
+    pub(super) fn on_stream_accepted(&mut self) {
+        let credit = self.conn.max_concurrent_streams(Dir::Bi);
+        let open = self.conn.streams().remote_open_streams(Dir::Bi);
+        let doubled = (2 * credit).min(PEER_STREAMS_MAX as u64);
+        self.accepted_streams += 1;
+        let is_busy = credit < STREAMS_BUSY && self.accepted_streams > STREAMS_TURNS * credit;
+        if (open * 2 >= credit || is_busy) && doubled > credit {
+            let doubled = VarInt::from_u64(doubled).expect("PEER_STREAMS_MAX fits in a varint");
+            self.conn.set_max_concurrent_streams(Dir::Bi, doubled);
         }
+    }
+
+    #[cfg(test)]
+    pub(super) fn panic_on_next_transmit(&mut self) {
+        self.panic_next = true;
     }
 }

@@ -1,169 +1,175 @@
-//! Links between members: QUIC with mutual TLS, at most one active link per member.
+//! Links between members: QUIC with mutual TLS, and at most one active link per member.
 //!
-//! No type of quinn leaves this module. Work is proportional to what has changed: links with events are
+//! No quinn type leaves this module. Work is proportional to what has changed: links with pending events are
 //! queued, and each link has one deadline in an ordered set.
 //!
-//! **Which link stays.** If two members dial each other at once, the dial of the lower id wins; the other
-//! dialer closes its own link once it has accepted the winner. A link that arrives while another one is up
-//! does not replace it at once. It is held back as a *spare* while the old link is pinged. The spare takes
-//! over if the old link is lost (a restarted peer answers with a stateless reset within one round trip), or
-//! shows no sign of life for [`SPARE_WAIT`]. Otherwise the spare is closed.
+//! | component | responsibility |
+//! |---|---|
+//! | [`Endpoint`] | the QUIC endpoint, its TLS configuration and its clock |
+//! | [`Connections`] | all [`Link`]s, their deadlines and work queues; contains panics |
+//! | [`Acceptor`], [`Dialer`] | admission of incoming and outgoing handshakes |
+//! | [`Peers`] | the active link, spare links and dial of each member |
+//! | [`Lanes`] | fair scheduling of the core's frames |
+//! | [`Stream`], [`FlowControl`] | borrowed handles for the application layer |
+//! | [`Transport`] | routes datagrams, and moves links through their stages (`handshake`, `choice`, `lifecycle`) |
 //!
-//! **When a link is up.** For the accepting side: when TLS has checked the dialer's certificate. It then
-//! opens its Urgent lane. For the dialer: when the first byte of a lane arrives. TLS alone would report
-//! success before the peer has checked the dialer.
+//! **When a link is up.** The accepting side considers a link up once TLS has verified the dialer's certificate,
+//! and then opens its Urgent lane. The dialer waits for the first byte of a lane, because TLS reports success to
+//! the client before the server has verified it.
 
-mod accept;
+mod acceptor;
 mod choice;
 mod config;
 mod congestion;
 mod connections;
-mod dial;
+mod dialer;
+mod endpoint;
 mod event;
-mod frames;
-mod knock;
+mod handshake;
 mod lane;
+mod lanes;
 mod lifecycle;
 mod link;
+mod log;
+mod peers;
+mod probe;
+mod queues;
 mod stream;
 mod tls;
 
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use event::{Frame, LinkEvent, LinkKey, Packet, StreamKey};
-pub(crate) use stream::{Read, Reset};
-pub(crate) use tls::provider;
+pub(crate) use self::{
+    event::{DialToken, Frame, LinkEvent, LinkKey, Packet, StreamKey},
+    stream::{FlowControl, Read, Reset, Stream},
+    tls::provider,
+};
 
 use self::{
-    accept::Handshakes,
-    choice::PeerLinks,
-    config::EndpointSetup,
-    connections::{Connections, Panicked},
-    dial::DialQueue,
+    acceptor::Acceptor,
+    connections::Connections,
+    dialer::Dialer,
+    endpoint::Endpoint,
     event::CloseReason,
-    frames::FrameQueues,
-    knock::Knocks,
+    lanes::{LaneRead, Lanes},
     link::{Link, Stage},
+    log::LinkLog,
+    peers::Peers,
+    probe::Probes,
+    queues::{EventQueue, PacketQueue},
 };
-use super::{
-    counters::{Counters, Queue},
-    offenders::Offenders,
-};
-use crate::{
-    limits::{log_throttle::Gate, *},
-    pki::identity::Identity,
-};
-use bytes::BytesMut;
+use super::stats::{Queue, TransportCounters};
+use crate::{limits::*, pki::identity::Identity};
 use ifrit_core::{
     action::DisconnectReason,
-    certificate::Root,
+    event::Lane,
     id::MemberId,
     seed::Seed,
     time::{Mono, Now},
 };
-use quinn_proto::{
-    ClientConfig, ConnectionHandle, DatagramEvent, EcnCodepoint, Endpoint, EndpointEvent, Transmit,
-};
+use quinn_proto::{DatagramEvent, Dir};
 use rustls::crypto::CryptoProvider;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    fmt,
     net::{IpAddr, SocketAddr},
-    panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
-/// All links of one member, without I/O.
-pub(crate) struct Links {
-    endpoint: Endpoint,
-    client: ClientConfig,
-    setup: EndpointSetup,
-    origin: Instant,
+/// All links of one member.
+pub(crate) struct Transport {
     me: MemberId,
+    endpoint: Endpoint,
     connections: Connections,
-    peers: BTreeMap<MemberId, PeerLinks>,
-    dials: DialQueue,
-    /// Whether queued dials can start, because another one has ended.
-    dials_wait: bool,
-    handshakes: Handshakes,
-    frames: FrameQueues,
-    packets: VecDeque<Packet>,
-    events: VecDeque<LinkEvent>,
-    pings_waiting: usize,
+    acceptor: Acceptor,
+    dialer: Dialer,
+    peers: Peers,
+    lanes: Lanes,
+    packets: PacketQueue,
+    events: EventQueue,
+    /// Buffer that quinn writes packets into.
     scratch: Vec<u8>,
-    /// Limits what strangers can cause to be logged.
-    gates: [Gate; 4],
-    pub(crate) counters: Counters,
-    /// Members that broke the protocol, at any layer.
-    pub(crate) offenders: Offenders,
+    log: LinkLog,
+    counters: TransportCounters,
 }
 
-impl std::fmt::Debug for Links {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Links").field("me", &self.me).field("peers", &self.peers).finish_non_exhaustive()
+impl fmt::Debug for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Transport").field("me", &self.me).field("peers", &self.peers).finish_non_exhaustive()
     }
 }
 
-impl Links {
-    /// `origin` is the instant of `Mono(0)`.
+impl Transport {
+    /// Creates a transport without links. `origin` is the instant of `Mono(0)`.
     pub(crate) fn new(
         identity: &Identity,
         seed: Seed,
         origin: Instant,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, rustls::Error> {
-        let knocks =
-            Knocks::new(&identity.root.params.id, &identity.certificate.id, seed.child("knocks").rng());
-        let setup = EndpointSetup::new(identity, seed, provider)?;
-        let certificate = identity.certificate.der();
-        let client = setup.client(certificate)?;
-        let server = Arc::new(setup.server(certificate)?);
-        let endpoint = Endpoint::new(Arc::new(setup.endpoint()), Some(server), false, None);
+        let probes = Probes::new(&identity.root.params.id, &identity.id(), seed.child("knocks").rng());
         Ok(Self {
-            endpoint,
-            client,
-            setup,
-            origin,
-            me: identity.certificate.id,
+            me: identity.id(),
+            endpoint: Endpoint::new(identity, seed, origin, provider)?,
             connections: Connections::default(),
-            peers: BTreeMap::new(),
-            dials: DialQueue::new(knocks),
-            dials_wait: false,
-            handshakes: Handshakes::default(),
-            frames: FrameQueues::default(),
-            packets: VecDeque::new(),
-            events: VecDeque::new(),
-            pings_waiting: 0,
+            acceptor: Acceptor::default(),
+            dialer: Dialer::new(probes),
+            peers: Peers::default(),
+            lanes: Lanes::default(),
+            packets: PacketQueue::default(),
+            events: EventQueue::default(),
             scratch: Vec::new(),
-            gates: Default::default(),
-            counters: Counters::default(),
-            offenders: Offenders::default(),
+            log: LinkLog::default(),
+            counters: TransportCounters::default(),
         })
     }
 
-    /// Uses this certificate for new links (R14). Existing links keep the old one.
-    pub(crate) fn set_certificate(&mut self, certificate: &[u8]) -> Result<(), rustls::Error> {
-        let server = self.setup.server(certificate)?;
-        self.client = self.setup.client(certificate)?;
-        self.endpoint.set_server_config(Some(Arc::new(server)));
-        Ok(())
+    pub(crate) fn endpoint(&mut self) -> &mut Endpoint {
+        &mut self.endpoint
     }
 
-    /// Replaces the trusted root, and the certificate for new links. Existing links stay.
-    pub(crate) fn trust(&mut self, root: &Root, certificate: &[u8]) -> Result<(), rustls::Error> {
-        self.setup.tls.trust(root.clone())?;
-        self.set_certificate(certificate)
+    pub(crate) fn acceptor(&mut self) -> &mut Acceptor {
+        &mut self.acceptor
     }
 
-    /// A successor of the trusted root that a peer has shown. The core must learn it before it learns of that
-    /// peer's link.
-    pub(crate) fn learned_root(&self) -> Option<Root> {
-        self.setup.tls.learned()
+    pub(crate) fn probes(&mut self) -> &mut Probes {
+        self.dialer.probes()
     }
 
-    /// Handles a UDP datagram, which may come from anybody.
-    pub(crate) fn datagram(
+    pub(crate) fn events(&mut self) -> &mut EventQueue {
+        &mut self.events
+    }
+
+    pub(crate) fn lanes(&self) -> &Lanes {
+        &self.lanes
+    }
+
+    /// Returns a handle on a stream. If its link is gone, operations fail with [`Reset::Dropped`].
+    pub(crate) fn stream(&mut self, key: StreamKey) -> Stream<'_> {
+        Stream::new(&mut self.connections, key)
+    }
+
+    /// Returns a handle on the windows and the keep-alive of a link.
+    pub(crate) fn flow_control(&mut self, key: LinkKey) -> FlowControl<'_> {
+        FlowControl::new(&mut self.connections, &self.endpoint, key)
+    }
+
+    /// Opens a stream to a member and sends `stream_type` as its first byte. Returns `None` if there is no link or
+    /// no stream credit: try again after [`LinkEvent::Up`] or [`LinkEvent::Available`].
+    pub(crate) fn open_stream(&mut self, to: &MemberId, stream_type: u8) -> Option<StreamKey> {
+        let link = self.link_to(to)?;
+        let id = self.connections.with(link.slot, |link| link.quic().streams().open(Dir::Bi))??;
+        let key = StreamKey::new(link, id);
+        let mut stream = self.stream(key);
+        stream.set_header(stream_type);
+        // The next write reports the error again.
+        let _ = stream.write(&[]);
+        Some(key)
+    }
+
+    /// Handles a UDP datagram from an untrusted source.
+    pub(crate) fn handle_datagram(
         &mut self,
         now: Now,
         from: SocketAddr,
@@ -171,245 +177,232 @@ impl Links {
         ecn: Option<u8>,
         bytes: &[u8],
     ) {
-        let at = self.tick(now);
+        let at = self.endpoint.tick(now);
+        tracing::trace!(%from, len = bytes.len(), "received datagram");
         self.counters.datagrams_in += 1;
         self.counters.bytes_in += bytes.len() as u64;
-        if self.on_knock(at, from, local, bytes) {
-            return;
+        if let Some(probe) = self.dialer.probes().parse(bytes) {
+            return self.on_probe(at, from, local, probe);
         }
-        let ecn = ecn.and_then(EcnCodepoint::from_bits);
-        let mut answer = std::mem::take(&mut self.scratch);
-        answer.clear();
-        // Copied, because a slice of a received batch would keep the whole batch alive.
-        let data = BytesMut::from(bytes);
-        let handled =
-            catch_unwind(AssertUnwindSafe(|| self.endpoint.handle(at, from, local, ecn, data, &mut answer)));
-        match handled {
+        let mut response = std::mem::take(&mut self.scratch);
+        response.clear();
+        match self.endpoint.handle(at, from, local, ecn, bytes, &mut response) {
             Ok(Some(DatagramEvent::ConnectionEvent(handle, event))) => {
-                self.with(handle.0, |link| {
-                    link.heard = at;
-                    link.conn.handle_event(event);
-                });
+                self.connections.with(handle.0, |link| link.on_packet(at, event));
                 self.connections.mark_busy(handle.0);
             }
-            Ok(Some(DatagramEvent::NewConnection(incoming))) => self.incoming(at, incoming, &mut answer),
-            Ok(Some(DatagramEvent::Response(transmit))) => self.respond(&transmit, &answer),
+            Ok(Some(DatagramEvent::NewConnection(incoming))) => self.on_incoming(at, incoming, &mut response),
+            Ok(Some(DatagramEvent::Response(transmit))) => {
+                self.packets.push_response(&transmit, &mut response)
+            }
             Ok(None) => self.counters.strays += 1,
             Err(_) => self.counters.panics += 1,
         }
-        self.scratch = answer;
+        self.scratch = response;
     }
 
-    /// Handles deadlines.
+    /// Handles expired timers.
     pub(crate) fn wake(&mut self, now: Now) {
-        let at = self.tick(now);
+        let at = self.endpoint.tick(now);
         while let Some(slot) = self.connections.next_due(at) {
-            self.with(slot, |link| {
-                link.conn.handle_timeout(at);
-                link.keep_alive(at);
-            });
-            self.overdue(slot, at);
+            self.connections.with(slot, |link| link.on_timeout(at));
+            self.on_stage_timeout(slot, at);
             self.connections.mark_busy(slot);
         }
-        self.knock(at);
+        self.send_probes(at);
         self.start_dials(at);
     }
 
-    /// When [`Links::wake`] must be called.
+    /// Returns the time at which [`Transport::wake`] must be called.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        let at = self.connections.deadline().into_iter().chain(self.dials.knocks.deadline()).min()?;
-        let span = at.saturating_duration_since(self.origin);
-        Some(Mono(0) + span)
+        let at = self.connections.deadline().into_iter().chain(self.dialer.deadline()).min()?;
+        Some(self.endpoint.mono(at))
     }
 
-    /// Does the work for one link that has events. Returns false if there is none.
+    /// Services one link with pending events. Returns `false` if there is none.
     pub(crate) fn work(&mut self, now: Now) -> bool {
-        let at = self.tick(now);
-        if std::mem::take(&mut self.dials_wait) {
+        let at = self.endpoint.tick(now);
+        if self.dialer.take_wakeup() {
             self.start_dials(at);
         }
         let Some(slot) = self.connections.next_busy() else { return false };
-        if self.connections.get(slot).is_some() {
+        if self.connections.is_poisoned(slot) {
+            self.discard(slot);
+        } else if self.connections.get(slot).is_some() {
             self.service(slot, at);
         }
         true
     }
 
-    /// The next UDP datagram to send. Also call [`Links::work`] and [`Links::transmit`] until they return
-    /// false.
+    /// Returns the next UDP datagram to send. [`Transport::work`] and [`Transport::transmit`] produce more.
     pub(crate) fn next_packet(&mut self) -> Option<Packet> {
-        self.packets.pop_front()
+        self.packets.pop()
     }
 
-    /// The next event.
-    pub(crate) fn next_event(&mut self) -> Option<LinkEvent> {
-        let event = self.events.pop_front()?;
-        if matches!(event, LinkEvent::Datagram { .. }) {
-            self.pings_waiting -= 1;
-        }
-        Some(event)
-    }
-
-    /// Takes back an event that cannot be handled now.
-    pub(crate) fn put_back(&mut self, event: LinkEvent) {
-        self.pings_waiting += usize::from(matches!(event, LinkEvent::Datagram { .. }));
-        self.events.push_front(event);
-    }
-
-    /// Sends a ping or pong regardless of congestion control. Returns false if it was not sent.
+    /// Sends a ping or pong, bypassing congestion control. Returns `false` if it was not sent.
     pub(crate) fn send_ping(&mut self, now: Now, to: MemberId, bytes: &[u8]) -> bool {
-        let at = self.tick(now);
-        let mut buf = std::mem::take(&mut self.scratch);
-        buf.clear();
-        let sent = self.up(&to).and_then(|slot| {
+        let at = self.endpoint.tick(now);
+        let mut is_sent = false;
+        if let Some(slot) = self.active(&to) {
             self.connections.mark_busy(slot);
-            self.with(slot, |link| link.ping(at, bytes, &mut buf))
-        });
-        let (packet, sent) = sent.unwrap_or_default();
-        if let Some(transmit) = packet {
-            self.push_packet(&transmit, cut(&mut buf, transmit.size));
-        }
-        self.scratch = buf;
-        let counter = if sent { &mut self.counters.pings_out } else { &mut self.counters.pings_unsent };
-        *counter += 1;
-        sent
-    }
-
-    /// The lengths of all queues.
-    pub(crate) fn queues(&self) -> [Queue; 6] {
-        let (waiting, open) = self.dials.load();
-        [
-            Queue { name: "links", depth: self.endpoint.open_connections(), limit: LINKS_MAX },
-            Queue { name: "handshakes of others", depth: self.handshakes.open(), limit: HALF_OPEN_MAX },
-            Queue { name: "dials that wait", depth: waiting, limit: DIALS_WAITING_MAX },
-            Queue { name: "dials", depth: open, limit: DIALS_SILENT_MAX },
-            Queue { name: "pings received", depth: self.pings_waiting, limit: PINGS_WAITING_MAX },
-            Queue { name: "packets to send", depth: self.packets.len(), limit: PACKETS_WAITING_MAX },
-        ]
-    }
-
-    /// This member's id.
-    pub(crate) fn me(&self) -> MemberId {
-        self.me
-    }
-
-    /// Whether there is an active link to the member.
-    pub(crate) fn is_up(&self, member: &MemberId) -> bool {
-        self.up(member).is_some()
-    }
-
-    /// The member whose active link ends at this address.
-    pub(crate) fn member_at(&self, addr: SocketAddr) -> Option<MemberId> {
-        let mut up = self.connections.iter().filter(|(_, link)| link.stage == Stage::Up);
-        up.find(|(_, link)| link.conn.remote_address() == addr)?.1.member
-    }
-
-    /// The address of the active link to a member.
-    pub(crate) fn addr_of(&self, member: &MemberId) -> Option<SocketAddr> {
-        let link = self.connections.get(self.up(member)?)?;
-        Some(link.conn.remote_address())
-    }
-
-    /// Whether a dial to the member is in progress.
-    pub(crate) fn is_dialing(&self, member: &MemberId) -> bool {
-        self.peers.get(member).is_some_and(|peer| peer.dial.is_some()) || self.dials.waits_for(member)
-    }
-
-    /// Closes all links to a member. This reports nothing but the end of their streams.
-    pub(crate) fn close(&mut self, now: Now, member: MemberId, why: DisconnectReason) {
-        let at = self.tick(now);
-        self.dials.forget(&member);
-        let Some(peer) = self.peers.remove(&member) else { return };
-        for slot in [peer.active, peer.dial].into_iter().chain(peer.spares).flatten() {
-            self.shut(slot, at, why.into());
-        }
-    }
-
-    /// This machine's address has changed. QUIC migrates the links that this member dialed. Those that it
-    /// accepted would only time out, so they are closed here, and are dialed again when needed.
-    pub(crate) fn moved(&mut self, now: Now) {
-        let at = self.tick(now);
-        for slot in self.connections.slots() {
-            match self.connections.get(slot).map(|link| link.accepted()) {
-                Some(true) => self.lose(slot, at, CloseReason::Idle),
-                Some(false) => _ = self.with(slot, |link| link.conn.local_address_changed()),
-                None => {}
+            self.scratch.clear();
+            let (packet, has_ping) = self
+                .connections
+                .with(slot, |link| link.ping(at, bytes, &mut self.scratch))
+                .unwrap_or_default();
+            if let Some(transmit) = packet {
+                self.packets.push(&transmit, &mut self.scratch);
             }
-            self.connections.mark_busy(slot);
+            is_sent = has_ping;
+        }
+        let counter = if is_sent { &mut self.counters.pings_out } else { &mut self.counters.pings_unsent };
+        *counter += 1;
+        is_sent
+    }
+
+    /// Queues a frame. Returns `false` if there is no link, which a [`LinkEvent::Down`] reports as well.
+    pub(crate) fn send_frame(&mut self, now: Now, to: MemberId, lane: Lane, bytes: &[u8]) -> bool {
+        let at = self.endpoint.tick(now);
+        let Some(slot) = self.active(&to) else { return false };
+        tracing::trace!(%to, ?lane, len = bytes.len(), "sending frame");
+        match self.connections.with(slot, |link| link.lane_out(lane).push(bytes)) {
+            Some(Ok(())) => self.counters.frames_out += 1,
+            // The core ignored back-pressure. Lanes are reliable, so close the link rather than drop a frame.
+            Some(Err(_)) => self.abort(slot, at, CloseReason::Crowded),
+            None => {}
+        }
+        self.connections.mark_busy(slot);
+        true
+    }
+
+    /// Returns `true` if there is a link to the member whose lane is below the core's queue limit.
+    #[cfg(any(test, feature = "fault-injection"))]
+    pub(crate) fn has_capacity(&mut self, to: &MemberId, lane: Lane) -> bool {
+        let link = self.active(to).and_then(|slot| self.connections.get_mut(slot));
+        link.is_some_and(|link| link.lane_out(lane).bytes() < ifrit_core::limits::LANE_QUEUE_MAX)
+    }
+
+    /// Returns the next complete frame of a lane. Links are served round-robin.
+    pub(crate) fn next_frame(&mut self, now: Now, lane: Lane) -> Option<Frame> {
+        let at = self.endpoint.tick(now);
+        loop {
+            match self.lanes.read(lane, &mut self.connections)? {
+                LaneRead::Frame(frame) => {
+                    tracing::trace!(from = %frame.from, ?lane, len = frame.bytes.len(), "received frame");
+                    self.counters.frames_in += 1;
+                    return Some(frame);
+                }
+                LaneRead::Blocked => {}
+                LaneRead::Malformed(slot) => self.on_malformed(slot, at),
+                LaneRead::Drained(slot) => self.on_ended(slot),
+            }
+        }
+    }
+
+    /// Takes back a frame that the core refused. Its lane is paused until [`Transport::retry_frames`].
+    pub(crate) fn defer_frame(&mut self, frame: Frame) {
+        self.counters.frames_deferred += 1;
+        self.counters.frames_in -= 1;
+        self.lanes.defer(frame, &mut self.connections);
+    }
+
+    /// Resumes all lanes with deferred frames.
+    pub(crate) fn retry_frames(&mut self) {
+        self.lanes.resume(&mut self.connections);
+    }
+
+    /// Closes all links to a member. Only the end of their streams is reported.
+    pub(crate) fn close(&mut self, now: Now, member: MemberId, reason: DisconnectReason) {
+        let at = self.endpoint.tick(now);
+        tracing::debug!(%member, ?reason, "closing links");
+        self.dialer.cancel(member);
+        for slot in self.peers.remove(&member) {
+            self.close_silently(slot, at, reason.into());
         }
     }
 
     /// Closes all links.
     pub(crate) fn close_all(&mut self, now: Now) {
-        let at = self.tick(now);
-        self.dials.clear();
+        let at = self.endpoint.tick(now);
+        self.dialer.cancel_all();
         for slot in self.connections.slots() {
-            self.shut(slot, at, CloseReason::Leaving);
+            self.close_silently(slot, at, CloseReason::Leaving);
         }
-        self.peers.clear();
+        self.peers = Peers::default();
     }
 
-    /// Converts the time for quinn, and updates the clock for TLS.
-    fn tick(&self, now: Now) -> Instant {
-        self.setup.clock.set(now.wall);
-        let span = Duration::from_nanos(now.mono.0);
-        self.origin.checked_add(span).unwrap_or(self.origin)
-    }
-
-    /// Runs `f` on a link. A panic in it closes only that link.
-    fn with<R>(&mut self, slot: usize, f: impl FnOnce(&mut Link) -> R) -> Option<R> {
-        match self.connections.run(slot, f)? {
-            Ok(result) => Some(result),
-            Err(Panicked) => {
-                let member = self.connections.get(slot).and_then(|link| link.member);
-                tracing::error!(?member, "the QUIC library panicked: this link is dropped");
-                self.counters.panics += 1;
-                self.discard(slot);
-                None
+    /// Handles a change of the local address. QUIC migrates outgoing links. Incoming links would only time out, so
+    /// they are closed and dialed again on demand.
+    pub(crate) fn on_local_address_changed(&mut self, now: Now) {
+        let at = self.endpoint.tick(now);
+        for slot in self.connections.slots() {
+            if self.connections.get(slot).is_some_and(Link::is_incoming) {
+                self.abort(slot, at, CloseReason::Idle);
+            } else {
+                self.connections.with(slot, |link| link.quic().local_address_changed());
             }
+            self.connections.mark_busy(slot);
         }
     }
 
-    /// The slot of the active link to a member.
-    fn up(&self, member: &MemberId) -> Option<usize> {
-        let slot = self.peers.get(member)?.active?;
-        self.connections.get(slot).filter(|link| link.stage == Stage::Up).map(|_| slot)
+    pub(crate) fn me(&self) -> MemberId {
+        self.me
     }
 
-    /// Answers a packet that belongs to no connection, unless too much is waiting to be sent.
-    fn respond(&mut self, transmit: &Transmit, answer: &[u8]) {
-        if self.packets.len() < PACKETS_WAITING_MAX {
-            self.push_packet(transmit, answer[..transmit.size].to_vec());
+    /// Returns the active link to a member.
+    pub(crate) fn link_to(&self, member: &MemberId) -> Option<LinkKey> {
+        self.connections.key(self.active(member)?)
+    }
+
+    /// Returns `true` if there is an active link to the member.
+    pub(crate) fn is_up(&self, member: &MemberId) -> bool {
+        self.active(member).is_some()
+    }
+
+    /// Returns `true` if a dial to the member is queued or in progress.
+    pub(crate) fn is_dialing(&self, member: &MemberId) -> bool {
+        self.peers.dial(member).is_some() || self.dialer.is_queued(*member)
+    }
+
+    /// Returns the member whose active link has this remote address.
+    pub(crate) fn member_at(&self, addr: SocketAddr) -> Option<MemberId> {
+        let mut links = self.connections.iter().map(|(_, link)| link);
+        links.find(|link| link.stage() == Stage::Up && link.remote_addr() == addr)?.member()
+    }
+
+    /// Returns the remote address of the active link to a member.
+    pub(crate) fn addr_of(&self, member: &MemberId) -> Option<SocketAddr> {
+        Some(self.connections.get(self.active(member)?)?.remote_addr())
+    }
+
+    pub(crate) fn counters(&self) -> TransportCounters {
+        let (datagrams_out, bytes_out) = self.packets.totals();
+        TransportCounters {
+            datagrams_out,
+            bytes_out,
+            panics: self.counters.panics + self.connections.panics(),
+            ..self.counters
         }
     }
 
-    fn push_packet(&mut self, transmit: &Transmit, bytes: Vec<u8>) {
-        let datagrams = transmit.segment_size.map_or(1, |segment| transmit.size.div_ceil(segment));
-        self.counters.datagrams_out += datagrams as u64;
-        self.counters.bytes_out += transmit.size as u64;
-        self.packets.push_back(Packet {
-            to: transmit.destination,
-            local: transmit.src_ip,
-            ecn: transmit.ecn.map(|ecn| ecn as u8),
-            segment: transmit.segment_size,
-            bytes,
-        });
+    /// Returns the counters that the node updates for datagrams which it handles or drops itself.
+    pub(crate) fn counters_mut(&mut self) -> &mut TransportCounters {
+        &mut self.counters
     }
 
-    /// Removes a connection that is drained, or that quinn need not drain any more.
-    fn discard(&mut self, slot: usize) {
-        self.ended(slot);
-        if self.connections.remove(slot).is_some_and(|link| link.half_open) {
-            self.handshakes.end();
-        }
-        self.endpoint.handle_event(ConnectionHandle(slot), EndpointEvent::drained());
+    pub(crate) fn queues(&self) -> [Queue; 6] {
+        [
+            Queue { name: "links", depth: self.endpoint.open_connections(), limit: LINKS_MAX },
+            Queue { name: "handshakes of others", depth: self.acceptor.half_open(), limit: HALF_OPEN_MAX },
+            Queue { name: "dials that wait", depth: self.dialer.queued(), limit: DIALS_WAITING_MAX },
+            Queue { name: "dials", depth: self.dialer.open(), limit: DIALS_SILENT_MAX },
+            Queue { name: "pings received", depth: self.events.pings(), limit: PINGS_WAITING_MAX },
+            Queue { name: "packets to send", depth: self.packets.len(), limit: PACKETS_WAITING_MAX },
+        ]
     }
-}
 
-/// Takes the first `size` bytes out of a buffer, which is empty then. Quinn reserves room for a whole batch: for a
-/// small packet, a copy costs less than another buffer.
-fn cut(buf: &mut Vec<u8>, size: usize) -> Vec<u8> {
-    let bytes = if size < buf.capacity() / 2 { buf[..size].to_vec() } else { std::mem::take(buf) };
-    buf.clear();
-    bytes
+    /// Returns the slot of the active link to a member, unless that link is already lost.
+    fn active(&self, member: &MemberId) -> Option<usize> {
+        self.peers.active(member).filter(|slot| self.connections.stage(*slot) == Some(Stage::Up))
+    }
 }

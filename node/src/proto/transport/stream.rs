@@ -1,12 +1,15 @@
-//! Bidirectional streams for the application's part.
+//! Borrowed handles on bidirectional streams, and on the flow control of their links.
 
-use super::{CloseReason, LinkEvent, LinkKey, Links, StreamKey};
-use crate::limits::{
-    KEEP_ALIVE, PEER_STREAMS_MAX, SEND_WIDE, SEND_WINDOW, STREAM_WIDE, STREAMS_BUSY, STREAMS_TURNS,
+use super::{
+    connections::Connections,
+    endpoint::Endpoint,
+    event::{CloseReason, LinkKey, StreamKey},
+    link::Link,
 };
+use crate::limits::{SEND_WIDE, SEND_WINDOW, STREAM_WIDE};
 use bytes::Bytes;
-use ifrit_core::{id::MemberId, time::Now};
-use quinn_proto::{Chunks, Dir, ReadError, SendStream, StreamId, VarInt, WriteError};
+use ifrit_core::time::Now;
+use quinn_proto::{Chunks, ReadError, SendStream, VarInt, WriteError};
 use std::ops::Range;
 
 /// The result of reading a stream.
@@ -55,33 +58,27 @@ impl Reset {
     }
 }
 
-impl Links {
-    /// The active link to a member.
-    pub(crate) fn link_to(&self, member: &MemberId) -> Option<LinkKey> {
-        self.connections.key(self.up(member)?)
+/// A bidirectional stream.
+pub(crate) struct Stream<'a> {
+    connections: &'a mut Connections,
+    key: StreamKey,
+}
+
+impl<'a> Stream<'a> {
+    pub(super) fn new(connections: &'a mut Connections, key: StreamKey) -> Self {
+        Self { connections, key }
     }
 
-    /// Opens a stream on the link to a member; `None` without a link or without credit.
-    pub(crate) fn open(&mut self, to: MemberId) -> Option<StreamKey> {
-        let slot = self.up(&to)?;
-        let link = self.connections.key(slot)?;
-        let id = self.with(slot, |link| link.conn.streams().open(Dir::Bi)).flatten()?;
-        Some(StreamKey::new(link, id))
+    /// Appends one chunk of up to `max` bytes. The end is reported only when nothing is left to read.
+    pub(crate) fn read(&mut self, max: usize, into: &mut Vec<u8>) -> Read {
+        self.read_with(|chunks| next(chunks, max, into).map_or_else(|end| end, Read::Bytes))
     }
 
-    /// Appends up to `max` bytes. The end is reported only when nothing is left to read.
-    pub(crate) fn read(&mut self, key: StreamKey, max: usize, into: &mut Vec<u8>) -> Read {
-        self.read_with(key, |chunks| match next(chunks, max, into) {
-            Ok(read) => Read::Bytes(read),
-            Err(end) => end,
-        })
-    }
-
-    /// Appends everything that has arrived, up to `max` bytes. Returns how many, and why it stopped. The end
-    /// is reported once.
-    pub(crate) fn read_all(&mut self, key: StreamKey, max: usize, into: &mut Vec<u8>) -> (usize, Read) {
+    /// Appends everything that has arrived, up to `max` bytes. Returns the number of bytes, and why reading stopped.
+    /// The end is reported once.
+    pub(crate) fn read_all(&mut self, max: usize, into: &mut Vec<u8>) -> (usize, Read) {
         let mut total = 0;
-        let stop = self.read_with(key, |chunks| {
+        let stop = self.read_with(|chunks| {
             while total < max {
                 match next(chunks, max - total, into) {
                     Ok(read) => total += read,
@@ -93,157 +90,148 @@ impl Links {
         (total, stop)
     }
 
-    fn read_with(&mut self, key: StreamKey, read: impl FnOnce(&mut Chunks<'_>) -> Read) -> Read {
-        if self.connections.by_key(key.link).is_none() {
-            return Read::Reset(Reset::Dropped);
-        }
-        self.connections.mark_sender(key.link.slot);
-        let read = self.with(key.link.slot, |link| {
-            let mut stream = link.conn.recv_stream(key.id);
-            let Ok(mut chunks) = stream.read(true) else { return Read::Reset(Reset::Dropped) };
+    fn read_with(&mut self, read: impl FnOnce(&mut Chunks<'_>) -> Read) -> Read {
+        let read = self.connections.update(self.key.link, |link| {
+            let mut stream = link.quic().recv_stream(self.key.id);
+            let mut chunks = stream.read(true).ok()?;
             let read = read(&mut chunks);
+            // `update` has already queued the link for sending.
             let _ = chunks.finalize();
-            read
+            Some(read)
         });
-        read.unwrap_or(Read::Reset(Reset::Dropped))
+        read.flatten().unwrap_or(Read::Reset(Reset::Dropped))
     }
 
-    /// Why the peer has stopped reading, if it has.
-    pub(crate) fn stopped(&mut self, key: StreamKey) -> Option<Reset> {
-        self.connections.by_key(key.link)?;
-        let stopped = self.with(key.link.slot, |link| link.conn.send_stream(key.id).stopped());
-        stopped?.ok().flatten().map(Reset::of)
+    /// Sets a byte to send before the next write: the stream's type, or the status of a response.
+    pub(crate) fn set_header(&mut self, header: u8) {
+        if let Some(link) = self.connections.by_key(self.key.link) {
+            link.stream_headers().insert(self.key.id, header);
+        }
+    }
+
+    /// Returns `true` if the header has been written. The stream must not be finished before that.
+    pub(crate) fn is_header_sent(&mut self) -> bool {
+        self.connections
+            .by_key(self.key.link)
+            .is_some_and(|link| !link.stream_headers().contains_key(&self.key.id))
     }
 
     /// Writes as much as flow control allows. Fails if the peer has stopped reading, or the link is gone.
-    pub(crate) fn write(&mut self, key: StreamKey, bytes: &[u8]) -> Result<usize, Reset> {
-        self.write_with(key, |mut stream| stream.write(bytes))
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<usize, Reset> {
+        self.write_with(|mut stream| stream.write(bytes))
     }
 
-    /// Writes a part of a message, without a copy if it begins in the first half. Otherwise a peer that
-    /// acknowledges all but the last byte would keep the whole message in memory, while only that byte counts
-    /// towards the window.
-    pub(crate) fn write_part(
-        &mut self,
-        key: StreamKey,
-        message: &Bytes,
-        part: Range<usize>,
-    ) -> Result<usize, Reset> {
-        if part.start > message.len() / 2 {
-            return self.write(key, &message[part]);
+    /// Writes as much of `message[part]` as flow control allows.
+    ///
+    /// Only writes that start in the first half of the message avoid a copy. Otherwise a peer that acknowledges all but
+    /// the last byte would pin the whole message in memory, while only that byte counts towards the window.
+    pub(crate) fn write_part(&mut self, message: &Bytes, part: Range<usize>) -> Result<usize, Reset> {
+        let mut at = part.start;
+        loop {
+            let written = if at > message.len() / 2 {
+                self.write(&message[at..part.end])?
+            } else {
+                let mut chunks = [message.slice(at..part.end)];
+                self.write_with(|mut stream| stream.write_chunks(&mut chunks).map(|written| written.bytes))?
+            };
+            at += written;
+            // Quinn reports a stream as writable only after a write that was blocked.
+            if written == 0 || at == part.end {
+                return Ok(at - part.start);
+            }
         }
-        let mut chunks = [message.slice(part)];
-        self.write_with(key, |mut stream| stream.write_chunks(&mut chunks).map(|written| written.bytes))
     }
 
     fn write_with(
         &mut self,
-        key: StreamKey,
         write: impl FnOnce(SendStream<'_>) -> Result<usize, WriteError>,
     ) -> Result<usize, Reset> {
-        if self.connections.by_key(key.link).is_none() {
-            return Err(Reset::Dropped);
-        }
-        self.connections.mark_sender(key.link.slot);
-        let written = self.with(key.link.slot, |link| match write(link.conn.send_stream(key.id)) {
-            Ok(written) => Ok(written),
-            Err(WriteError::Blocked) => Ok(0),
-            Err(WriteError::Stopped(code)) => Err(Reset::of(code)),
-            Err(WriteError::ClosedStream) => Err(Reset::Dropped),
-        });
-        written.unwrap_or(Err(Reset::Dropped))
-    }
-
-    /// Ends the sending half after the bytes written so far.
-    pub(crate) fn finish(&mut self, key: StreamKey) {
-        self.on_key(key, |link, id| drop(link.conn.send_stream(id).finish()));
-    }
-
-    /// Resets the sending half of a stream.
-    pub(crate) fn reset(&mut self, key: StreamKey, why: Reset) {
-        // It may have ended before.
-        self.on_key(key, |link, id| drop(link.conn.send_stream(id).reset(why.code())));
-    }
-
-    /// Stops the receiving half of a stream.
-    pub(crate) fn stop(&mut self, key: StreamKey, why: Reset) {
-        self.on_key(key, |link, id| drop(link.conn.recv_stream(id).stop(why.code())));
-    }
-
-    /// Resets and stops both halves of a stream.
-    pub(crate) fn abandon(&mut self, key: StreamKey, why: Reset) {
-        self.reset(key, why);
-        self.stop(key, why);
-    }
-
-    /// Called for every accepted stream of a peer. The peer may open more at a time if it uses half of its
-    /// credit or, up to [`STREAMS_BUSY`], if it has used its credit many times over. Credit is not simply
-    /// generous, because it costs memory even if unused, and announcing every single new stream would cost
-    /// packets.
-    pub(crate) fn give_credit(&mut self, link: LinkKey) {
-        if self.connections.by_key(link).is_some() {
-            self.connections.mark_sender(link.slot);
-            self.with(link.slot, |link| {
-                let credit = link.conn.max_concurrent_streams(Dir::Bi);
-                let open = link.conn.streams().remote_open_streams(Dir::Bi);
-                let more = (2 * credit).min(PEER_STREAMS_MAX as u64);
-                link.opened += 1;
-                let busy = credit < STREAMS_BUSY && link.opened > STREAMS_TURNS * credit;
-                if (open * 2 >= credit || busy) && more > credit {
-                    let more = VarInt::from_u64(more).expect("a few thousand");
-                    link.conn.set_max_concurrent_streams(Dir::Bi, more);
+        let id = self.key.id;
+        let written = self.connections.update(self.key.link, |link| {
+            if let Some(&header) = link.stream_headers().get(&id) {
+                if link.quic().send_stream(id).write(&[header])? == 0 {
+                    return Ok(0);
                 }
-            });
+                link.stream_headers().remove(&id);
+            }
+            write(link.quic().send_stream(id))
+        });
+        match written {
+            Some(Ok(written)) => Ok(written),
+            Some(Err(WriteError::Blocked)) => Ok(0),
+            Some(Err(WriteError::Stopped(code))) => Err(Reset::of(code)),
+            Some(Err(WriteError::ClosedStream)) | None => Err(Reset::Dropped),
         }
     }
 
-    /// Sets how many unread bytes the peer of a link may have sent, on all streams together.
-    pub(crate) fn widen(&mut self, link: LinkKey, window: u64) {
-        if self.connections.by_key(link).is_some() {
-            self.connections.mark_sender(link.slot);
-            self.with(link.slot, |link| link.set_receive_window(window));
-        }
+    /// Returns the reason if the peer has stopped reading.
+    pub(crate) fn stopped(&mut self) -> Option<Reset> {
+        self.connections.by_key(self.key.link)?;
+        let stopped =
+            self.connections.with(self.key.link.slot, |link| link.quic().send_stream(self.key.id).stopped());
+        stopped?.ok().flatten().map(Reset::of)
     }
 
-    /// Lets this member have more unacknowledged bytes, since the peer accepts more than [`STREAM_FIRST`] on
-    /// this number of streams.
-    pub(crate) fn widen_sender(&mut self, link: LinkKey, streams: u64) {
-        if self.connections.by_key(link).is_some() {
+    /// Ends the sending half after the bytes written so far. Does nothing if that half has already ended.
+    pub(crate) fn finish(&mut self) {
+        self.connections.update(self.key.link, |link| link.quic().send_stream(self.key.id).finish());
+    }
+
+    /// Resets the sending half. Does nothing if that half has already ended.
+    pub(crate) fn reset(&mut self, reason: Reset) {
+        self.connections.update(self.key.link, |link| {
+            link.stream_headers().remove(&self.key.id);
+            link.quic().send_stream(self.key.id).reset(reason.code())
+        });
+    }
+
+    /// Stops the receiving half. Does nothing if that half has already ended.
+    pub(crate) fn stop(&mut self, reason: Reset) {
+        self.connections
+            .update(self.key.link, |link| link.quic().recv_stream(self.key.id).stop(reason.code()));
+    }
+
+    /// Resets the sending half and stops the receiving half.
+    pub(crate) fn abandon(&mut self, reason: Reset) {
+        self.reset(reason);
+        self.stop(reason);
+    }
+}
+
+/// The stream credit, windows and keep-alive of a link. Operations do nothing if the link is gone.
+pub(crate) struct FlowControl<'a> {
+    connections: &'a mut Connections,
+    endpoint: &'a Endpoint,
+    link: LinkKey,
+}
+
+impl<'a> FlowControl<'a> {
+    pub(super) fn new(connections: &'a mut Connections, endpoint: &'a Endpoint, link: LinkKey) -> Self {
+        Self { connections, endpoint, link }
+    }
+
+    /// Records that a stream of the peer was accepted, which may raise its stream credit.
+    pub(crate) fn on_stream_accepted(&mut self) {
+        self.connections.update(self.link, Link::on_stream_accepted);
+    }
+
+    /// Sets the maximum number of unread bytes from the peer, on all streams together.
+    pub(crate) fn set_receive_window(&mut self, window: u64) {
+        self.connections.update(self.link, |link| link.set_receive_window(window));
+    }
+
+    /// Sizes the send window for this number of streams on which the peer has granted more than the initial window.
+    pub(crate) fn scale_send_window(&mut self, streams: u64) {
+        if self.connections.by_key(self.link).is_some() {
             let window = SEND_WINDOW + (streams * STREAM_WIDE).min(SEND_WIDE);
-            self.with(link.slot, |link| link.set_send_window(window));
+            self.connections.with(self.link.slot, |link| link.set_send_window(window));
         }
     }
 
-    /// Starts or stops keeping a link alive for open requests.
-    pub(crate) fn keep_alive(&mut self, now: Now, link: LinkKey, wanted: bool) {
-        let at = self.tick(now);
-        if let Some(entry) = self.connections.by_key(link)
-            && entry.keep_alive.is_some() != wanted
-        {
-            entry.keep_alive = wanted.then(|| at + KEEP_ALIVE);
-            self.connections.mark_sender(link.slot);
-        }
-    }
-
-    /// Accepts the streams that a peer has opened.
-    pub(super) fn accept_streams(&mut self, slot: usize, from: MemberId) {
-        while let Some(id) = self.with(slot, |link| link.conn.streams().accept(Dir::Bi)).flatten() {
-            let Some(link) = self.connections.key(slot) else { return };
-            self.events.push_back(LinkEvent::Opened { stream: StreamKey::new(link, id), from });
-        }
-    }
-
-    /// Streams opened by a member that have not ended.
-    #[cfg(test)]
-    pub(crate) fn streams_of(&mut self, member: &MemberId) -> u64 {
-        let slot = self.up(member).expect("a link");
-        self.with(slot, |link| link.conn.streams().remote_open_streams(Dir::Bi)).expect("no panic")
-    }
-
-    fn on_key(&mut self, key: StreamKey, f: impl FnOnce(&mut super::Link, StreamId)) {
-        if self.connections.by_key(key.link).is_some() {
-            self.connections.mark_sender(key.link.slot);
-            self.with(key.link.slot, |link| f(link, key.id));
+    pub(crate) fn set_keep_alive(&mut self, now: Now, enabled: bool) {
+        let at = self.endpoint.tick(now);
+        if self.connections.by_key(self.link).is_some_and(|link| link.set_keep_alive(at, enabled)) {
+            self.connections.mark_sender(self.link.slot);
         }
     }
 }

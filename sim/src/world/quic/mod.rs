@@ -109,7 +109,7 @@ impl QuicNode {
 
     /// All that it has done so far, in ns of CPU time.
     pub(super) fn work(&self) -> u64 {
-        core_work(&self.node.core_counters()) + link_work(&self.node.counters())
+        core_work(&self.node.core_counters()) + link_work(&self.node.counters().transport)
     }
 
     pub(super) fn take_events(&mut self) -> Vec<NodeEvent> {
@@ -144,16 +144,14 @@ impl QuicNode {
                     return Step::Send { to, ecn, segment, bytes: bytes.to_vec(), first };
                 }
                 Output::Resolve { seed, name } => (seed, name.parse::<SocketAddr>().ok()),
-                Output::Persist { seq, what: Save::EpochCeiling(ceiling) } => {
+                Output::Persist { seq: Some(seq), what: Save::EpochCeiling(ceiling) } => {
                     return Step::Persist { seq, write: DiskWrite::EpochCeiling(ceiling) };
                 }
-                Output::Persist { seq, what: Save::Records(records) } => {
+                Output::Persist { seq: Some(seq), what: Save::Records(records) } => {
                     return Step::Persist { seq, write: DiskWrite::Records(Records::Bytes(records)) };
                 }
                 // The world gives each life the certificate that it has renewed last.
-                Output::Persist { what: Save::Certificate(_) | Save::Root(_) | Save::Wills(_), .. } => {
-                    continue;
-                }
+                Output::Persist { .. } => continue,
                 Output::Notify(NodeEvent::Member(notice)) => return Step::Notify(notice),
                 Output::Notify(event) => {
                     self.events.push(event);

@@ -34,15 +34,19 @@ mod fetch;
 mod frame;
 mod peer;
 mod plan;
+mod relay;
 mod store;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::frame::{FrameReader, RelayFrame};
 use self::{
     fetch::{BodyRequest, Fetch, Offer},
     peer::{PeerState, Upload},
     store::MessageStore,
+};
+pub(super) use self::{
+    frame::{FrameReader, RelayFrame},
+    relay::Relay,
 };
 use crate::limits::*;
 use ifrit_core::{

@@ -25,7 +25,7 @@ fn a_broadcast_reaches_all_once_and_its_body_travels_once_per_member() {
         assert_eq!(net.bodies(n, 0), texts(0..50), "at {n}");
     }
     assert_eq!(net.bodies(0, 0), texts(0..0), "who says it knows it");
-    assert_eq!(net.bodies, 7 * 50);
+    assert_eq!(net.shared.bodies, 7 * 50);
     net.check();
 }
 
@@ -115,9 +115,9 @@ fn a_silent_relay_costs_an_eighth_of_delta_and_only_once() {
     for habit in [Habit::Silent, Habit::Garbler] {
         let mut net = Net::new(4);
         // Both relays are linked to the author. The liar's announcement arrives first.
-        net.ends.get_mut(&1).expect("there").habit = habit;
+        net.set_habit(1, habit);
         [(0, 1), (0, 2), (1, 3), (2, 3)].into_iter().for_each(|(a, b)| net.link(a, b));
-        net.ends.get_mut(&2).expect("there").habit = Habit::Slow(20);
+        net.set_habit(2, Habit::Slow(20));
         for n in 0..20u64 {
             net.say(0, n.to_string().as_bytes());
             let before = net.now;
@@ -139,7 +139,7 @@ fn a_liar_alone_suppresses_nothing_that_an_honest_relay_has() {
     for habit in [Habit::Silent, Habit::Garbler, Habit::Slow(3000)] {
         let mut net = Net::new(12);
         for liar in 1..10 {
-            net.ends.get_mut(&liar).expect("there").habit = habit;
+            net.set_habit(liar, habit);
             net.link(0, liar);
             net.link(liar, 11);
         }
@@ -182,12 +182,12 @@ fn a_flooding_author_is_held_to_its_quota_and_hurts_nobody() {
 #[test]
 fn an_author_of_whom_nobody_knows_is_asked_for_once_it_is_known() {
     let mut net = Net::line(3);
-    net.known = Known(1);
+    net.shared.known = Known(1);
     net.say(0, b"0");
     net.say(2, b"0");
     net.run(LONG);
     assert_eq!((net.bodies(1, 0).len(), net.bodies(1, 2).len(), net.bodies(0, 2).len()), (1, 0, 0));
-    net.known = Known(9);
+    net.shared.known = Known(9);
     net.run(LONG);
     assert_eq!((net.bodies(1, 2).len(), net.bodies(0, 2).len()), (1, 1));
     net.check();
@@ -287,9 +287,9 @@ proptest! {
         frames in proptest::collection::vec(hostile(), 1..3000)
     ) {
         let mut net = Net::full(3);
-        net.known = Known(30);
+        net.shared.known = Known(30);
         for (n, frame) in frames.into_iter().enumerate() {
-            let known = net.known;
+            let known = net.shared.known;
             net.ends.get_mut(&1).expect("there").casts.receive(net.now, id(0), frame, &known);
             if n % 16 == 0 {
                 net.settle();
@@ -323,14 +323,14 @@ proptest! {
         if let Some(kind) = liar {
             net.start(100);
             let habits = [Habit::Silent, Habit::Garbler, Habit::Slow(700)];
-            net.ends.get_mut(&100).expect("there").habit = habits[usize::from(kind)];
+            net.set_habit(100, habits[usize::from(kind)]);
             (0..members).for_each(|n| net.link(100, n));
         }
         let mut said: BTreeMap<u8, u64> = BTreeMap::new();
         for (act, a, b, ms) in acts {
             let (a, b) = (a % members, b % members);
             match act {
-                0 if a != b && net.links.contains_key(&(a.min(b), a.max(b))) => {
+                0 if a != b && net.shared.links.contains(&(a.min(b), a.max(b))) => {
                     // The link breaks and is opened again. Frames in flight are lost.
                     net.cut(a, b);
                     net.link(a, b);

@@ -15,7 +15,7 @@ use std::time::Duration;
 fn a_wrong_id_is_refused_by_the_dialer() {
     let mut world = World::new(2);
     let now = world.at();
-    world.end(1).links.dial(now, id(9), addr(2));
+    world.end(1).transport.dial(now, id(9), addr(2));
     world.until(|world| world.end(1).ups(id(9)) == [false]);
     assert!(world.now.since(ifrit_core::time::Mono(0)) < Duration::from_secs(1), "at once");
     world.run(Duration::from_secs(1));
@@ -71,8 +71,8 @@ fn garbage_is_counted_and_harmless() {
         world.inject(9, 1, bytes);
         world.run(Duration::from_micros(100));
     }
-    assert!(world.end(1).links.counters.strays > 1000);
-    assert_eq!(world.end(1).links.counters.panics, 0);
+    assert!(world.end(1).transport.counters().strays > 1000);
+    assert_eq!(world.end(1).transport.counters().panics, 0);
     world.frame(1, 2, Lane::Records, b"still here");
     world.until(|world| world.end(2).frames.len() == 1);
     assert_eq!(world.end(1).ups(id(2)), [true]);
@@ -89,7 +89,7 @@ fn flipped_bits_harm_no_more_than_loss() {
     }
     world.until(|world| world.end(2).frames.len() == 100);
     assert!(world.end(2).frames.iter().enumerate().all(|(n, frame)| frame.bytes == [n as u8; 1000]));
-    assert_eq!(world.end(2).links.counters.panics, 0);
+    assert_eq!(world.end(2).transport.counters().panics, 0);
 }
 
 #[test]
@@ -112,13 +112,13 @@ fn a_panic_in_one_connection_costs_that_link_only() {
     world.dial(1, 2);
     world.dial(1, 3);
     world.until(|world| world.linked(1, 2) && world.linked(1, 3));
-    let slot = world.end(1).links.up(&id(2)).expect("up");
-    world.end(1).links.connections.get_mut(slot).expect("a link").panic_next = true;
+    let slot = world.end(1).transport.active(&id(2)).expect("up");
+    world.end(1).transport.connections.get_mut(slot).expect("a link").panic_on_next_transmit();
     world.frame(1, 2, Lane::Records, b"lost");
     world.frame(1, 3, Lane::Records, b"not lost");
     world.until(|world| world.end(1).ups(id(2)) == [true, false]);
     world.until(|world| world.end(3).frames.len() == 1);
-    assert_eq!(world.end(1).links.counters.panics, 1);
+    assert_eq!(world.end(1).transport.counters().panics, 1);
     world.dial(1, 2);
     world.until(|world| world.linked(1, 2));
 }
@@ -129,12 +129,14 @@ fn broken_framing_ends_the_link() {
         let mut world = World::pair();
         world.frame(1, 2, Lane::Records, b"good");
         world.until(|world| world.end(2).frames.len() == 1);
-        let links = &mut world.end(1).links;
-        let slot = links.up(&id(2)).expect("up");
-        links.with(slot, |link| link.lanes_out[1].push_raw(length.to_be_bytes().to_vec()));
+        let links = &mut world.end(1).transport;
+        let slot = links.active(&id(2)).expect("up");
+        links
+            .connections
+            .with(slot, |link| link.lane_out(Lane::Records).push_raw(length.to_be_bytes().to_vec()));
         links.connections.mark_busy(slot);
         world.until(|world| world.end(1).ups(id(2)) == [true, false]);
-        assert_eq!(world.end(2).links.counters.malformed, 1);
+        assert_eq!(world.end(2).transport.counters().malformed, 1);
         assert_eq!(world.end(2).ups(id(1)), [true, false]);
     }
 }
@@ -147,7 +149,7 @@ fn a_flood_of_handshakes_is_answered_with_retry_and_honest_dials_go_on() {
         world.dial(n, 1);
     }
     world.until(|world| (2..=40).all(|n| world.linked(1, n)));
-    let counters = world.end(1).links.counters;
+    let counters = world.end(1).transport.counters();
     assert!(counters.retries > 0, "{counters:?}");
     assert_eq!(counters.links, 39);
 }
@@ -155,22 +157,25 @@ fn a_flood_of_handshakes_is_answered_with_retry_and_honest_dials_go_on() {
 #[test]
 fn overload_forces_a_retry_and_its_token_is_accepted_once() {
     let mut world = World::new(2);
-    world.end(1).links.on_lag(Duration::from_secs(1), ifrit_core::time::Mono(0));
+    world.end(1).transport.acceptor().on_lag(Duration::from_secs(1), ifrit_core::time::Mono(0));
     world.dial(2, 1);
     let mut initial = None;
     world.until(|world| {
         if let Some((.., bytes)) = world.wire.values().find(|(_, to, _)| *to == addr(1)) {
             initial = Some(bytes.clone());
         }
-        world.end(1).links.handshakes.open() == 1
+        world.end(1).transport.acceptor.half_open() == 1
     });
-    assert_eq!(world.end(1).links.counters.retries, 1);
+    assert_eq!(world.end(1).transport.counters().retries, 1);
     world.ends.remove(&2);
-    world.until(|world| world.end(1).links.handshakes.open() == 0);
+    world.until(|world| world.end(1).transport.acceptor.half_open() == 0);
     assert!(world.now.since(ifrit_core::time::Mono(0)) + RTT < RETRY_TOKEN_LIFETIME, "the token has expired");
     world.inject(2, 1, initial.expect("the Initial with the token"));
     world.run(RTT);
-    assert_eq!((world.end(1).links.handshakes.open(), world.end(1).links.counters.refusals), (0, 1));
+    assert_eq!(
+        (world.end(1).transport.acceptor.half_open(), world.end(1).transport.counters().refusals),
+        (0, 1)
+    );
 }
 
 #[test]
@@ -186,13 +191,13 @@ fn a_lane_that_the_core_refuses_waits_and_the_others_go_on() {
     world.frame(1, 2, Lane::Urgent, b"urgent");
     world.frame(1, 2, Lane::Sync, b"walk");
     world.until(|world| world.end(2).frames.len() == 2);
-    assert!(world.end(2).links.has_kept_frames());
+    assert!(world.end(2).transport.lanes().has_deferred());
     world.run(Duration::from_secs(10));
     assert_eq!(world.end(2).frames.len(), 2, "flow control holds the rest");
     world.end(2).refuse.clear();
-    world.end(2).links.retry_frames();
+    world.end(2).transport.retry_frames();
     world.until(|world| world.end(2).frames.len() == 42);
-    assert_eq!(world.end(2).links.frames.wide(), 0, "what the lane had for itself is taken back");
+    assert_eq!(world.end(2).transport.lanes.wide(), 0, "what the lane had for itself is taken back");
     assert!(!world.end(1).saw(&LinkEvent::Down { member: id(2) }));
 }
 
@@ -207,7 +212,7 @@ fn besieged(hosts: impl Fn(u8) -> u8) -> World {
         world.dial(n, 1);
         world.run(Duration::from_millis(10));
     }
-    assert_eq!(world.end(1).links.handshakes.open(), HALF_OPEN_MAX);
+    assert_eq!(world.end(1).transport.acceptor.half_open(), HALF_OPEN_MAX);
     world
 }
 
@@ -219,7 +224,7 @@ fn handshakes_that_one_host_stalls_keep_nobody_out() {
     world.until(|world| !world.end(2).ups(id(1)).is_empty());
     assert_eq!(world.end(2).ups(id(1)), [true]);
     assert!(world.now.since(before) < Duration::from_millis(50), "at once");
-    assert!(world.end(1).links.counters.accepts_displaced > 0);
+    assert!(world.end(1).transport.counters().accepts_displaced > 0);
 }
 
 #[test]
@@ -251,10 +256,10 @@ fn handshakes_that_fail_are_half_open_until_they_are_forgotten() {
         world.start_as(n, &stranger);
         world.dial(n, 1);
         world.run(Duration::from_millis(40));
-        let links = &world.end(1).links;
+        let links = &world.end(1).transport;
         assert!(links.endpoint.open_connections() <= HALF_OPEN_MAX, "{:?}", links.queues());
     }
-    let counters = world.end(1).links.counters;
+    let counters = world.end(1).transport.counters();
     assert!(counters.retries > 0, "newcomers prove their address: {counters:?}");
     world.dial(2, 1);
     world.until(|world| !world.end(2).ups(id(1)).is_empty());
@@ -291,7 +296,7 @@ fn a_host_that_dials_without_end_is_cut_and_costs_others_no_link() {
     }
     let refills = |every: Duration| (Duration::from_secs(10).as_millis() / every.as_millis()) as u32;
     let most = ACCEPTS_PER_HOST + refills(ACCEPT_REFILL_PER_HOST) + UNPROVED_BURST + refills(UNPROVED_REFILL);
-    let taken = world.end(1).links.connections.generations();
+    let taken = world.end(1).transport.connections.generations();
     assert!(taken <= most + 1 && taken > most / 2, "{taken} of 1,000");
     let before = world.now;
     world.dial(2, 1);

@@ -1,6 +1,7 @@
 //! Links come up, carry frames and pings, and end.
 
 use super::world::*;
+use crate::proto::transport::DialToken;
 use crate::{
     limits::{CONTACTS_MAX, DIAL_WITHOUT_KNOCK, DIALS_MAX, KNOCKS},
     proto::transport::LinkEvent,
@@ -71,7 +72,7 @@ fn a_ping_without_an_answer_is_acknowledged_at_once_and_leaves_no_timer() {
     world.until(|world| world.end(1).at(|event| matches!(event, LinkEvent::Acked { .. })).is_some());
     assert_eq!(world.now.since(before), RTT);
     for n in [1, 2] {
-        let next = world.end(n).links.deadline().expect("silent links end");
+        let next = world.end(n).transport.deadline().expect("silent links end");
         assert!(next > world.now + Duration::from_secs(30), "{n} is woken for nothing");
     }
 }
@@ -80,11 +81,11 @@ fn a_ping_without_an_answer_is_acknowledged_at_once_and_leaves_no_timer() {
 fn a_hang_up_is_told_to_the_other_end_only() {
     let mut world = World::pair();
     let now = world.at();
-    world.end(1).links.close(now, id(2), DisconnectReason::Idle);
+    world.end(1).transport.close(now, id(2), DisconnectReason::Idle);
     world.until(|world| world.end(2).ups(id(1)) == [true, false]);
     assert_eq!(world.end(1).ups(id(2)), [true], "who hangs up has forgotten it");
     world.run(Duration::from_secs(5));
-    assert_eq!(world.end(1).links.counters.links, 0);
+    assert_eq!(world.end(1).transport.counters().links, 0);
     world.dial(2, 1);
     world.until(|world| world.linked(1, 2));
 }
@@ -95,7 +96,7 @@ fn what_was_sent_before_a_hang_up_is_delivered() {
     world.frame(1, 2, Lane::Urgent, b"I leave");
     world.settle();
     let now = world.at();
-    world.end(1).links.close(now, id(2), DisconnectReason::Leaving);
+    world.end(1).transport.close(now, id(2), DisconnectReason::Leaving);
     world.until(|world| world.end(2).ups(id(1)) == [true, false]);
     assert_eq!(world.end(2).frames.len(), 1);
 }
@@ -116,8 +117,8 @@ fn simultaneous_dials_leave_the_lower_ids_link_and_never_flap() {
             world.frame(2, 1, Lane::Sync, b"back");
             world.until(|world| world.end(1).frames.len() + world.end(2).frames.len() == 2);
             for n in [1, 2] {
-                let links = &world.end(n).links;
-                assert_eq!(links.counters.links, 1);
+                let links = &world.end(n).transport;
+                assert_eq!(links.counters().links, 1);
                 assert_eq!(links.endpoint.open_connections(), 1, "skew {skew_ms} ms, {first} first");
             }
         }
@@ -130,7 +131,6 @@ fn simultaneous_dials_agree_under_loss() {
         let mut world = World::new(2);
         world.loss = 20;
         world.run(Duration::from_millis(round));
-        world.ends.values_mut().for_each(|_| {});
         world.dial(1, 2);
         world.dial(2, 1);
         world.run(Duration::from_secs(40));
@@ -188,18 +188,20 @@ fn a_peer_that_moved_and_restarted_may_dial_by_id_and_as_a_seed() {
         let identity = identity(&world.authority, 1);
         world.start_as(3, &identity);
         let now = world.at();
-        let links = &mut world.end(3).links;
+        let links = &mut world.end(3).transport;
         if seed_first {
-            links.dial_seed(now, 7, addr(2));
+            links.dial_addr(now, DialToken::Request(7), addr(2));
             links.dial(now, id(2), addr(2));
         } else {
             links.dial(now, id(2), addr(2));
-            links.dial_seed(now, 7, addr(2));
+            links.dial_addr(now, DialToken::Request(7), addr(2));
         }
-        world.until(|world| world.end(3).saw(&LinkEvent::SeedUp { seed: 7, member: id(2) }));
+        world.until(|world| {
+            world.end(3).saw(&LinkEvent::AddrUp { token: DialToken::Request(7), member: id(2) })
+        });
         world.run(Duration::from_secs(5));
         assert_eq!(world.end(3).ups(id(2)), [true], "seed first: {seed_first}");
-        assert!(!world.end(3).saw(&LinkEvent::SeedDown { seed: 7 }));
+        assert!(!world.end(3).saw(&LinkEvent::AddrDown { token: DialToken::Request(7) }));
         assert_eq!(world.end(2).ups(id(1)), [true, false, true]);
     }
 }
@@ -208,18 +210,18 @@ fn a_peer_that_moved_and_restarted_may_dial_by_id_and_as_a_seed() {
 fn a_seed_is_told_by_the_member_that_answers() {
     let mut world = World::new(2);
     let now = world.at();
-    world.end(1).links.dial_seed(now, 7, addr(2));
-    let up = LinkEvent::SeedUp { seed: 7, member: id(2) };
+    world.end(1).transport.dial_addr(now, DialToken::Request(7), addr(2));
+    let up = LinkEvent::AddrUp { token: DialToken::Request(7), member: id(2) };
     world.until(|world| world.end(1).saw(&up));
     assert!(world.linked(1, 2));
     world.end(1).events.clear();
     let now = world.at();
-    world.end(1).links.dial_seed(now, 7, addr(2));
+    world.end(1).transport.dial_addr(now, DialToken::Request(7), addr(2));
     world.until(|world| world.end(1).saw(&up));
     world.run(Duration::from_secs(15));
     assert!(world.end(1).ups(id(2)).is_empty(), "the link that is there stays");
     assert_eq!(world.end(2).ups(id(1)), [true]);
-    assert_eq!(world.end(2).links.endpoint.open_connections(), 1);
+    assert_eq!(world.end(2).transport.endpoint.open_connections(), 1);
 }
 
 #[test]
@@ -228,8 +230,8 @@ fn a_member_never_dials_itself() {
     world.dial(1, 1);
     world.until(|world| world.end(1).ups(id(1)) == [false]);
     let now = world.at();
-    world.end(1).links.dial_seed(now, 0, addr(1));
-    world.until(|world| world.end(1).saw(&LinkEvent::SeedDown { seed: 0 }));
+    world.end(1).transport.dial_addr(now, DialToken::Request(0), addr(1));
+    world.until(|world| world.end(1).saw(&LinkEvent::AddrDown { token: DialToken::Request(0) }));
     assert_eq!(world.end(1).ups(id(1)), [false]);
 }
 
@@ -247,10 +249,10 @@ fn whoever_did_not_answer_a_dial_is_asked_with_small_packets_and_dialled_when_it
     let mut world = World::new(2);
     world.black.insert(2);
     let vain = |world: &mut World| {
-        let (sent, ups) = (world.end(1).links.counters.bytes_out, world.end(1).ups(id(2)).len());
+        let (sent, ups) = (world.end(1).transport.counters().bytes_out, world.end(1).ups(id(2)).len());
         world.dial(1, 2);
         world.until(|world| world.end(1).ups(id(2)).len() > ups);
-        world.end(1).links.counters.bytes_out - sent
+        world.end(1).transport.counters().bytes_out - sent
     };
     assert!(vain(&mut world) > 6_000, "nobody knows yet");
     for _ in 0..3 {
@@ -264,20 +266,20 @@ fn whoever_did_not_answer_a_dial_is_asked_with_small_packets_and_dialled_when_it
     // Another member is at the address of member 3 now: it answers no knock.
     world.black.insert(3);
     let now = world.at();
-    world.end(1).links.dial(now, id(3), addr(3));
+    world.end(1).transport.dial(now, id(3), addr(3));
     world.until(|world| world.end(1).ups(id(3)) == [false]);
     world.black.clear();
     let identity = identity(&world.authority, 4);
     world.start_as(3, &identity);
-    let dials = world.end(1).links.counters.dials;
+    let dials = world.end(1).transport.counters().dials;
     world.dial(1, 3);
     world.until(|world| world.end(1).ups(id(3)) == [false; 2]);
-    assert_eq!(world.end(1).links.counters.dials, dials);
+    assert_eq!(world.end(1).transport.counters().dials, dials);
     // In the end one dial does without, in case the knocks do not arrive.
     world.run(DIAL_WITHOUT_KNOCK);
     world.dial(1, 3);
     world.until(|world| world.end(1).ups(id(3)) == [false; 3]);
-    assert_eq!(world.end(1).links.counters.dials, dials + 1);
+    assert_eq!(world.end(1).transport.counters().dials, dials + 1);
 }
 
 #[test]
@@ -298,9 +300,9 @@ fn dead_contacts_do_not_delay_the_dial_of_a_live_one() {
     let mut world = World::new(2);
     let (now, began) = (world.at(), world.now);
     for seed in 1..CONTACTS_MAX as u8 {
-        world.end(1).links.dial_seed(now, u32::from(seed), addr(10 + seed));
+        world.end(1).transport.dial_addr(now, DialToken::Request(seed.into()), addr(10 + seed));
     }
-    world.end(1).links.dial_seed(now, 0, addr(2));
+    world.end(1).transport.dial_addr(now, DialToken::Request(0), addr(2));
     world.until(|world| world.linked(1, 2));
     assert!(world.now.since(began) < Duration::from_millis(300), "{:?}", world.now.since(began));
 }
@@ -311,11 +313,11 @@ fn stalled_handshakes_do_not_block_the_dial_queue() {
     let mut world = World::new(last);
     for staller in 2..last {
         // Its only response is a Retry.
-        world.end(staller).links.on_lag(Duration::from_secs(1), ifrit_core::time::Mono(0));
+        world.end(staller).transport.acceptor().on_lag(Duration::from_secs(1), ifrit_core::time::Mono(0));
         world.dial(1, staller);
     }
     world.dial(1, last);
-    world.until(|world| (2..last).all(|staller| world.end(staller).links.counters.retries == 1));
+    world.until(|world| (2..last).all(|staller| world.end(staller).transport.counters().retries == 1));
     world.deaf.extend(2..last);
     world.until(|world| world.linked(1, last));
     assert!(world.now.since(ifrit_core::time::Mono(0)) <= crate::limits::DIAL_PATIENCE + RTT * 4);
@@ -337,7 +339,7 @@ fn a_member_that_moves_keeps_the_links_that_it_dialed() {
     let end = world.ends.remove(&1).expect("runs");
     world.ends.insert(5, end);
     let now = world.at();
-    world.end(5).links.moved(now);
+    world.end(5).transport.on_local_address_changed(now);
     world.frame(5, 2, Lane::Records, b"from elsewhere");
     world.until(|world| world.end(2).frames.len() == 1);
     world.frame(2, 1, Lane::Records, b"to elsewhere");
@@ -351,7 +353,7 @@ fn a_member_that_moves_ends_the_links_that_it_accepted() {
     let end = world.ends.remove(&2).expect("runs");
     world.ends.insert(5, end);
     let now = world.at();
-    world.end(5).links.moved(now);
+    world.end(5).transport.on_local_address_changed(now);
     world.until(|world| world.end(5).ups(id(1)) == [true, false]);
     world.dial(5, 1);
     world.until(|world| world.end(1).ups(id(2)) == [true, false, true]);

@@ -2,6 +2,7 @@
 //! consistent.
 
 use super::world::*;
+use crate::proto::transport::DialToken;
 use crate::proto::transport::LinkEvent;
 use ifrit_core::{
     action::DisconnectReason,
@@ -22,11 +23,11 @@ fn something(world: &mut World, rng: &mut Rng) {
     let now = world.at();
     match rng.below(12) {
         0..4 => world.dial(a, b),
-        4 => world.end(a).links.dial_seed(now, 1, addr(b)),
-        5 => world.end(a).links.close(now, id(b), DisconnectReason::Idle),
+        4 => world.end(a).transport.dial_addr(now, DialToken::Request(1), addr(b)),
+        5 => world.end(a).transport.close(now, id(b), DisconnectReason::Idle),
         6 => world.start(a),
         7 => drop(world.ping(a, b, b"ping")),
-        8 if world.end(a).links.is_up(&id(b)) => world.frame(a, b, Lane::Records, &[9; 3000]),
+        8 if world.end(a).transport.is_up(&id(b)) => world.frame(a, b, Lane::Records, &[9; 3000]),
         9 => world.black = [a].into(),
         10 => world.black.clear(),
         _ => world.run(Duration::from_millis(rng.below(3000))),
@@ -46,17 +47,16 @@ fn assert_turns(world: &mut World) {
 
 fn assert_books(world: &mut World, what: &str) {
     for n in 1..=MEMBERS {
-        let links = &world.end(n).links;
+        let links = &world.end(n).transport;
         let slots = links.connections.iter().count();
-        let up = links.peers.values().filter(|peer| peer.active.is_some()).count();
-        assert_eq!(links.handshakes.open(), 0, "{what}: {n}");
-        assert!(links.dials.is_idle(), "{what}: {n} {:?}", links.dials);
-        assert_eq!(links.counters.links, up as u64, "{what}: {n} {:?}", links.peers);
+        let (up, others) = links.peers.count();
+        assert_eq!(links.acceptor.half_open(), 0, "{what}: {n}");
+        assert!(links.dialer.is_idle(), "{what}: {n} {:?}", links.dialer);
+        assert_eq!(links.counters().links, up as u64, "{what}: {n} {:?}", links.peers);
         assert_eq!(links.endpoint.open_connections(), slots, "{what}: {n}");
         assert_eq!(slots, up, "{what}: {n} keeps what is over {:?}", links.peers);
-        let rest = links.peers.values().filter(|peer| peer.dial.is_some() || peer.spares != [None; 2]);
-        assert_eq!(rest.count(), 0, "{what}: {n} {:?}", links.peers);
-        assert_eq!(links.counters.panics, 0);
+        assert_eq!(others, 0, "{what}: {n} {:?}", links.peers);
+        assert_eq!(links.counters().panics, 0);
     }
 }
 
@@ -78,7 +78,7 @@ fn the_books_balance_after_chaos() {
         // Long enough for links that exist at one end only, with probe timeouts that were doubled often.
         world.run(Duration::from_secs(300));
         assert_books(&mut world, "after a rest");
-        assert!(world.ends.values().all(|end| end.links.counters.links == 0));
+        assert!(world.ends.values().all(|end| end.transport.counters().links == 0));
         world.ends.values_mut().for_each(|end| end.events.clear());
         for a in 1..=MEMBERS {
             for b in (1..=MEMBERS).filter(|&b| b != a) {
@@ -99,7 +99,7 @@ fn a_link_and_an_exchange_cost_what_was_measured() {
     let mut world = World::pair();
     world.run(Duration::from_secs(1));
     let sent = |world: &mut World| -> (u64, u64) {
-        let counters = world.ends.values().map(|end| end.links.counters);
+        let counters = world.ends.values().map(|end| end.transport.counters());
         counters
             .fold((0, 0), |(n, bytes), c| (n + c.datagrams_out, bytes + c.bytes_out + 28 * c.datagrams_out))
     };

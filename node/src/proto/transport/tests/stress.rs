@@ -29,12 +29,12 @@ fn pings_pass_under_congestion() {
     world.loss = 40;
     let mut sent = 0;
     for round in 0..300_u32 {
-        if round % 10 == 0 && world.end(1).links.is_up(&id(2)) {
+        if round % 10 == 0 && world.end(1).transport.is_up(&id(2)) {
             world.frame(1, 2, Lane::Records, &[1; 20_000]);
         }
-        let before = world.end(1).links.counters.datagrams_out;
+        let before = world.end(1).transport.counters().datagrams_out;
         assert!(world.ping(1, 2, &round.to_be_bytes()), "round {round} reached the wire");
-        assert_eq!(world.end(1).links.counters.datagrams_out, before + 1);
+        assert_eq!(world.end(1).transport.counters().datagrams_out, before + 1);
         sent += 1;
         world.run(Duration::from_millis(200));
     }

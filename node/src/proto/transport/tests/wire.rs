@@ -2,8 +2,8 @@
 
 use super::world::id;
 use crate::proto::transport::{
-    knock::{start, word},
     lane::LaneOut,
+    probe::{id_prefix, word},
 };
 use data_encoding::HEXLOWER;
 use ifrit_core::{event::Lane, id::NetworkId, tags::FRAME_CLOCK_ASK};
@@ -22,7 +22,7 @@ pub(crate) fn assert_shown(name: &str, bytes: &[u8]) {
 #[test]
 fn packets_and_lanes_are_what_the_page_shows() {
     let network = NetworkId([3; 32]);
-    assert_shown("packet knock", [word(&network, 0), start(&id(2)), [9; 8]].as_flattened());
+    assert_shown("packet knock", [word(&network, 0), id_prefix(&id(2)), [9; 8]].as_flattened());
     assert_shown("packet knock-answer", [word(&network, 1), [9; 8]].as_flattened());
     let mut lane = LaneOut::default();
     lane.push(&[FRAME_CLOCK_ASK]).expect("there is room");

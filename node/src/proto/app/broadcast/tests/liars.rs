@@ -87,7 +87,7 @@ fn a_gap_is_passed_whatever_a_liar_says_to_have_of_it() {
         let mut own = 0;
         while net.bodies(1, 7).len() < 10 {
             assert!(net.now.since(before) < Duration::from_secs(60), "it comes in the end");
-            let known = net.known;
+            let known = net.shared.known;
             let casts = &mut net.ends.get_mut(&1).expect("there").casts;
             let next = casts.store.next(of).expect("not over");
             casts.receive(net.now, id(2), range(of, claim(next)), &known);
@@ -232,10 +232,10 @@ fn an_author_that_nobody_knows_for_a_moment_is_not_forgotten() {
 #[ignore = "long: .ci/run runs it"]
 fn all_correct_members_get_each_broadcast_among_a_tenth_of_liars() {
     let mut net = Net::on_rings(120, 17);
-    net.ping_turns = 100;
+    net.shared.ping_turns = 100;
     let habits = [Habit::Mute, Habit::Silent, Habit::Garbler];
     for (n, habit) in (0..12).zip(habits.into_iter().cycle()) {
-        net.ends.get_mut(&(n * 10 + 1)).expect("there").habit = habit;
+        net.set_habit((n * 10 + 1), habit);
     }
     let is_correct = |n: u8| n % 10 != 1;
     let (mut took, mut late) = (Duration::ZERO, 0);

@@ -1,16 +1,15 @@
 //! Several state machines over simulated links: frames are delayed, links break, some relays lie.
 
 use super::*;
+pub(super) use crate::proto::tests::network::id;
+use crate::proto::tests::network::{Host, Network, addr};
+use std::{collections::BTreeSet, net::SocketAddr};
 
 pub(super) const MS: u64 = 1_000_000;
 
 pub(super) fn network() -> NetworkParams {
     let patience = Some(Duration::from_millis(1470)); // Δ = 0.8 s
     NetworkParams::new(NetworkId([9; 32]), &Wish { patience, ..Wish::default() }).expect("valid")
-}
-
-pub(super) fn id(n: u8) -> MemberId {
-    MemberId([n; 32])
 }
 
 /// A fake signature: the first byte of the author's id, and the last byte of the body.
@@ -88,233 +87,227 @@ pub(super) enum Habit {
 }
 
 pub(super) struct End {
+    n: u8,
     pub(super) casts: BroadcastState,
     pub(super) habit: Habit,
     pub(super) told: Vec<BroadcastEvent>,
     pub(super) life: u64,
+    /// Time of the next round of pings.
+    ping_at: Mono,
 }
 
-/// A frame in flight: receiver, sender, generation of the link, and the frame.
-pub(super) type Flight = (u8, u8, u64, RelayFrame);
-
-pub(super) struct Net {
-    pub(super) now: Mono,
-    pub(super) ends: BTreeMap<u8, End>,
-    /// Links that are up, with their generations.
-    pub(super) links: BTreeMap<(u8, u8), u64>,
-    pub(super) wire: BTreeMap<(Mono, u64), Flight>,
-    /// When the last frame in each direction arrives, because streams keep their order.
-    pub(super) last: BTreeMap<(u8, u8), Mono>,
-    pub(super) sent: u64,
-    pub(super) bodies: u64,
-    pub(super) random: u64,
+pub(super) struct Topology {
+    /// Links that are up, lower member first.
+    pub(super) links: BTreeSet<(u8, u8)>,
+    /// The order of the members on each ring. If there are no rings, linked members follow each other.
+    rings: Vec<Vec<u8>>,
     pub(super) known: Known,
-    /// The order of the members on each ring. If there are none, the linked ones follow each other.
-    pub(super) rings: Vec<Vec<u8>>,
-    /// When the next pings leave, and over which part of the links: each has one in `ping_turns` times 100 ms.
-    pub(super) ping_at: Mono,
+    /// Each link carries a ping once in this many rounds of 100 ms.
     pub(super) ping_turns: usize,
+    /// Number of broadcast bodies sent.
+    pub(super) bodies: u64,
 }
 
-impl Net {
-    pub(super) fn new(count: u8) -> Self {
-        let mut net = Self {
-            now: Mono(MS),
-            ends: BTreeMap::new(),
-            links: BTreeMap::new(),
-            wire: BTreeMap::new(),
-            last: BTreeMap::new(),
-            sent: 0,
-            bodies: 0,
-            random: 7,
-            known: Known(u8::MAX),
-            rings: Vec::new(),
-            ping_at: Mono(MS),
-            ping_turns: 20,
-        };
-        (0..count).for_each(|n| net.start(n));
-        net
+impl Default for Topology {
+    fn default() -> Self {
+        Self { links: BTreeSet::new(), rings: Vec::new(), known: Known(u8::MAX), ping_turns: 20, bodies: 0 }
     }
+}
 
-    /// A line, so that every member is needed.
-    pub(super) fn line(count: u8) -> Self {
-        let mut net = Self::new(count);
-        (1..count).for_each(|n| net.link(n - 1, n));
-        net
-    }
-
-    pub(super) fn full(count: u8) -> Self {
-        let mut net = Self::new(count);
-        for a in 0..count {
-            (a + 1..count).for_each(|b| net.link(a, b));
-        }
-        net
-    }
-
-    /// Members on rings, each in an order of its own.
-    pub(super) fn on_rings(count: u8, rings: u8) -> Self {
-        let mut net = Self::new(count);
-        for _ in 0..rings {
-            let mut order: Vec<u8> = (0..count).collect();
-            for at in (1..order.len()).rev() {
-                let other = net.random(at as u64 + 1) as usize;
-                order.swap(at, other);
-            }
-            order.iter().zip(order.iter().cycle().skip(1)).for_each(|(a, b)| {
-                if !net.links.contains_key(&(*a.min(b), *a.max(b))) {
-                    net.link(*a, *b);
-                }
-            });
-            net.rings.push(order);
-        }
-        net
-    }
-
-    pub(super) fn near(&self, n: u8) -> Near {
+impl Topology {
+    fn near(&self, n: u8) -> Near {
         let after = |order: &Vec<u8>| {
             let at = order.iter().position(|other| *other == n)?;
             order.get((at + 1) % order.len()).copied()
         };
         let mut next: Vec<u8> = self.rings.iter().filter_map(after).collect();
         if self.rings.is_empty() {
-            let ends = self.links.keys().filter(|(a, b)| *a == n || *b == n);
-            next = ends.map(|(a, b)| if *a == n { *b } else { *a }).collect();
+            next = self.links.iter().filter_map(|link| other_end(*link, n)).collect();
             next.sort_by_key(|other| other.wrapping_sub(n));
         }
         Near { known: self.known, next }
+    }
+}
+
+fn other_end((a, b): (u8, u8), n: u8) -> Option<u8> {
+    (a == n).then_some(b).or_else(|| (b == n).then_some(a))
+}
+
+impl Host for End {
+    type Shared = Topology;
+
+    fn receive(&mut self, now: Now, from: SocketAddr, bytes: &[u8], topology: &mut Topology) {
+        let SocketAddr::V4(from) = from else { unreachable!("all members use IPv4") };
+        let mut reader = FrameReader::default();
+        reader.fill().extend(bytes);
+        let frame = reader.next().ok().flatten().expect("each datagram is one valid frame");
+        self.casts.receive(now.mono, id(from.ip().octets()[3]), frame, &topology.near(self.n));
+    }
+
+    fn deadline(&self) -> Option<Mono> {
+        self.casts.deadline().into_iter().chain([self.ping_at]).min()
+    }
+
+    fn wake(&mut self, now: Now, topology: &mut Topology) {
+        if self.ping_at <= now.mono {
+            let round = now.mono.0 / (100 * MS);
+            let links =
+                topology.links.iter().skip(round as usize % topology.ping_turns).step_by(topology.ping_turns);
+            for peer in links.filter_map(|link| other_end(*link, self.n)) {
+                self.casts.on_ping(&id(peer));
+            }
+            self.ping_at = Mono((round + 1) * 100 * MS);
+        }
+        if self.casts.deadline().is_some_and(|due| due <= now.mono) {
+            self.casts.wake(now.mono, &topology.near(self.n));
+        }
+    }
+
+    fn poll(&mut self, now: Now, topology: &mut Topology) -> Vec<(SocketAddr, Vec<u8>)> {
+        let mut sent = Vec::new();
+        while let Some(to) = self.casts.next_active() {
+            let mut frames: Vec<_> = std::iter::from_fn(|| self.casts.next_content(now.mono, &to)).collect();
+            frames.extend(std::iter::from_fn(|| self.casts.next_pull(&to)));
+            let to = to.0[0];
+            if !topology.links.contains(&(self.n.min(to), self.n.max(to))) {
+                continue;
+            }
+            for frame in frames.into_iter().filter_map(|frame| self.habit.apply(frame)) {
+                topology.bodies += u64::from(matches!(frame, RelayFrame::Body(_)));
+                sent.push((addr(to), frame.encode()));
+            }
+        }
+        self.told.extend(std::iter::from_fn(|| self.casts.next_event()));
+        sent
+    }
+
+    fn describe(&self) -> String {
+        format!("{:?}, {} events", self.habit, self.told.len())
+    }
+}
+
+impl Habit {
+    /// Returns the frame that a member with this behaviour sends instead.
+    fn apply(self, frame: RelayFrame) -> Option<RelayFrame> {
+        match (self, frame) {
+            (Self::Silent | Self::Garbler, RelayFrame::Range { of, tip, .. }) => {
+                Some(RelayFrame::Range { of, first: 0, next: 1 << 40, tip })
+            }
+            (Self::Silent, RelayFrame::Body(_)) | (Self::Mute, _) => None,
+            (Self::Garbler, RelayFrame::Body(mut bytes)) => {
+                *bytes.last_mut()? ^= 1;
+                Some(RelayFrame::Body(bytes))
+            }
+            (_, frame) => Some(frame),
+        }
+    }
+}
+
+pub(super) type Net = Network<End>;
+
+impl Net {
+    pub(super) fn new(count: u8) -> Self {
+        let mut net = Self::empty();
+        net.now = Mono(MS);
+        net.rtt = Duration::from_millis(2);
+        net.jitter = 4;
+        for n in 0..count {
+            net.start(n);
+        }
+        net
+    }
+
+    /// Links the members in a line, so that every member is needed.
+    pub(super) fn line(count: u8) -> Self {
+        let mut net = Self::new(count);
+        for n in 1..count {
+            net.link(n - 1, n);
+        }
+        net
+    }
+
+    pub(super) fn full(count: u8) -> Self {
+        let mut net = Self::new(count);
+        for (a, b) in (0..count).flat_map(|a| (a + 1..count).map(move |b| (a, b))) {
+            net.link(a, b);
+        }
+        net
+    }
+
+    /// Places the members on rings in random orders, and links the neighbours.
+    pub(super) fn on_rings(count: u8, rings: u8) -> Self {
+        let mut net = Self::new(count);
+        let mut state = 7_u64;
+        for _ in 0..rings {
+            let mut order: Vec<u8> = (0..count).collect();
+            for at in (1..order.len()).rev() {
+                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+                order.swap(at, (state >> 33) as usize % (at + 1));
+            }
+            for (a, b) in order.iter().zip(order.iter().cycle().skip(1)) {
+                if !net.shared.links.contains(&(*a.min(b), *a.max(b))) {
+                    net.link(*a, *b);
+                }
+            }
+            net.shared.rings.push(order);
+        }
+        net
     }
 
     pub(super) fn start(&mut self, n: u8) {
         let casts = BroadcastState::new(network(), id(n), BROADCAST_KEPT_BYTES);
         let life = self.ends.get(&n).map_or(1, |end| end.life + 1);
-        self.ends.insert(n, End { casts, habit: Habit::Honest, told: Vec::new(), life });
+        self.delays.remove(&n);
+        self.ends
+            .insert(n, End { n, casts, habit: Habit::Honest, told: Vec::new(), life, ping_at: self.now });
     }
 
-    /// Restarts a member without its state, and opens its links again.
+    pub(super) fn set_habit(&mut self, n: u8, habit: Habit) {
+        self.end(n).habit = habit;
+        self.delays.insert(n, Duration::from_millis(if let Habit::Slow(ms) = habit { ms } else { 0 }));
+    }
+
+    /// Restarts a member without its state, and reopens its links.
     pub(super) fn restart(&mut self, n: u8) {
-        let links: Vec<_> = self.links.keys().copied().filter(|(a, b)| *a == n || *b == n).collect();
-        links.iter().for_each(|(a, b)| self.cut(*a, *b));
+        let peers: Vec<_> = self.shared.links.iter().filter_map(|link| other_end(*link, n)).collect();
+        for peer in &peers {
+            self.cut(n, *peer);
+        }
         self.start(n);
-        links.into_iter().for_each(|(a, b)| self.link(a, b));
-    }
-
-    pub(super) fn random(&mut self, below: u64) -> u64 {
-        self.random =
-            self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.random >> 33) % below
+        for peer in peers {
+            self.link(n, peer);
+        }
     }
 
     pub(super) fn link(&mut self, a: u8, b: u8) {
-        self.sent += 1;
-        self.links.insert((a.min(b), a.max(b)), self.sent);
-        for (from, to) in [(a, b), (b, a)] {
-            self.ends.get_mut(&from).expect("there").casts.up(id(to));
-        }
+        self.drop_in_flight(a, b);
+        self.shared.links.insert((a.min(b), a.max(b)));
+        self.end(a).casts.up(id(b));
+        self.end(b).casts.up(id(a));
         self.settle();
     }
 
     pub(super) fn cut(&mut self, a: u8, b: u8) {
-        self.links.remove(&(a.min(b), a.max(b)));
+        self.drop_in_flight(a, b);
+        self.shared.links.remove(&(a.min(b), a.max(b)));
         for (from, to) in [(a, b), (b, a)] {
-            let near = self.near(from);
-            self.ends.get_mut(&from).expect("there").casts.down(self.now, &id(to), &near);
+            let (now, near) = (self.now, self.shared.near(from));
+            self.end(from).casts.down(now, &id(to), &near);
         }
         self.settle();
+    }
+
+    fn drop_in_flight(&mut self, a: u8, b: u8) {
+        self.wire
+            .retain(|_, (from, to, _)| ![(addr(a), addr(b)), (addr(b), addr(a))].contains(&(*from, *to)));
     }
 
     pub(super) fn say(&mut self, n: u8, bytes: &[u8]) -> u64 {
-        let near = self.near(n);
-        let end = self.ends.get_mut(&n).expect("there");
-        let said = end.casts.publish(clocks(self.now), end.life, bytes, |body| sign(id(n), body), &near);
+        let (now, near) = (clocks(self.now), self.shared.near(n));
+        let end = self.end(n);
+        let sequence = end.casts.publish(now, end.life, bytes, |body| sign(id(n), body), &near);
         self.settle();
-        said.expect("room")
-    }
-
-    /// Sends the frames of all members, and collects their events.
-    pub(super) fn settle(&mut self) {
-        let members: Vec<u8> = self.ends.keys().copied().collect();
-        for n in members {
-            let mut frames = Vec::new();
-            let end = self.ends.get_mut(&n).expect("there");
-            while let Some(to) = end.casts.next_active() {
-                let content = std::iter::from_fn(|| end.casts.next_content(self.now, &to));
-                frames.extend(content.map(|frame| (to, frame)).collect::<Vec<_>>());
-                let pulls = std::iter::from_fn(|| end.casts.next_pull(&to));
-                frames.extend(pulls.map(|frame| (to, frame)).collect::<Vec<_>>());
-            }
-            end.told.extend(std::iter::from_fn(|| end.casts.next_event()));
-            frames.into_iter().for_each(|(to, frame)| self.send(n, to.0[0], frame));
-        }
-    }
-
-    pub(super) fn send(&mut self, from: u8, to: u8, frame: RelayFrame) {
-        let habit = self.ends[&from].habit;
-        let Some(&life) = self.links.get(&(from.min(to), from.max(to))) else { return };
-        let frame = match (habit, frame) {
-            (Habit::Silent | Habit::Garbler, RelayFrame::Range { of, tip, .. }) => {
-                RelayFrame::Range { of, first: 0, next: 1 << 40, tip }
-            }
-            (Habit::Silent, RelayFrame::Body(_)) | (Habit::Mute, _) => return,
-            (Habit::Garbler, RelayFrame::Body(mut bytes)) => {
-                let at = bytes.len() - 1;
-                bytes[at] ^= 1;
-                RelayFrame::Body(bytes)
-            }
-            (_, frame) => frame,
-        };
-        self.bodies += u64::from(matches!(frame, RelayFrame::Body(_)));
-        let extra = if let Habit::Slow(ms) = habit { ms } else { 0 };
-        let at = self.now + Duration::from_millis(1 + self.random(5) + extra);
-        let last = self.last.entry((from, to)).or_default();
-        *last = at.max(*last);
-        self.sent += 1;
-        self.wire.insert((*last, self.sent), (to, from, life, frame));
-    }
-
-    pub(super) fn step(&mut self) -> bool {
-        let next = self.wire.keys().next().map(|(at, _)| *at);
-        let Some(at) = self.next_at() else { return false };
-        self.now = self.now.max(at);
-        if next == Some(at)
-            && let Some((_, (to, from, life, frame))) = self.wire.pop_first()
-        {
-            if self.links.get(&(from.min(to), from.max(to))) == Some(&life) {
-                let near = self.near(to);
-                self.ends.get_mut(&to).expect("there").casts.receive(self.now, id(from), frame, &near);
-            }
-        } else if self.ping_at == at {
-            self.ping();
-        } else {
-            let due = self.ends.iter().filter(|(_, end)| end.casts.deadline().is_some_and(|due| due <= at));
-            for n in due.map(|(n, _)| *n).collect::<Vec<_>>() {
-                let near = self.near(n);
-                self.ends.get_mut(&n).expect("there").casts.wake(self.now, &near);
-            }
-        }
-        self.settle();
-        true
-    }
-
-    fn ping(&mut self) {
-        let turn = (self.ping_at.0 / (100 * MS)) as usize % self.ping_turns;
-        for (a, b) in self.links.keys().skip(turn).step_by(self.ping_turns) {
-            for (from, to) in [(a, b), (b, a)] {
-                self.ends.get_mut(from).expect("there").casts.on_ping(&id(*to));
-            }
-        }
-        self.ping_at = self.ping_at + Duration::from_millis(100);
-    }
-
-    pub(super) fn run(&mut self, span: Duration) {
-        let until = self.now + span;
-        while self.next_at().is_some_and(|at| at <= until) && self.step() {}
-        self.now = until;
-    }
-
-    pub(super) fn next_at(&self) -> Option<Mono> {
-        let next = self.wire.keys().next().map(|(at, _)| *at);
-        let due = self.ends.values().filter_map(|end| end.casts.deadline()).min();
-        next.into_iter().chain(due).chain([self.ping_at]).min()
+        sequence.expect("within the rate limit")
     }
 
     /// The bodies and missed numbers that `n` has received from an author.

@@ -2,8 +2,7 @@
 
 use super::*;
 use crate::proto::{
-    api::NodeEvent,
-    app::{App, StreamRead, parts::Parts},
+    app::{App, NodeEvent, Parts, StreamEvent, streams::table::StreamRead},
     transport::tests::world::{World, id},
 };
 use bytes::Bytes;
@@ -15,30 +14,32 @@ const LONG: Duration = Duration::from_secs(30);
 fn opened(world: &mut World) -> (StreamId, StreamId) {
     let theirs = |world: &mut World| -> Vec<StreamId> {
         let opened = |event: &NodeEvent| match event {
-            NodeEvent::StreamOpened { id, .. } => Some(*id),
+            NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => Some(*id),
             _ => None,
         };
         world.end(2).told.iter().filter_map(opened).collect()
     };
     let (now, before) = (world.at(), theirs(world).len());
     let end = world.end(1);
-    let own = end.app.open_stream(now, id(2), LONG, &mut end.links, &end.view);
+    let own = end.session(now).open_stream(id(2), LONG);
     world.until(|world| theirs(world).len() > before);
     (own, theirs(world)[before])
 }
 
 fn write(world: &mut World, stream: StreamId, bytes: &[u8]) -> usize {
-    let now = world.at();
-    let end = world.end(1);
-    end.app.write_stream(now, stream, &Bytes::copy_from_slice(bytes), 0, &mut end.links).expect("it is open")
+    world
+        .session(1)
+        .with(|parts, io| parts.messages.write(stream, &Bytes::copy_from_slice(bytes), 0, io))
+        .expect("it is open")
 }
 
 /// Reads everything that has arrived, and returns the number of bytes.
 fn read(world: &mut World, stream: StreamId) -> usize {
     let (now, mut seen) = (world.at(), Vec::new());
     let end = world.end(2);
-    while let Ok(StreamRead::Bytes(_)) =
-        end.app.read_stream(now, stream, usize::MAX, &mut seen, &mut end.links)
+    while let Ok(StreamRead::Bytes(_)) = end
+        .session(now)
+        .with(|parts, io| parts.messages.read(stream, &mut { usize::MAX }, usize::MAX, &mut seen, io))
     {}
     seen.len()
 }
@@ -114,8 +115,8 @@ fn what_one_peer_is_granted_is_bounded_and_comes_back() {
         let now = world.at();
         for (n, stream) in [(1, own), (2, other)] {
             let end = world.end(n);
-            end.app.reset_stream(now, stream, 0, &mut end.links);
-            end.app.stop_stream(now, stream, 0, &mut end.links);
+            end.session(now).with(|parts, io| parts.messages.reset(stream, 0, io));
+            end.session(now).with(|parts, io| parts.messages.stop(stream, 0, io));
         }
     }
     world.settle();
@@ -137,7 +138,7 @@ fn a_peer_that_writes_more_than_it_was_granted_stalls_nobody_but_itself() {
     }
     // The window of its link, and the overhead.
     let most = (u64::from(LINK_WINDOW) + STREAM_FIRST * 5 / 4) * 11 / 10;
-    let came = world.end(2).links.counters.bytes_in;
+    let came = world.end(2).transport.counters().bytes_in;
     assert!((u64::from(LINK_WINDOW)..most).contains(&came), "{came}");
     // The reader can still read everything.
     world.until(|world| read(world, liar.1) == 0);
@@ -160,11 +161,11 @@ fn of_a_link_that_is_gone_nothing_is_kept() {
         .find_map(|share| share.theirs)
         .expect("it was granted more");
     let (now, peer) = (world.at(), id(2));
-    world.end(1).links.close(now, peer, ifrit_core::action::DisconnectReason::Idle);
+    world.end(1).transport.close(now, peer, ifrit_core::action::DisconnectReason::Idle);
     world.until(|world| world.end(1).app.parts.messages.credit.shares.is_empty());
     let end = world.end(1);
     let read = |parts: &mut Parts, io: &mut Io<'_>| parts.messages.read_grants(theirs, 100, io);
-    assert_eq!(end.app.run(now, &mut end.links, read), 0);
+    assert_eq!(end.session(now).with(read), 0);
     let credit = &end.app.parts.messages.credit;
     assert!(credit.shares.is_empty() && credit.wide == 0);
 }
@@ -173,18 +174,18 @@ fn of_a_link_that_is_gone_nothing_is_kept() {
 fn grants_of_streams_that_are_not_there_and_half_ones_change_nothing() {
     let mut world = World::pair();
     let stream = opened(&mut world);
-    let key = world.end(2).links.open(id(1)).expect("credit");
+    let key = world.end(2).transport.open_raw(id(1)).expect("credit");
     let grants =
         [[stream_type::CREDIT].as_slice(), &u64::MAX.to_be_bytes(), &[255; 8], &7_u64.to_be_bytes(), &[1; 3]];
     let grants = grants.concat();
-    assert_eq!(world.end(2).links.write(key, &grants), Ok(grants.len()));
+    assert_eq!(world.end(2).transport.stream(key).write(&grants), Ok(grants.len()));
     world.run(LONG / 100);
     // A second stream of grants is refused.
-    let second = world.end(2).links.open(id(1)).expect("credit");
-    assert_eq!(world.end(2).links.write(second, &[stream_type::CREDIT]), Ok(1));
-    world.until(|world| world.end(1).links.counters.streams_refused == 1);
+    let second = world.end(2).transport.open_raw(id(1)).expect("credit");
+    assert_eq!(world.end(2).transport.stream(second).write(&[stream_type::CREDIT]), Ok(1));
+    world.until(|world| world.end(1).app.counters().streams_refused == 1);
     carry(&mut world, stream, 10_000);
-    world.end(2).links.reset(key, Reset::Dropped);
+    world.end(2).transport.stream(key).reset(Reset::Dropped);
     world.run(LONG / 100);
     carry(&mut world, stream, 10_000);
 }

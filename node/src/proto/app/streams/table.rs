@@ -6,18 +6,17 @@
 #[cfg(test)]
 mod tests;
 
-use super::{
-    addresses::{AddressError, LinkUse, Waiter},
-    api::{StreamError, StreamId, StreamRead},
-    credit::{Credit, Window},
-    directory::Directory,
-    stream_type,
-    streams::{Io, Owner},
-};
+use super::credit::{Credit, Window};
 use crate::{
     limits::*,
     proto::{
-        api::NodeEvent,
+        app::{
+            api::{StreamError, StreamId},
+            dials::{AddressError, LinkUse, Waiter},
+            event::{NodeEvent, StreamEvent},
+            io::{Io, Owner},
+            stream_type,
+        },
         transport::{Read, Reset, StreamKey},
     },
 };
@@ -27,6 +26,18 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
+
+/// The result of reading a message stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StreamRead {
+    /// This many bytes were appended.
+    Bytes(usize),
+    /// Nothing is available now. [`StreamEvent::Readable`] tells
+    /// when to try again.
+    Blocked,
+    /// The peer has finished, and all bytes were read.
+    Finished,
+}
 
 /// The progress of one half of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,9 +60,9 @@ struct AppStream {
     receiving: Half,
     /// The application has finished it before the byte of its type was written.
     finish_later: bool,
-    /// A write was incomplete. The application waits for `StreamWritable`.
+    /// A write was incomplete. The application waits for `Writable`.
     blocked: bool,
-    /// The application has received `StreamReadable`, and has not read everything since.
+    /// The application has received `Readable`, and has not read everything since.
     told: bool,
     /// When opening it times out.
     deadline: Option<Mono>,
@@ -60,7 +71,7 @@ struct AppStream {
 
 /// All message streams.
 #[derive(Debug, Default)]
-pub(super) struct Messages {
+pub(crate) struct Messages {
     next: u64,
     all: BTreeMap<StreamId, AppStream>,
     deadlines: BTreeSet<(Mono, StreamId)>,
@@ -68,13 +79,23 @@ pub(super) struct Messages {
     of: BTreeMap<MemberId, [usize; 2]>,
     total: [usize; 2],
     /// Streams that could not be read because the turn's budget was used up.
-    owed: BTreeSet<StreamId>,
-    pub(super) credit: Credit,
+    deferred: BTreeSet<StreamId>,
+    pub(crate) credit: Credit,
 }
 
 impl Messages {
-    pub(super) fn deadline(&self) -> Option<Mono> {
+    pub(crate) fn deadline(&self) -> Option<Mono> {
         Some(self.deadlines.first()?.0)
+    }
+
+    pub(crate) fn peer(&self, id: StreamId, io: &Io<'_>) -> Result<MemberId, StreamError> {
+        Ok(self.all.get(&id).ok_or_else(|| why_gone(id, io))?.peer)
+    }
+
+    /// Returns an error unless the sending half is open.
+    pub(crate) fn check_sending(&self, id: StreamId, io: &Io<'_>) -> Result<(), StreamError> {
+        let stream = self.all.get(&id).ok_or_else(|| why_gone(id, io))?;
+        if stream.sending == Half::Open { Ok(()) } else { Err(StreamError::Closed) }
     }
 
     fn is_full(&self, peer: &MemberId, opened: LinkUse) -> bool {
@@ -111,7 +132,7 @@ impl Messages {
 
     fn remove(&mut self, id: StreamId) -> Option<AppStream> {
         let stream = self.all.remove(&id)?;
-        self.owed.remove(&id);
+        self.deferred.remove(&id);
         if let Some(at) = stream.deadline {
             self.deadlines.remove(&(at, id));
         }
@@ -126,19 +147,20 @@ impl Messages {
         Some(stream)
     }
 
-    /// Opens a stream to a member. Exactly one `StreamOpen` follows.
-    pub(super) fn open(
+    /// Opens a stream to a member. Exactly one `Connected` follows.
+    pub(crate) fn open(
         &mut self,
         to: MemberId,
         timeout: Duration,
+        is_closed: bool,
         io: &mut Io<'_>,
-        view: &impl Directory,
     ) -> StreamId {
-        let admitted = match io.addresses.admit(io.now, to, io.links, view) {
+        let admitted = match io.addresses.admit(io.now, to, io.transport, io.view) {
+            _ if is_closed => Err(StreamError::Stopped),
             _ if self.is_full(&to, LinkUse::Own) => Err(StreamError::Busy),
             // The link to a dead member may take a minute to time out, and no time limit applies once it is
             // used.
-            Ok(_) if !view.admits(&to) => Err(StreamError::Unreachable),
+            Ok(_) if !io.view.admits(&to) => Err(StreamError::Unreachable),
             Ok(addrs) => Ok(addrs),
             Err(AddressError::Unknown) => Err(StreamError::UnknownMember),
             Err(AddressError::Unreachable) => Err(StreamError::Unreachable),
@@ -149,80 +171,82 @@ impl Messages {
                 let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
                 self.deadlines.insert((deadline, id));
                 self.all.entry(id).and_modify(|stream| stream.deadline = Some(deadline));
-                io.addresses.wait_for_stream(io.now, to, Waiter::Stream(id), addrs, io.links);
+                io.addresses.wait_for_stream(io.now, to, Waiter::Stream(id), addrs, io.transport);
                 id
             }
             Err(error) => {
                 let id = StreamId(self.next);
                 self.next += 1;
-                io.events.push_back(NodeEvent::StreamOpen { id, result: Err(error) });
+                io.events.push_back(NodeEvent::Stream(StreamEvent::Connected { id, result: Err(error) }));
                 id
             }
         }
     }
 
     /// There is a link for a stream of this member. Returns whether there was credit, too.
-    pub(super) fn connect(&mut self, id: StreamId, to: MemberId, io: &mut Io<'_>) -> bool {
+    pub(crate) fn connect(&mut self, id: StreamId, to: MemberId, io: &mut Io<'_>) -> bool {
         let owner = Owner::Messages(id);
-        let Some(key) = io.streams.open(to, stream_type::MESSAGES, owner, io.links) else { return false };
+        let Some(key) = io.open_stream(to, stream_type::MESSAGES, owner) else { return false };
         io.addresses.forget(&to, Waiter::Stream(id));
-        io.uses.begin(io.now, key.link, LinkUse::Own, io.links);
+        io.uses.begin(io.now, key.link, LinkUse::Own, io.transport);
         if let Some(stream) = self.all.get_mut(&id) {
             stream.key = Some(key);
             if let Some(at) = stream.deadline.take() {
                 self.deadlines.remove(&(at, id));
             }
         }
-        io.links.counters.streams_out += 1;
-        io.events.push_back(NodeEvent::StreamOpen { id, result: Ok(()) });
+        tracing::trace!(?id, %to, "opened stream");
+        io.counters.streams_out += 1;
+        io.events.push_back(NodeEvent::Stream(StreamEvent::Connected { id, result: Ok(()) }));
         true
     }
 
     /// A stream of this member could not be opened.
-    pub(super) fn fail(&mut self, id: StreamId, error: StreamError, io: &mut Io<'_>) {
+    pub(crate) fn fail(&mut self, id: StreamId, error: StreamError, io: &mut Io<'_>) {
         if let Some(stream) = self.remove(id) {
             io.addresses.forget(&stream.peer, Waiter::Stream(id));
-            io.events.push_back(NodeEvent::StreamOpen { id, result: Err(error) });
+            io.events.push_back(NodeEvent::Stream(StreamEvent::Connected { id, result: Err(error) }));
         }
     }
 
     /// Accepts a stream of a peer; `None` refuses it.
-    pub(super) fn accept(
-        &mut self,
-        key: StreamKey,
-        from: MemberId,
-        io: &mut Io<'_>,
-        view: &impl Directory,
-    ) -> Option<Owner> {
-        if self.is_full(&from, LinkUse::Theirs) || !view.admits(&from) {
+    pub(crate) fn accept(&mut self, key: StreamKey, from: MemberId, io: &mut Io<'_>) -> Option<Owner> {
+        if self.is_full(&from, LinkUse::Theirs) || !io.view.admits(&from) {
             return None;
         }
         let id = self.add(from, LinkUse::Theirs, Some(key));
-        io.uses.begin(io.now, key.link, LinkUse::Theirs, io.links);
-        io.links.counters.streams_in += 1;
-        io.events.push_back(NodeEvent::StreamOpened { id, from });
+        io.uses.begin(io.now, key.link, LinkUse::Theirs, io.transport);
+        tracing::trace!(?id, %from, "accepted stream");
+        io.counters.streams_in += 1;
+        io.events.push_back(NodeEvent::Stream(StreamEvent::Incoming { id, from }));
         Some(Owner::Messages(id))
     }
 
-    /// Appends what has arrived, at most `max` bytes.
-    pub(super) fn read(
+    /// Appends up to `max` received bytes, and charges them to the turn's `budget`.
+    pub(crate) fn read(
         &mut self,
         id: StreamId,
+        budget: &mut usize,
         max: usize,
         into: &mut Vec<u8>,
         io: &mut Io<'_>,
     ) -> Result<StreamRead, StreamError> {
+        if *budget == 0 && self.all.contains_key(&id) {
+            self.deferred.insert(id);
+            return Ok(StreamRead::Blocked);
+        }
         let stream = self.all.get_mut(&id).ok_or_else(|| why_gone(id, io))?;
         let key = stream.key.ok_or(StreamError::Closed)?;
         if stream.receiving == Half::Over {
-            return Err(StreamError::Closed);
+            return Err(why_gone(id, io));
         }
         let (read, outcome) = match stream.receiving {
             // The end arrived with the last bytes.
             Half::Ending => (0, Read::Finished),
-            _ => io.links.read_all(key, max, into),
+            _ => io.transport.stream(key).read_all(max.min(*budget), into),
         };
-        io.links.counters.stream_bytes_in += read as u64;
+        *budget -= read;
+        io.counters.stream_bytes_in += read as u64;
         if read > 0 {
             if outcome == Read::Finished {
                 stream.receiving = Half::Ending;
@@ -249,26 +273,19 @@ impl Messages {
         }
     }
 
-    /// Remembers that there was no budget for this stream in this turn.
-    pub(super) fn owe(&mut self, id: StreamId) {
-        if self.all.contains_key(&id) {
-            self.owed.insert(id);
-        }
-    }
-
     /// Whether a stream waits for the next turn's budget.
-    pub(super) fn owes(&self) -> bool {
-        !self.owed.is_empty()
+    pub(crate) fn has_deferred(&self) -> bool {
+        !self.deferred.is_empty()
     }
 
     /// A new turn: streams that found no budget in the last one can be read.
-    pub(super) fn pay(&mut self, events: &mut VecDeque<NodeEvent>) {
-        let owed = std::mem::take(&mut self.owed);
-        events.extend(owed.into_iter().map(|id| NodeEvent::StreamReadable { id }));
+    pub(crate) fn resume_deferred(&mut self, events: &mut VecDeque<NodeEvent>) {
+        let deferred = std::mem::take(&mut self.deferred);
+        events.extend(deferred.into_iter().map(|id| NodeEvent::Stream(StreamEvent::Readable { id })));
     }
 
     /// Writes as much of a message, from the byte `from` on, as flow control allows.
-    pub(super) fn write(
+    pub(crate) fn write(
         &mut self,
         id: StreamId,
         message: &Bytes,
@@ -283,9 +300,10 @@ impl Messages {
         let left = message.len().saturating_sub(from);
         let begin = message.len() - left;
         let part = begin..begin + stream.window.room(left);
-        match io.streams.write_part(key, message, part, io.links) {
+        match io.transport.stream(key).write_part(message, part) {
             Ok(written) => {
                 stream.window.wrote(written);
+                io.counters.stream_bytes_out += written as u64;
                 stream.blocked = written < left;
                 Ok(written)
             }
@@ -301,109 +319,110 @@ impl Messages {
         let Some(stream) = self.all.get_mut(&id) else { return };
         stream.sending = Half::Over;
         if let Some(key) = stream.key {
-            io.links.reset(key, Reset::Dropped);
+            io.transport.stream(key).reset(Reset::Dropped);
         }
         self.settle(id, io);
     }
 
-    /// Ends the sending half. `StreamDelivered` tells whether the peer has received everything.
-    pub(super) fn finish(&mut self, id: StreamId, io: &mut Io<'_>) -> Result<(), StreamError> {
+    /// Ends the sending half. `Delivered` tells whether the peer has received everything.
+    pub(crate) fn finish(&mut self, id: StreamId, io: &mut Io<'_>) -> Result<(), StreamError> {
         let stream = self.all.get_mut(&id).ok_or_else(|| why_gone(id, io))?;
         let key = stream.key.ok_or(StreamError::Closed)?;
         if stream.sending != Half::Open {
             return Err(StreamError::Closed);
         }
-        if let Some(why) = io.links.stopped(key) {
+        if let Some(why) = io.transport.stream(key).stopped() {
             self.on_stopped(id, io);
             return Err(why.into());
         }
         // Without the byte of its type, the peer could not handle the stream.
-        stream.finish_later = !io.streams.is_typed(key);
+        stream.finish_later = !io.transport.stream(key).is_header_sent();
         if !stream.finish_later {
             stream.sending = Half::Ending;
-            io.links.finish(key);
+            io.transport.stream(key).finish();
         }
         Ok(())
     }
 
     /// Resets the sending half with an error code.
-    pub(super) fn reset(&mut self, id: StreamId, code: u32, io: &mut Io<'_>) {
+    pub(crate) fn reset(&mut self, id: StreamId, code: u32, io: &mut Io<'_>) {
         let Some(stream) = self.all.get_mut(&id) else { return };
         let Some(key) = stream.key else { return self.fail(id, StreamError::Closed, io) };
         if stream.sending != Half::Over {
             stream.sending = Half::Over;
-            io.links.reset(key, Reset::Code(code));
+            io.transport.stream(key).reset(Reset::Code(code));
             self.settle(id, io);
         }
     }
 
     /// Stops the receiving half with an error code.
-    pub(super) fn stop(&mut self, id: StreamId, code: u32, io: &mut Io<'_>) {
+    pub(crate) fn stop(&mut self, id: StreamId, code: u32, io: &mut Io<'_>) {
         let Some(stream) = self.all.get_mut(&id) else { return };
         let Some(key) = stream.key else { return self.fail(id, StreamError::Closed, io) };
         if stream.receiving != Half::Over {
             stream.receiving = Half::Over;
-            io.links.stop(key, Reset::Code(code));
+            io.transport.stream(key).stop(Reset::Code(code));
             self.settle(id, io);
         }
     }
 
     /// Data has arrived.
-    pub(super) fn on_readable(&mut self, id: StreamId, io: &mut Io<'_>) {
+    pub(crate) fn on_readable(&mut self, id: StreamId, io: &mut Io<'_>) {
         if let Some(stream) = self.all.get_mut(&id)
             && stream.receiving != Half::Over
             && !std::mem::replace(&mut stream.told, true)
         {
-            io.events.push_back(NodeEvent::StreamReadable { id });
+            io.events.push_back(NodeEvent::Stream(StreamEvent::Readable { id }));
         }
     }
 
     /// Flow control allows more, or the peer has stopped reading.
-    pub(super) fn on_writable(&mut self, id: StreamId, io: &mut Io<'_>) {
+    pub(crate) fn on_writable(&mut self, id: StreamId, io: &mut Io<'_>) {
         let Some(stream) = self.all.get_mut(&id) else { return };
         let Some(key) = stream.key else { return };
         if stream.sending == Half::Over {
             return;
         }
-        if let Some(why) = io.links.stopped(key) {
+        if let Some(why) = io.transport.stream(key).stopped() {
             if stream.sending == Half::Ending || stream.finish_later {
-                io.events.push_back(NodeEvent::StreamDelivered { id, result: Err(why.into()) });
+                io.events
+                    .push_back(NodeEvent::Stream(StreamEvent::Delivered { id, result: Err(why.into()) }));
                 self.on_stopped(id, io);
             } else if std::mem::take(&mut stream.blocked) {
                 // The next write returns the reason.
-                io.events.push_back(NodeEvent::StreamWritable { id });
+                io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
             }
             return;
         }
-        let _ = io.streams.write(key, &[], io.links);
-        if stream.finish_later && io.streams.is_typed(key) {
+        let _ = io.transport.stream(key).write(&[]);
+        if stream.finish_later && io.transport.stream(key).is_header_sent() {
             stream.finish_later = false;
             stream.sending = Half::Ending;
-            io.links.finish(key);
+            io.transport.stream(key).finish();
         } else if std::mem::take(&mut stream.blocked) {
-            io.events.push_back(NodeEvent::StreamWritable { id });
+            io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
         }
     }
 
     /// The peer has received everything that was written.
-    pub(super) fn on_delivered(&mut self, id: StreamId, io: &mut Io<'_>) {
+    pub(crate) fn on_delivered(&mut self, id: StreamId, io: &mut Io<'_>) {
         let Some(stream) = self.all.get_mut(&id) else { return };
         if stream.sending == Half::Ending {
             stream.sending = Half::Over;
-            io.events.push_back(NodeEvent::StreamDelivered { id, result: Ok(()) });
+            io.events.push_back(NodeEvent::Stream(StreamEvent::Delivered { id, result: Ok(()) }));
             self.settle(id, io);
         }
     }
 
     /// Reads grants of the peer, and reports the streams that can be written again.
-    pub(super) fn read_grants(&mut self, key: StreamKey, budget: usize, io: &mut Io<'_>) -> usize {
+    pub(crate) fn read_grants(&mut self, key: StreamKey, budget: usize, io: &mut Io<'_>) -> usize {
         let (read, grants) = self.credit.read(key, budget, io);
         for (id, limit) in grants {
             let Some(stream) = self.all.get_mut(&id) else { continue };
             if self.credit.extend(key.link, &mut stream.window, limit, io)
                 && std::mem::take(&mut stream.blocked)
             {
-                io.events.push_back(NodeEvent::StreamWritable { id });
+                io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
             }
         }
         read
@@ -419,26 +438,26 @@ impl Messages {
         if let Some(key) = stream.key {
             io.streams.remove(key);
             self.credit.take_back(key, &stream.window, io);
-            io.uses.end(io.now, key.link, stream.opened, io.links);
+            io.uses.end(io.now, key.link, stream.opened, io.transport);
         }
     }
 
     /// The stream's link is gone, and the table has removed its QUIC stream.
-    pub(super) fn on_lost(&mut self, id: StreamId, why: StreamError, io: &mut Io<'_>) {
+    pub(crate) fn on_lost(&mut self, id: StreamId, why: StreamError, io: &mut Io<'_>) {
         if self.remove(id).is_some() {
-            io.events.push_back(NodeEvent::StreamEnded { id, why });
+            io.events.push_back(NodeEvent::Stream(StreamEvent::Ended { id, reason: why }));
         }
     }
 
     /// Ends the streams that could not be opened in time.
-    pub(super) fn wake(&mut self, io: &mut Io<'_>) {
+    pub(crate) fn wake(&mut self, io: &mut Io<'_>) {
         while let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= io.now.mono) {
             self.fail(id, StreamError::Timeout, io);
         }
     }
 
     /// Ends all streams, because the node stops.
-    pub(super) fn end_all(&mut self, io: &mut Io<'_>) {
+    pub(crate) fn end_all(&mut self, io: &mut Io<'_>) {
         while let Some((&id, stream)) = self.all.first_key_value() {
             match stream.key {
                 Some(key) => {
@@ -451,14 +470,14 @@ impl Messages {
     }
 
     #[cfg(test)]
-    pub(super) fn count(&self) -> [usize; 2] {
+    pub(crate) fn count(&self) -> [usize; 2] {
         assert_eq!(self.total[0] + self.total[1], self.all.len());
         assert_eq!(self.of.values().flatten().sum::<usize>(), self.all.len());
         self.total
     }
 
     #[cfg(test)]
-    pub(super) fn window(&mut self, id: StreamId) -> Option<&mut Window> {
+    pub(crate) fn window(&mut self, id: StreamId) -> Option<&mut Window> {
         self.all.get_mut(&id).map(|stream| &mut stream.window)
     }
 }
@@ -466,7 +485,8 @@ impl Messages {
 /// Why a stream does not exist. Its end may be among the events that the program has not polled yet.
 fn why_gone(id: StreamId, io: &Io<'_>) -> StreamError {
     let end = |event: &NodeEvent| match event {
-        NodeEvent::StreamEnded { id: ended, why } if *ended == id => Some(*why),
+        NodeEvent::Stream(StreamEvent::Ended { id: ended, reason: why }) if *ended == id => Some(*why),
+        NodeEvent::Stream(StreamEvent::Evicted { id: evicted }) if *evicted == id => Some(StreamError::Busy),
         _ => None,
     };
     io.events.iter().find_map(end).unwrap_or(StreamError::Closed)

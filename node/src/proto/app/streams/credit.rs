@@ -9,14 +9,16 @@
 //! more than granted blocks only its own link, and costs no more memory: the link's window is the sum of all
 //! grants.
 
-use super::{
-    api::StreamId,
-    stream_type,
-    streams::{Io, Owner},
-};
 use crate::{
     limits::*,
-    proto::transport::{LinkKey, Read, Reset, StreamKey},
+    proto::{
+        app::{
+            api::StreamId,
+            io::{Io, Owner},
+            stream_type,
+        },
+        transport::{LinkKey, Read, Reset, StreamKey},
+    },
 };
 use ifrit_core::id::MemberId;
 use std::collections::BTreeMap;
@@ -25,13 +27,13 @@ use std::collections::BTreeMap;
 const GRANT: usize = 16;
 
 /// A grant: QUIC's number of the stream, and how many bytes it may carry in total.
-pub(super) fn encode(stream: u64, granted: u64) -> Vec<u8> {
+pub(crate) fn encode(stream: u64, granted: u64) -> Vec<u8> {
     [stream, granted].map(u64::to_be_bytes).concat()
 }
 
 /// The window of one stream, in both directions.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Window {
+pub(crate) struct Window {
     /// Bytes that the peer has granted, and bytes written.
     limit: u64,
     written: u64,
@@ -50,11 +52,11 @@ impl Default for Window {
 
 impl Window {
     /// How many of `bytes` may be written now.
-    pub(super) fn room(&self, bytes: usize) -> usize {
+    pub(crate) fn room(&self, bytes: usize) -> usize {
         usize::try_from(self.limit - self.written).unwrap_or(usize::MAX).min(bytes)
     }
 
-    pub(super) fn wrote(&mut self, bytes: usize) {
+    pub(crate) fn wrote(&mut self, bytes: usize) {
         self.written += bytes as u64;
     }
 
@@ -83,7 +85,7 @@ struct LinkCredit {
 
 /// The grants of all links.
 #[derive(Debug, Default)]
-pub(super) struct Credit {
+pub(crate) struct Credit {
     shares: BTreeMap<LinkKey, LinkCredit>,
     /// Bytes granted to all streams beyond [`STREAM_FIRST`] each.
     wide: u64,
@@ -98,7 +100,7 @@ impl Credit {
         width.min(STREAM_WIDE - width).min(share.saturating_sub(of_peer))
     }
 
-    pub(super) fn forget(&mut self, link: LinkKey) {
+    pub(crate) fn forget(&mut self, link: LinkKey) {
         if let Some(share) = self.shares.remove(&link) {
             self.wide -= share.wide;
         }
@@ -106,7 +108,7 @@ impl Credit {
 
     /// The program has read `read` bytes. Once it has read half of the window, the peer may write more, and
     /// the window grows.
-    pub(super) fn grant(
+    pub(crate) fn grant(
         &mut self,
         to: MemberId,
         key: StreamKey,
@@ -126,24 +128,24 @@ impl Credit {
         share.wide += more;
         self.wide += more;
         share.due.insert(key, window.granted);
-        io.uses.widen(io.now, key.link, share.wide, io.links);
+        io.uses.widen(io.now, key.link, share.wide, io.transport);
         self.send(to, key.link, io);
     }
 
     /// A stream has ended. Others may use its share.
-    pub(super) fn take_back(&mut self, key: StreamKey, window: &Window, io: &mut Io<'_>) {
+    pub(crate) fn take_back(&mut self, key: StreamKey, window: &Window, io: &mut Io<'_>) {
         let Some(share) = self.shares.get_mut(&key.link) else { return };
         let (wide, is_granted) = window.share();
         share.due.remove(&key);
         share.wide -= wide;
         self.wide -= wide;
         share.granted -= u64::from(is_granted);
-        io.links.widen_sender(key.link, share.granted);
-        io.uses.widen(io.now, key.link, share.wide, io.links);
+        io.transport.flow_control(key.link).scale_send_window(share.granted);
+        io.uses.widen(io.now, key.link, share.wide, io.transport);
     }
 
     /// Sends due grants over a link, as far as flow control allows. A peer may refuse grants.
-    pub(super) fn send(&mut self, to: MemberId, link: LinkKey, io: &mut Io<'_>) {
+    pub(crate) fn send(&mut self, to: MemberId, link: LinkKey, io: &mut Io<'_>) {
         let Some(share) = self.shares.get_mut(&link) else { return };
         loop {
             if share.grant.is_empty() {
@@ -151,10 +153,10 @@ impl Credit {
                 share.grant = encode(key.number(), granted);
             }
             if share.own.is_none() {
-                share.own = io.streams.open(to, stream_type::CREDIT, Owner::Credit(to), io.links);
+                share.own = io.open_stream(to, stream_type::CREDIT, Owner::Credit(to));
             }
             let Some(own) = share.own else { return };
-            match io.streams.write(own, &share.grant, io.links) {
+            match io.transport.stream(own).write(&share.grant) {
                 Ok(0) => return,
                 Ok(written) => drop(share.grant.drain(..written)),
                 Err(_) => return share.due.clear(),
@@ -163,7 +165,7 @@ impl Credit {
     }
 
     /// Accepts the peer's stream of grants. There can be only one.
-    pub(super) fn accept(&mut self, key: StreamKey, from: MemberId) -> Option<Owner> {
+    pub(crate) fn accept(&mut self, key: StreamKey, from: MemberId) -> Option<Owner> {
         let share = self.shares.entry(key.link).or_default();
         if share.theirs.is_some() {
             return None;
@@ -173,7 +175,7 @@ impl Credit {
     }
 
     /// Reads grants of the peer. Returns the number of bytes, and for each stream how many bytes it may carry.
-    pub(super) fn read(
+    pub(crate) fn read(
         &mut self,
         key: StreamKey,
         budget: usize,
@@ -184,12 +186,12 @@ impl Credit {
         if share.theirs != Some(key) {
             return none;
         }
-        let read = match io.links.read(key, budget, &mut share.arriving) {
+        let read = match io.transport.stream(key).read(budget, &mut share.arriving) {
             Read::Bytes(read) => read,
             Read::Blocked => return none,
             Read::Finished | Read::Reset(_) => {
                 io.streams.remove(key);
-                io.links.abandon(key, Reset::Dropped);
+                io.transport.stream(key).abandon(Reset::Dropped);
                 return none;
             }
         };
@@ -206,7 +208,7 @@ impl Credit {
     }
 
     /// The peer has granted `limit` bytes of a stream in total. Returns whether that is more than before.
-    pub(super) fn extend(&mut self, link: LinkKey, window: &mut Window, limit: u64, io: &mut Io<'_>) -> bool {
+    pub(crate) fn extend(&mut self, link: LinkKey, window: &mut Window, limit: u64, io: &mut Io<'_>) -> bool {
         if limit <= window.limit {
             return false;
         }
@@ -214,7 +216,7 @@ impl Credit {
         window.limit = limit;
         if is_first && let Some(share) = self.shares.get_mut(&link) {
             share.granted += 1;
-            io.links.widen_sender(link, share.granted);
+            io.transport.flow_control(link).scale_send_window(share.granted);
         }
         true
     }

@@ -1,16 +1,15 @@
 //! Requests of other members.
 
-use super::{
-    api::{Failure, RequestToken},
-    directory::Directory,
-    ledger::Ledger,
-    stream_type::{REPLY_BODY, REPLY_FAILURE, REPLY_TOO_LARGE},
-    streams::{Io, Owner, Purpose, StreamTable},
-};
+use super::{Purpose, ledger::Ledger};
 use crate::{
     limits::*,
     proto::{
-        api::NodeEvent,
+        app::{
+            api::{Failure, RequestToken},
+            event::NodeEvent,
+            io::{Io, Owner, StreamTable},
+            stream_type::{REPLY_BODY, REPLY_FAILURE, REPLY_TOO_LARGE},
+        },
         transport::{Read, Reset, StreamKey},
     },
 };
@@ -49,7 +48,7 @@ struct PeerUsage {
 
 /// All requests of other members.
 #[derive(Debug, Default)]
-pub(super) struct IncomingRequests {
+pub(crate) struct IncomingRequests {
     next: u64,
     requests: BTreeMap<RequestToken, IncomingRequest>,
     usage: BTreeMap<MemberId, PeerUsage>,
@@ -69,12 +68,12 @@ impl IncomingRequests {
     }
 
     #[cfg(test)]
-    pub(super) fn streams(&self) -> Vec<StreamKey> {
+    pub(crate) fn streams(&self) -> Vec<StreamKey> {
         self.requests.values().map(|request| request.stream).collect()
     }
 
     #[cfg(test)]
-    pub(super) fn usage(&self) -> impl Iterator<Item = &MemberId> {
+    pub(crate) fn usage(&self) -> impl Iterator<Item = &MemberId> {
         self.usage.keys()
     }
 
@@ -124,21 +123,18 @@ impl IncomingRequests {
         }
         Some(request)
     }
-}
 
-impl IncomingRequests {
     /// Accepts the stream of a request; `None` refuses it.
-    pub(super) fn accept(
+    pub(crate) fn accept(
         &mut self,
         stream: StreamKey,
         from: MemberId,
         purpose: Purpose,
         io: &mut Io<'_>,
-        view: &impl Directory,
     ) -> Option<Owner> {
         let open = self.usage.get(&from).map_or(0, |usage| usage.requests);
-        if open >= REQUESTS_FROM_PEER || !view.admits(&from) {
-            io.links.counters.requests_refused += 1;
+        if open >= REQUESTS_FROM_PEER || !io.view.admits(&from) {
+            io.counters.requests_refused += 1;
             return None;
         }
         let token = RequestToken(self.next);
@@ -157,13 +153,12 @@ impl IncomingRequests {
     }
 
     /// Reads the body of a request. Returns the number of bytes.
-    pub(super) fn read(
+    pub(crate) fn read(
         &mut self,
         token: RequestToken,
         stream: StreamKey,
         budget: usize,
         io: &mut Io<'_>,
-        view: &impl Directory,
     ) -> usize {
         let Some(from) = self.requests.get(&token).map(|request| request.from) else { return 0 };
         self.make_room(&from, |incoming| (incoming.bytes, &incoming.arriving), budget, io);
@@ -172,16 +167,18 @@ impl IncomingRequests {
         let Some(request) = self.requests.get_mut(&token) else { return 0 };
         let max = request.purpose.max();
         let State::Arriving(body) = &mut request.state else { return 0 };
-        match io.links.read(stream, budget.min(room + 1), body) {
+        match io.transport.stream(stream).read(budget.min(room + 1), body) {
             Read::Bytes(read) if body.len() <= max && read <= room => {
+                io.counters.request_bytes_in += read as u64;
                 self.charge(token, read);
                 return read;
             }
-            Read::Finished if view.admits(&from) => {
+            Read::Finished if io.view.admits(&from) => {
                 let body = Bytes::from(std::mem::take(body));
                 request.state = State::Handled;
                 let purpose = request.purpose;
                 self.arrived(token);
+                tracing::trace!(?token, %from, ?purpose, len = body.len(), "received request");
                 match purpose {
                     Purpose::Request => io.events.push_back(NodeEvent::Request { token, from, body }),
                     Purpose::Gossip => {
@@ -192,7 +189,7 @@ impl IncomingRequests {
                         return 0;
                     }
                 }
-                io.links.counters.requests_in += 1;
+                io.counters.requests_in += 1;
             }
             Read::Bytes(_) | Read::Finished => self.refuse(token, io),
             Read::Reset(_) => self.abandon(token, Reset::Dropped, io),
@@ -202,7 +199,7 @@ impl IncomingRequests {
     }
 
     /// Sends the answer to a request. Does nothing if the requester is gone, or has an answer already.
-    pub(super) fn respond(&mut self, token: RequestToken, answer: Result<Bytes, Failure>, io: &mut Io<'_>) {
+    pub(crate) fn respond(&mut self, token: RequestToken, answer: Result<Bytes, Failure>, io: &mut Io<'_>) {
         let Some(request) = self.requests.get(&token) else { return };
         if !matches!(request.state, State::Handled) {
             return;
@@ -215,7 +212,7 @@ impl IncomingRequests {
         }
         if let Some(request) = self.requests.get_mut(&token) {
             request.state = State::Answered { rest, written: 0 };
-            io.streams.begin(request.stream, first);
+            io.transport.stream(request.stream).set_header(first);
         }
         self.flush(token, io);
     }
@@ -240,51 +237,55 @@ impl IncomingRequests {
     }
 
     /// Bytes of requests that arrive or are being handled.
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     #[cfg(test)]
-    pub(super) fn answer_bytes(&self) -> usize {
+    pub(crate) fn answer_bytes(&self) -> usize {
         self.answers.total()
     }
 
     /// Writes as much of an answer as flow control allows. Forgets the request if the requester has stopped
     /// reading.
-    pub(super) fn flush(&mut self, token: RequestToken, io: &mut Io<'_>) {
+    pub(crate) fn flush(&mut self, token: RequestToken, io: &mut Io<'_>) {
         let Some(request) = self.requests.get_mut(&token) else { return };
         let stream = request.stream;
         let State::Answered { rest, written } = &mut request.state else {
             // Nothing to write yet; this finds out whether the requester has cancelled.
-            if io.links.write(stream, &[]).is_err() {
+            if io.transport.stream(stream).write(&[]).is_err() {
                 self.abandon(token, Reset::Dropped, io);
             }
             return;
         };
-        match io.streams.write_part(stream, rest, *written..rest.len(), io.links) {
-            Ok(more) => *written += more,
+        match io.transport.stream(stream).write_part(rest, *written..rest.len()) {
+            Ok(more) => {
+                *written += more;
+                io.counters.request_bytes_out += more as u64;
+            }
             Err(_) => return self.abandon(token, Reset::Dropped, io),
         }
-        if *written == rest.len() && io.streams.is_typed(stream) {
-            io.links.finish(stream);
+        if *written == rest.len() && io.transport.stream(stream).is_header_sent() {
+            io.transport.stream(stream).finish();
             self.forget(token, io.streams);
         }
     }
 
     fn refuse(&mut self, token: RequestToken, io: &mut Io<'_>) {
-        io.links.counters.requests_refused += 1;
+        tracing::debug!(?token, "refusing request: quota exceeded or requester not live");
+        io.counters.requests_refused += 1;
         self.abandon(token, Reset::Refused, io);
     }
 
     fn abandon(&mut self, token: RequestToken, why: Reset, io: &mut Io<'_>) {
         if let Some(request) = self.requests.get(&token) {
-            io.links.abandon(request.stream, why);
+            io.transport.stream(request.stream).abandon(why);
         }
         self.forget(token, io.streams);
     }
 
     /// Forgets a request, however it ended.
-    pub(super) fn forget(&mut self, token: RequestToken, streams: &mut StreamTable) {
+    pub(crate) fn forget(&mut self, token: RequestToken, streams: &mut StreamTable) {
         if let Some(request) = self.remove(token) {
             streams.remove(request.stream);
         }
@@ -292,7 +293,7 @@ impl IncomingRequests {
 }
 
 /// Encodes an answer: its first byte, and the rest.
-pub(super) fn encode(answer: Result<Bytes, Failure>) -> (u8, Bytes) {
+pub(crate) fn encode(answer: Result<Bytes, Failure>) -> (u8, Bytes) {
     match answer {
         Ok(body) if body.len() > REQUEST_MAX => (REPLY_TOO_LARGE, Bytes::new()),
         Ok(body) => (REPLY_BODY, body),

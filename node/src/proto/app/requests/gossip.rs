@@ -1,16 +1,17 @@
 //! The application's gossip: its content goes to two neighbours at a time, and their answers come back.
 //!
-//! Each exchange is a request with a type of its own ([`stream_type::GOSSIP`](crate::tags::GOSSIP)) and counts
+//! Each exchange is a request with a type of its own and counts
 //! towards the quotas of requests. If no answer arrives within a period, it is forgotten.
 
-use crate::limits::GOSSIP_MAX;
+use super::outgoing::OutgoingRequests;
+use crate::{limits::GOSSIP_MAX, proto::app::io::Io};
 use bytes::Bytes;
 use ifrit_core::{params::NetworkParams, time::Mono};
 use std::time::Duration;
 
 /// The content, and the current ring.
 #[derive(Debug)]
-pub(super) struct Gossip {
+pub(crate) struct Gossip {
     content: Option<Bytes>,
     /// Δ, the time in which a change of a member's note reaches the others too. A shorter period would cost
     /// more than the membership itself; a longer one would slow down applications that rely on gossip.
@@ -21,23 +22,14 @@ pub(super) struct Gossip {
     rings: u8,
 }
 
-/// The content for the neighbours on one ring.
-#[derive(Debug)]
-pub(super) struct Round {
-    pub(super) content: Bytes,
-    pub(super) ring: u8,
-    /// How long to wait for an answer.
-    pub(super) timeout: Duration,
-}
-
 impl Gossip {
-    pub(super) fn new(network: &NetworkParams) -> Self {
+    pub(crate) fn new(network: &NetworkParams) -> Self {
         let period = network.delta();
         Self { content: None, period, due: Mono::default(), ring: 0, rings: network.rings }
     }
 
     /// Sets the content; `None` ends the gossip. Returns false if it is too large.
-    pub(super) fn set(&mut self, content: Option<Bytes>) -> bool {
+    pub(crate) fn set(&mut self, content: Option<Bytes>) -> bool {
         let fits = content.as_ref().is_none_or(|content| content.len() <= GOSSIP_MAX);
         if fits {
             self.content = content;
@@ -45,18 +37,23 @@ impl Gossip {
         fits
     }
 
-    pub(super) fn deadline(&self) -> Option<Mono> {
+    pub(crate) fn deadline(&self) -> Option<Mono> {
         self.content.as_ref().map(|_| self.due)
     }
 
-    /// The next round, if it is due. The rings take turns.
-    pub(super) fn next_round(&mut self, now: Mono) -> Option<Round> {
-        if self.due > now {
-            return None;
+    /// Sends the content to the nearest live members on both sides of the next ring, if a round is due. Neighbours
+    /// without a link are skipped.
+    pub(crate) fn wake(&mut self, outgoing: &mut OutgoingRequests, io: &mut Io<'_>) {
+        let Some(content) = &self.content else { return };
+        if self.due > io.now.mono {
+            return;
         }
-        let (content, ring) = (self.content.clone()?, self.ring);
-        self.due = now + self.period;
-        self.ring = (ring + 1) % self.rings;
-        Some(Round { content, ring, timeout: self.period })
+        for neighbour in io.view.beside(self.ring) {
+            if io.transport.is_up(&neighbour) {
+                outgoing.gossip(neighbour, content.clone(), self.period, io);
+            }
+        }
+        self.due = io.now.mono + self.period;
+        self.ring = (self.ring + 1) % self.rings;
     }
 }

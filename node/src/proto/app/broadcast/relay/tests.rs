@@ -1,7 +1,7 @@
 //! Broadcasts between a few members in virtual time, over real links.
 
 use super::*;
-use crate::proto::transport::tests::world::{RTT, World, id};
+use crate::proto::transport::tests::world::{End, RTT, World, id};
 use ifrit_core::broadcast::RunId;
 
 /// Members in a circle, each linked to the next one.
@@ -17,16 +17,21 @@ fn circle(members: u8) -> World {
     world
 }
 
+/// Opens a relay stream to member 1 that the relay of this member does not know of.
+fn open_relay(end: &mut End) -> Option<StreamKey> {
+    let key = end.transport.open_stream(&id(1), stream_type::RELAY)?;
+    end.app.streams.insert(key, Owner::Relay(id(1)));
+    Some(key)
+}
+
 fn say(world: &mut World, n: u8, bytes: &[u8]) -> u64 {
-    let now = world.at();
-    let end = world.end(n);
-    end.app.broadcast(now, 7, bytes, &mut end.links, &end.view).expect("room")
+    world.session(n).broadcast(bytes).expect("room")
 }
 
 /// Numbers and bodies of the broadcasts that `n` has received from an author.
 fn heard(world: &mut World, n: u8, of: u8) -> Vec<(u64, Vec<u8>)> {
     let broadcast = |event: &NodeEvent| match event {
-        NodeEvent::Broadcast { author, sequence, body, .. } if *author == id(of) => {
+        NodeEvent::Broadcast(Broadcast::Message { author, sequence, body, .. }) if *author == id(of) => {
             Some((*sequence, body.to_vec()))
         }
         _ => None,
@@ -67,7 +72,7 @@ fn the_largest_and_the_empty_arrive_and_larger_ones_are_refused() {
     assert_eq!(heard(&mut world, 3, 1)[1].1, vec![7; BROADCAST_MAX]);
     let now = world.at();
     let end = world.end(1);
-    let refused = end.app.broadcast(now, 7, &vec![7; BROADCAST_MAX + 1], &mut end.links, &end.view);
+    let refused = end.session(now).broadcast(&vec![7; BROADCAST_MAX + 1]);
     assert_eq!(refused, Err(BroadcastError::TooLarge { limit: BROADCAST_MAX }));
 }
 
@@ -81,7 +86,7 @@ fn broadcasts_survive_loss_and_links_that_break() {
         if n % 20 == 10 {
             // A link breaks meanwhile, and is opened again.
             let now = world.at();
-            world.end(2).links.close(now, id(3), ifrit_core::action::DisconnectReason::Idle);
+            world.end(2).transport.close(now, id(3), ifrit_core::action::DisconnectReason::Idle);
             world.settle();
             world.dial(2, 3);
         }
@@ -110,12 +115,11 @@ fn who_says_no_frames_is_hung_up_and_others_go_on() {
     // Neighbour 2 of member 1 sends invalid frames on a stream of the right type.
     let end = world.end(2);
     let key = end.app.parts.relay.neighbours[&id(1)].own.stream;
-    let key =
-        key.or_else(|| end.app.streams.open(id(1), stream_type::RELAY, Owner::Relay(id(1)), &mut end.links));
+    let key = key.or_else(|| open_relay(end));
     let junk = [&[2][..], &[0xff; 300]].concat();
-    end.app.streams.write(key.expect("a stream"), &junk, &mut end.links).expect("written");
+    end.transport.stream(key.expect("a stream")).write(&junk).expect("written");
     world.settle();
-    world.until(|world| world.end(1).links.counters.broadcast_garbage == 1);
+    world.until(|world| world.end(1).app.counters().broadcast_garbage == 1);
     assert!(world.linked(1, 2), "the link lives");
     say(&mut world, 1, &1u64.to_be_bytes());
     until_all_have(&mut world, 1, 2);
@@ -129,7 +133,7 @@ fn who_is_no_ring_neighbour_is_turned_away_and_tries_again() {
     world.until(|world| world.linked(1, 2));
     say(&mut world, 1, &0u64.to_be_bytes());
     world.run(Duration::from_secs(10));
-    assert!(world.end(2).links.counters.streams_refused > 0);
+    assert!(world.end(2).app.counters().streams_refused > 0);
     assert_eq!(heard(&mut world, 2, 1), []);
     world.end(2).view.near.push(1);
     until_all_have(&mut world, 1, 1);
@@ -143,7 +147,7 @@ fn two_that_hang_up_one_after_the_other_find_each_other_again() {
     for n in [1, 2] {
         let now = world.at();
         let end = world.end(n);
-        end.app.run(now, &mut end.links, |parts, io| parts.relay.hang_up(id(3 - n), io, &end.view));
+        end.session(now).with(|parts, io| parts.relay.hang_up(id(3 - n), io));
         world.run(delta / 2);
     }
     for n in [1, 2] {
@@ -164,21 +168,21 @@ fn who_opens_streams_and_drops_them_is_told_everything_twice_per_delta_at_most()
     let mut opened = 0;
     while world.now.since(before) < delta {
         let end = world.end(2);
-        let key = end.app.streams.open(id(1), stream_type::RELAY, Owner::Relay(id(1)), &mut end.links);
+        let key = open_relay(end);
         if let Some(key) = key {
             opened += 1;
             // The stream may have been refused already.
-            end.app.streams.write(key, &RelayFrame::Again.encode(), &mut end.links).ok();
+            end.transport.stream(key).write(&RelayFrame::Again.encode()).ok();
             world.settle();
             world.run(RTT);
             let end = world.end(2);
             end.app.streams.remove(key);
-            end.links.abandon(key, Reset::Dropped);
+            end.transport.stream(key).abandon(Reset::Dropped);
         }
         world.settle();
         world.run(RTT);
     }
-    let refused = world.end(1).links.counters.streams_refused;
+    let refused = world.end(1).app.counters().streams_refused;
     assert!(opened > 10 && opened - refused <= 3, "{refused} of {opened} are refused");
 }
 
@@ -212,20 +216,20 @@ fn who_opens_stream_after_stream_beside_the_first_is_told_everything_twice_per_d
     let (mut opened, mut open) = (0, Vec::new());
     world.end(2).app.parts.relay.delta = Duration::ZERO;
     while world.now.since(before) < delta {
-        let links = &mut world.end(2).links;
-        if let Some(key) = links.open(id(1)) {
+        let links = &mut world.end(2).transport;
+        if let Some(key) = links.open_raw(id(1)) {
             opened += 1;
             open.push(key);
             let hello = [&[stream_type::RELAY][..], &RelayFrame::Again.encode()].concat();
-            assert_eq!(links.write(key, &hello), Ok(hello.len()));
+            assert_eq!(links.stream(key).write(&hello), Ok(hello.len()));
         }
         // Each stream that member 1 ends returns credit.
-        let ended = open.extract_if(.., |key| links.stopped(*key).is_some());
-        ended.collect::<Vec<_>>().into_iter().for_each(|key| links.abandon(key, Reset::Dropped));
+        let ended = open.extract_if(.., |key| links.stream(*key).stopped().is_some());
+        ended.collect::<Vec<_>>().into_iter().for_each(|key| links.stream(key).abandon(Reset::Dropped));
         world.settle();
         world.run(RTT);
     }
-    let refused = world.end(1).links.counters.streams_refused;
+    let refused = world.end(1).app.counters().streams_refused;
     // The first one is accepted, and the first one in addition to it.
     assert!(opened > 10 && opened - refused <= 4, "{refused} of {opened} are refused");
 }
@@ -236,11 +240,6 @@ fn credit_for_more_streams_is_no_reason_to_look_at_all_neighbours() {
     let now = world.at();
     let end = world.end(1);
     end.app.parts.relay.look_at = Mono::NEVER;
-    end.app.on_link(
-        now,
-        &crate::proto::transport::LinkEvent::Available { member: id(2) },
-        &mut end.links,
-        &end.view,
-    );
+    end.session(now).on_link_event(&crate::proto::transport::LinkEvent::Available { member: id(2) });
     assert_eq!(end.app.parts.relay.look_at, Mono::NEVER);
 }

@@ -2,10 +2,22 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Totals since the start, except where it says "now".
+/// Counters of a [`Node`](crate::Node), since its start. They serialize as one flat object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Counters {
+    /// Datagrams, links, frames and pings.
+    #[serde(flatten)]
+    pub transport: TransportCounters,
+    /// Requests, streams and broadcasts.
+    #[serde(flatten)]
+    pub app: AppCounters,
+}
+
+/// Counters of the QUIC transport. All are totals, except [`links`](Self::links).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TransportCounters {
     /// UDP datagrams received.
     pub datagrams_in: u64,
     /// Their payload bytes.
@@ -53,6 +65,12 @@ pub struct Counters {
     pub pings_unsent: u64,
     /// Pings and pongs dropped on arrival because too many were waiting.
     pub pings_dropped: u64,
+}
+
+/// Counters of application traffic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AppCounters {
     /// Streams of peers that were refused: unknown type, sender not live, or too many.
     pub streams_refused: u64,
     /// Message streams opened to others.

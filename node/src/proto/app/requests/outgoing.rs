@@ -1,17 +1,17 @@
-//! Requests of this member.
+//! Outgoing requests.
 
-use super::{
-    addresses::{AddressError, LinkUse, Waiter},
-    api::{Failure, RequestError, RequestId},
-    directory::Directory,
-    ledger::Ledger,
-    stream_type::{REPLY_BODY, REPLY_FAILURE, REPLY_TOO_LARGE},
-    streams::{Io, Owner, Purpose},
-};
+use super::{Purpose, ledger::Ledger};
 use crate::{
     limits::*,
     proto::{
-        api::NodeEvent,
+        app::{
+            Session,
+            api::{Failure, RequestError, RequestId, RequestToken},
+            dials::{AddressError, LinkUse, Waiter},
+            event::NodeEvent,
+            io::{Io, Owner},
+            stream_type::{REPLY_BODY, REPLY_FAILURE, REPLY_TOO_LARGE},
+        },
         transport::{Read, Reset, StreamKey},
     },
 };
@@ -26,16 +26,84 @@ use std::{
 
 /// The recipient of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Recipient {
+pub enum Target {
+    /// The application of this member.
     Member(MemberId),
-    /// Whichever member is at this address.
+    /// The application of whichever member is at this address. [`NodeEvent::Reply`] identifies that member.
     Addr(SocketAddr),
+    /// The node of this member, which echoes the body without involving its application. Use it as a ping.
+    Echo(MemberId),
+}
+
+impl Target {
+    /// Returns the recipient's id, if it is known.
+    pub fn member(self) -> Option<MemberId> {
+        match self {
+            Self::Member(member) | Self::Echo(member) => Some(member),
+            Self::Addr(_) => None,
+        }
+    }
+}
+
+impl From<MemberId> for Target {
+    fn from(member: MemberId) -> Self {
+        Self::Member(member)
+    }
+}
+
+impl From<SocketAddr> for Target {
+    fn from(addr: SocketAddr) -> Self {
+        Self::Addr(addr)
+    }
+}
+
+/// Sends, cancels and responds to requests. Created by [`Node::requests`](crate::Node::requests).
+#[derive(Debug)]
+pub struct Requests<'a>(pub(crate) Session<'a>);
+
+impl Requests<'_> {
+    /// Sends a request, and dials the recipient if there is no link to it. Exactly one [`NodeEvent::Reply`] follows,
+    /// within `timeout`.
+    ///
+    /// `body` is limited to [`REQUEST_MAX`] bytes, or to [`ECHO_MAX`] for [`Target::Echo`].
+    pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
+        let Session { parts, io } = &mut self.0;
+        let to = match to.into() {
+            Target::Addr(addr) => io.transport.member_at(addr).map_or(Target::Addr(addr), Target::Member),
+            to => to,
+        };
+        let purpose = if matches!(to, Target::Echo(_)) { Purpose::Echo } else { Purpose::Request };
+        let id = parts.outgoing.next_id();
+        tracing::trace!(?id, ?to, len = body.len(), "sending request");
+        let queued = if parts.is_closed {
+            Err(RequestError::Cancelled)
+        } else {
+            parts.outgoing.enqueue(id, to, purpose, body, timeout, io)
+        };
+        if let Err(error) = queued {
+            io.events.push_back(NodeEvent::Reply { id, from: to.member(), result: Err(error) });
+        }
+        // Calls `OutgoingRequests::open` as soon as there is a link with stream credit.
+        self.0.open_ready();
+        id
+    }
+
+    /// Cancels a request. Its [`NodeEvent::Reply`] follows, unless it has already ended.
+    pub fn cancel(&mut self, id: RequestId) {
+        self.0.parts.outgoing.end(id, Err(RequestError::Cancelled), &mut self.0.io);
+        self.0.open_ready();
+    }
+
+    /// Responds to a request or to gossip. Does nothing if the requester is gone or already has a response.
+    pub fn respond(&mut self, token: RequestToken, response: Result<Bytes, Failure>) {
+        self.0.parts.incoming.respond(token, response, &mut self.0.io);
+    }
 }
 
 /// A request that has not ended.
 #[derive(Debug)]
 struct OutgoingRequest {
-    to: Recipient,
+    to: Target,
     deadline: Mono,
     body: Bytes,
     written: usize,
@@ -67,7 +135,7 @@ impl OutgoingRequest {
 
 /// All requests of this member.
 #[derive(Debug)]
-pub(super) struct OutgoingRequests {
+pub(crate) struct OutgoingRequests {
     most: usize,
     next: u64,
     requests: BTreeMap<RequestId, OutgoingRequest>,
@@ -80,7 +148,7 @@ pub(super) struct OutgoingRequests {
 
 impl OutgoingRequests {
     /// Allows at most `most` at a time.
-    pub(super) fn new(most: usize) -> Self {
+    pub(crate) fn new(most: usize) -> Self {
         Self {
             most,
             next: 0,
@@ -91,115 +159,43 @@ impl OutgoingRequests {
         }
     }
 
-    pub(super) fn deadline(&self) -> Option<Mono> {
+    pub(crate) fn deadline(&self) -> Option<Mono> {
         Some(self.deadlines.first()?.0)
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.requests.len()
     }
 
-    /// Checks whether there is room for a request.
-    fn admit(&self, body: &[u8]) -> Result<(), RequestError> {
-        if body.len() > REQUEST_MAX {
-            return Err(RequestError::too_large());
+    /// Admits a request and queues it until its recipient has a link with stream credit.
+    fn enqueue(
+        &mut self,
+        id: RequestId,
+        to: Target,
+        purpose: Purpose,
+        body: Bytes,
+        timeout: Duration,
+        io: &mut Io<'_>,
+    ) -> Result<(), RequestError> {
+        if body.len() > purpose.max() {
+            return Err(RequestError::TooLarge { limit: purpose.max() });
         }
         if self.requests.len() >= self.most || self.bytes + body.len() > REQUEST_BYTES_TOTAL {
             return Err(RequestError::Busy);
         }
-        Ok(())
-    }
-
-    /// Sends a question to `to`. Exactly one `Reply` follows.
-    pub(super) fn ask(
-        &mut self,
-        to: MemberId,
-        purpose: Purpose,
-        body: Bytes,
-        timeout: Duration,
-        io: &mut Io<'_>,
-        view: &impl Directory,
-    ) -> RequestId {
-        let id = self.next_id();
-        let addrs = self.admit(&body).and_then(|()| {
-            io.addresses.admit(io.now, to, io.links, view).map_err(|why| match why {
-                AddressError::Unknown => RequestError::UnknownMember,
-                AddressError::Unreachable => RequestError::Unreachable,
-            })
-        });
-        match addrs {
-            Ok(addrs) => {
-                self.add(id, Recipient::Member(to), purpose, body, timeout, io);
-                io.addresses.wait_for_stream(io.now, to, Waiter::Request(id), addrs, io.links);
+        match to {
+            Target::Member(member) | Target::Echo(member) => {
+                let addrs =
+                    io.addresses.admit(io.now, member, io.transport, io.view).map_err(
+                        |error| match error {
+                            AddressError::Unknown => RequestError::UnknownMember,
+                            AddressError::Unreachable => RequestError::Unreachable,
+                        },
+                    )?;
+                io.addresses.wait_for_stream(io.now, member, Waiter::Request(id), addrs, io.transport);
             }
-            Err(error) => io.events.push_back(NodeEvent::Reply { id, from: Some(to), result: Err(error) }),
+            Target::Addr(addr) => io.addresses.wait_for_owner(io.now, addr, id, io.transport),
         }
-        id
-    }
-
-    /// Sends gossip to `to`, which has a link, and waits up to `timeout` for the answer.
-    pub(super) fn gossip(
-        &mut self,
-        to: MemberId,
-        content: Bytes,
-        timeout: Duration,
-        io: &mut Io<'_>,
-        view: &impl Directory,
-    ) {
-        if self.admit(&content).is_ok() && io.addresses.admit(io.now, to, io.links, view) == Ok(None) {
-            let id = self.next_id();
-            self.add(id, Recipient::Member(to), Purpose::Gossip, content, timeout, io);
-            io.addresses.wait_for_stream(io.now, to, Waiter::Request(id), None, io.links);
-        }
-    }
-
-    /// Sends a request to the member at `addr`, whichever it is. Exactly one `Reply` follows.
-    pub(super) fn ask_addr(
-        &mut self,
-        addr: SocketAddr,
-        body: Bytes,
-        timeout: Duration,
-        io: &mut Io<'_>,
-    ) -> RequestId {
-        let id = self.next_id();
-        match (self.admit(&body), io.links.member_at(addr)) {
-            (Ok(()), Some(to)) => {
-                self.add(id, Recipient::Member(to), Purpose::Request, body, timeout, io);
-                io.addresses.wait_for_stream(io.now, to, Waiter::Request(id), None, io.links);
-            }
-            (Ok(()), None) => {
-                self.add(id, Recipient::Addr(addr), Purpose::Request, body, timeout, io);
-                io.addresses.wait_for_owner(io.now, addr, id, io.links);
-            }
-            (Err(error), from) => {
-                io.events.push_back(NodeEvent::Reply { id, from, result: Err(error) });
-            }
-        }
-        id
-    }
-
-    /// The member at the request's address is known now, and has a link. It may be this one.
-    pub(super) fn set_owner(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) {
-        if let Some(request) = self.requests.get_mut(&id) {
-            request.to = Recipient::Member(to);
-        }
-        io.addresses.wait_for_stream(io.now, to, Waiter::Request(id), None, io.links);
-    }
-
-    fn next_id(&mut self) -> RequestId {
-        self.next += 1;
-        RequestId(self.next - 1)
-    }
-
-    fn add(
-        &mut self,
-        id: RequestId,
-        to: Recipient,
-        purpose: Purpose,
-        body: Bytes,
-        timeout: Duration,
-        io: &Io<'_>,
-    ) {
         let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
         self.bytes += body.len();
         self.deadlines.insert((deadline, id));
@@ -217,58 +213,85 @@ impl OutgoingRequests {
             held_back: false,
         };
         self.requests.insert(id, request);
+        Ok(())
+    }
+
+    /// Sends gossip to a neighbour with a link, and waits up to `timeout` for the response.
+    pub(crate) fn gossip(&mut self, to: MemberId, content: Bytes, timeout: Duration, io: &mut Io<'_>) {
+        let id = self.next_id();
+        if let Err(error) = self.enqueue(id, Target::Member(to), Purpose::Gossip, content, timeout, io) {
+            tracing::debug!(%to, %error, "skipping gossip");
+        }
+    }
+
+    /// The member at the request's address is known now, and has a link. It may be this one.
+    pub(crate) fn set_owner(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) {
+        if let Some(request) = self.requests.get_mut(&id) {
+            request.to = Target::Member(to);
+        }
+        io.addresses.wait_for_stream(io.now, to, Waiter::Request(id), None, io.transport);
+    }
+
+    fn next_id(&mut self) -> RequestId {
+        self.next += 1;
+        RequestId(self.next - 1)
     }
 
     /// Opens a stream for a request. Returns whether that was possible.
-    pub(super) fn open(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) -> bool {
+    pub(crate) fn open(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) -> bool {
         let purpose = self.requests.get(&id).map_or(Purpose::Request, |request| request.purpose);
-        let Some(stream) = io.streams.open(to, purpose.tag(), Owner::Out(id), io.links) else { return false };
+        let Some(stream) = io.open_stream(to, purpose.stream_type(), Owner::Out(id)) else { return false };
         io.addresses.forget(&to, Waiter::Request(id));
-        io.uses.begin(io.now, stream.link, LinkUse::Request, io.links);
+        io.uses.begin(io.now, stream.link, LinkUse::Request, io.transport);
         if let Some(request) = self.requests.get_mut(&id) {
             request.stream = Some(stream);
         }
-        io.links.counters.requests_out += u64::from(purpose != Purpose::Echo);
+        io.counters.requests_out += u64::from(purpose != Purpose::Echo);
         self.write(id, io);
         true
     }
 
     /// Writes as much of a request as flow control allows.
-    pub(super) fn write(&mut self, id: RequestId, io: &mut Io<'_>) {
+    pub(crate) fn write(&mut self, id: RequestId, io: &mut Io<'_>) {
         let Some(request) = self.requests.get_mut(&id) else { return };
         let Some(stream) = request.stream else { return };
         if request.finished {
             // Only the answer is left. If the peer refuses the stream, reading shows that.
-            return io.streams.queue(stream);
+            return io.streams.mark_readable(stream);
         }
-        match io.streams.write_part(stream, &request.body, request.rest(), io.links) {
-            Ok(written) => request.written += written,
+        match io.transport.stream(stream).write_part(&request.body, request.rest()) {
+            Ok(written) => {
+                request.written += written;
+                io.counters.request_bytes_out += written as u64;
+            }
             Err(_) => return self.end(id, Err(RequestError::Refused), io),
         }
-        request.finished = request.written == request.body.len() && io.streams.is_typed(stream);
+        request.finished =
+            request.written == request.body.len() && io.transport.stream(stream).is_header_sent();
         if request.finished {
-            io.links.finish(stream);
+            io.transport.stream(stream).finish();
         }
     }
 
     #[cfg(test)]
-    pub(super) fn answer_bytes(&self) -> usize {
+    pub(crate) fn answer_bytes(&self) -> usize {
         self.requests.values().map(|request| request.answer.len()).sum()
     }
 
     /// Leaves out the last byte of a request.
     #[cfg(test)]
-    pub(super) fn hold_back(&mut self, id: RequestId) {
+    pub(crate) fn hold_back(&mut self, id: RequestId) {
         if let Some(request) = self.requests.get_mut(&id) {
             request.held_back = true;
         }
     }
 
     /// Reads the answer.
-    pub(super) fn read(&mut self, id: RequestId, stream: StreamKey, budget: usize, io: &mut Io<'_>) -> usize {
+    pub(crate) fn read(&mut self, id: RequestId, stream: StreamKey, budget: usize, io: &mut Io<'_>) -> usize {
         let Some(request) = self.requests.get_mut(&id) else { return 0 };
-        match io.links.read(stream, budget, &mut request.answer) {
+        match io.transport.stream(stream).read(budget, &mut request.answer) {
             Read::Bytes(read) if request.answer.len() <= request.answer_max() => {
+                io.counters.request_bytes_in += read as u64;
                 self.charge_answer(id, io);
                 return read;
             }
@@ -290,7 +313,7 @@ impl OutgoingRequests {
     fn charge_answer(&mut self, id: RequestId, io: &mut Io<'_>) {
         let Some(request) = self.requests.get_mut(&id) else { return };
         // The request has a stream, so its peer is known.
-        let Recipient::Member(from) = request.to else { return };
+        let Some(from) = request.to.member() else { return };
         let before = std::mem::replace(&mut request.charged, request.answer.len());
         self.answers.set(from, id, before, request.charged);
         if self.answers.of(&from) > ANSWERS_FROM_PEER {
@@ -303,28 +326,26 @@ impl OutgoingRequests {
     }
 
     /// Ends the requests whose time is up.
-    pub(super) fn wake(&mut self, io: &mut Io<'_>) {
+    pub(crate) fn wake(&mut self, io: &mut Io<'_>) {
         while let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= io.now.mono) {
             self.end(id, Err(RequestError::Timeout), io);
         }
     }
 
     /// Ends all requests of this member.
-    pub(super) fn end_all(&mut self, io: &mut Io<'_>) {
+    pub(crate) fn end_all(&mut self, io: &mut Io<'_>) {
         while let Some((&id, _)) = self.requests.first_key_value() {
             self.end(id, Err(RequestError::Cancelled), io);
         }
     }
 
     /// Ends a request and reports the result. Later calls do nothing.
-    pub(super) fn end(&mut self, id: RequestId, result: Result<Bytes, RequestError>, io: &mut Io<'_>) {
+    pub(crate) fn end(&mut self, id: RequestId, result: Result<Bytes, RequestError>, io: &mut Io<'_>) {
         let Some(request) = self.requests.remove(&id) else { return };
         self.deadlines.remove(&(request.deadline, id));
         self.bytes -= request.body.len();
-        let from = match request.to {
-            Recipient::Member(to) => Some(to),
-            Recipient::Addr(_) => None,
-        };
+        let from = request.to.member();
+        tracing::trace!(?id, ?from, error = ?result.as_ref().err(), "request ended");
         if let Some(from) = from {
             self.answers.set(from, id, request.charged, 0);
         }
@@ -333,12 +354,12 @@ impl OutgoingRequests {
                 io.streams.remove(stream);
                 // A request may be answered before it was sent completely. Its sending half would stay open.
                 if result.is_err() || !request.finished {
-                    io.links.abandon(stream, Reset::Dropped);
+                    io.transport.stream(stream).abandon(Reset::Dropped);
                 }
-                io.uses.end(io.now, stream.link, LinkUse::Request, io.links);
+                io.uses.end(io.now, stream.link, LinkUse::Request, io.transport);
             }
-            (None, Recipient::Member(to)) => io.addresses.forget(&to, Waiter::Request(id)),
-            (None, Recipient::Addr(addr)) => io.addresses.forget_at(addr, id),
+            (None, Target::Member(to) | Target::Echo(to)) => io.addresses.forget(&to, Waiter::Request(id)),
+            (None, Target::Addr(addr)) => io.addresses.forget_at(addr, id),
         }
         match (request.purpose, from, result) {
             (Purpose::Request | Purpose::Echo, from, result) => {
@@ -349,7 +370,9 @@ impl OutgoingRequests {
             }
             (Purpose::Gossip, ..) => {}
         }
-        from.into_iter().for_each(|to| io.addresses.set_ready(to));
+        if let Some(to) = from {
+            io.addresses.set_ready(to);
+        }
     }
 }
 

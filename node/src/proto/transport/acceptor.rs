@@ -1,8 +1,8 @@
-//! Incoming handshakes, and the limits that keep strangers from exhausting this member.
+//! Admission control for incoming handshakes, which unauthenticated peers can start at will.
 
 use super::{
-    CloseReason, Links, cut,
-    link::{Direction, Link, Stage},
+    connections::Connections,
+    link::{Link, Stage},
 };
 use crate::{
     limits::{rate::Limiter, *},
@@ -14,12 +14,25 @@ use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::{IpAddr, SocketAddr},
-    panic::{AssertUnwindSafe, catch_unwind},
     time::{Duration, Instant},
 };
 
+/// How to handle the first packet of a connection.
+pub(super) enum Admission {
+    Ignore,
+    /// Validate the peer's address first.
+    Retry,
+    Accept,
+}
+
+/// A connection to drop in favour of a new handshake.
+pub(super) enum Eviction {
+    Closed(usize),
+    Handshake(usize),
+}
+
 /// Counts incoming handshakes and their cost, in total and per host.
-pub(super) struct Handshakes {
+pub(crate) struct Acceptor {
     /// In progress, or failed and not yet forgotten.
     open: usize,
     /// With hosts that have not proved their address.
@@ -33,12 +46,12 @@ pub(super) struct Handshakes {
     /// The same for the addresses in members' notes, which no outsider can prove.
     members: Limiter<()>,
     by_member: Limiter<SocketAddr>,
-    pub(super) member_addrs: MemberAddrs,
+    member_addrs: MemberAddrs,
     tokens: UsedTokens,
     shedder: LoadShedder,
 }
 
-impl Default for Handshakes {
+impl Default for Acceptor {
     fn default() -> Self {
         Self {
             open: 0,
@@ -60,14 +73,99 @@ impl Default for Handshakes {
     }
 }
 
-impl Handshakes {
-    pub(super) fn open(&self) -> usize {
+impl Acceptor {
+    /// Records that the event loop ran `lag` later than requested.
+    pub(crate) fn on_lag(&mut self, lag: Duration, now: Mono) {
+        self.shedder.on_lag(lag, now);
+    }
+
+    /// Sets the addresses in a member's note, which have their own handshake budget. An empty list removes the member.
+    pub(crate) fn set_member_addrs(&mut self, member: MemberId, addrs: Vec<SocketAddr>) {
+        self.member_addrs.set(member, addrs);
+    }
+
+    /// Applies the rate limits to the first packet of a connection.
+    pub(super) fn screen(&mut self, incoming: &Incoming, now: Mono) -> Admission {
+        let (from, is_validated) = (incoming.remote_address(), !incoming.may_retry());
+        if self.must_shed(from, now) {
+            Admission::Ignore
+        } else if !is_validated && self.must_prove(from, now) {
+            Admission::Retry
+        } else if is_validated && !self.admit(from, *incoming.orig_dst_cid(), now) {
+            Admission::Ignore
+        } else {
+            Admission::Accept
+        }
+    }
+
+    /// Counts a handshake against the current batch, if this member is overloaded.
+    pub(super) fn charge_batch(&mut self, from: SocketAddr, now: Mono) {
+        if self.is_overloaded_for(from, now) {
+            self.shedder.charge(from.ip(), now);
+        }
+    }
+
+    /// Records that quinn has accepted a handshake. Its Retry token is consumed only now, because otherwise a
+    /// corrupted copy of the packet would invalidate the token.
+    pub(super) fn on_started(&mut self, from: SocketAddr, token: Option<ConnectionId>, now: Mono) {
+        self.open += 1;
+        if let Some(id) = token {
+            self.tokens.insert(from, id, now);
+        }
+    }
+
+    /// Records that a handshake has succeeded, or that its connection was dropped.
+    pub(super) fn on_finished(&mut self) {
+        self.open -= 1;
+    }
+
+    pub(super) fn half_open(&self) -> usize {
         self.open
     }
 
-    /// A handshake has succeeded, or is forgotten.
-    pub(super) fn end(&mut self) {
-        self.open -= 1;
+    pub(super) fn is_full(&self) -> bool {
+        self.open >= HALF_OPEN_MAX
+    }
+
+    /// Selects a connection to evict for a handshake from `newcomer`. Hosts can be compared here, because above
+    /// [`HALF_OPEN_RETRY`] handshakes every address is validated. A member's address displaces any non-member's
+    /// handshake immediately.
+    ///
+    /// Closed links are evicted first. Quinn retains each for three probe timeouts, which include delays reported by
+    /// the peer, so for up to 49 s. A peer that still sends to such a link gets a stateless reset.
+    pub(super) fn select_eviction(
+        &self,
+        connections: &Connections,
+        newcomer: SocketAddr,
+        at: Instant,
+    ) -> Option<Eviction> {
+        let is_closed =
+            |link: &Link| link.stage() == Stage::Closed && (link.is_half_open() || !self.is_full());
+        if let Some((slot, _)) = connections.iter().find(|(_, link)| is_closed(link)) {
+            return Some(Eviction::Closed(slot));
+        }
+        let handshakes =
+            || connections.iter().filter(|(_, link)| link.is_incoming() && link.stage() == Stage::Handshake);
+        let is_outsider = |link: &Link| !self.member_addrs.contains(link.remote_addr());
+        let has_priority =
+            self.member_addrs.contains(newcomer) && handshakes().any(|(_, link)| is_outsider(link));
+        // One handshake per member address gets its grace period, regardless of other handshakes from its host.
+        let mut protected = BTreeSet::new();
+        let mut is_protected = |link: &Link| {
+            has_priority || at < link.started() + HALF_OPEN_PATIENCE && protected.insert(link.remote_addr())
+        };
+        // The number of handshakes of each host, and its oldest handshake.
+        let mut by_host: BTreeMap<IpAddr, (usize, Reverse<(Instant, usize)>)> = BTreeMap::new();
+        for (slot, link) in handshakes().filter(|(_, link)| is_outsider(link) || !is_protected(link)) {
+            let this = Reverse((link.started(), slot));
+            let (count, oldest) = by_host.entry(host_of(link.remote_addr().ip())).or_insert((0, this));
+            *count += 1;
+            *oldest = this.max(*oldest);
+        }
+        let own = by_host.get(&host_of(newcomer.ip())).map_or(0, |(count, _)| *count);
+        let &(count, Reverse((started, slot))) = by_host.values().max()?;
+        let may_evict = has_priority || own + 1 < count || at >= started + HALF_OPEN_PATIENCE;
+        may_evict.then_some(Eviction::Handshake(slot))
     }
 
     /// Whether to drop a handshake of an outsider, which will repeat it. Existing links need the CPU time first: a seed that
@@ -190,14 +288,14 @@ impl UsedTokens {
 
 /// The addresses in the notes of known members.
 #[derive(Default)]
-pub(super) struct MemberAddrs {
+struct MemberAddrs {
     by_member: BTreeMap<MemberId, Vec<SocketAddr>>,
     /// How many members name each.
     counts: BTreeMap<SocketAddr, usize>,
 }
 
 impl MemberAddrs {
-    pub(super) fn set(&mut self, member: MemberId, addrs: Vec<SocketAddr>) {
+    fn set(&mut self, member: MemberId, addrs: Vec<SocketAddr>) {
         addrs.iter().for_each(|addr| *self.counts.entry(canonical(*addr)).or_default() += 1);
         let before = if addrs.is_empty() {
             self.by_member.remove(&member)
@@ -222,139 +320,13 @@ fn canonical(addr: SocketAddr) -> SocketAddr {
     SocketAddr::new(addr.ip().to_canonical(), addr.port())
 }
 
-impl Links {
-    /// This member's loop has run `lag` later than it asked for.
-    pub(crate) fn on_lag(&mut self, lag: Duration, now: Mono) {
-        self.handshakes.shedder.on_lag(lag, now);
-    }
-
-    /// A member's note names these addresses; none if the member is forgotten.
-    pub(crate) fn set_member_addrs(&mut self, member: MemberId, addrs: Vec<SocketAddr>) {
-        self.handshakes.member_addrs.set(member, addrs);
-    }
-
-    /// Handles the first packet of a connection.
-    pub(super) fn incoming(&mut self, at: Instant, incoming: Incoming, answer: &mut Vec<u8>) {
-        answer.clear();
-        let crowded = self.handshakes.open >= HALF_OPEN_MAX;
-        let now = Mono(0) + at.saturating_duration_since(self.origin);
-        let has_proved = !incoming.may_retry();
-        if self.handshakes.must_shed(incoming.remote_address(), now) {
-            self.counters.refusals += 1;
-            self.endpoint.ignore(incoming);
-        } else if !has_proved && self.handshakes.must_prove(incoming.remote_address(), now) {
-            self.counters.retries += 1;
-            if let Ok(transmit) = self.endpoint.retry(incoming, answer) {
-                self.respond(&transmit, answer);
-            }
-        } else if has_proved
-            && !self.handshakes.admit(incoming.remote_address(), *incoming.orig_dst_cid(), now)
-        {
-            self.counters.refusals += 1;
-            self.endpoint.ignore(incoming);
-        } else if (crowded || self.endpoint.open_connections() >= LINKS_MAX)
-            && !self.make_room(incoming.remote_address(), at)
-        {
-            self.counters.refusals += 1;
-            let transmit = self.endpoint.refuse(incoming, answer);
-            self.respond(&transmit, answer);
-        } else {
-            if self.handshakes.is_overloaded_for(incoming.remote_address(), now) {
-                self.handshakes.shedder.charge(incoming.remote_address().ip(), now);
-            }
-            self.accept(at, incoming, answer);
-        }
-    }
-
-    /// Ends one incoming handshake to make room for one from `newcomer`. Returns whether that was possible.
-    /// Hosts can be compared here, because above [`HALF_OPEN_RETRY`] handshakes each has proved its address. A member's
-    /// address displaces any outsider's handshake at once.
-    ///
-    /// Closed links go first. Quinn keeps each for three probe timeouts, which include the delays that the
-    /// peer reports, so up to 49 s. A peer that still sends to such a link gets a stateless reset.
-    fn make_room(&mut self, newcomer: SocketAddr, at: Instant) -> bool {
-        let crowded = self.handshakes.open >= HALF_OPEN_MAX;
-        let is_over = |link: &Link| link.stage == Stage::Closed && (link.half_open || !crowded);
-        let over = self.connections.iter().find(|(_, link)| is_over(link)).map(|(slot, _)| slot);
-        if let Some(slot) = over {
-            self.expel(slot, at);
-            return true;
-        }
-        // The number of handshakes of each host, and its oldest.
-        let mut of: BTreeMap<IpAddr, (usize, Reverse<(Instant, usize)>)> = BTreeMap::new();
-        let is_open = |link: &Link| link.accepted() && link.stage == Stage::Handshake;
-        let is_outsider = |link: &Link| !self.handshakes.member_addrs.contains(link.conn.remote_address());
-        let open = || self.connections.iter().filter(|(_, link)| is_open(link));
-        let has_priority =
-            self.handshakes.member_addrs.contains(newcomer) && open().any(|(_, link)| is_outsider(link));
-        // One handshake from each member's address gets its time, whoever else shares its host.
-        let mut protected = BTreeSet::new();
-        let mut is_protected = |link: &Link| {
-            has_priority
-                || at < link.started + HALF_OPEN_PATIENCE && protected.insert(link.conn.remote_address())
-        };
-        for (slot, link) in open().filter(|(_, link)| is_outsider(link) || !is_protected(link)) {
-            let this = Reverse((link.started, slot));
-            let (count, oldest) = of.entry(host_of(link.conn.remote_address().ip())).or_insert((0, this));
-            (*count, *oldest) = (*count + 1, this.max(*oldest));
-        }
-        let own = of.get(&host_of(newcomer.ip())).map_or(0, |(count, _)| *count);
-        let Some(&(count, Reverse((started, slot)))) = of.values().max() else { return false };
-        if !has_priority && own + 1 >= count && at < started + HALF_OPEN_PATIENCE {
-            return false;
-        }
-        self.counters.accepts_displaced += 1;
-        self.lose(slot, at, CloseReason::Crowded);
-        self.expel(slot, at);
-        true
-    }
-
-    /// Sends the last packet of a closed link, and forgets the link.
-    fn expel(&mut self, slot: usize, at: Instant) {
-        let mut buf = Vec::new();
-        while let Some(transmit) = self.with(slot, |link| link.transmit(at, &mut buf)).flatten() {
-            self.push_packet(&transmit, cut(&mut buf, transmit.size));
-        }
-        // A panic inside has removed it already.
-        if self.connections.get(slot).is_some() {
-            self.discard(slot);
-        }
-    }
-
-    fn accept(&mut self, at: Instant, incoming: Incoming, answer: &mut Vec<u8>) {
-        let token = (!incoming.may_retry()).then(|| (incoming.remote_address(), *incoming.orig_dst_cid()));
-        let accept = || self.endpoint.accept(incoming, at, answer, None).map_err(Box::new);
-        match catch_unwind(AssertUnwindSafe(accept)) {
-            Ok(Ok((handle, conn))) => {
-                self.handshakes.open += 1;
-                // Only now, or a corrupted copy of the packet would use up the token.
-                if let Some((from, id)) = token {
-                    self.handshakes.tokens.insert(
-                        from,
-                        id,
-                        Mono(0) + at.saturating_duration_since(self.origin),
-                    );
-                }
-                self.connections.insert(Link::new(conn, handle, Direction::Accepted, at));
-            }
-            Ok(Err(error)) => {
-                self.counters.accepts_failed += 1;
-                if let Some(transmit) = error.response {
-                    self.respond(&transmit, answer);
-                }
-            }
-            Err(_) => self.counters.panics += 1,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn forged_addresses_use_up_the_time_of_no_host() {
-        let mut handshakes = Handshakes::default();
+        let mut handshakes = Acceptor::default();
         let taken =
             (0..10_000).filter(|_| !handshakes.must_prove("10.9.9.9:7".parse().unwrap(), Mono(0))).count();
         assert_eq!(taken, UNPROVED_BURST as usize, "the others get a Retry");
@@ -363,7 +335,7 @@ mod tests {
 
     #[test]
     fn overload_admits_outsiders_in_batches_and_members_always() {
-        let (mut handshakes, member) = (Handshakes::default(), "10.0.0.1:7".parse().unwrap());
+        let (mut handshakes, member) = (Acceptor::default(), "10.0.0.1:7".parse().unwrap());
         handshakes.member_addrs.set(MemberId([1; 32]), vec![member]);
         handshakes.shedder.on_lag(OVERLOAD_LAG * 2, Mono(0));
         let outsider = |host: u8| SocketAddr::from(([10, 0, 0, host], 8));
@@ -385,21 +357,21 @@ mod tests {
     }
 
     /// How many of 10,000 handshakes are admitted at once.
-    fn flood(handshakes: &mut Handshakes, from: impl Fn(u16) -> String) -> usize {
+    fn flood(handshakes: &mut Acceptor, from: impl Fn(u16) -> String) -> usize {
         let id = |n: u16| ConnectionId::new(&n.to_be_bytes());
         (0..10_000).filter(|n| handshakes.admit(from(*n).parse().unwrap(), id(*n), Mono(0))).count()
     }
 
     #[test]
     fn one_address_cannot_use_up_the_budget_of_its_subnet() {
-        let mut handshakes = Handshakes::default();
+        let mut handshakes = Acceptor::default();
         flood(&mut handshakes, |_| "[fd00::666]:7".into());
         assert!(flood(&mut handshakes, |_| "[fd00::1]:7".into()) > 0);
     }
 
     #[test]
     fn outsiders_cannot_use_up_the_budget_of_a_member() {
-        let mut handshakes = Handshakes::default();
+        let mut handshakes = Acceptor::default();
         handshakes.member_addrs.set(MemberId([1; 32]), vec!["10.0.0.1:7".parse().unwrap()]);
         flood(&mut handshakes, |_| "[::ffff:10.0.0.1]:8".into());
         flood(&mut handshakes, |n| format!("10.1.{}.{}:7", n / 256, n % 256));
@@ -408,7 +380,7 @@ mod tests {
 
     #[test]
     fn hosts_that_dial_all_the_time_do_not_delay_a_newcomer() {
-        let (mut handshakes, mut taken) = (Handshakes::default(), 0);
+        let (mut handshakes, mut taken) = (Acceptor::default(), 0);
         let host = |n: u8| IpAddr::from([10, 0, 0, n]);
         for ms in (0..20_000).step_by(10) {
             let now = Mono(0) + Duration::from_millis(ms);

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     limits::{DEAD_MAX, LINK_WINDOW, REDIAL_WAIT, STREAM_FIRST},
-    proto::transport::{LinkKey, Links},
+    proto::transport::{DialToken, LinkKey, Transport},
 };
 use ifrit_core::{
     id::MemberId,
@@ -19,14 +19,14 @@ use std::{
 
 /// Something that waits for a link, or for credit on it. Lower numbers are older.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Waiter {
+pub(crate) enum Waiter {
     Request(RequestId),
     Stream(StreamId),
 }
 
 /// Everything that waits for one member.
 #[derive(Debug, Default)]
-pub(super) struct Waiters {
+pub(crate) struct Waiters {
     pub(super) requests: BTreeSet<RequestId>,
     pub(super) streams: BTreeSet<StreamId>,
     /// Addresses still to try; `None` if they were not looked up, because there was a link.
@@ -35,13 +35,10 @@ pub(super) struct Waiters {
 
 /// Why waiting is useless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AddressError {
+pub(crate) enum AddressError {
     Unknown,
     Unreachable,
 }
-
-/// Separates dials of addresses from those of seeds, which use lower keys.
-const ADDR_DIALS: u32 = 1 << 31;
 
 /// The dial of an address whose owner is unknown, and the requests that wait for it.
 #[derive(Debug)]
@@ -52,10 +49,10 @@ struct AddressDial {
 
 /// Everything that waits for a link.
 #[derive(Debug, Default)]
-pub(super) struct Addresses {
-    /// By the key that the transport uses for the dial.
-    dials: BTreeMap<u32, AddressDial>,
-    next_dial: u32,
+pub(crate) struct Addresses {
+    /// Dials of addresses, by the number in their [`DialToken::Request`].
+    dials: BTreeMap<u64, AddressDial>,
+    next_dial: u64,
     waiting: BTreeMap<MemberId, Waiters>,
     /// Members to which something may open a stream now.
     ready: VecDeque<MemberId>,
@@ -70,15 +67,15 @@ impl Addresses {
         &mut self,
         now: Now,
         to: MemberId,
-        links: &Links,
-        view: &impl Directory,
+        transport: &Transport,
+        view: &dyn Directory,
     ) -> Result<Option<VecDeque<SocketAddr>>, AddressError> {
-        if links.is_up(&to) || self.waiting.contains_key(&to) {
+        if transport.is_up(&to) || self.waiting.contains_key(&to) {
             return Ok(None);
         }
         let addrs = view.addrs(&to).ok_or(AddressError::Unknown)?;
         self.dead.retain(|_, until| *until > now.mono);
-        if addrs.is_empty() || to == links.me() || self.dead.contains_key(&to) {
+        if addrs.is_empty() || to == transport.me() || self.dead.contains_key(&to) {
             return Err(AddressError::Unreachable);
         }
         Ok(Some(addrs.into()))
@@ -92,7 +89,7 @@ impl Addresses {
         to: MemberId,
         want: Waiter,
         addrs: Option<VecDeque<SocketAddr>>,
-        links: &mut Links,
+        transport: &mut Transport,
     ) {
         let waiting = self.waiting.entry(to).or_default();
         match want {
@@ -102,23 +99,31 @@ impl Addresses {
         let Some(mut addrs) = addrs else { return self.set_ready(to) };
         let first = addrs.pop_front();
         waiting.addrs = Some(addrs);
-        first.into_iter().for_each(|addr| links.dial(now, to, addr));
+        if let Some(addr) = first {
+            transport.dial(now, to, addr);
+        }
     }
 
     /// Lets a request wait for the owner of an address.
-    pub(super) fn wait_for_owner(&mut self, now: Now, addr: SocketAddr, id: RequestId, links: &mut Links) {
+    pub(super) fn wait_for_owner(
+        &mut self,
+        now: Now,
+        addr: SocketAddr,
+        id: RequestId,
+        transport: &mut Transport,
+    ) {
         if let Some(dial) = self.dials.values_mut().find(|dial| dial.addr == addr) {
             dial.requests.insert(id);
             return;
         }
-        let key = ADDR_DIALS | self.next_dial;
-        self.next_dial = self.next_dial.wrapping_add(1) & !ADDR_DIALS;
-        self.dials.insert(key, AddressDial { addr, requests: BTreeSet::from([id]) });
-        links.dial_seed(now, key, addr);
+        self.next_dial += 1;
+        self.dials.insert(self.next_dial, AddressDial { addr, requests: BTreeSet::from([id]) });
+        transport.dial_addr(now, DialToken::Request(self.next_dial), addr);
     }
 
     /// The dial of an address has ended. Returns the requests that waited for it.
-    pub(super) fn end_dial(&mut self, key: u32) -> BTreeSet<RequestId> {
+    pub(super) fn end_dial(&mut self, token: DialToken) -> BTreeSet<RequestId> {
+        let DialToken::Request(key) = token else { return BTreeSet::new() };
         self.dials.remove(&key).map(|dial| dial.requests).unwrap_or_default()
     }
 
@@ -128,17 +133,17 @@ impl Addresses {
         &mut self,
         now: Now,
         to: MemberId,
-        links: &mut Links,
-        view: &impl Directory,
+        transport: &mut Transport,
+        view: &dyn Directory,
     ) -> Option<Waiters> {
         let waiting = self.waiting.get_mut(&to)?;
-        if links.is_up(&to) || links.is_dialing(&to) {
+        if transport.is_up(&to) || transport.is_dialing(&to) {
             return None;
         }
         // What was waiting for credit on the link has not been sent, so it starts over.
         let addrs = waiting.addrs.get_or_insert_with(|| view.addrs(&to).unwrap_or_default().into());
         if let Some(addr) = addrs.pop_front() {
-            links.dial(now, to, addr);
+            transport.dial(now, to, addr);
             return None;
         }
         if self.dead.len() < DEAD_MAX {
@@ -191,7 +196,7 @@ impl Addresses {
 
 /// What a link is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LinkUse {
+pub(crate) enum LinkUse {
     /// A request of this member.
     Request,
     /// A message stream that this member has opened.
@@ -203,33 +208,33 @@ pub(super) enum LinkUse {
 /// How often each link is used for each purpose, and the bytes granted to its message streams beyond
 /// [`STREAM_FIRST`] each.
 #[derive(Debug, Default)]
-pub(super) struct LinkUses(BTreeMap<LinkKey, ([usize; 3], u64)>);
+pub(crate) struct LinkUses(BTreeMap<LinkKey, ([usize; 3], u64)>);
 
 impl LinkUses {
     pub(super) fn of(&self, link: LinkKey, what: LinkUse) -> usize {
         self.0.get(&link).map_or(0, |(uses, _)| uses[what as usize])
     }
 
-    pub(super) fn begin(&mut self, now: Now, link: LinkKey, what: LinkUse, links: &mut Links) {
+    pub(super) fn begin(&mut self, now: Now, link: LinkKey, what: LinkUse, transport: &mut Transport) {
         self.0.entry(link).or_default().0[what as usize] += 1;
-        self.apply(now, link, what, links);
+        self.apply(now, link, what, transport);
     }
 
-    pub(super) fn end(&mut self, now: Now, link: LinkKey, what: LinkUse, links: &mut Links) {
+    pub(super) fn end(&mut self, now: Now, link: LinkKey, what: LinkUse, transport: &mut Transport) {
         // If the link is gone, so is its entry.
         let Some((uses, _)) = self.0.get_mut(&link) else { return };
         uses[what as usize] -= 1;
-        self.apply(now, link, what, links);
+        self.apply(now, link, what, transport);
         if self.0.get(&link).is_some_and(|(uses, _)| *uses == [0; 3]) {
             self.0.remove(&link);
         }
     }
 
     /// More bytes were granted to the link's message streams.
-    pub(super) fn widen(&mut self, now: Now, link: LinkKey, wide: u64, links: &mut Links) {
+    pub(super) fn widen(&mut self, now: Now, link: LinkKey, wide: u64, transport: &mut Transport) {
         if let Some(uses) = self.0.get_mut(&link) {
             uses.1 = wide;
-            self.apply(now, link, LinkUse::Own, links);
+            self.apply(now, link, LinkUse::Own, transport);
         }
     }
 
@@ -244,13 +249,14 @@ impl LinkUses {
     /// Keeps the link alive while it is used, and sets the size of its window. Every message stream gets a
     /// window of its own, so that an unread one blocks nothing else. A quarter is added because quinn
     /// announces new room only once it is an eighth of the whole.
-    fn apply(&self, now: Now, link: LinkKey, changed: LinkUse, links: &mut Links) {
+    fn apply(&self, now: Now, link: LinkKey, changed: LinkUse, transport: &mut Transport) {
         let of = |what| self.of(link, what);
-        links.keep_alive(now, link, of(LinkUse::Request) + of(LinkUse::Own) > 0);
+        let mut flow = transport.flow_control(link);
+        flow.set_keep_alive(now, of(LinkUse::Request) + of(LinkUse::Own) > 0);
         if changed != LinkUse::Request {
             let streams = (of(LinkUse::Own) + of(LinkUse::Theirs)) as u64;
             let wide = self.0.get(&link).map_or(0, |(_, wide)| *wide);
-            links.widen(link, u64::from(LINK_WINDOW) + (streams * STREAM_FIRST + wide) * 5 / 4);
+            flow.set_receive_window(u64::from(LINK_WINDOW) + (streams * STREAM_FIRST + wide) * 5 / 4);
         }
     }
 }

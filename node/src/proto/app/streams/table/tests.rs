@@ -7,9 +7,7 @@ use ifrit_core::event::Lane;
 const LONG: Duration = Duration::from_secs(30);
 
 fn open(world: &mut World, from: u8, to: u8) -> StreamId {
-    let now = world.at();
-    let end = world.end(from);
-    end.app.open_stream(now, id(to), LONG, &mut end.links, &end.view)
+    world.session(from).open_stream(id(to), LONG)
 }
 
 /// Opens a stream and waits until both ends have it.
@@ -24,7 +22,7 @@ fn opened(world: &mut World, from: u8, to: u8) -> (StreamId, StreamId) {
 /// Streams that others opened to `n`.
 fn theirs(world: &mut World, n: u8) -> Vec<(StreamId, MemberId)> {
     let opened = |event: &NodeEvent| match event {
-        NodeEvent::StreamOpened { id, from } => Some((*id, *from)),
+        NodeEvent::Stream(StreamEvent::Incoming { id, from }) => Some((*id, *from)),
         _ => None,
     };
     world.end(n).told.iter().filter_map(opened).collect()
@@ -32,7 +30,7 @@ fn theirs(world: &mut World, n: u8) -> Vec<(StreamId, MemberId)> {
 
 fn outcome(world: &mut World, n: u8, of: StreamId) -> Option<Result<(), StreamError>> {
     let open = |event: &NodeEvent| match event {
-        NodeEvent::StreamOpen { id, result } if *id == of => Some(*result),
+        NodeEvent::Stream(StreamEvent::Connected { id, result }) if *id == of => Some(*result),
         _ => None,
     };
     let mut outcomes = world.end(n).told.iter().filter_map(open);
@@ -42,33 +40,23 @@ fn outcome(world: &mut World, n: u8, of: StreamId) -> Option<Result<(), StreamEr
 }
 
 fn write(world: &mut World, n: u8, stream: StreamId, bytes: &[u8]) -> Result<usize, StreamError> {
-    let now = world.at();
-    let end = world.end(n);
-    end.app.write_stream(now, stream, &Bytes::copy_from_slice(bytes), 0, &mut end.links)
+    world.session(n).with(|parts, io| parts.messages.write(stream, &Bytes::copy_from_slice(bytes), 0, io))
 }
 
 fn read(world: &mut World, n: u8, stream: StreamId, into: &mut Vec<u8>) -> Result<StreamRead, StreamError> {
-    let now = world.at();
-    let end = world.end(n);
-    end.app.read_stream(now, stream, usize::MAX, into, &mut end.links)
+    world.session(n).with(|parts, io| parts.messages.read(stream, &mut { usize::MAX }, usize::MAX, into, io))
 }
 
 fn finish(world: &mut World, n: u8, stream: StreamId) -> Result<(), StreamError> {
-    let now = world.at();
-    let end = world.end(n);
-    end.app.finish_stream(now, stream, &mut end.links)
+    world.session(n).with(|parts, io| parts.messages.finish(stream, io))
 }
 
 fn reset(world: &mut World, n: u8, stream: StreamId, code: u32) {
-    let now = world.at();
-    let end = world.end(n);
-    end.app.reset_stream(now, stream, code, &mut end.links);
+    world.session(n).with(|parts, io| parts.messages.reset(stream, code, io));
 }
 
 fn stop(world: &mut World, n: u8, stream: StreamId, code: u32) {
-    let now = world.at();
-    let end = world.end(n);
-    end.app.stop_stream(now, stream, code, &mut end.links);
+    world.session(n).with(|parts, io| parts.messages.stop(stream, code, io));
 }
 
 fn told(world: &mut World, n: u8, event: &NodeEvent) -> bool {
@@ -83,11 +71,11 @@ fn carry(
     bytes: &[u8],
 ) -> Vec<u8> {
     let (mut written, mut seen) = (0, Vec::new());
-    world.end(from).told.push(NodeEvent::StreamWritable { id: out });
-    world.end(to).told.push(NodeEvent::StreamReadable { id: into });
+    world.end(from).told.push(NodeEvent::Stream(StreamEvent::Writable { id: out }));
+    world.end(to).told.push(NodeEvent::Stream(StreamEvent::Readable { id: into }));
     world.until(|world| {
-        let writable = |event: &NodeEvent| *event == NodeEvent::StreamWritable { id: out };
-        let readable = |event: &NodeEvent| *event == NodeEvent::StreamReadable { id: into };
+        let writable = |event: &NodeEvent| *event == NodeEvent::Stream(StreamEvent::Writable { id: out });
+        let readable = |event: &NodeEvent| *event == NodeEvent::Stream(StreamEvent::Readable { id: into });
         if world.end(from).told.extract_if(.., |event| writable(event)).count() > 0 && written < bytes.len() {
             written += write(world, from, out, &bytes[written..]).expect("it goes on");
         }
@@ -104,7 +92,7 @@ fn carry(
 fn nothing_left(world: &World) {
     for end in world.ends.values() {
         assert_eq!((end.app.parts.messages.count(), end.app.streams.len()), ([0; 2], 0));
-        assert!(end.app.parts.messages.deadline().is_none() && !end.app.owes());
+        assert!(end.app.parts.messages.deadline().is_none() && !end.app.parts.messages.has_deferred());
     }
 }
 
@@ -117,7 +105,7 @@ fn a_write_that_other_streams_cut_short_goes_on_once_there_is_room() {
     assert!(taken[..4].iter().all(|taken| *taken == Ok(60_000)), "{taken:?}");
     assert!(taken[4].is_ok_and(|taken| 0 < taken && taken < 60_000), "{taken:?}");
     // Nobody reads, so no grant follows either.
-    world.until(|world| told(world, 1, &NodeEvent::StreamWritable { id: streams[4] }));
+    world.until(|world| told(world, 1, &NodeEvent::Stream(StreamEvent::Writable { id: streams[4] })));
 }
 
 #[test]
@@ -128,14 +116,14 @@ fn a_message_is_not_copied_and_its_last_bytes_do_not_keep_it_in_memory() {
     let write = |world: &mut World, from| {
         let now = world.at();
         let end = world.end(1);
-        end.app.write_stream(now, own, &message, from, &mut end.links)
+        end.session(now).with(|parts, io| parts.messages.write(own, &message, from, io))
     };
     assert_eq!(write(&mut world, 0), Ok(STREAM_FIRST as usize));
     assert!(!message.is_unique(), "the transport has it, too");
     let mut seen = Vec::new();
     world.until(|world| {
         while matches!(read(world, 2, other, &mut seen), Ok(StreamRead::Bytes(_))) {}
-        told(world, 1, &NodeEvent::StreamWritable { id: own })
+        told(world, 1, &NodeEvent::Stream(StreamEvent::Writable { id: own }))
     });
     // Now all of that is acknowledged.
     world.run(Duration::from_secs(1));
@@ -151,7 +139,9 @@ fn bytes_travel_both_ways_and_each_half_ends_by_itself() {
     assert_eq!(carry(&mut world, (1, own), (2, other), b"there"), b"there");
     finish(&mut world, 1, own).expect("it is open");
     assert_eq!(write(&mut world, 1, own, b"more"), Err(StreamError::Closed));
-    world.until(|world| told(world, 1, &NodeEvent::StreamDelivered { id: own, result: Ok(()) }));
+    world.until(|world| {
+        told(world, 1, &NodeEvent::Stream(StreamEvent::Delivered { id: own, result: Ok(()) }))
+    });
     let mut rest = Vec::new();
     assert_eq!(read(&mut world, 2, other, &mut rest), Ok(StreamRead::Finished));
     assert_eq!(read(&mut world, 2, other, &mut rest), Err(StreamError::Closed));
@@ -159,7 +149,9 @@ fn bytes_travel_both_ways_and_each_half_ends_by_itself() {
     assert_eq!(carry(&mut world, (2, other), (1, own), b"and back"), b"and back");
     finish(&mut world, 2, other).expect("it is open");
     world.until(|world| read(world, 1, own, &mut rest) == Ok(StreamRead::Finished));
-    world.until(|world| told(world, 2, &NodeEvent::StreamDelivered { id: other, result: Ok(()) }));
+    world.until(|world| {
+        told(world, 2, &NodeEvent::Stream(StreamEvent::Delivered { id: other, result: Ok(()) }))
+    });
     assert!(rest.is_empty());
     nothing_left(&world);
 }
@@ -183,7 +175,7 @@ fn a_reader_that_stops_stalls_its_own_stream_alone() {
         while write(&mut world, 1, own, &[7; 10_000]).expect("it is open") > 0 {
             world.run(RTT);
         }
-        assert!(!told(&mut world, 1, &NodeEvent::StreamWritable { id: own }));
+        assert!(!told(&mut world, 1, &NodeEvent::Stream(StreamEvent::Writable { id: own })));
     }
     let (own, other) = opened(&mut world, 1, 2);
     let before = world.now;
@@ -237,7 +229,7 @@ fn a_blocked_writer_and_one_that_has_finished_hear_of_a_stop() {
         world.run(RTT);
     }
     stop(&mut world, 2, unread, 3);
-    world.until(|world| told(world, 1, &NodeEvent::StreamWritable { id: blocked }));
+    world.until(|world| told(world, 1, &NodeEvent::Stream(StreamEvent::Writable { id: blocked })));
     assert_eq!(write(&mut world, 1, blocked, b"?"), Err(StreamError::Reset { code: 3 }));
     let (own, other) = opened(&mut world, 1, 2);
     world.black.insert(2);
@@ -247,8 +239,8 @@ fn a_blocked_writer_and_one_that_has_finished_hear_of_a_stop() {
     world.black.clear();
     let result = Err(StreamError::Reset { code: 4 });
     world.until(|world| {
-        told(world, 1, &NodeEvent::StreamDelivered { id: own, result })
-            || told(world, 1, &NodeEvent::StreamDelivered { id: own, result: Ok(()) })
+        told(world, 1, &NodeEvent::Stream(StreamEvent::Delivered { id: own, result }))
+            || told(world, 1, &NodeEvent::Stream(StreamEvent::Delivered { id: own, result: Ok(()) }))
     });
     // If the stop arrives before the finish, the error is returned at once.
     let (own, other) = opened(&mut world, 1, 2);
@@ -283,7 +275,7 @@ fn thousands_at_once_within_their_quota_and_beside_requests() {
     }
     let now = world.at();
     let end = world.end(1);
-    end.app.request(now, id(2), "still".into(), LONG, &mut end.links, &end.view);
+    end.session(now).requests().send(id(2), "still".into(), LONG);
     world.until(|world| world.end(2).told.iter().any(|event| matches!(event, NodeEvent::Request { .. })));
     for (_, stream) in streams {
         reset(&mut world, 1, stream, 0);
@@ -302,7 +294,7 @@ fn who_cannot_be_had_is_told_once() {
     let now = world.at();
     let end = world.end(1);
     let short = Duration::from_secs(2);
-    let silent = end.app.open_stream(now, id(3), short, &mut end.links, &end.view);
+    let silent = end.session(now).open_stream(id(3), short);
     world.until(|world| outcome(world, 1, nowhere).is_some() && outcome(world, 1, silent).is_some());
     assert_eq!(outcome(&mut world, 1, unknown), Some(Err(StreamError::UnknownMember)));
     assert_eq!(outcome(&mut world, 1, nowhere), Some(Err(StreamError::Unreachable)));
@@ -344,7 +336,9 @@ fn a_lost_link_ends_its_streams() {
     let (own, other) = opened(&mut world, 1, 2);
     world.black.insert(2);
     for (n, id) in [(1, own), (2, other)] {
-        world.until(|world| told(world, n, &NodeEvent::StreamEnded { id, why: StreamError::Lost }));
+        world.until(|world| {
+            told(world, n, &NodeEvent::Stream(StreamEvent::Ended { id, reason: StreamError::Lost }))
+        });
         assert_eq!(write(&mut world, n, id, b"?"), Err(StreamError::Closed));
     }
     nothing_left(&world);
@@ -356,7 +350,7 @@ fn a_call_learns_why_a_stream_ended_also_before_the_event_is_polled() {
     let (own, _) = opened(&mut world, 1, 2);
     let now = world.at();
     let end = world.end(1);
-    end.app.end_all(now, &mut end.links);
+    end.session(now).close();
     assert_eq!(write(&mut world, 1, own, b"?"), Err(StreamError::Stopped));
     assert_eq!(read(&mut world, 1, own, &mut Vec::new()), Err(StreamError::Stopped));
     assert_eq!(finish(&mut world, 1, own), Err(StreamError::Stopped));

@@ -1,0 +1,112 @@
+//! The state that requests, streams and broadcasts share, and the table that routes QUIC streams to them.
+
+use super::{
+    api::{RequestId, RequestToken, StreamId},
+    dials::{Addresses, LinkUses},
+    directory::Directory,
+    event::NodeEvent,
+};
+use crate::proto::{
+    offenders::Offenders,
+    stats::AppCounters,
+    transport::{LinkKey, StreamKey, Transport},
+};
+use ifrit_core::{id::MemberId, time::Now};
+use std::collections::{BTreeMap, VecDeque};
+
+/// Access to the transport, the view and the application for the duration of one operation.
+pub(crate) struct Io<'a> {
+    pub(super) now: Now,
+    pub(super) transport: &'a mut Transport,
+    pub(super) view: &'a dyn Directory,
+    pub(super) streams: &'a mut StreamTable,
+    pub(super) uses: &'a mut LinkUses,
+    pub(super) addresses: &'a mut Addresses,
+    pub(super) events: &'a mut VecDeque<NodeEvent>,
+    pub(super) counters: &'a mut AppCounters,
+    pub(super) offenders: &'a mut Offenders,
+}
+
+impl Io<'_> {
+    /// Opens a QUIC stream for `owner`. Returns `None` if there is no link or no stream credit.
+    pub(super) fn open_stream(&mut self, to: MemberId, stream_type: u8, owner: Owner) -> Option<StreamKey> {
+        let key = self.transport.open_stream(&to, stream_type)?;
+        self.streams.insert(key, owner);
+        Some(key)
+    }
+}
+
+/// The component that handles the events of a QUIC stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Owner {
+    /// Opened by this peer. The stream's type has not arrived yet.
+    Unnamed(MemberId),
+    Out(RequestId),
+    In(RequestToken),
+    Messages(StreamId),
+    /// Carries broadcasts to or from this neighbour.
+    Relay(MemberId),
+    /// Carries flow-control grants to or from this peer.
+    Credit(MemberId),
+}
+
+#[derive(Debug)]
+struct Entry {
+    owner: Owner,
+    /// Whether the stream is in the read queue.
+    is_queued: bool,
+}
+
+/// The owners of all open QUIC streams.
+#[derive(Debug, Default)]
+pub(crate) struct StreamTable {
+    entries: BTreeMap<StreamKey, Entry>,
+    /// Streams that may have data to read. Each is listed once.
+    readable: VecDeque<StreamKey>,
+}
+
+impl StreamTable {
+    pub(super) fn insert(&mut self, key: StreamKey, owner: Owner) {
+        self.entries.insert(key, Entry { owner, is_queued: false });
+    }
+
+    pub(super) fn remove(&mut self, key: StreamKey) {
+        self.entries.remove(&key);
+    }
+
+    pub(super) fn owner(&self, key: StreamKey) -> Option<Owner> {
+        Some(self.entries.get(&key)?.owner)
+    }
+
+    pub(super) fn mark_readable(&mut self, key: StreamKey) {
+        if let Some(entry) = self.entries.get_mut(&key)
+            && !std::mem::replace(&mut entry.is_queued, true)
+        {
+            self.readable.push_back(key);
+        }
+    }
+
+    pub(super) fn has_readable(&self) -> bool {
+        !self.readable.is_empty()
+    }
+
+    /// Returns the next stream in the read queue. It may have ended in the meantime.
+    pub(super) fn next_readable(&mut self) -> Option<StreamKey> {
+        let key = self.readable.pop_front()?;
+        if let Some(entry) = self.entries.get_mut(&key) {
+            entry.is_queued = false;
+        }
+        Some(key)
+    }
+
+    /// Removes the streams of a link that is gone, and returns their owners.
+    pub(super) fn remove_link(&mut self, link: LinkKey) -> Vec<Owner> {
+        let keys: Vec<_> = self.entries.range(StreamKey::all_of(link)).map(|(key, _)| *key).collect();
+        keys.iter().filter_map(|key| self.entries.remove(key)).map(|entry| entry.owner).collect()
+    }
+
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+}

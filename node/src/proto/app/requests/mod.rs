@@ -1,0 +1,50 @@
+//! Requests: one QUIC stream each, with a timeout and exactly one result.
+//!
+//! The requester sends the body. The responder sends a status byte, followed by a body or a failure. The end of each
+//! half delimits its body. The link's certificate authenticates the requester. Either side resets the stream to cancel
+//! or refuse the request. Pings and application gossip are requests with other stream types.
+
+mod gossip;
+mod incoming;
+mod ledger;
+mod outgoing;
+#[cfg(test)]
+mod tests;
+
+#[cfg(test)]
+pub(super) use self::incoming::encode as encode_response;
+pub use self::outgoing::{Requests, Target};
+pub(super) use self::{gossip::Gossip, incoming::IncomingRequests, outgoing::OutgoingRequests};
+
+use super::stream_type;
+use crate::limits::{ECHO_MAX, GOSSIP_MAX, REQUEST_MAX};
+
+/// The kind of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// A request for the peer's application.
+    Request,
+    /// Application gossip. No caller waits for the response.
+    Gossip,
+    /// A request that the peer's node echoes.
+    Echo,
+}
+
+impl Purpose {
+    pub(super) fn stream_type(self) -> u8 {
+        match self {
+            Self::Request => stream_type::REQUEST,
+            Self::Gossip => stream_type::GOSSIP,
+            Self::Echo => stream_type::ECHO,
+        }
+    }
+
+    /// Returns the maximum size of the request body and of the response body.
+    fn max(self) -> usize {
+        match self {
+            Self::Request => REQUEST_MAX,
+            Self::Gossip => GOSSIP_MAX,
+            Self::Echo => ECHO_MAX,
+        }
+    }
+}

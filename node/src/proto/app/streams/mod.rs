@@ -1,0 +1,102 @@
+//! Message streams: ordered messages in both directions, each of which ends separately.
+//!
+//! `framing` splits the bytes of a stream into messages, `table` tracks both halves of each stream, and `credit` gives
+//! each stream its own window. The window starts small and grows while the application reads, so an unread stream blocks
+//! nothing else and a busy stream can fill a long-distance link.
+
+mod credit;
+mod framing;
+mod table;
+
+#[cfg(test)]
+pub(super) use self::credit::encode as encode_grant;
+pub use self::framing::{Received, Sent};
+pub(super) use self::{framing::Framing, table::Messages};
+
+use super::{
+    Session,
+    api::{StreamError, StreamId},
+};
+use bytes::Bytes;
+
+/// One message stream. Created by [`Node::stream`](crate::Node::stream).
+///
+/// The sending half ends with [`finish`](Self::finish) or [`reset`](Self::reset). The receiving half ends when the peer
+/// finishes, or with [`stop`](Self::stop). The node drops the stream once both halves have ended. An open stream keeps its
+/// link alive, and ends if the link is lost.
+#[derive(Debug)]
+pub struct Stream<'a> {
+    pub(super) session: Session<'a>,
+    pub(super) id: StreamId,
+    /// Number of bytes that may still be read in this turn.
+    pub(super) budget: &'a mut usize,
+}
+
+impl Stream<'_> {
+    /// Sends a message of up to [`STREAM_MESSAGE_MAX`](crate::limits::STREAM_MESSAGE_MAX) bytes.
+    ///
+    /// # Errors
+    /// [`StreamError::TooLarge`], or [`StreamError::Busy`] while the previous message is [pending](Sent::Pending): the
+    /// stream remains usable. Any other error means that the sending half has ended.
+    pub fn send(&mut self, message: Bytes) -> Result<Sent, StreamError> {
+        self.session.parts.framing.enqueue(self.id, message)?;
+        self.flush()
+    }
+
+    /// Sends bytes without a length prefix, to test how the peer handles malformed messages.
+    ///
+    /// # Errors
+    /// As for [`Stream::send`].
+    #[cfg(any(test, feature = "fault-injection"))]
+    pub fn send_as_is(&mut self, bytes: Bytes) -> Result<Sent, StreamError> {
+        self.session.parts.framing.enqueue_unframed(self.id, bytes)?;
+        self.flush()
+    }
+
+    /// Continues sending a [pending](Sent::Pending) message.
+    ///
+    /// # Errors
+    /// The peer has stopped reading, or the sending half has ended.
+    pub fn flush(&mut self) -> Result<Sent, StreamError> {
+        let Session { parts, io } = &mut self.session;
+        parts.framing.flush(self.id, &mut parts.messages, io)
+    }
+
+    /// Receives the next message. Reads at most what is left of [`TURN_WORK`](crate::limits::TURN_WORK) in this turn.
+    ///
+    /// # Errors
+    /// The peer has reset the stream, finished it within a message or exceeded the message size limit, or the receiving
+    /// half has ended.
+    pub fn recv(&mut self) -> Result<Received, StreamError> {
+        let Session { parts, io } = &mut self.session;
+        parts.framing.recv(self.id, self.budget, &mut parts.messages, io)
+    }
+
+    /// Ends the sending half. [`StreamEvent::Delivered`](crate::StreamEvent::Delivered) reports whether the peer has
+    /// received all messages.
+    ///
+    /// # Errors
+    /// [`StreamError::Busy`] while a message is [pending](Sent::Pending). Otherwise, the peer has stopped reading or
+    /// the sending half has ended.
+    pub fn finish(&mut self) -> Result<(), StreamError> {
+        let Session { parts, io } = &mut self.session;
+        if parts.framing.is_sending(self.id) {
+            return Err(StreamError::Busy);
+        }
+        parts.messages.finish(self.id, io)
+    }
+
+    /// Aborts the sending half with an error code for the peer. Messages that the peer has not read are lost.
+    pub fn reset(&mut self, code: u32) {
+        let Session { parts, io } = &mut self.session;
+        parts.framing.drop_outgoing(self.id);
+        parts.messages.reset(self.id, code, io);
+    }
+
+    /// Aborts the receiving half with an error code for the peer.
+    pub fn stop(&mut self, code: u32) {
+        let Session { parts, io } = &mut self.session;
+        parts.framing.drop_incoming(self.id);
+        parts.messages.stop(self.id, code, io);
+    }
+}

@@ -1,0 +1,62 @@
+//! Log lines about links that peers can trigger at will, each with its own throttle.
+
+use super::{
+    event::{CloseReason, in_words},
+    link::{Link, Stage},
+};
+use crate::limits::Gate;
+use ifrit_core::id::MemberId;
+use quinn_proto::{ConnectionError, TransportErrorCode};
+use std::time::Instant;
+
+#[derive(Default)]
+pub(super) struct LinkLog {
+    failed_accepts: Gate,
+    failed_dials: Gate,
+    malformed: Gate,
+    identity_in_use: Gate,
+}
+
+impl LinkLog {
+    /// Logs why a link ended. Failed handshakes are logged at info level, because they are the only symptom of a bad
+    /// certificate or clock.
+    pub(super) fn lost(&mut self, link: &Link, at: Instant, error: &ConnectionError) {
+        // A peer cancels its dial if another link to this member is established first. That is not a failure, and
+        // must not consume the throttle.
+        let is_cancelled = matches!(error, ConnectionError::ConnectionClosed(close) if close.error_code == TransportErrorCode::APPLICATION_ERROR);
+        let (addr, reason) = (link.remote_addr(), in_words(error));
+        let (throttle, message) = match (link.stage(), link.is_incoming()) {
+            (Stage::Handshake, true) if !is_cancelled => {
+                (&mut self.failed_accepts, "an incoming handshake failed")
+            }
+            (Stage::Handshake | Stage::Unconfirmed, false) => (&mut self.failed_dials, "a dial failed"),
+            _ => return tracing::debug!(%addr, member = ?link.member(), %reason, "link lost"),
+        };
+        match throttle.pass(at) {
+            Some(suppressed) => tracing::info!(%addr, %reason, suppressed, "{message}"),
+            None => tracing::debug!(%addr, %reason, "{message}"),
+        }
+    }
+
+    /// Warns if a peer refused a dial as a duplicate although this process has no other link to it. Another process
+    /// then uses this member's key.
+    pub(super) fn refused(&mut self, member: MemberId, at: Instant, error: &ConnectionError) {
+        if let ConnectionError::ApplicationClosed(close) = error
+            && close.error_code == CloseReason::Duplicate.code()
+            && let Some(suppressed) = self.identity_in_use.pass(at)
+        {
+            tracing::warn!(
+                %member,
+                suppressed,
+                "identity-in-use: this member is connected with another process that uses this one's key: stop one of the two. A copied \
+                 machine or directory needs an identity of its own"
+            );
+        }
+    }
+
+    pub(super) fn malformed(&mut self, member: Option<MemberId>, at: Instant) {
+        if let Some(suppressed) = self.malformed.pass(at) {
+            tracing::warn!(?member, suppressed, "this member sends invalid frames: its link is closed");
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The links to each member, as slots of [`Connections`](super::Connections).
+
+use ifrit_core::id::MemberId;
+use std::collections::BTreeMap;
+
+#[derive(Debug, Default)]
+pub(super) struct Peers(BTreeMap<MemberId, PeerLinks>);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct PeerLinks {
+    /// The link that the core uses.
+    active: Option<usize>,
+    /// Incoming links on standby, oldest first. There can be two: a restarted peer dials this member both by id and
+    /// as a seed, and then abandons one of the dials.
+    spares: [Option<usize>; 2],
+    /// The outgoing handshake in progress.
+    dial: Option<usize>,
+}
+
+impl Peers {
+    pub(super) fn active(&self, member: &MemberId) -> Option<usize> {
+        self.0.get(member)?.active
+    }
+
+    pub(super) fn dial(&self, member: &MemberId) -> Option<usize> {
+        self.0.get(member)?.dial
+    }
+
+    /// Returns `true` if the member has an active or a spare link.
+    pub(super) fn is_connected(&self, member: &MemberId) -> bool {
+        self.0.get(member).is_some_and(|peer| peer.active.is_some() || peer.spares != [None; 2])
+    }
+
+    pub(super) fn set_dial(&mut self, member: MemberId, slot: Option<usize>) {
+        self.0.entry(member).or_default().dial = slot;
+    }
+
+    pub(super) fn set_active(&mut self, member: MemberId, slot: usize) {
+        self.remove_link(&member, slot);
+        self.0.entry(member).or_default().active = Some(slot);
+    }
+
+    /// Adds the newest spare. Returns the oldest one if it was evicted.
+    pub(super) fn push_spare(&mut self, member: MemberId, slot: usize) -> Option<usize> {
+        let spares = &mut self.0.entry(member).or_default().spares;
+        let [older, newer] = *spares;
+        let (retained, evicted) = if newer.is_some() { (newer, older) } else { (older, None) };
+        *spares = [retained, Some(slot)];
+        evicted
+    }
+
+    /// Removes and returns the newest spare.
+    pub(super) fn pop_spare(&mut self, member: &MemberId) -> Option<usize> {
+        let [older, newer] = &mut self.0.get_mut(member)?.spares;
+        newer.take().or_else(|| older.take())
+    }
+
+    pub(super) fn remove_link(&mut self, member: &MemberId, slot: usize) {
+        let Some(peer) = self.0.get_mut(member) else { return };
+        let PeerLinks { active, spares: [older, newer], dial } = peer;
+        for role in [active, older, newer, dial] {
+            role.take_if(|other| *other == slot);
+        }
+        if *peer == PeerLinks::default() {
+            self.0.remove(member);
+        }
+    }
+
+    /// Removes a member, and returns the slots of all its links.
+    pub(super) fn remove(&mut self, member: &MemberId) -> impl Iterator<Item = usize> + use<> {
+        let peer = self.0.remove(member).unwrap_or_default();
+        [peer.active, peer.dial].into_iter().chain(peer.spares).flatten()
+    }
+
+    /// Returns the number of active links, and the number of spares and dials.
+    #[cfg(test)]
+    pub(super) fn count(&self) -> (usize, usize) {
+        let others = self.0.values().flat_map(|peer| [peer.dial, peer.spares[0], peer.spares[1]]);
+        (self.0.values().filter_map(|peer| peer.active).count(), others.flatten().count())
+    }
+}

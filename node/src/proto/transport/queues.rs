@@ -1,0 +1,106 @@
+//! The transport's output: packets for the socket, and events for the node.
+
+use super::event::{LinkEvent, Packet};
+use crate::limits::PACKETS_WAITING_MAX;
+use quinn_proto::Transmit;
+use std::{
+    collections::VecDeque,
+    net::{IpAddr, SocketAddr},
+};
+
+/// Packets that are ready to be sent.
+#[derive(Default)]
+pub(super) struct PacketQueue {
+    packets: VecDeque<Packet>,
+    datagrams: u64,
+    bytes: u64,
+}
+
+impl PacketQueue {
+    /// Queues the packet that quinn wrote to `buf`, and clears `buf`.
+    pub(super) fn push(&mut self, transmit: &Transmit, buf: &mut Vec<u8>) {
+        // Quinn reserves capacity for a whole batch. For a small packet, a copy is cheaper than a new buffer.
+        let bytes = if transmit.size < buf.capacity() / 2 {
+            buf[..transmit.size].to_vec()
+        } else {
+            std::mem::take(buf)
+        };
+        buf.clear();
+        self.enqueue(Packet {
+            to: transmit.destination,
+            local: transmit.src_ip,
+            ecn: transmit.ecn.map(|ecn| ecn as u8),
+            segment: transmit.segment_size,
+            bytes,
+        });
+    }
+
+    /// Queues a response to a packet that belongs to no connection, unless the queue is full.
+    pub(super) fn push_response(&mut self, transmit: &Transmit, buf: &mut Vec<u8>) {
+        if !self.is_full() {
+            buf.truncate(transmit.size);
+            self.push(transmit, buf);
+        }
+    }
+
+    /// Queues a datagram that is not a QUIC packet.
+    pub(super) fn push_raw(&mut self, to: SocketAddr, local: Option<IpAddr>, bytes: Vec<u8>) {
+        self.enqueue(Packet { to, local, ecn: None, segment: None, bytes });
+    }
+
+    fn enqueue(&mut self, packet: Packet) {
+        let len = packet.bytes.len();
+        tracing::trace!(to = %packet.to, len, "sending datagram");
+        self.datagrams += packet.segment.map_or(1, |segment| len.div_ceil(segment)) as u64;
+        self.bytes += len as u64;
+        self.packets.push_back(packet);
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Packet> {
+        self.packets.pop_front()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.packets.len()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.packets.len() >= PACKETS_WAITING_MAX
+    }
+
+    /// Returns the number of datagrams and of payload bytes queued so far.
+    pub(super) fn totals(&self) -> (u64, u64) {
+        (self.datagrams, self.bytes)
+    }
+}
+
+/// Events that the node has not handled yet.
+#[derive(Default)]
+pub(crate) struct EventQueue {
+    events: VecDeque<LinkEvent>,
+    /// Number of queued [`LinkEvent::Datagram`]s.
+    pings: usize,
+}
+
+impl EventQueue {
+    pub(super) fn push(&mut self, event: LinkEvent) {
+        self.pings += usize::from(matches!(event, LinkEvent::Datagram { .. }));
+        self.events.push_back(event);
+    }
+
+    /// Puts an event at the front of the queue.
+    pub(crate) fn push_front(&mut self, event: LinkEvent) {
+        self.pings += usize::from(matches!(event, LinkEvent::Datagram { .. }));
+        self.events.push_front(event);
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<LinkEvent> {
+        let event = self.events.pop_front()?;
+        self.pings -= usize::from(matches!(event, LinkEvent::Datagram { .. }));
+        Some(event)
+    }
+
+    pub(super) fn pings(&self) -> usize {
+        self.pings
+    }
+}
