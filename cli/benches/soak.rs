@@ -1,24 +1,20 @@
-//! A soak test: real agents on hosts of their own, one fault a minute, requests and broadcasts all the time.
-//! As root: `cargo bench -p ifrit --bench soak -- --agents 30 --for 3d --seed 1`
+//! A soak test with real agents on separate hosts, one fault per minute, and continuous requests and broadcasts. Run as root: `cargo bench -p ifrit --bench soak -- --agents 30 --for 3d --seed 1`
 //!
-//! It prints what is wrong when it happens, and a line a minute: the fault and its agent, the time until all
-//! agents saw all members live again, how many requests were answered and broadcasts sent, and the median
-//! agent's [`FIGURES`]. It ends with all that was wrong. A broadcast that one of the agents did not get is
-//! wrong.
+//! Failures are printed as they occur and again at the end. A broadcast that any agent misses counts as a failure. One status line per minute shows the fault and the affected agent, the time until all agents saw all members live again, the number of completed requests and broadcasts, and the median [`STATS`] across agents.
 
 #[path = "../tests/common/mod.rs"]
 mod common;
 #[path = "../tests/namespaces/hosts.rs"]
-#[expect(dead_code, reason = "the tests use the rest")]
+#[expect(dead_code, reason = "the remaining items are used by the tests")]
 mod hosts;
 #[path = "../tests/namespaces/site.rs"]
-#[expect(dead_code, clippy::unwrap_used, reason = "a part of the tests, which use the rest")]
+#[expect(dead_code, clippy::unwrap_used, reason = "test code; the remaining items are used by the tests")]
 mod site;
 
 use clap::Parser;
-use common::{Agent, Process, pause, wait_or};
-use hosts::{Weather, addr};
-use ifrit_core::seed::{Rng, Seed};
+use common::{Agent, Process, pause, wait_with_context};
+use hosts::{Faults, addr};
+use ifrit_core::seed::{Rng, RngSeed};
 use ifrit_tokio::{Context, builder};
 use serde_json::Value;
 use site::Site;
@@ -28,39 +24,38 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Within this after a fault, all agents must see all members live.
+/// Maximum time after a fault until all agents see all members live.
 const RECOVERY: Duration = Duration::from_secs(60);
-/// At least this part of each minute is without a fault.
+/// Minimum fault-free period in each minute.
 const QUIET: Duration = Duration::from_secs(20);
 const MINUTE: Duration = Duration::from_secs(60);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// What must not grow while nothing changes. The last minutes may show half more than the first, and this on
-/// top.
-const FIGURES: [(&str, f64); 5] = [
-    ("ms CPU a minute", 100.0),
+/// Stats that must not grow in a steady state, each with its slack. The final minutes may exceed the first by 50 % plus the slack.
+const STATS: [(&str, f64); 5] = [
+    ("ms CPU per minute", 100.0),
     ("kB memory", 2048.0),
     ("open files", 8.0),
     ("kB on disk", 512.0),
     ("bytes logged without a fault", 1024.0),
 ];
-type Figures = [f64; FIGURES.len()];
+type Stats = [f64; STATS.len()];
 
 #[derive(Parser)]
 struct Args {
-    /// How many agents. One more member broadcasts.
+    /// Number of agents. One additional member sends broadcasts.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u8).range(4..=200))]
     agents: u8,
-    /// How long.
+    /// Duration of the test.
     #[arg(long = "for", default_value = "5m", value_parser = humantime::parse_duration)]
     span: Duration,
-    /// Decides what happens to which agent.
+    /// Seed for choosing faults and the affected agents.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// `cargo bench` adds it.
+    /// Passed by `cargo bench`.
     #[arg(long, hide = true)]
     bench: bool,
-    /// Starts this executable as [`speaker`].
+    /// Runs this executable as the [`broadcaster`].
     #[arg(long, hide = true, num_args = 3)]
     speaker: Vec<String>,
 }
@@ -77,25 +72,25 @@ enum Fault {
 
 struct Soak {
     site: Site,
-    /// The member that broadcasts, and its process.
-    speaker: (String, Process),
+    /// Id and process of the broadcasting member.
+    broadcaster: (String, Process),
     rng: Rng,
-    /// Within this a silent member is reported down.
+    /// Maximum time until an unresponsive member is reported down.
     detection: Duration,
-    /// Bytes of each agent's log that were read.
+    /// Number of bytes read so far from each agent's log.
     read: Vec<usize>,
-    /// New lines of these logs that report a member down or degraded, with the agent.
+    /// New log lines that report a member down or degraded, each with the reporting agent.
     reports: Vec<(usize, String)>,
-    /// Requests and broadcasts of this minute, as many of each.
+    /// Number of requests sent in this minute, which equals the number of broadcasts.
     sent: u64,
-    minutes: Vec<Figures>,
-    wrong: Vec<String>,
+    minutes: Vec<Stats>,
+    failures: Vec<String>,
 }
 
 fn main() -> ExitCode {
     let args = Args::parse();
     if let [dir, addr, invite] = &args.speaker[..] {
-        return speaker(dir, addr, invite);
+        return broadcaster(dir, addr, invite);
     }
     let Some(mut soak) = Soak::begin(&args) else { return ExitCode::SUCCESS };
     let (began, mut faults) = (Instant::now(), Vec::new());
@@ -107,20 +102,22 @@ fn main() -> ExitCode {
         let fault = faults.swap_remove(soak.below(faults.len()));
         soak.minute(fault);
     }
-    soak.growth();
-    println!("minutes: {}, wrong: {}", soak.minutes.len(), soak.wrong.len());
-    soak.wrong.iter().for_each(|wrong| println!("{wrong}"));
-    if soak.wrong.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    soak.check_growth();
+    println!("minutes: {}, failures: {}", soak.minutes.len(), soak.failures.len());
+    for failure in &soak.failures {
+        println!("{failure}");
+    }
+    if soak.failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// A member made with the library: it broadcasts each request that it gets.
+/// Runs an embedded member that broadcasts every request it receives.
 #[tokio::main(flavor = "current_thread")]
-async fn speaker(dir: &str, addr: &str, invite: &str) -> ExitCode {
-    let answer =
+async fn broadcaster(dir: &str, addr: &str, invite: &str) -> ExitCode {
+    let handler =
         |context: Context, body| async move { Ok(context.client()?.broadcast(body).await?.to_string()) };
-    let addr = addr.parse().expect("an address");
-    let member = builder().data_dir(dir).invite(invite).bind(addr).on_request(answer).start().await;
-    let member = member.expect("it starts");
+    let addr = addr.parse().expect("invalid address");
+    let member = builder().data_dir(dir).invite(invite).bind(addr).on_request(handler).start().await;
+    let member = member.expect("failed to start the member");
     println!("{}", member.id());
     std::future::pending().await
 }
@@ -131,14 +128,15 @@ fn median(values: impl Iterator<Item = f64>) -> f64 {
     values.get(values.len() / 2).copied().unwrap_or_default()
 }
 
-/// The [`FIGURES`] of an agent; CPU and log since it started.
-fn figures(agent: &Agent) -> Figures {
+/// Returns an agent's [`STATS`]. CPU time and log size are cumulative since it started.
+fn stats(agent: &Agent) -> Stats {
     let proc = format!("/proc/{}", agent.process.child.id());
     // proc(5): user and system time in ticks of 10 ms, memory in pages of 4 kB.
-    let stat = fs::read_to_string(format!("{proc}/stat")).expect("it is a child");
+    let stat = fs::read_to_string(format!("{proc}/stat")).expect("failed to read the agent's stat file");
     let stat: Vec<f64> = stat.split(' ').map(|field| field.parse().unwrap_or_default()).collect();
-    let files = fs::read_dir(format!("{proc}/fd")).expect("it runs").count();
-    let disk = fs::read_dir(&agent.dir).expect("it has a directory").flatten();
+    let files =
+        fs::read_dir(format!("{proc}/fd")).expect("failed to list the agent's file descriptors").count();
+    let disk = fs::read_dir(&agent.dir).expect("failed to list the agent's directory").flatten();
     let disk: u64 = disk.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
     let log = agent.process.output()[1].len();
     [(stat[13] + stat[14]) * 10.0, stat[23] * 4.0, files as f64, disk as f64 / 1024.0, log as f64]
@@ -147,28 +145,36 @@ fn figures(agent: &Agent) -> Figures {
 impl Soak {
     fn begin(args: &Args) -> Option<Self> {
         let (agents, members) = (usize::from(args.agents), (args.agents + 1).to_string());
-        let mut site = Site::of(agents + 1, &["--members", &members])?;
-        (0..agents).for_each(|host| site.join(host, &[]));
+        let mut site = Site::with_params(agents + 1, &["--members", &members])?;
+        for host in 0..agents {
+            site.join(host, &[]);
+        }
         let plan = site.world.ok(&["plan", "--json", "--members", &members]);
-        let plan: Value = serde_json::from_str(&plan).expect("JSON");
-        let mut command = Command::new(std::env::current_exe().expect("it runs"));
+        let plan: Value = serde_json::from_str(&plan).expect("plan is valid JSON");
+        let mut command =
+            Command::new(std::env::current_exe().expect("failed to locate the current executable"));
         let (dir, invite) = (site.world.path("speaker"), site.ca.invite(&site.world, &[]));
         command.arg("--speaker").arg(dir).args([addr(agents, 8301).to_string(), invite]);
-        let speaker = Process::spawn(&site.world, "speaker", site.lab.on(agents, &command));
-        let id = || speaker.output()[0].lines().next().map(str::to_owned);
+        let broadcaster = Process::spawn(&site.world, "speaker", site.lab.on(agents, &command));
+        let id = || broadcaster.output()[0].lines().next().map(str::to_owned);
         let mut soak = Self {
-            speaker: (wait_or("the speaker starts", id, || speaker.output().concat()), speaker),
+            broadcaster: (
+                wait_with_context("the broadcaster starts", id, || broadcaster.output().concat()),
+                broadcaster,
+            ),
             site,
-            rng: Seed([0; 32]).child(&args.seed.to_string()).rng(),
-            detection: Duration::from_millis(plan["detection_bound_ms"].as_u64().expect("a number")),
+            rng: RngSeed([0; 32]).child(&args.seed.to_string()).rng(),
+            detection: Duration::from_millis(
+                plan["detection_bound_ms"].as_u64().expect("detection bound is a number"),
+            ),
             read: vec![0; agents],
             reports: Vec::new(),
             sent: 0,
             minutes: Vec::new(),
-            wrong: Vec::new(),
+            failures: Vec::new(),
         };
         soak.recover();
-        soak.judge(None);
+        soak.check_reports(None);
         Some(soak)
     }
 
@@ -176,13 +182,13 @@ impl Soak {
         self.rng.below(bound as u64) as usize
     }
 
-    fn wrong(&mut self, what: &str) {
-        let wrong = format!("WRONG after {} minutes: {what}", self.minutes.len());
-        println!("{wrong}");
-        self.wrong.push(wrong);
+    fn report_failure(&mut self, what: &str) {
+        let message = format!("WRONG after {} minutes: {what}", self.minutes.len());
+        println!("{message}");
+        self.failures.push(message);
     }
 
-    /// A fault, and the rest of the minute without one.
+    /// Injects a fault, then runs fault-free for the rest of the minute.
     fn minute(&mut self, fault: Fault) {
         let (began, agents) = (Instant::now(), self.site.agents.len());
         let one = self.below(agents);
@@ -191,16 +197,20 @@ impl Soak {
         let received = self.received();
         self.inject(fault, one, other);
         let recovery = self.recover().as_secs_f32();
-        self.judge(matches!(fault, Fault::Kill | Fault::Pause | Fault::CutOff).then_some(one));
+        self.check_reports(matches!(fault, Fault::Kill | Fault::Pause | Fault::CutOff).then_some(one));
 
-        let (quiet, before) = (Instant::now(), self.site.agents.iter().map(figures).collect::<Vec<_>>());
-        self.talk(QUIET.max(MINUTE.saturating_sub(began.elapsed())), &[]);
-        let (quiet, after) = (quiet.elapsed(), self.site.agents.iter().map(figures).collect::<Vec<_>>());
-        self.judge(None);
+        let (quiet, before) = (Instant::now(), self.site.agents.iter().map(stats).collect::<Vec<_>>());
+        self.generate_load(QUIET.max(MINUTE.saturating_sub(began.elapsed())), &[]);
+        let (quiet, after) = (quiet.elapsed(), self.site.agents.iter().map(stats).collect::<Vec<_>>());
+        self.check_reports(None);
         for (agent, (now, then)) in self.received().into_iter().zip(received).enumerate() {
             let is_new = agent == one && matches!(fault, Fault::Restart | Fault::Kill);
             if !is_new && now != then + self.sent {
-                self.wrong(&format!("agent {agent} got {} of {} broadcasts", now - then, self.sent));
+                self.report_failure(&format!(
+                    "agent {agent} received {} of {} broadcasts",
+                    now - then,
+                    self.sent
+                ));
             }
         }
         let minute = std::array::from_fn(|at| {
@@ -208,15 +218,15 @@ impl Soak {
             match at {
                 0 => grown * MINUTE.as_secs_f64() / quiet.as_secs_f64(),
                 4 => grown,
-                _ => median(after.iter().map(|figures| figures[at])),
+                _ => median(after.iter().map(|stats| stats[at])),
             }
         });
         self.minutes.push(minute);
-        let told = FIGURES.iter().zip(minute).map(|((name, _), value)| format!(", {value:.0} {name}"));
-        let (number, wrong, sent) = (self.minutes.len(), self.wrong.len(), self.sent);
-        let told: String = told.collect();
+        let summary = STATS.iter().zip(minute).map(|((name, _), value)| format!(", {value:.0} {name}"));
+        let (number, failures, sent) = (self.minutes.len(), self.failures.len(), self.sent);
+        let summary: String = summary.collect();
         println!(
-            "{number}: {fault:?} {one}, all live after {recovery:.1} s, {wrong} wrong so far, {sent} requests and broadcasts{told}"
+            "{number}: {fault:?} {one}, all live after {recovery:.1} s, {failures} failures so far, {sent} requests and broadcasts{summary}"
         );
     }
 
@@ -225,18 +235,18 @@ impl Soak {
             Fault::Restart | Fault::Kill => {
                 if fault == Fault::Kill {
                     self.site.agents[one].process.kill();
-                    self.talk(self.detection, &[one]);
+                    self.generate_load(self.detection, &[one]);
                 } else {
                     self.site.stop(one);
                 }
-                self.listen();
+                self.read_logs();
                 self.site.start(one, one, &[]);
                 self.read[one] = 0;
             }
             Fault::PauseOneSecond | Fault::Pause => {
                 self.site.agents[one].process.signal("-STOP");
                 if fault == Fault::Pause {
-                    self.talk(self.detection, &[one])
+                    self.generate_load(self.detection, &[one])
                 } else {
                     pause(SECOND)
                 }
@@ -246,17 +256,21 @@ impl Soak {
                 let all = 0..=self.site.agents.len();
                 let far: Vec<_> =
                     all.filter(|host| *host != one && (fault == Fault::CutOff || *host == other)).collect();
-                let deaf = |deaf_to| Weather { deaf_to, ..Weather::default() };
+                let deaf = |drop_from| Faults { drop_from, ..Faults::default() };
                 self.site.lab.set(one, &deaf(far.clone()));
-                far.iter().for_each(|host| self.site.lab.set(*host, &deaf(vec![one])));
-                self.talk(self.detection, &[one, other]);
-                far.iter().chain([&one]).for_each(|host| self.site.lab.set(*host, &Weather::default()));
+                for host in &far {
+                    self.site.lab.set(*host, &deaf(vec![one]));
+                }
+                self.generate_load(self.detection, &[one, other]);
+                for host in far.iter().chain([&one]) {
+                    self.site.lab.set(*host, &Faults::default());
+                }
             }
         }
     }
 
-    /// Each second one of the agents that are not `out` sends a request to another, and one to the speaker.
-    fn talk(&mut self, time: Duration, out: &[usize]) {
+    /// Once per second, has a random agent not in `out` send a request to another agent and to the broadcaster.
+    fn generate_load(&mut self, time: Duration, out: &[usize]) {
         let began = Instant::now();
         let agents: Vec<_> = (0..self.site.agents.len()).filter(|agent| !out.contains(agent)).collect();
         while began.elapsed() < time {
@@ -264,9 +278,9 @@ impl Soak {
             let to = agents[(from + 1 + self.below(agents.len() - 1)) % agents.len()];
             let from = &self.site.agents[agents[from]];
             let send = |to: &String| self.site.world.run(&["send", "--dir", from.dir(), to, "hello"]);
-            let done = [&self.site.agents[to].id, &self.speaker.0].map(send);
+            let done = [&self.site.agents[to].id, &self.broadcaster.0].map(send);
             for failed in done.iter().filter(|done| done.code != Some(0)) {
-                self.wrong(&format!("no reply: {failed:?}"));
+                self.report_failure(&format!("no reply: {failed:?}"));
             }
             self.sent += 1;
             pause(SECOND);
@@ -277,11 +291,13 @@ impl Soak {
     fn recover(&mut self) -> Duration {
         let (began, all) = (Instant::now(), self.site.agents.len() + 1);
         for agent in 0..all - 1 {
-            let members = || self.site.agents[agent].ask(&self.site.world, "members", &[]);
-            // After a cut some are accused for a moment once more: seen live once is enough.
+            let members = || self.site.agents[agent].query(&self.site.world, "members", &[]);
+            // After a partition, some members are briefly accused again, so seeing them live once is enough.
             while members().iter().filter(|member| member["state"] == "live").count() != all {
                 if began.elapsed() > RECOVERY {
-                    self.wrong(&format!("agent {agent} does not see all {all} live after {RECOVERY:?}"));
+                    self.report_failure(&format!(
+                        "agent {agent} does not see all {all} live after {RECOVERY:?}"
+                    ));
                     break;
                 }
                 pause(SECOND / 10);
@@ -290,8 +306,8 @@ impl Soak {
         began.elapsed()
     }
 
-    /// Reads what is new in the logs.
-    fn listen(&mut self) {
+    /// Collects reports from new log output.
+    fn read_logs(&mut self) {
         for (number, agent) in self.site.agents.iter().enumerate() {
             let [_, log] = agent.process.output();
             let is_report = |line: &&str| line.contains("event=down") || line.contains("event=degraded");
@@ -301,47 +317,47 @@ impl Soak {
         }
     }
 
-    /// All others must have reported the agent that was out; all other reports, but its own, are false.
-    fn judge(&mut self, out: Option<usize>) {
-        self.listen();
+    /// Checks that all other agents reported the agent `out`. Any other report is false unless it came from that agent.
+    fn check_reports(&mut self, out: Option<usize>) {
+        self.read_logs();
         let reports = std::mem::take(&mut self.reports);
         let id = out.map(|out| self.site.agents[out].id[..10].to_owned());
-        // The subject of the sentence, with a name before it or without.
+        // Match the id as the subject of the message, with or without a preceding name.
         let is_subject = |line: &str, id: &str| {
             [" is down", " says that"]
                 .iter()
                 .any(|verb| line.contains(&format!("{id}{verb}")) || line.contains(&format!("{id}){verb}")))
         };
-        let is_of_it = |line: &str| id.as_ref().is_some_and(|id| is_subject(line, id));
+        let is_expected = |line: &str| id.as_ref().is_some_and(|id| is_subject(line, id));
         for agent in (0..self.read.len()).filter(|agent| out.is_some_and(|out| out != *agent)) {
-            if !reports.iter().any(|(by, line)| *by == agent && is_of_it(line)) {
-                self.wrong(&format!("agent {agent} did not report {out:?}"));
+            if !reports.iter().any(|(by, line)| *by == agent && is_expected(line)) {
+                self.report_failure(&format!("agent {agent} did not report {out:?}"));
             }
         }
-        for (by, line) in reports.iter().filter(|(by, line)| Some(*by) != out && !is_of_it(line)) {
-            self.wrong(&format!("false report by agent {by}: {line}"));
+        for (by, line) in reports.iter().filter(|(by, line)| Some(*by) != out && !is_expected(line)) {
+            self.report_failure(&format!("false report by agent {by}: {line}"));
         }
     }
 
-    /// Broadcasts that each agent has received since it started.
+    /// Returns the number of broadcasts that each agent has received since it started.
     fn received(&self) -> Vec<u64> {
         let of = |agent: &Agent| {
-            let rows = agent.ask(&self.site.world, "metrics", &[]);
+            let rows = agent.query(&self.site.world, "metrics", &[]);
             let row = rows.iter().find(|row| row["name"] == "ifrit_broadcasts_received_total");
             row.and_then(|row| row["value"].as_f64()).unwrap_or_default() as u64
         };
         self.site.agents.iter().map(of).collect()
     }
 
-    /// Compares the last third of the minutes with the first, without a fifth at the beginning.
-    fn growth(&mut self) {
+    /// Compares the last third of the run with the first third, after discarding the first fifth as warm-up.
+    fn check_growth(&mut self) {
         let minutes: Vec<_> = self.minutes.iter().skip(self.minutes.len() / 5).copied().collect();
         let third = minutes.len().div_ceil(3);
-        for (at, (name, slack)) in FIGURES.iter().enumerate() {
-            let of = |part: &[Figures]| median(part.iter().map(|minute| minute[at]));
+        for (at, (name, slack)) in STATS.iter().enumerate() {
+            let of = |part: &[Stats]| median(part.iter().map(|minute| minute[at]));
             let (first, last) = (of(&minutes[..third]), of(&minutes[minutes.len() - third..]));
             if last > first * 1.5 + slack {
-                self.wrong(&format!("{name} grew from {first:.0} to {last:.0}"));
+                self.report_failure(&format!("{name} grew from {first:.0} to {last:.0}"));
             }
         }
     }

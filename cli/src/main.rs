@@ -1,17 +1,20 @@
-//! The `ifrit` command: demo, certificate authority, agent, and the tools that ask a running agent.
+//! The `ifrit` command: demo, certificate authority, agent, and tools for querying a running agent.
 //!
 //! ```text
-//! commands    one module for each subcommand: arguments, help, what it does and prints
-//!   agent       one member as a process
-//!   ca          the certificate authority: HTTPS for newcomers, a socket for its operator
-//! control     how tools talk to a running agent: questions and answers over a Unix socket
-//! metrics     figures for Prometheus, /healthz and /readyz       web   the agent's page       http   the server of both
-//! model       what agents say about members, as JSON and as text
-//! settings    flags, variables and the settings file       keeper   the agent's parent process
+//! commands    one module per subcommand: arguments, help, logic and output
+//!   agent       runs a member as a standalone process
+//!   ca          the certificate authority: HTTPS for enrolment, a Unix socket for administration
+//! control     request/response protocol between the tools and a running agent, over a Unix socket
+//! metrics     Prometheus metrics, /healthz and /readyz
+//! web         the agent's web page
+//! http        HTTP server shared by metrics and web
+//! model       data reported by agents, as JSON and as text
+//! settings    flags, environment variables and the config file
+//! keeper      the supervisor, the agent's parent process
 //! ```
-//! Modules further down do not know those above them.
+//! Modules do not depend on the modules listed above them.
 //!
-//! Exit codes: 0 success, 1 a failure that may pass, 2 wrong input.
+//! Exit codes: 0 success, 1 possibly transient failure, 2 invalid input.
 #![forbid(unsafe_code)]
 
 mod agent;
@@ -31,7 +34,7 @@ fn main() -> ExitCode {
     let out = Out::new(cli.json);
     if let Some(level) = cli.command.log_level() {
         let wanted = std::env::var("RUST_LOG").ok().and_then(|filter| filter.parse::<LogFilter>().ok());
-        let filter = wanted.unwrap_or_else(|| level.parse().expect("a level"));
+        let filter = wanted.unwrap_or_else(|| level.parse().expect("default log level is valid"));
         Logging::start(&filter, LogFormat::Text);
     }
     match cli.command.run(out) {

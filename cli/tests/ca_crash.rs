@@ -1,9 +1,7 @@
-//! The CA is killed again and again while newcomers enrol. It must lose nothing that it has confirmed, and
-//! grant nothing twice.
+//! Repeatedly kills the CA during concurrent enrolments. It must never lose a confirmed enrolment or grant anything twice.
 //!
-//! `IFRIT_KILLS=500 cargo test -p ifrit ca_crash::` kills it that often; the counts are printed with
-//! `--nocapture`.
-#![expect(clippy::unwrap_used, reason = "a test that cannot run its processes has failed")]
+//! `IFRIT_KILLS=500 cargo test -p ifrit ca_crash::` overrides the number of kills. Add `--nocapture` to print statistics.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Ca, World, pause, wait_for};
 use ifrit_core::time::Wall;
@@ -22,12 +20,12 @@ use std::{
 };
 
 const KILLS: usize = 50;
-/// Newcomers that enrol at the same time.
+/// Number of concurrent enrolment threads.
 const NEWCOMERS: usize = 6;
-/// How many newcomers an invite admits. More than that try it.
+/// Number of uses per invite, fewer than the number of enrolment attempts.
 const USES: u32 = 3;
 
-/// The certificates that newcomers received, each with the invite that they used.
+/// Certificates received by new members, mapped to the id of the invite used.
 type Received = Mutex<BTreeMap<Vec<u8>, String>>;
 
 fn wall() -> Wall {
@@ -35,27 +33,27 @@ fn wall() -> Wall {
     Wall(since.as_millis() as u64)
 }
 
-/// Enrols newcomers with the current invite until `over` is set. Some send their request again with the same
-/// key, because the answer was lost.
-fn newcomers(invite: &Mutex<Invite>, over: &AtomicBool, received: &Received, lost: &AtomicUsize) {
+/// Enrols new members with the current invite until `stop` is set. Retries with the same key when a response is lost.
+fn enrol_repeatedly(invite: &Mutex<Invite>, stop: &AtomicBool, received: &Received, lost: &AtomicUsize) {
     let mut key = generate_key();
-    let mut asked_with = None;
-    while !over.load(Relaxed) {
-        let invite = asked_with.clone().unwrap_or_else(|| invite.lock().unwrap().clone());
+    let mut retry_invite = None;
+    while !stop.load(Relaxed) {
+        let invite = retry_invite.clone().unwrap_or_else(|| invite.lock().unwrap().clone());
         match enrol::request(&invite, &key, None, wall()) {
             Ok(enrolment) => {
                 let der = enrolment.identity.certificate.der().to_vec();
                 received.lock().unwrap().insert(der, ca::invite_id(&invite));
-                (key, asked_with) = (generate_key(), None);
+                key = generate_key();
+                retry_invite = None;
             }
-            // After a lost answer, the same key and invite must get the same answer.
+            // After a lost response, a retry with the same key and invite must yield the same result.
             Err(error) if error.is_temporary() => {
                 lost.fetch_add(1, Relaxed);
-                asked_with = Some(invite);
+                retry_invite = Some(invite);
                 pause(Duration::from_millis(5));
             }
             Err(EnrolError::UsedUpInvite) => {
-                asked_with = None;
+                retry_invite = None;
                 pause(Duration::from_millis(2));
             }
             Err(error) => panic!("{error}"),
@@ -64,43 +62,43 @@ fn newcomers(invite: &Mutex<Invite>, over: &AtomicBool, received: &Received, los
 }
 
 #[test]
-fn a_killed_ca_loses_no_certificate_and_uses_no_invite_twice() {
+fn killed_ca_never_loses_certificates_or_overuses_invites() {
     let kills = std::env::var("IFRIT_KILLS").map_or(KILLS, |kills| kills.parse().unwrap());
     let world = World::new();
     let mut ca = Ca::init(&world, "ca");
     let new_invite = |ca: &Ca| -> Invite { ca.invite(&world, &["--uses", "3"]).parse().unwrap() };
     ca.start(&world, &[]);
     let invite = Mutex::new(new_invite(&ca));
-    let (over, received, lost) = (AtomicBool::new(false), Received::default(), AtomicUsize::new(0));
-    let mut made = BTreeSet::from([ca::invite_id(&invite.lock().unwrap())]);
+    let (stop, received, lost) = (AtomicBool::new(false), Received::default(), AtomicUsize::new(0));
+    let mut created = BTreeSet::from([ca::invite_id(&invite.lock().unwrap())]);
     std::thread::scope(|scope| {
         for _ in 0..NEWCOMERS {
-            scope.spawn(|| newcomers(&invite, &over, &received, &lost));
+            scope.spawn(|| enrol_repeatedly(&invite, &stop, &received, &lost));
         }
         for kill in 0..kills {
-            // On a slow machine too, some kills must follow an enrolment.
+            // Ensure that some kills follow a completed enrolment, even on a slow machine.
             if kill % 4 == 0 {
                 let current = ca::invite_id(&invite.lock().unwrap());
-                wait_for("a newcomer is let in", || {
+                wait_for("a new member has enrolled", || {
                     received.lock().unwrap().values().any(|invite| *invite == current).then_some(())
                 });
             }
-            // At any moment between its first request and many later ones.
+            // Kill the CA at a random point, anywhere from its first request to many requests later.
             let random = u64::from_le_bytes(generate_key().scalar()[..8].try_into().unwrap());
             pause(Duration::from_micros(random % 60_000));
             ca.stop();
-            // Some invites are created while the CA serves again, others while it does not.
+            // Alternate between creating the invite while the CA is running and while it is stopped.
             if kill % 2 == 0 {
                 ca.start(&world, &[]);
             }
             let next = new_invite(&ca);
-            made.insert(ca::invite_id(&next));
+            created.insert(ca::invite_id(&next));
             *invite.lock().unwrap() = next;
             if kill % 2 == 1 {
                 ca.start(&world, &[]);
             }
         }
-        over.store(true, Relaxed);
+        stop.store(true, Relaxed);
     });
     ca.stop();
 
@@ -113,31 +111,36 @@ fn a_killed_ca_loses_no_certificate_and_uses_no_invite_twice() {
     }
     let issued: BTreeSet<_> = rows.iter().map(|row| row.id.clone()).collect();
     println!(
-        "{kills} kills: {} certificates issued, {} received, {} answers lost or refused, {} invites",
+        "{kills} kills: {} certificates issued, {} received, {} requests lost or refused, {} invites",
         rows.len(),
         received.len(),
         lost.load(Relaxed),
-        made.len()
+        created.len()
     );
-    assert!(received.len() >= kills.div_ceil(4), "each of them with another invite");
+    assert!(received.len() >= kills.div_ceil(4), "every fourth invite should have been used");
     let mut ids = BTreeSet::new();
     for (der, invite) in &received {
         let certificate = ifrit_core::certificate::Certificate::parse(der, &database.root()).unwrap();
         let row = rows.iter().find(|row| row.id == certificate.id.to_string());
-        let row = row.unwrap_or_else(|| panic!("{} was received and is not in the database", certificate.id));
+        let row =
+            row.unwrap_or_else(|| panic!("{} was issued but is missing from the database", certificate.id));
         assert_eq!(row.invite.as_ref(), Some(invite));
         assert_eq!(row.not_after_ms, certificate.not_after.0);
-        assert!(ids.insert(certificate.id), "an id was given twice");
+        assert!(ids.insert(certificate.id), "duplicate member id");
     }
-    assert_eq!(issued.len(), rows.len(), "each key asked for one certificate");
+    assert_eq!(issued.len(), rows.len(), "each key should get exactly one certificate");
     let serials: BTreeSet<_> = rows.iter().map(|row| row.serial).collect();
     assert_eq!(serials.len(), rows.len());
-    // No invite admitted more newcomers than it may, and each one counts those that it admitted.
+    // No invite exceeded its use limit, and each invite's counter matches its enrolments.
     let listed = database.invites(0, 100_000, wall()).unwrap();
-    assert_eq!(listed.iter().map(|row| row.id.clone()).collect::<BTreeSet<_>>(), made, "no invite is lost");
+    assert_eq!(
+        listed.iter().map(|row| row.id.clone()).collect::<BTreeSet<_>>(),
+        created,
+        "an invite was lost"
+    );
     for row in listed {
-        let let_in = rows.iter().filter(|issued| issued.invite.as_ref() == Some(&row.id)).count();
-        assert!(let_in as u32 <= USES, "{row:?} let in {let_in}");
-        assert_eq!(row.left, USES - let_in as u32, "{row:?} let in {let_in}");
+        let admitted = rows.iter().filter(|issued| issued.invite.as_ref() == Some(&row.id)).count();
+        assert!(admitted as u32 <= USES, "{row:?} admitted {admitted}");
+        assert_eq!(row.left, USES - admitted as u32, "{row:?} admitted {admitted}");
     }
 }

@@ -1,12 +1,12 @@
-//! Settings of real agents, and their change on SIGHUP.
-#![expect(clippy::unwrap_used, reason = "a test that cannot run its processes has failed")]
+//! End-to-end tests of agent settings and their reloading on SIGHUP.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
-use crate::common::{self, Agent, Ca, Process, World, ifrit, json_lines, wait_or};
+use crate::common::{self, Agent, Ca, Process, World, ifrit, json_lines, wait_with_context};
 use ifrit_node::store::Store;
 use serde_json::Value;
 use std::fs;
 
-/// An enrolled directory with this `ifrit.toml`.
+/// Creates an enrolled agent directory with the given `ifrit.toml`.
 fn enrolled(world: &World, ca: &Ca, name: &str, file: &str) {
     ca.issue(world, name);
     write(world, name, file);
@@ -16,21 +16,21 @@ fn write(world: &World, name: &str, file: &str) {
     fs::write(world.path(name).join("ifrit.toml"), file).unwrap();
 }
 
-fn logs(agent: &Agent, what: &str) {
-    wait_or(
-        &format!("it logs {what:?}"),
-        || agent.process.output()[1].contains(what).then_some(()),
+fn wait_for_log(agent: &Agent, text: &str) {
+    wait_with_context(
+        &format!("the agent logs {text:?}"),
+        || agent.process.output()[1].contains(text).then_some(()),
         || agent.process.output().concat(),
     );
 }
 
-fn hang_up(agent: &Agent, says: &str) {
+fn send_sighup(agent: &Agent, expected: &str) {
     agent.process.signal("-HUP");
-    logs(agent, says);
+    wait_for_log(agent, expected);
 }
 
 #[test]
-fn sighup_applies_live_settings_and_names_the_others() {
+fn sighup_applies_live_settings_and_logs_deferred_ones() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     enrolled(&world, &ca, "a", "leave_on_stop = false\n");
@@ -40,65 +40,68 @@ fn sighup_applies_live_settings_and_names_the_others() {
 
     // Agent a finds b through the new seed.
     write(&world, "a", &format!("seed_addr = [\"{}\"]\n", b.addr));
-    hang_up(&a, "setting seed_addr is [");
-    a.sees_live(&world, 2);
+    send_sighup(&a, "setting seed_addr is now [");
+    a.wait_for_live(&world, 2);
 
     // Agent b learns the new address.
     write(&world, "a", &format!("seed_addr = [\"{}\"]\nadvertise = [\"127.0.0.9:0\"]\n", b.addr));
-    hang_up(&a, "setting advertise is [\"127.0.0.9:0\"] now (");
+    send_sighup(&a, "setting advertise is now [\"127.0.0.9:0\"] (");
     let port = a.addr.rsplit_once(':').unwrap().1;
-    wait_or(
+    wait_with_context(
         "b knows the new address",
         || {
-            let members = b.ask(&world, "members", &[]);
+            let members = b.query(&world, "members", &[]);
             let row = members.into_iter().find(|row| row["id"] == a.id)?;
             row["addrs"].to_string().contains(&format!("127.0.0.9:{port}")).then_some(())
         },
-        || format!("{:#?}", b.ask(&world, "members", &[])),
+        || format!("{:#?}", b.query(&world, "members", &[])),
     );
 
-    // A wrong file changes nothing.
+    // An invalid file is ignored.
     write(&world, "a", "seed_adr = []\n");
-    hang_up(&a, "did you mean `seed_addr`?");
+    send_sighup(&a, "did you mean `seed_addr`?");
     write(&world, "a", "log_format = \"json\"\nlog = \"debug\"\nleave_on_stop = true\n");
-    hang_up(&a, "setting log_format is \"json\" after a restart (");
-    logs(&a, "setting leave_on_stop is true now (");
-    // The log has another level now, and an accusation is below info.
+    send_sighup(&a, "setting log_format will be \"json\" after a restart (");
+    wait_for_log(&a, "setting leave_on_stop is now true (");
+    // The new log level is in effect: accusations are logged below info level.
     drop(b);
-    logs(&a, "DEBUG");
-    hang_up(&a, "setting log_format");
+    wait_for_log(&a, "DEBUG");
+    send_sighup(&a, "setting log_format");
 
-    // It leaves when it stops, because of the new setting.
+    // With the new setting, the agent leaves the network when stopped.
     a.process.signal("-TERM");
     assert_eq!(a.process.wait(), Some(0));
     assert!(a.process.output()[0].contains("\"agent\":\"left\""), "{:?}", a.process.output());
 }
 
 #[test]
-fn errors_in_the_settings_file_name_the_line() {
+fn config_errors_include_line_number() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     enrolled(&world, &ca, "node", "# mine\nlog = \"info\"\nlistne = \"127.0.0.1:0\"\n");
-    world.agent("node", &[]).process.fails(2, &["ifrit.toml:3: listne: unknown key; did you mean `listen`?"]);
+    world
+        .agent("node", &[])
+        .process
+        .expect_failure(2, &["ifrit.toml:3: listne: unknown key; did you mean `listen`?"]);
     write(&world, "node", "num_rings = 9\n");
     world
         .agent("node", &[])
         .process
-        .fails(2, &["ifrit.toml:1: num_rings: is the same for the whole network", "ifrit ca init"]);
+        .expect_failure(2, &["ifrit.toml:1: num_rings: network-wide parameter", "ifrit ca init"]);
     write(&world, "node", "");
     world
         .agent("node", &["--seed-addr", "nonsense"])
         .process
-        .fails(2, &["--seed-addr", "expected HOST:PORT"]);
-    world.run(&["agent"]).expect_code(2).says(&["no directory is given", "--dir"]);
+        .expect_failure(2, &["--seed-addr", "expected HOST:PORT"]);
+    world.run(&["agent"]).expect_code(2).expect_stderr(&["no directory specified", "--dir"]);
     world
         .run(&["agent", "--config", "nowhere.toml"])
         .expect_code(2)
-        .says(&["nowhere.toml: there is no such file"]);
+        .expect_stderr(&["nowhere.toml: no such file"]);
 }
 
 #[test]
-fn variables_override_the_file_and_flags_override_variables() {
+fn env_overrides_file_and_flags_override_env() {
     let world = World::new();
     let dir = world.path("node");
     fs::create_dir(&dir).unwrap();
@@ -111,7 +114,7 @@ fn variables_override_the_file_and_flags_override_variables() {
         (output.status.code(), out, err)
     };
     let numbers = [("IFRIT_EVENTS", "2"), ("IFRIT_HANDLERS", "2"), ("IFRIT_SEED_ADDR", "a:1,b:2")];
-    // One is empty, as Docker Compose sets it; one is misspelt; one is for a CA in the same container.
+    // An empty variable (as set by Docker Compose), a misspelt one, and one for a CA in the same container.
     let others = [("IFRIT_LISTEN", ""), ("IFRIT_LISTNE", "x"), ("IFRIT_CA_LISTEN", "x")];
     let (code, out, err) = show(&[numbers, others].concat(), &["--handlers", "3"]);
     assert_eq!(code, Some(0), "{err}");
@@ -132,29 +135,29 @@ fn variables_override_the_file_and_flags_override_variables() {
 }
 
 #[test]
-fn limits_in_the_file_apply() {
+fn limits_from_config_file_are_applied() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     enrolled(&world, &ca, "a", "handlers = 0\n");
     enrolled(&world, &ca, "b", "history = 1\n");
     let mut a = world.agent("a", &[]).started();
     let b = world.agent("b", &["--seed-addr", &a.addr]).started();
-    b.sees_live(&world, 2);
-    a.sees_live(&world, 2);
-    // Agent a answers no messages.
+    b.wait_for_live(&world, 2);
+    a.wait_for_live(&world, 2);
+    // Agent a rejects all messages.
     world
         .run(&["send", "--dir", b.dir(), &a.id, "hello"])
         .expect_code(1)
-        .says(&["too many requests are being answered"]);
+        .expect_stderr(&["too many requests are being answered"]);
     assert_eq!(world.ok(&["send", "--dir", a.dir(), &b.id, "hello"]), "hello\n");
-    // Of the events up, accused and down, the agent remembers only the last.
+    // Agent b retains only the last of the up, accused and down events.
     a.process.kill();
-    b.sees(&world, &a.id, "down");
-    let kept = b.ask(&world, "explain", &[&a.id])[0]["history"].as_array().unwrap().len();
-    assert!(kept <= 1, "{kept} changes are remembered");
+    b.wait_for_state(&world, &a.id, "down");
+    let kept = b.query(&world, "explain", &[&a.id])[0]["history"].as_array().unwrap().len();
+    assert!(kept <= 1, "{kept} events were retained");
 }
 
-/// Creates a network with these flags. Returns its parameters as an agent prints them.
+/// Creates a network with the given `ca init` flags and returns its effective configuration.
 fn effective(world: &World, name: &str, init: &[&str]) -> Value {
     let (ca, node) = (format!("{name}.ca"), format!("{name}.node"));
     let (ca, node) = (world.path(&ca), world.path(&node));
@@ -164,17 +167,16 @@ fn effective(world: &World, name: &str, init: &[&str]) -> Value {
     json_lines(&world.ok(&["config", "show", "--effective", "--json", "--dir", node])).remove(0)
 }
 
-/// These replace gossip_interval, monitor_interval, ping_limit, removal_timeout and num_rings of the Go
-/// library.
+/// The network parameters replace the Go library's `gossip_interval`, `monitor_interval`, `ping_limit`, `removal_timeout` and `num_rings`.
 #[test]
-fn the_network_parameters_determine_intervals_and_timeouts() {
+fn network_parameters_determine_intervals_and_timeouts() {
     let world = World::new();
-    let usual = effective(&world, "usual", &["--members", "100"]);
+    let baseline = effective(&world, "usual", &["--members", "100"]);
     let changed = |name: &str, init: &[&str], keys: &[&str]| {
         let other = effective(&world, name, init);
         for key in keys {
             let (part, key) = key.split_once('.').unwrap();
-            assert_ne!(usual[part][key], other[part][key], "{name}: {key} in {other:#}");
+            assert_ne!(baseline[part][key], other[part][key], "{name}: {key} in {other:#}");
         }
         other
     };
@@ -185,7 +187,7 @@ fn the_network_parameters_determine_intervals_and_timeouts() {
         &["network.patience_ms", "derived.ping_interval_ms", "derived.note_spacing_ms"],
     );
     assert_eq!(patience["derived"]["answer_time_ms"], 625);
-    // The preset determines how often members ping, and how many misses lead to an accusation.
+    // The preset determines the ping interval and the number of misses that trigger an accusation.
     changed(
         "wan",
         &["--members", "100", "--preset", "wan"],
@@ -202,42 +204,44 @@ fn the_network_parameters_determine_intervals_and_timeouts() {
         7_200_000
     );
 
-    // Each setting has its origin.
-    assert_eq!(usual["settings"]["dir"]["from"], "--dir");
-    assert_eq!(usual["settings"]["handlers"]["from"], "default");
+    // The origin of each setting is reported.
+    assert_eq!(baseline["settings"]["dir"]["from"], "--dir");
+    assert_eq!(baseline["settings"]["handlers"]["from"], "default");
 }
 
-/// The Go library had removal_timeout, but never read it.
+/// The Go library had a `removal_timeout` setting but never read it.
 #[test]
-fn an_accused_member_has_the_patience_to_answer() {
+fn patience_determines_rebuttal_timeout() {
     let world = World::new();
     let ca = world.path("ca");
     let ca = ca.to_str().unwrap();
     world.ok(&["ca", "init", "--dir", ca, "--members", "8", "--preset", "local", "--patience", "3s"]);
     let ca = Ca { dir: ca.to_owned(), port: 0, process: None };
-    ["a", "b"].iter().for_each(|name| ca.issue(&world, name));
+    for name in ["a", "b"] {
+        ca.issue(&world, name);
+    }
     let a = world.agent("a", &[]).started();
     let mut b = world.agent("b", &["--seed-addr", &a.addr]).started();
-    a.sees_live(&world, 2);
+    a.wait_for_live(&world, 2);
     b.process.kill();
-    a.sees(&world, &b.id, "down");
-    let why = &a.ask(&world, "explain", &[&b.id])[0];
-    let history = why["history"].as_array().unwrap();
+    a.wait_for_state(&world, &b.id, "down");
+    let explanation = &a.query(&world, "explain", &[&b.id])[0];
+    let history = explanation["history"].as_array().unwrap();
     let ago = |event: &str| {
         let past = history.iter().find(|past| past["event"] == event);
-        past.unwrap_or_else(|| panic!("no {event} in {why:#}"))["ago_ms"].as_u64().unwrap()
+        past.unwrap_or_else(|| panic!("no {event} in {explanation:#}"))["ago_ms"].as_u64().unwrap()
     };
     let waited = ago("accused") - ago("down");
-    // 3.1 s, less the time that the agent took to record the first of the two. The preset's is 1.3 s.
-    assert!(waited > 2_000, "down {waited} ms after it was accused: {why:#}");
+    // Expect 3.1 s, minus the delay in recording the first event. The preset's default would give 1.3 s.
+    assert!(waited > 2_000, "down {waited} ms after it was accused: {explanation:#}");
 }
 
-/// These replace use_ca, ca_addr, boot_nodes, the CA's port and entry_addrs of the Go library.
+/// These settings replace the Go library's `use_ca`, `ca_addr`, `boot_nodes`, `entry_addrs` and CA port.
 #[test]
-fn newcomers_find_the_ca_and_members_as_settings_say() {
+fn settings_control_ca_and_peer_discovery() {
     let world = World::new();
     let mut ca = Ca::init(&world, "ca");
-    // The CA reads its port and the number of contacts from its file.
+    // The CA reads its port and the number of contacts from its config file.
     let listen = format!("listen = \"127.0.0.1:{}\"\n", ca.port);
     fs::write(world.path("ca").join("ifrit.toml"), format!("{listen}contacts = 0\n")).unwrap();
     let serve = |world: &World| {
@@ -253,43 +257,43 @@ fn newcomers_find_the_ca_and_members_as_settings_say() {
     };
     let one = world.agent("one", &["--join", &invite]).started();
     let two = world.agent("two", &["--join", &invite]).started();
-    assert_eq!((contacts(&one), contacts(&two)), (0, 0), "the CA tells of nobody");
+    assert_eq!((contacts(&one), contacts(&two)), (0, 0), "the CA should provide no contacts");
 
-    // The CA moves to another port. With an old invite, newcomers need the new address.
+    // Move the CA to another port. New members with an old invite must pass the new address.
     ca.stop();
     let port = common::free_port();
     fs::write(world.path("ca").join("ifrit.toml"), format!("listen = \"127.0.0.1:{port}\"\ncontacts = 1\n"))
         .unwrap();
     ca.process = Some(serve(&world));
-    world.agent("three", &["--join", &invite]).says("cannot reach the CA");
+    world.agent("three", &["--join", &invite]).wait_for_log("cannot reach the CA");
     let three = world.agent("three", &["--join", &invite, "--ca", &format!("127.0.0.1:{port}")]).started();
-    assert_eq!(contacts(&three), 1, "the CA tells of one");
+    assert_eq!(contacts(&three), 1, "the CA should provide one contact");
 
-    // An identity from `ca issue` needs no CA.
+    // An identity from `ca issue` works without a running CA.
     ca.stop();
     ca.issue(&world, "four");
     let four = world.agent("four", &["--seed-addr", &three.addr]).started();
-    four.sees(&world, &three.id, "live");
+    four.wait_for_state(&world, &three.id, "live");
 }
 
 #[test]
-fn the_control_socket_may_be_elsewhere() {
+fn control_socket_path_is_configurable() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     let socket = world.path("elsewhere.sock");
     let socket = socket.to_str().unwrap();
     enrolled(&world, &ca, "node", &format!("control_socket = \"{socket}\"\nweb = 0\n"));
     let node = world.agent("node", &[]).started();
-    wait_or("the socket is there", || fs::metadata(socket).ok(), String::new);
+    wait_with_context("the socket exists", || fs::metadata(socket).ok(), String::new);
     let rows = json_lines(&world.ok(&["members", "--json", "--dir", socket]));
     assert_eq!(rows[0]["id"], node.id);
     let page = &json_lines(&world.ok(&["web", "--json", "--dir", socket]))[0];
     assert!(page["url"].as_str().unwrap().contains("token="), "{page}");
     let bundle = world.path("bundle.tar.gz");
-    let told = world.ok(&["debug", "bundle", "--json", "--dir", socket, bundle.to_str().unwrap()]);
-    assert!(told.contains("cert.pem") && told.contains("directory.jsonl"), "{told}");
+    let output = world.ok(&["debug", "bundle", "--json", "--dir", socket, bundle.to_str().unwrap()]);
+    assert!(output.contains("cert.pem") && output.contains("directory.jsonl"), "{output}");
     world
         .run(&["members", "--dir", node.dir()])
         .expect_code(1)
-        .says(&["no agent runs with", "--control-socket"]);
+        .expect_stderr(&["no agent runs with", "--control-socket"]);
 }

@@ -1,7 +1,7 @@
-//! The library's example programs do what their first lines say.
-#![expect(clippy::unwrap_used, reason = "a test that cannot run its processes has failed")]
+//! Tests that the library's examples behave as their header comments describe.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
-use crate::common::{self, Ca, Process, World, http, wait_or};
+use crate::common::{self, Ca, Process, World, http, wait_with_context};
 use std::{fs, io::Write, path::Path, process::Command};
 
 struct Network {
@@ -18,10 +18,14 @@ impl Network {
         Self { world, _ca: ca, invite }
     }
 
-    /// Starts an example program in a directory of its own. Cargo builds them beside the command.
+    /// Starts an example in its own directory. Cargo builds the examples next to the `ifrit` binary.
     fn start(&self, program: &str, name: &str, args: &[&str]) -> Process {
         let path = Path::new(env!("CARGO_BIN_EXE_ifrit")).with_file_name("examples").join(program);
-        assert!(path.exists(), "no {}: `cargo test --workspace --no-run` builds it", path.display());
+        assert!(
+            path.exists(),
+            "{} not found: build it with `cargo test --workspace --no-run`",
+            path.display()
+        );
         let mut command = Command::new(path);
         command.arg(self.world.path(name)).args(args).env("IFRIT_JOIN", &self.invite);
         Process::spawn(&self.world, name, command)
@@ -32,94 +36,96 @@ fn type_line(process: &mut Process, line: &str) {
     writeln!(process.child.stdin.as_mut().unwrap(), "{line}").unwrap();
 }
 
-/// Waits until it has printed a line with this text, and returns that line.
-fn prints(process: &Process, text: &str) -> String {
+/// Waits until the process prints a line containing `text`, and returns that line.
+fn wait_for_line(process: &Process, text: &str) -> String {
     let line = || process.output()[0].lines().find(|line| line.contains(text)).map(str::to_owned);
-    wait_or(text, line, || process.output().concat())
+    wait_with_context(text, line, || process.output().concat())
 }
 
 #[test]
-fn a_cache_stores_each_key_at_its_owner() {
+fn cache_stores_each_key_at_its_owner() {
     let network = Network::new();
     let mut members = ["a", "b"].map(|name| network.start("cache", name, &[]));
-    members.iter().for_each(|member| drop(prints(member, "is ready")));
+    for member in &members {
+        wait_for_line(member, "is ready");
+    }
     for (n, key) in ["x", "y", "z"].into_iter().enumerate() {
         type_line(&mut members[n % 2], &format!("{key}=value of {key}"));
-        wait_or(
-            "it is stored",
+        wait_with_context(
+            "the value is stored",
             || (members[n % 2].output()[0].matches("stored").count() > n / 2).then_some(()),
             String::new,
         );
-        // It may move to its owner at this moment.
+        // Retry the read, because the entry may be migrating to its owner.
         let other = &mut members[(n + 1) % 2];
         let read = || {
             type_line(other, key);
             common::pause(std::time::Duration::from_millis(100));
             other.output()[0].contains(&format!("value of {key} (from")).then_some(())
         };
-        wait_or("the other member reads it", read, String::new);
+        wait_with_context("the other member reads the value", read, String::new);
     }
 }
 
 #[test]
-fn a_register_has_the_same_values_everywhere() {
+fn register_replicates_values_to_new_members() {
     let network = Network::new();
     let mut first = network.start("register", "a", &[]);
-    prints(&first, "is ready");
+    wait_for_line(&first, "is ready");
     type_line(&mut first, "colour=red");
     let mut second = network.start("register", "b", &[]);
-    prints(&second, "is ready");
+    wait_for_line(&second, "is ready");
     let known = || {
         type_line(&mut second, "colour");
         common::pause(std::time::Duration::from_millis(100));
         second.output()[0].contains("colour=red, written by").then_some(())
     };
-    wait_or("it has caught up", known, String::new);
+    wait_with_context("the second member has caught up", known, String::new);
 }
 
 #[test]
-fn jobs_are_done_by_workers() {
+fn workers_process_jobs() {
     let network = Network::new();
     let worker = network.start("jobs", "worker", &[]);
-    prints(&worker, "works");
+    wait_for_line(&worker, "is waiting for jobs");
     let file = network.world.path("job");
     fs::write(&file, "abc").unwrap();
     let boss = network.start("jobs", "boss", &[file.to_str().unwrap()]);
-    prints(&boss, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
-    prints(&worker, "3 bytes for m-");
+    wait_for_line(&boss, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
+    wait_for_line(&worker, "3 bytes for m-");
 }
 
 #[test]
-fn a_web_service_counts_visits_and_lists_members() {
+fn web_service_counts_visits_and_lists_members() {
     let network = Network::new();
     let service = network.start("web", "a", &["127.0.0.1:0"]);
-    let port = prints(&service, "serves").rsplit(':').next().unwrap().parse().unwrap();
+    let port = wait_for_line(&service, "is serving").rsplit(':').next().unwrap().parse().unwrap();
     for count in 1..=2 {
-        let page = http::ask(port, "GET", "/visit/alice", &["Connection: close"]).unwrap();
+        let page = http::request(port, "GET", "/visit/alice", &["Connection: close"]).unwrap();
         assert!(page.body.starts_with(&format!("alice was here {count} times")), "{}", page.body);
     }
-    let members = http::ask(port, "GET", "/members", &["Connection: close"]).unwrap().body;
+    let members = http::request(port, "GET", "/members", &["Connection: close"]).unwrap().body;
     assert!(members.contains(r#""state":"live""#), "{members}");
 }
 
 #[test]
-fn hyper_serves_over_a_stream_and_knows_who_asks() {
+fn hyper_serves_over_stream_and_identifies_caller() {
     let network = Network::new();
     let service = network.start("hyper", "service", &[]);
-    let id = prints(&service, "serves").split(' ').next().unwrap().to_owned();
-    let asker = network.start("hyper", "asker", &[&id]);
-    let greeting = prints(&asker, "Hello m-");
+    let id = wait_for_line(&service, "is serving").split(' ').next().unwrap().to_owned();
+    let client = network.start("hyper", "asker", &[&id]);
+    let greeting = wait_for_line(&client, "Hello m-");
     assert!(greeting.ends_with(", this is /greeting") && !greeting.contains(&id), "{greeting}");
 }
 
 #[test]
-fn a_file_arrives_whole() {
+fn file_arrives_intact() {
     let network = Network::new();
     let receiver = network.start("file", "receiver", &[]);
-    let id = prints(&receiver, "files for").split(' ').nth(2).unwrap().to_owned();
+    let id = wait_for_line(&receiver, "files for").split(' ').nth(2).unwrap().to_owned();
     let file = network.world.path("data");
     fs::write(&file, vec![7; 300_000]).unwrap();
     let sender = network.start("file", "sender", &[&id, file.to_str().unwrap()]);
-    prints(&sender, "data is there, whole");
+    wait_for_line(&sender, "data was delivered intact");
     assert_eq!(fs::read(network.world.path("receiver").join("received/data")).unwrap(), vec![7; 300_000]);
 }

@@ -1,4 +1,4 @@
-//! Tests of the command. They are one binary, so that they are linked once and run side by side.
+//! Integration tests for the `ifrit` command, built as a single binary so that they link once and run in parallel.
 
 mod bad_input;
 mod ca;

@@ -1,10 +1,10 @@
-//! Metrics, health, readiness and log of an agent.
-#![expect(clippy::unwrap_used, reason = "a test that cannot run its processes has failed")]
+//! Tests of an agent's metrics, health and readiness endpoints, and logging.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{
     Agent, Ca, World, free_port,
-    http::{ask, get},
-    json_lines, wait_for, wait_or,
+    http::{get, request},
+    json_lines, wait_for, wait_with_context,
 };
 use serde_json::Value;
 use std::{
@@ -13,7 +13,7 @@ use std::{
     net::TcpStream,
 };
 
-/// Starts an agent with metrics.
+/// Starts an agent with metrics enabled and returns it with its metrics port.
 fn agent(world: &World, ca: &Ca, name: &str, args: &[&str]) -> (Agent, u16) {
     ca.issue(world, name);
     let port = free_port();
@@ -22,27 +22,29 @@ fn agent(world: &World, ca: &Ca, name: &str, args: &[&str]) -> (Agent, u16) {
     (world.agent(name, &all).started(), port)
 }
 
-/// Starts `count` agents, which see each other.
+/// Starts `count` agents and waits until their views converge.
 fn network(world: &World, count: usize) -> Vec<(Agent, u16)> {
     let ca = Ca::init(world, "ca");
     let mut agents = vec![agent(world, &ca, "node0", &[])];
     let seed = agents[0].0.addr.clone();
     agents.extend((1..count).map(|n| agent(world, &ca, &format!("node{n}"), &["--seed-addr", &seed])));
-    agents.iter().for_each(|(agent, _)| agent.sees_live(world, count));
+    for (agent, _) in &agents {
+        agent.wait_for_live(world, count);
+    }
     agents
 }
 
-/// All values of `/metrics` by name and labels.
-type Figures = BTreeMap<String, f64>;
+/// Values scraped from `/metrics`, keyed by name and labels.
+type Metrics = BTreeMap<String, f64>;
 
-fn figures(port: u16) -> Figures {
+fn scrape(port: u16) -> Metrics {
     let text = get(port, "/metrics").unwrap().body;
     let values = text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.rsplit_once(' '));
     values.map(|(name, value)| (name.to_owned(), value.parse().unwrap())).collect()
 }
 
-fn at(figures: &Figures, name: &str) -> f64 {
-    figures.get(name).copied().unwrap_or_else(|| panic!("no {name} in {figures:#?}"))
+fn value_of(metrics: &Metrics, name: &str) -> f64 {
+    metrics.get(name).copied().unwrap_or_else(|| panic!("no {name} in {metrics:#?}"))
 }
 
 fn list(world: &World) -> Vec<Value> {
@@ -50,14 +52,17 @@ fn list(world: &World) -> Vec<Value> {
 }
 
 #[test]
-fn a_running_agent_has_exactly_the_listed_metrics() {
+fn agent_exports_exactly_the_documented_metrics() {
     let world = World::new();
     let (agent, port) = agent(&world, &Ca::init(&world, "ca"), "node", &[]);
-    let answer = get(port, "/metrics").unwrap();
-    assert_eq!(answer.status, 200);
-    assert!(answer.header("content-type").unwrap().starts_with("application/openmetrics-text"), "{answer:?}");
-    assert!(answer.body.ends_with("# EOF\n"));
-    let told: Vec<[String; 3]> = answer
+    let response = get(port, "/metrics").unwrap();
+    assert_eq!(response.status, 200);
+    assert!(
+        response.header("content-type").unwrap().starts_with("application/openmetrics-text"),
+        "{response:?}"
+    );
+    assert!(response.body.ends_with("# EOF\n"));
+    let exported: Vec<[String; 3]> = response
         .body
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE "))
@@ -72,11 +77,11 @@ fn a_running_agent_has_exactly_the_listed_metrics() {
     let text = |metric: &Value, key: &str| metric[key].as_str().unwrap().to_owned();
     let listed: Vec<_> =
         list(&world).iter().map(|m| ["name", "type", "unit"].map(|key| text(m, key))).collect();
-    assert_eq!(told, listed);
-    // `ifrit metrics` prints the same over the control socket.
-    let rows = agent.ask(&world, "metrics", &[]);
+    assert_eq!(exported, listed);
+    // `ifrit metrics` reports the same metrics over the control socket.
+    let rows = agent.query(&world, "metrics", &[]);
     let names: std::collections::BTreeSet<_> =
-        figures(port).keys().map(|name| name.split('{').next().unwrap().to_owned()).collect();
+        scrape(port).keys().map(|name| name.split('{').next().unwrap().to_owned()).collect();
     let tools: std::collections::BTreeSet<_> = rows.iter().map(|row| text(row, "name")).collect();
     assert_eq!(names, tools);
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/METRICS.md")).unwrap();
@@ -84,15 +89,17 @@ fn a_running_agent_has_exactly_the_listed_metrics() {
 }
 
 #[test]
-fn metrics_count_what_happened() {
+fn metrics_reflect_crash_and_traffic() {
     let world = World::new();
     let mut agents = network(&world, 3);
     let (crashed, _) = agents.pop().unwrap();
     let id = crashed.id.clone();
     drop(crashed);
-    agents.iter().for_each(|(agent, _)| agent.sees(&world, &id, "down"));
-    // These must grow for all agents, some only with the next ping.
-    let moved = [
+    for (agent, _) in &agents {
+        agent.wait_for_state(&world, &id, "down");
+    }
+    // These metrics must become non-zero on all agents, some only after the next ping.
+    let non_zero = [
         "ifrit_removals_total{reason=\"down\"}",
         "ifrit_pings_sent_total",
         "ifrit_round_trip_seconds_count",
@@ -112,88 +119,93 @@ fn metrics_count_what_happened() {
         "ifrit_certificate_expiry_timestamp_seconds",
         "ifrit_queue_limit{queue=\"links\"}",
     ];
-    let stands = [
+    let exact = [
         ("ifrit_members{state=\"live\"}", 2.0),
         ("ifrit_members{state=\"down\"}", 1.0),
         ("ifrit_joined", 1.0),
     ];
     for (agent, port) in &agents {
-        let wrong = |f: &Figures| -> Vec<&str> {
-            let still = moved.iter().filter(|name| at(f, name) == 0.0);
-            let other = stands.iter().filter(|(name, value)| at(f, name) != *value).map(|(name, _)| name);
+        let mismatches = |f: &Metrics| -> Vec<&str> {
+            let still = non_zero.iter().filter(|name| value_of(f, name) == 0.0);
+            let other =
+                exact.iter().filter(|(name, value)| value_of(f, name) != *value).map(|(name, _)| name);
             still.chain(other).copied().collect()
         };
-        wait_or(
-            &format!("the figures of {} say what happened", agent.id),
-            || wrong(&figures(*port)).is_empty().then_some(()),
-            || format!("{:?} in {:#?}", wrong(&figures(*port)), figures(*port)),
+        wait_with_context(
+            &format!("the metrics of {} have the expected values", agent.id),
+            || mismatches(&scrape(*port)).is_empty().then_some(()),
+            || format!("{:?} in {:#?}", mismatches(&scrape(*port)), scrape(*port)),
         );
     }
-    let all: Vec<_> = agents.iter().map(|(_, port)| figures(*port)).collect();
+    let all: Vec<_> = agents.iter().map(|(_, port)| scrape(*port)).collect();
     for f in &all {
         let purposes: f64 =
             f.iter().filter(|(name, _)| name.starts_with("ifrit_sent_bytes")).map(|(_, bytes)| bytes).sum();
-        assert!(at(f, "ifrit_udp_bytes_total{direction=\"sent\"}") > purposes, "QUIC adds to it: {f:#?}");
-        let last = at(f, "ifrit_round_trip_seconds_bucket{le=\"+Inf\"}");
-        assert_eq!(last, at(f, "ifrit_round_trip_seconds_count"));
-        assert!(at(f, "ifrit_queue{queue=\"links\"}") <= at(f, "ifrit_queue_limit{queue=\"links\"}"));
+        assert!(
+            value_of(f, "ifrit_udp_bytes_total{direction=\"sent\"}") > purposes,
+            "UDP bytes should include QUIC overhead: {f:#?}"
+        );
+        let last = value_of(f, "ifrit_round_trip_seconds_bucket{le=\"+Inf\"}");
+        assert_eq!(last, value_of(f, "ifrit_round_trip_seconds_count"));
+        assert!(
+            value_of(f, "ifrit_queue{queue=\"links\"}") <= value_of(f, "ifrit_queue_limit{queue=\"links\"}")
+        );
     }
-    // Not every agent misses a ping and accuses. With so few members, one may precede the crashed member on
-    // no ring. Or it accuses without a miss of its own, because the member is already Down (R6).
+    // Not every agent misses a ping and accuses. In such a small network, an agent may not precede the crashed member on any ring, or may accuse without a miss because the member is already down (R6).
     for name in [
         "ifrit_pings_missed_total",
         "ifrit_probe_failures_total",
         "ifrit_accusations_made_total",
         "ifrit_accusations_received_total{outcome=\"accepted\"}",
     ] {
-        assert!(all.iter().map(|f| at(f, name)).sum::<f64>() > 0.0, "{name} is 0 in {all:#?}");
+        assert!(all.iter().map(|f| value_of(f, name)).sum::<f64>() > 0.0, "{name} is 0 in {all:#?}");
     }
-    // Requests have their own purpose.
-    let [(first, port), (second, _)] = &agents[..] else { panic!("two are left") };
-    assert_eq!(first.ask(&world, "send", &[&second.id, "hello"])[0]["text"], "hello");
-    let f = figures(*port);
+    // Requests are counted under their own `purpose` label.
+    let [(first, port), (second, _)] = &agents[..] else { panic!("expected two agents") };
+    assert_eq!(first.query(&world, "send", &[&second.id, "hello"])[0]["text"], "hello");
+    let f = scrape(*port);
     assert_eq!(f["ifrit_requests_total{direction=\"sent\"}"], 1.0);
     assert!(f["ifrit_sent_bytes_total{purpose=\"requests\"}"] >= 5.0);
     assert!(f["ifrit_received_bytes_total{purpose=\"requests\"}"] >= 5.0);
 }
 
 #[test]
-fn an_agent_is_healthy_if_it_answers_and_ready_if_it_has_joined() {
+fn agent_is_healthy_when_responsive_and_ready_when_joined() {
     let world = World::new();
     let (first, port) = agent(&world, &Ca::init(&world, "ca"), "first", &[]);
-    wait_for("it is ready", || (get(port, "/readyz")?.status == 200).then_some(()));
+    wait_for("the agent is ready", || (get(port, "/readyz")?.status == 200).then_some(()));
     assert_eq!(get(port, "/healthz").unwrap().body, "ok\n");
     let joined = || first.process.output()[1].matches(" joined").count();
-    wait_for("it says so", || (joined() > 0).then_some(()));
+    wait_for("the join is logged", || (joined() > 0).then_some(()));
     assert_eq!(joined(), 1, "{:?}", first.process.output());
     // This agent's seed does not exist, so it cannot join.
     drop(first);
     let ca = Ca { dir: world.path("ca").to_str().unwrap().to_owned(), port: 0, process: None };
     let (_lost, port) = agent(&world, &ca, "lost", &["--seed-addr", "127.0.0.1:1"]);
-    let answer = get(port, "/readyz").unwrap();
-    assert_eq!((answer.status, answer.body.as_str()), (503, "not joined yet\n"));
+    let response = get(port, "/readyz").unwrap();
+    assert_eq!((response.status, response.body.as_str()), (503, "not joined yet\n"));
     assert_eq!(get(port, "/healthz").unwrap().status, 200);
 }
 
 #[test]
-fn writes_are_refused_and_idle_connections_are_closed() {
+fn writes_are_rejected_and_idle_connections_are_closed() {
     let world = World::new();
     let (_agent, port) = agent(&world, &Ca::init(&world, "ca"), "node", &[]);
-    assert_eq!(ask(port, "POST", "/metrics", &["Content-Length: 0"]).unwrap().status, 405);
+    assert_eq!(request(port, "POST", "/metrics", &["Content-Length: 0"]).unwrap().status, 405);
     assert_eq!(get(port, "/").unwrap().status, 404);
     assert_eq!(get(port, "/metrics").unwrap().header("cache-control"), Some("no-store"));
     let mut endless = TcpStream::connect(("127.0.0.1", port)).unwrap();
     while endless.write_all(&[b'x'; 4096]).is_ok() {}
-    // More connections than the server allows, all from the same host.
-    let silent: Vec<_> = (0..40).map(|_| TcpStream::connect(("127.0.0.1", port)).unwrap()).collect();
+    // Open more connections than the server allows, all from the same host.
+    let idle: Vec<_> = (0..40).map(|_| TcpStream::connect(("127.0.0.1", port)).unwrap()).collect();
     for path in ["/healthz", "/readyz", "/metrics"] {
         assert_eq!(get(port, path).unwrap().status, 200, "{path}");
     }
-    drop(silent);
+    drop(idle);
 }
 
 #[test]
-fn metrics_refuse_unknown_host_names() {
+fn metrics_server_rejects_unknown_host_names() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     let status = |port, host: &str| {
@@ -215,37 +227,37 @@ fn metrics_refuse_unknown_host_names() {
 }
 
 #[test]
-fn a_used_address_is_reported_before_the_agent_starts() {
+fn address_in_use_is_reported_before_startup() {
     let world = World::new();
     let taken = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let addr = taken.local_addr().unwrap().to_string();
     let dir = world.path("node");
     let done = world.run(&["agent", "--dir", dir.to_str().unwrap(), "--metrics", &addr]);
-    done.expect_code(1).says(&[&addr, "--metrics"]);
+    done.expect_code(1).expect_stderr(&[&addr, "--metrics"]);
 }
 
 #[test]
-fn a_quiet_cluster_is_silent_at_info() {
+fn idle_cluster_logs_nothing_at_info_level() {
     let world = World::new();
     let agents = network(&world, 3);
-    let pings = |f: &Figures| at(f, "ifrit_pings_sent_total");
-    // On an overloaded machine there may be real events just now.
-    let told = || -> Vec<f64> {
-        let notices = |f: Figures| f.into_iter().filter(|(name, _)| name.starts_with("ifrit_events"));
-        agents.iter().flat_map(|(_, port)| notices(figures(*port))).map(|(_, count)| count).collect()
+    let pings = |f: &Metrics| value_of(f, "ifrit_pings_sent_total");
+    // An overloaded machine may produce real events, so look for a period without any.
+    let event_counts = || -> Vec<f64> {
+        let notices = |f: Metrics| f.into_iter().filter(|(name, _)| name.starts_with("ifrit_events"));
+        agents.iter().flat_map(|(_, port)| notices(scrape(*port))).map(|(_, count)| count).collect()
     };
     let logs =
         || -> Vec<String> { agents.iter().map(|(agent, _)| agent.process.output()[1].clone()).collect() };
-    wait_or(
-        "a stretch in which nothing happens, and nothing is logged",
+    wait_with_context(
+        "a period passes without events or log output",
         || {
-            let (before, log) = (told(), logs());
-            let start: Vec<_> = agents.iter().map(|(_, port)| pings(&figures(*port))).collect();
-            wait_for("everybody has pinged", || {
+            let (before, log) = (event_counts(), logs());
+            let start: Vec<_> = agents.iter().map(|(_, port)| pings(&scrape(*port))).collect();
+            wait_for("all agents have sent pings", || {
                 let all = agents.iter().zip(&start);
-                all.into_iter().all(|((_, port), start)| pings(&figures(*port)) > start + 20.0).then_some(())
+                all.into_iter().all(|((_, port), start)| pings(&scrape(*port)) > start + 20.0).then_some(())
             });
-            let (now, logged) = (told(), logs());
+            let (now, logged) = (event_counts(), logs());
             (now == before).then(|| assert_eq!(logged, log))
         },
         || format!("{:#?}", logs()),

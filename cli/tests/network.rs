@@ -1,30 +1,32 @@
-//! A network of real processes over real sockets.
-#![expect(clippy::unwrap_used, reason = "a test that cannot run its processes has failed")]
+//! End-to-end tests with real processes and real sockets.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
-use crate::common::{Agent, Ca, Process, World, wait_or};
+use crate::common::{Agent, Ca, Process, World, wait_with_context};
 use std::os::unix::fs::PermissionsExt;
 
 const MEMBERS: usize = 4;
 
-/// A network whose members have enrolled with one invite over HTTPS and see each other.
+/// Enrols members over HTTPS with a shared invite and waits until their views converge.
 fn network(world: &World) -> (Ca, Vec<Agent>) {
     let ca = Ca::init(world, "ca").serve(world);
     let invite = ca.invite(world, &["--uses", &MEMBERS.to_string()]);
     let join = |n| world.agent(&format!("node{n}"), &["--join", &invite]).started();
     let agents: Vec<_> = (0..MEMBERS).map(join).collect();
-    agents.iter().for_each(|agent| agent.sees_live(world, MEMBERS));
+    for agent in &agents {
+        agent.wait_for_live(world, MEMBERS);
+    }
     (ca, agents)
 }
 
 #[test]
-fn processes_join_talk_crash_restart_and_leave() {
+fn agents_join_send_crash_restart_and_leave() {
     let world = World::new();
     let (mut ca, mut agents) = network(&world);
-    // Members need no CA from now on, not even to return.
+    // From here on, members do not need the CA, even to rejoin.
     ca.stop();
 
     let [first, second] = [&agents[0], &agents[1]];
-    let reply = first.ask(&world, "send", &[&second.id, "hello"]);
+    let reply = first.query(&world, "send", &[&second.id, "hello"]);
     assert_eq!((&reply[0]["text"], &reply[0]["from"]), (&"hello".into(), &second.id.as_str().into()));
     let mode = std::fs::metadata(first.dir.join("control.sock")).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
@@ -33,25 +35,29 @@ fn processes_join_talk_crash_restart_and_leave() {
     let epoch = first_of(&agents).epoch_of(&world, &victim.id);
     let mut monitor =
         Process::start(&world, "monitor", &["monitor", "--json", "--dir", first_of(&agents).dir()]);
-    tells(&monitor, "watching");
+    wait_for_event(&monitor, "watching");
     victim.process.kill();
-    agents.iter().for_each(|agent| agent.sees(&world, &victim.id, "down"));
-    says_why(first_of(&agents), &world, &victim.id);
-    tells(&monitor, "down");
+    for agent in &agents {
+        agent.wait_for_state(&world, &victim.id, "down");
+    }
+    assert_explains_crash(first_of(&agents), &world, &victim.id);
+    wait_for_event(&monitor, "down");
     monitor.kill();
 
-    let returned = world.agent("node3", &[]).started();
-    assert_eq!(returned.id, victim.id);
-    agents.iter().for_each(|agent| agent.sees(&world, &returned.id, "live"));
-    assert!(first_of(&agents).epoch_of(&world, &returned.id) > epoch);
-    returned.sees_live(&world, MEMBERS);
+    let restarted = world.agent("node3", &[]).started();
+    assert_eq!(restarted.id, victim.id);
+    for agent in &agents {
+        agent.wait_for_state(&world, &restarted.id, "live");
+    }
+    assert!(first_of(&agents).epoch_of(&world, &restarted.id) > epoch);
+    restarted.wait_for_live(&world, MEMBERS);
 
-    leaves(returned, &agents, &world);
+    leave_and_verify(restarted, &agents, &world);
 }
 
-/// Waits until the monitor has printed such an event.
-fn tells(monitor: &Process, event: &str) {
-    wait_or(
+/// Waits until the monitor has printed an event of the given kind.
+fn wait_for_event(monitor: &Process, event: &str) {
+    wait_with_context(
         event,
         || monitor.lines().into_iter().find(|row| row["event"] == event),
         || monitor.output().concat(),
@@ -62,68 +68,67 @@ fn first_of(agents: &[Agent]) -> &Agent {
     &agents[0]
 }
 
-/// The verdict comes with the signed evidence, and with how it came about.
-fn says_why(agent: &Agent, world: &World, id: &str) {
-    let why = &agent.ask(world, "explain", &[&id[..10]])[0];
-    let accusation = &why["accusations"][0];
-    assert_eq!(why["state"], "down", "{why:#}");
-    assert_eq!(accusation["accused"], id, "{why:#}");
-    assert!(accusation["accuser"].as_str().unwrap().starts_with("m-"), "{why:#}");
-    assert!(accusation["signed"].as_str().unwrap().len() > 128, "{why:#}");
-    let history = why["history"].as_array().unwrap();
+/// Asserts that the explanation for a down member includes the signed evidence and the event history.
+fn assert_explains_crash(agent: &Agent, world: &World, id: &str) {
+    let explanation = &agent.query(world, "explain", &[&id[..10]])[0];
+    let accusation = &explanation["accusations"][0];
+    assert_eq!(explanation["state"], "down", "{explanation:#}");
+    assert_eq!(accusation["accused"], id, "{explanation:#}");
+    assert!(accusation["accuser"].as_str().unwrap().starts_with("m-"), "{explanation:#}");
+    assert!(accusation["signed"].as_str().unwrap().len() > 128, "{explanation:#}");
+    let history = explanation["history"].as_array().unwrap();
     assert!(
         history.iter().any(|past| past["event"] == "down" && past["evidence"]["accused"] == id),
-        "{why:#}"
+        "{explanation:#}"
     );
     let text = world.ok(&["explain", "--dir", agent.dir(), id]);
-    assert!(text.contains("accusations of this epoch") && text.contains("on ring"), "{text}");
+    assert!(text.contains("accusations in this epoch") && text.contains("on ring"), "{text}");
 }
 
-fn leaves(mut agent: Agent, others: &[Agent], world: &World) {
+fn leave_and_verify(mut agent: Agent, others: &[Agent], world: &World) {
     world.ok(&["leave", "--dir", agent.dir()]);
     assert_eq!(agent.process.wait(), Some(0));
     assert!(!agent.dir.join("control.sock").exists());
     for other in others {
-        knows_that_it_left(other, world, &agent.id);
-        other.sees_live(world, others.len());
+        wait_for_left(other, world, &agent.id);
+        other.wait_for_live(world, others.len());
     }
 }
 
-fn knows_that_it_left(agent: &Agent, world: &World, id: &str) {
-    wait_or(
-        "it is known to have left",
+fn wait_for_left(agent: &Agent, world: &World, id: &str) {
+    wait_with_context(
+        "the member is reported as left",
         || matches!(agent.state_of(world, id).as_str(), "left" | "").then_some(()),
-        || format!("{:#?}", agent.ask(world, "explain", &[id])),
+        || format!("{:#?}", agent.query(world, "explain", &[id])),
     );
 }
 
 #[test]
-fn a_stopped_agent_keeps_its_identity_and_can_leave_on_stop() {
+fn stopped_agent_keeps_identity_and_can_leave_on_stop() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     ca.issue(&world, "a");
     ca.issue(&world, "b");
     let a = world.agent("a", &[]).started();
     let mut b = world.agent("b", &["--seed-addr", &a.addr]).started();
-    a.sees_live(&world, 2);
+    a.wait_for_live(&world, 2);
 
     let epoch = a.epoch_of(&world, &b.id);
     b.process.signal("-TERM");
     assert_eq!(b.process.wait(), Some(0));
     assert!(!b.dir.join("control.sock").exists());
-    let mut again = world.agent("b", &["--leave-on-stop"]).started();
-    assert_eq!(again.id, b.id);
-    // Its own view comes from its disk, and it may return before anybody misses it. Only the new epoch shows
-    // that they have met.
-    wait_or(
-        "its return is known",
+    let mut restarted = world.agent("b", &["--leave-on-stop"]).started();
+    assert_eq!(restarted.id, b.id);
+    // The agent restores its view from disk and may be back before its absence is detected. Only the new epoch proves that the two agents have reconnected.
+    wait_with_context(
+        "the peer sees the new epoch",
         || (a.epoch_of(&world, &b.id) > epoch).then_some(()),
-        || format!("{:#?}", a.ask(&world, "explain", &[&b.id])),
+        || format!("{:#?}", a.query(&world, "explain", &[&b.id])),
     );
-    again.sees_live(&world, 2);
+    restarted.wait_for_live(&world, 2);
 
-    again.process.signal("-INT");
-    assert_eq!(again.process.wait(), Some(0));
-    knows_that_it_left(&a, &world, &b.id);
-    a.sees_live(&world, 1);
+    restarted.process.signal("-INT");
+    assert_eq!(restarted.process.wait(), Some(0));
+    wait_for_left(&a, &world, &b.id);
+    a.wait_for_live(&world, 1);
 }

@@ -1,9 +1,9 @@
-//! A network without a CA.
-#![expect(clippy::unwrap_used, reason = "a test that cannot run its processes has failed")]
+//! Tests of open networks, which have no CA.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Agent, World};
 
-/// Creates an open network. Returns its root file.
+/// Creates an open network and returns the path of its root file.
 fn network(world: &World) -> String {
     let dir = world.path("net");
     let flags = ["--open", "--members", "8", "--preset", "local"];
@@ -11,53 +11,62 @@ fn network(world: &World) -> String {
     dir.join("root.pem").to_str().unwrap().to_owned()
 }
 
-fn joins(world: &World, name: &str, root: &str, others: &[Agent]) -> Agent {
+fn join(world: &World, name: &str, root: &str, others: &[Agent]) -> Agent {
     let seeds = others.iter().flat_map(|other| ["--seed-addr", other.addr.as_str()]);
     world.agent(name, &[&["--open", root][..], &seeds.collect::<Vec<_>>()].concat()).started()
 }
 
 #[test]
-fn members_of_an_open_network_need_its_root_and_each_other() {
+fn open_network_forms_from_root_file_and_seeds() {
     let world = World::new();
     let root = network(&world);
     let mut agents = Vec::new();
     for n in 0..3 {
-        agents.push(joins(&world, &format!("node{n}"), &root, &agents));
+        agents.push(join(&world, &format!("node{n}"), &root, &agents));
     }
-    agents.iter().for_each(|agent| agent.sees_live(&world, 3));
+    for agent in &agents {
+        agent.wait_for_live(&world, 3);
+    }
     assert!(
-        agents[0].process.output()[1].contains("it tolerates no liars"),
+        agents[0].process.output()[1].contains("no Byzantine fault tolerance"),
         "{:?}",
         agents[0].process.output()
     );
-    // After a restart it is the same member.
+    // A restarted agent keeps its identity.
     let mut last = agents.pop().unwrap();
     last.process.kill();
-    agents.iter().for_each(|agent| agent.sees(&world, &last.id, "down"));
-    let again = joins(&world, "node2", &root, &agents);
-    assert_eq!(again.id, last.id);
-    agents.iter().for_each(|agent| agent.sees_live(&world, 3));
+    for agent in &agents {
+        agent.wait_for_state(&world, &last.id, "down");
+    }
+    let restarted = join(&world, "node2", &root, &agents);
+    assert_eq!(restarted.id, last.id);
+    for agent in &agents {
+        agent.wait_for_live(&world, 3);
+    }
 }
 
 #[test]
-fn a_wrong_root_of_an_open_network_is_reported() {
+fn invalid_open_network_root_is_reported() {
     let world = World::new();
     let root = network(&world);
     let dir = world.path("net");
     let dir = dir.to_str().unwrap();
-    // Neither kind of network replaces the other.
-    world.run(&["ca", "init", "--dir", dir]).expect_code(2).says(&["holds a CA already"]);
-    world.run(&["ca", "init", "--dir", dir, "--open"]).expect_code(2).says(&["root.pem exists already"]);
-    world.run(&["ca", "invite", "--dir", dir]).expect_code(2).says(&["holds no CA"]);
+    // `ca init` never overwrites an existing network, whether open or not.
+    world.run(&["ca", "init", "--dir", dir]).expect_code(2).expect_stderr(&["holds a CA already"]);
+    world
+        .run(&["ca", "init", "--dir", dir, "--open"])
+        .expect_code(2)
+        .expect_stderr(&["root.pem already exists"]);
+    world.run(&["ca", "invite", "--dir", dir]).expect_code(2).expect_stderr(&["holds no CA"]);
     let closed = world.path("ca");
     world.ok(&["ca", "init", "--dir", closed.to_str().unwrap(), "--members", "8"]);
-    for (file, says) in [
+    for (file, expected) in [
         (closed.join("root.pem"), "is not open: join it with an invite"),
-        (world.path("nothing"), "cannot read"),
+        (world.path("nothing"), "failed to read"),
         (closed.join("ca.redb"), "not a PEM file"),
     ] {
         let mut agent = world.agent("node", &["--open", file.to_str().unwrap()]);
-        agent.process.fails(2, &[says]);
+        agent.process.expect_failure(2, &[expected]);
     }
     assert!(std::path::Path::new(&root).exists());
 }

@@ -1,6 +1,5 @@
-//! Commands, flags, settings and metrics in the operator's guide and in `deploy/` exist, and numbers there
-//! are right.
-#![expect(clippy::unwrap_used, reason = "a test that cannot run its processes has failed")]
+//! Checks that the commands, flags, settings and metrics in the operator's guide and in `deploy/` exist, and that the numbers quoted there are correct.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{World, ifrit, json_lines};
 use std::{
@@ -11,12 +10,12 @@ use std::{
     process::Command,
 };
 
-fn here() -> &'static Path {
+fn crate_dir() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 fn guide() -> String {
-    fs::read_to_string(here().join("OPERATING.md")).unwrap()
+    fs::read_to_string(crate_dir().join("OPERATING.md")).unwrap()
 }
 
 fn files_below(dir: &Path) -> Vec<PathBuf> {
@@ -24,28 +23,28 @@ fn files_below(dir: &Path) -> Vec<PathBuf> {
     entries.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
 }
 
-/// The guide, and each file of `deploy/`, with a name.
+/// Returns the name and contents of the guide and of each file in `deploy/`.
 fn pages() -> Vec<(String, String)> {
-    let files = files_below(&here().join("deploy"));
+    let files = files_below(&crate_dir().join("deploy"));
     assert!(files.len() >= 6, "{files:?}");
     let named = files.iter().map(|file| (file.display().to_string(), fs::read_to_string(file).unwrap()));
     named.chain([("OPERATING.md".to_owned(), guide())]).collect()
 }
 
-/// Every word in a text that begins so.
-fn words<'a>(text: &'a str, begin: &'a str) -> impl Iterator<Item = &'a str> {
-    text.match_indices(begin).map(move |(at, _)| {
+/// Returns every word in `text` that starts with `prefix`.
+fn words<'a>(text: &'a str, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+    text.match_indices(prefix).map(move |(at, _)| {
         let word = &text[at..];
         &word[..word.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(word.len())]
     })
 }
 
-/// The output of `--help` for each command.
+/// Cache of the `--help` output of each command.
 #[derive(Default)]
-struct Helps(BTreeMap<Vec<String>, String>);
+struct HelpCache(BTreeMap<Vec<String>, String>);
 
-impl Helps {
-    fn of(&mut self, path: &[String]) -> &str {
+impl HelpCache {
+    fn get(&mut self, path: &[String]) -> &str {
         self.0.entry(path.to_vec()).or_insert_with(|| {
             let output = ifrit().args(path).arg("--help").output().unwrap();
             assert!(output.status.success(), "ifrit {path:?} --help");
@@ -53,9 +52,9 @@ impl Helps {
         })
     }
 
-    /// Whether the commands below `path` include this one.
+    /// Returns `true` if `command` is a subcommand of `path`.
     fn has(&mut self, path: &[String], command: &str) -> bool {
-        let commands = self.of(path).split_once("Commands:").map(|(_, rest)| rest.to_owned());
+        let commands = self.get(path).split_once("Commands:").map(|(_, rest)| rest.to_owned());
         let lines = commands.unwrap_or_default();
         lines
             .lines()
@@ -65,8 +64,8 @@ impl Helps {
     }
 }
 
-/// What is wrong with a command line in a text. `None` if nothing is, or if it is no command line.
-fn fault(line: &str, helps: &mut Helps) -> Option<String> {
+/// Returns the problem with a documented command line, or `None` if it is valid or not a command line.
+fn check_command(line: &str, helps: &mut HelpCache) -> Option<String> {
     let mut path = Vec::new();
     let mut words = line.split_whitespace().peekable();
     let is_name =
@@ -78,24 +77,24 @@ fn fault(line: &str, helps: &mut Helps) -> Option<String> {
         path.push(word.to_owned());
         words.next();
     }
-    let needs_more = helps.of(&path).contains("\nCommands:");
+    let needs_more = helps.get(&path).contains("\nCommands:");
     if needs_more {
         let word = words.peek().copied().unwrap_or("-");
-        return is_name(word).then(|| format!("ifrit {line}: no command {word:?}"));
+        return is_name(word).then(|| format!("ifrit {line}: unknown command {word:?}"));
     }
     let flags = words.filter_map(|word| word.strip_prefix("--")).map(|flag| flag.split('=').next().unwrap());
-    let help = helps.of(&path);
+    let help = helps.get(&path);
     let known = |flag: &&str| {
         help.split([' ', ',', '\n', '=', '[']).any(|word| word.strip_prefix("--") == Some(*flag))
     };
     let unknown: Vec<_> = flags.filter(|flag| !flag.is_empty()).filter(|flag| !known(flag)).collect();
-    (!unknown.is_empty()).then(|| format!("ifrit {line}: no flags {unknown:?}"))
+    (!unknown.is_empty()).then(|| format!("ifrit {line}: unknown flags {unknown:?}"))
 }
 
-/// The command lines in a text: everything after `ifrit ` up to the end of the command.
+/// Extracts the command lines from `text`: everything from `ifrit ` to the end of each command.
 fn command_lines(text: &str) -> Vec<&str> {
     let begins = text.match_indices("ifrit ").filter(|(at, _)| {
-        // Not part of another word.
+        // Skip matches that are part of a longer word.
         !text[..*at].ends_with(|c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_')
     });
     let ends = |c: char| "`|#);&\"\n".contains(c);
@@ -107,28 +106,28 @@ fn command_lines(text: &str) -> Vec<&str> {
 
 #[test]
 fn every_documented_command_exists_with_its_flags() {
-    let mut helps = Helps::default();
+    let mut helps = HelpCache::default();
     let (mut seen, mut faults) = (0, Vec::new());
     for (name, text) in pages() {
         for line in command_lines(&text) {
             seen += 1;
-            faults.extend(fault(line, &mut helps).map(|fault| format!("{name}: {fault}")));
+            faults.extend(check_command(line, &mut helps).map(|fault| format!("{name}: {fault}")));
         }
     }
     assert!(faults.is_empty(), "{faults:#?}");
     assert!(seen > 30, "only {seen} commands were found");
     for wrong in ["membres --dir x", "ca wrong", "agent --dri x"] {
-        assert!(fault(wrong, &mut helps).is_some(), "{wrong} is taken");
+        assert!(check_command(wrong, &mut helps).is_some(), "{wrong} was accepted");
     }
 }
 
 #[test]
 fn every_documented_variable_and_metric_exists() {
-    let mut helps = Helps::default();
-    let agent = helps.of(&["agent".to_owned()]).to_owned();
-    let ca = helps.of(&["ca".to_owned(), "serve".to_owned()]).to_owned();
+    let mut helps = HelpCache::default();
+    let agent = helps.get(&["agent".to_owned()]).to_owned();
+    let ca = helps.get(&["ca".to_owned(), "serve".to_owned()]).to_owned();
     let known: BTreeSet<&str> = words(&agent, "IFRIT_").chain(words(&ca, "IFRIT_")).collect();
-    let metrics = fs::read_to_string(here().join("METRICS.md")).unwrap();
+    let metrics = fs::read_to_string(crate_dir().join("METRICS.md")).unwrap();
     let metrics: BTreeSet<&str> = words(&metrics, "ifrit_").collect();
     let mut seen = 0;
     for (name, text) in pages() {
@@ -145,7 +144,7 @@ fn every_documented_variable_and_metric_exists() {
 }
 
 #[test]
-fn the_sizing_table_is_what_plan_says() {
+fn sizing_table_matches_plan_output() {
     let (world, guide) = (World::new(), guide());
     let rows: Vec<Vec<&str>> = guide
         .lines()
@@ -170,20 +169,21 @@ fn the_sizing_table_is_what_plan_says() {
 }
 
 #[test]
-fn the_units_are_well_formed() {
+fn systemd_units_are_valid() {
     if Command::new("systemd-analyze").arg("--version").output().is_err() {
-        let _ = writeln!(std::io::stderr(), "SKIPPED: no systemd-analyze here: the units are NOT VERIFIED");
+        let _ =
+            writeln!(std::io::stderr(), "SKIPPED: systemd-analyze not found; the units were NOT VERIFIED");
         return;
     }
     let world = World::new();
     for unit in ["ifrit-agent.service", "ifrit-ca.service"] {
-        let text = fs::read_to_string(here().join("deploy/systemd").join(unit)).unwrap();
+        let text = fs::read_to_string(crate_dir().join("deploy/systemd").join(unit)).unwrap();
         // systemd-analyze checks that the program exists.
         let text = text
             .replace("ExecStart=/usr/local/bin/ifrit", concat!("ExecStart=", env!("CARGO_BIN_EXE_ifrit")));
         fs::write(world.path(unit), text).unwrap();
         let output = Command::new("systemd-analyze").arg("verify").arg(world.path(unit)).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() && !said.contains(unit), "{said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && !stderr.contains(unit), "{stderr}");
     }
 }

@@ -1,5 +1,5 @@
-//! `ifrit agent --record FILE`.
-#![expect(clippy::unwrap_used, reason = "a test that cannot run its processes has failed")]
+//! Tests of `ifrit agent --record FILE`.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Agent, Ca, World};
 use ifrit_core::recorder::{Ended, Replayed, replay};
@@ -18,30 +18,34 @@ fn replayed(file: &Path) -> Replayed {
 }
 
 #[test]
-fn agents_record_runs_that_replay_even_after_kill_9() {
+fn recordings_replay_even_after_sigkill() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
-    ["one", "two"].iter().for_each(|name| ca.issue(&world, name));
+    for name in ["one", "two"] {
+        ca.issue(&world, name);
+    }
     let files = [world.path("one.trace"), world.path("two.trace")];
     let mut one = recording(&world, "one", &files[0], &[]);
     let mut two = recording(&world, "two", &files[1], &["--seed-addr", &one.addr]);
-    [&one, &two].iter().for_each(|agent| agent.sees_live(&world, 2));
+    for agent in [&one, &two] {
+        agent.wait_for_live(&world, 2);
+    }
 
     two.process.kill();
-    one.sees(&world, &two.id, "down");
-    let cut = replayed(&files[1]);
-    assert!(matches!(cut.ended, Ended::Cut { .. }) && cut.events > 5, "{cut:?}");
-    assert_eq!(cut.member.to_string(), two.id);
+    one.wait_for_state(&world, &two.id, "down");
+    let truncated = replayed(&files[1]);
+    assert!(matches!(truncated.ended, Ended::Truncated { .. }) && truncated.events > 5, "{truncated:?}");
+    assert_eq!(truncated.member.to_string(), two.id);
 
     one.process.signal("-TERM");
     assert_eq!(one.process.wait(), Some(0));
-    let whole = replayed(&files[0]);
-    assert!(whole.ended == Ended::Whole && whole.events > cut.events, "{whole:?}");
+    let complete = replayed(&files[0]);
+    assert!(complete.ended == Ended::Complete && complete.events > truncated.events, "{complete:?}");
     assert_eq!(std::fs::metadata(&files[0]).unwrap().permissions().mode() & 0o777, 0o600);
 
-    // An existing file is not changed.
+    // An existing recording is not overwritten.
     let before = std::fs::read(&files[0]).unwrap();
     let mut again = world.agent("one", &["--record", files[0].to_str().unwrap()]);
-    again.process.fails(2, &["one.trace", "is there already", "name another file"]);
+    again.process.expect_failure(2, &["one.trace", "is there already", "name another file"]);
     assert_eq!(std::fs::read(&files[0]).unwrap(), before);
 }

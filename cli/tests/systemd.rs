@@ -1,5 +1,5 @@
-//! Notifications to systemd, over a real socket.
-#![expect(clippy::unwrap_used, reason = "a test that cannot run its processes has failed")]
+//! Tests of systemd notifications over a real socket.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Agent, Ca, Process, World, ifrit, wait_for};
 use std::{
@@ -10,123 +10,125 @@ use std::{
     thread,
 };
 
-/// Systemd's end of `NOTIFY_SOCKET`, with what it has received.
+/// A fake systemd that listens on `NOTIFY_SOCKET` and records the notifications it receives.
 struct Manager {
     path: PathBuf,
-    told: Arc<Mutex<Vec<String>>>,
+    received: Arc<Mutex<Vec<String>>>,
 }
 
 impl Manager {
     fn new(world: &World, name: &str) -> Self {
         let path = world.path(name);
         let socket = UnixDatagram::bind(&path).unwrap();
-        let told = Arc::<Mutex<Vec<String>>>::default();
-        let tell = Arc::clone(&told);
-        // It reads at once, like systemd: ten datagrams fill the socket.
+        let received = Arc::<Mutex<Vec<String>>>::default();
+        let sink = Arc::clone(&received);
+        // Read continuously, as systemd does, because the socket buffers only ten datagrams.
         thread::spawn(move || {
             let mut buffer = [0; 4096];
             while let Ok(len) = socket.recv(&mut buffer) {
                 let text = std::str::from_utf8(&buffer[..len]).unwrap();
-                tell.lock().unwrap().extend(text.lines().map(str::to_owned));
+                sink.lock().unwrap().extend(text.lines().map(str::to_owned));
             }
         });
-        Self { path, told }
+        Self { path, received }
     }
 
-    /// The command, started as systemd would start a unit with `Type=notify`.
+    /// Returns an `ifrit` command configured as systemd would for a `Type=notify` unit.
     fn command(&self) -> Command {
         let mut command = ifrit();
         command.env("NOTIFY_SOCKET", &self.path);
         command
     }
 
-    /// All assignments so far, one per line.
-    fn told(&self) -> Vec<String> {
-        self.told.lock().unwrap().clone()
+    /// Returns all `KEY=VALUE` assignments received so far.
+    fn received(&self) -> Vec<String> {
+        self.received.lock().unwrap().clone()
     }
 
-    fn waits_for(&self, line: &str) {
-        wait_for(&format!("systemd is told {line:?}"), || {
-            self.told().iter().any(|told| told.starts_with(line)).then_some(())
+    fn expect_line(&self, line: &str) {
+        wait_for(&format!("systemd receives {line:?}"), || {
+            self.received().iter().any(|received| received.starts_with(line)).then_some(())
         });
     }
 
     fn count(&self, line: &str) -> usize {
-        self.told().iter().filter(|told| *told == line).count()
+        self.received().iter().filter(|received| *received == line).count()
     }
 }
 
-fn stops(process: &mut Process) {
+fn terminate(process: &mut Process) {
     process.signal("-TERM");
     assert_eq!(process.wait(), Some(0));
 }
 
 #[test]
-fn systemd_learns_that_an_agent_is_ready_its_status_and_its_end() {
+fn agent_notifies_readiness_status_and_shutdown() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
-    ["a", "b"].into_iter().for_each(|name| ca.issue(&world, name));
+    for name in ["a", "b"] {
+        ca.issue(&world, name);
+    }
     let first = Manager::new(&world, "first.sock");
-    let mut a = world.agent_by(first.command(), "a", &[]).started();
-    // It is the first member.
-    first.waits_for("READY=1");
-    first.waits_for("STATUS=1 of 1 members live");
+    let mut a = world.agent_with(first.command(), "a", &[]).started();
+    // The first member has no contacts to wait for.
+    first.expect_line("READY=1");
+    first.expect_line("STATUS=1 of 1 members live");
 
     let second = Manager::new(&world, "second.sock");
     let mut command = second.command();
-    // The agent notifies the watchdog three times in this time.
+    // The agent pings the watchdog three times per period.
     command.env("WATCHDOG_USEC", "300000");
-    // systemd knows only the process that it has started. With a keeper that is not the agent itself.
-    let mut b: Agent = world.agent_by(command, "b", &["--keeper", "--seed-addr", &a.addr]).started();
-    second.waits_for("READY=1");
-    second.waits_for("STATUS=2 of 2 members live");
-    wait_for("the watchdog is fed again and again", || (second.count("WATCHDOG=1") >= 5).then_some(()));
+    // systemd tracks only the process that it started, which here is the supervisor rather than the agent.
+    let mut b: Agent = world.agent_with(command, "b", &["--keeper", "--seed-addr", &a.addr]).started();
+    second.expect_line("READY=1");
+    second.expect_line("STATUS=2 of 2 members live");
+    wait_for("the watchdog has been pinged repeatedly", || (second.count("WATCHDOG=1") >= 5).then_some(()));
 
-    assert_eq!(second.count("READY=1"), 1, "{:?}", second.told());
+    assert_eq!(second.count("READY=1"), 1, "{:?}", second.received());
 
     b.process.signal("-HUP");
-    second.waits_for("RELOADING=1");
-    second.waits_for("MONOTONIC_USEC=");
-    wait_for("it is ready again", || (second.count("READY=1") == 2).then_some(()));
+    second.expect_line("RELOADING=1");
+    second.expect_line("MONOTONIC_USEC=");
+    wait_for("the agent is ready again", || (second.count("READY=1") == 2).then_some(()));
 
-    stops(&mut b.process);
-    second.waits_for("STOPPING=1");
-    let told = second.told();
-    let at = |line: &str| told.iter().position(|told| told == line).unwrap();
-    let last_ready = told.iter().rposition(|told| told == "READY=1").unwrap();
-    assert!(at("READY=1") < at("RELOADING=1") && at("RELOADING=1") < last_ready, "{told:?}");
+    terminate(&mut b.process);
+    second.expect_line("STOPPING=1");
+    let received = second.received();
+    let at = |line: &str| received.iter().position(|received| received == line).unwrap();
+    let last_ready = received.iter().rposition(|received| received == "READY=1").unwrap();
+    assert!(at("READY=1") < at("RELOADING=1") && at("RELOADING=1") < last_ready, "{received:?}");
     // Only watchdog messages may follow.
-    assert!(last_ready < at("STOPPING=1"), "{told:?}");
-    assert!(told[at("STOPPING=1") + 2..].iter().all(|line| line == "WATCHDOG=1"), "{told:?}");
-    stops(&mut a.process);
+    assert!(last_ready < at("STOPPING=1"), "{received:?}");
+    assert!(received[at("STOPPING=1") + 2..].iter().all(|line| line == "WATCHDOG=1"), "{received:?}");
+    terminate(&mut a.process);
 }
 
 #[test]
-fn an_agent_is_not_ready_while_its_contacts_do_not_answer() {
+fn agent_is_not_ready_while_contacts_are_unreachable() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     ca.issue(&world, "a");
     let manager = Manager::new(&world, "manager.sock");
     let mut command = manager.command();
     command.env("WATCHDOG_USEC", "300000");
-    // Nobody answers at a documentation address.
-    let mut a = world.agent_by(command, "a", &["--seed-addr", "192.0.2.1:8301"]).started();
-    manager.waits_for("STATUS=joining");
-    wait_for("it lives", || (manager.count("WATCHDOG=1") >= 5).then_some(()));
-    assert_eq!(manager.count("READY=1"), 0, "{:?}", manager.told());
-    stops(&mut a.process);
+    // The seed address is reserved for documentation, so it never responds.
+    let mut a = world.agent_with(command, "a", &["--seed-addr", "192.0.2.1:8301"]).started();
+    manager.expect_line("STATUS=joining");
+    wait_for("the watchdog has been pinged repeatedly", || (manager.count("WATCHDOG=1") >= 5).then_some(()));
+    assert_eq!(manager.count("READY=1"), 0, "{:?}", manager.received());
+    terminate(&mut a.process);
 }
 
 #[test]
-fn a_ca_is_ready_when_it_answers() {
+fn ca_is_ready_once_listening() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     let manager = Manager::new(&world, "manager.sock");
     let mut command = manager.command();
     command.args(["ca", "serve", "--dir", &ca.dir, "--listen", "127.0.0.1:0"]);
     let mut process = Process::spawn(&world, "ca", command);
-    manager.waits_for("READY=1");
-    manager.waits_for("STATUS=answers on 127.0.0.1:");
-    stops(&mut process);
-    manager.waits_for("STOPPING=1");
+    manager.expect_line("READY=1");
+    manager.expect_line("STATUS=listening on 127.0.0.1:");
+    terminate(&mut process);
+    manager.expect_line("STOPPING=1");
 }

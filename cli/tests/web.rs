@@ -1,16 +1,16 @@
-//! The agent's web page: access, security policy and looks.
-#![expect(clippy::unwrap_used, reason = "a test that cannot run its processes has failed")]
+//! Tests of the agent's web page: access control, security policy and appearance.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 #[path = "../../sim/tests/report/browser.rs"]
-#[expect(dead_code, reason = "nobody prints this page")]
+#[expect(dead_code, reason = "the print helpers are not used here")]
 mod browser;
 mod common;
 
 use browser::{Browser, Scheme, WIDTH};
-use common::{Agent, Ca, World, free_port, http::ask, json_lines, wait_for, wait_or};
+use common::{Agent, Ca, World, free_port, http::request, json_lines, wait_for, wait_with_context};
 use std::{fs, path::PathBuf};
 
-/// An agent with a page.
+/// Starts an agent with the web page enabled and returns it with the page's port.
 fn agent(world: &World, ca: &Ca, name: &str, args: &[&str]) -> (Agent, u16) {
     ca.issue(world, name);
     let port = free_port();
@@ -19,9 +19,9 @@ fn agent(world: &World, ca: &Ca, name: &str, args: &[&str]) -> (Agent, u16) {
     (world.agent(name, &all).started(), port)
 }
 
-/// The address that `ifrit web` prints.
+/// Returns the URL printed by `ifrit web`.
 fn url(world: &World, agent: &Agent) -> String {
-    wait_for("the page is there", || {
+    wait_for("the page is available", || {
         let done = world.run(&["web", "--json", "--dir", agent.dir()]);
         Some(json_lines(&done.stdout).first()?["url"].as_str()?.to_owned())
     })
@@ -36,30 +36,30 @@ fn bearer(url: &str) -> String {
 }
 
 #[test]
-fn the_page_needs_its_token() {
+fn page_requires_token() {
     let world = World::new();
     let (agent, port) = agent(&world, &Ca::init(&world, "ca"), "node", &[]);
     let url = url(&world, &agent);
-    let get = |path: &str, headers: &[&str]| ask(port, "GET", path, headers).unwrap();
-    // Others learn nothing about the member.
+    let get = |path: &str, headers: &[&str]| request(port, "GET", path, headers).unwrap();
+    // Unauthorised requests reveal nothing about the member.
     let wrong = format!("/?token={}", "0".repeat(64));
     let bad_cookie = format!("Cookie: ifrit-{port}={}", "0".repeat(64));
-    let tries: [(&str, &[&str]); 5] = [
+    let attempts: [(&str, &[&str]); 5] = [
         ("/", &[]),
         (&wrong, &[]),
         ("/?token=", &[]),
         ("/", &[&bad_cookie]),
         ("/", &["Authorization: Bearer x"]),
     ];
-    for (path, headers) in tries {
-        let answer = get(path, headers);
-        assert_eq!(answer.status, 401, "{path} {headers:?}");
-        assert!(!answer.body.contains(&agent.id[..10]) && answer.header("set-cookie").is_none());
+    for (path, headers) in attempts {
+        let response = get(path, headers);
+        assert_eq!(response.status, 401, "{path} {headers:?}");
+        assert!(!response.body.contains(&agent.id[..10]) && response.header("set-cookie").is_none());
     }
-    // The server replaces the token in the address by a cookie that scripts and other pages cannot use.
-    let traded = get(&format!("/?token={}", token(&url)), &[]);
-    assert_eq!((traded.status, traded.header("location")), (303, Some("/")));
-    let cookie = traded.header("set-cookie").unwrap().to_owned();
+    // The server exchanges the token in the URL for a cookie that scripts and other sites cannot use.
+    let redirect = get(&format!("/?token={}", token(&url)), &[]);
+    assert_eq!((redirect.status, redirect.header("location")), (303, Some("/")));
+    let cookie = redirect.header("set-cookie").unwrap().to_owned();
     assert!(cookie.contains("httponly") && cookie.contains("samesite=strict"), "{cookie}");
     let cookie = format!("Cookie: other=1; ifrit-{port}={}", token(&url));
     for headers in [&[cookie.as_str()][..], &[bearer(&url).as_str()]] {
@@ -69,8 +69,8 @@ fn the_page_needs_its_token() {
     }
     let good = bearer(&url);
     assert_eq!(get("/other", &[&good]).status, 404);
-    assert_eq!(ask(port, "POST", "/", &[&good, "Content-Length: 0"]).unwrap().status, 405);
-    // Only the control socket gives the token away: neither the log nor a file contains it.
+    assert_eq!(request(port, "POST", "/", &[&good, "Content-Length: 0"]).unwrap().status, 405);
+    // The token is exposed only over the control socket, never in the log or in a file.
     assert!(!agent.process.output().concat().contains(token(&url)));
     for file in fs::read_dir(&agent.dir).unwrap().map(|file| file.unwrap().path()) {
         let text = fs::read(&file).unwrap_or_default(); // the socket cannot be read
@@ -79,7 +79,7 @@ fn the_page_needs_its_token() {
 }
 
 #[test]
-fn the_page_refuses_unknown_host_names() {
+fn page_rejects_unknown_host_names() {
     let world = World::new();
     let (agent, port) = agent(&world, &Ca::init(&world, "ca"), "node", &[]);
     let good = bearer(&url(&world, &agent));
@@ -95,12 +95,12 @@ fn the_page_refuses_unknown_host_names() {
 }
 
 #[test]
-fn the_page_loads_nothing_and_is_not_cached() {
+fn page_is_self_contained_and_not_cached() {
     let world = World::new();
     let (agent, port) =
         agent(&world, &Ca::init(&world, "ca"), "node", &["--tags", "x=<script>alert(1)</script>"]);
     let url = url(&world, &agent);
-    let page = ask(port, "GET", "/", &[&bearer(&url)]).unwrap();
+    let page = request(port, "GET", "/", &[&bearer(&url)]).unwrap();
     let policy = page.header("content-security-policy").unwrap();
     assert!(policy.contains("default-src 'none'") && policy.contains("style-src 'sha256-"), "{policy}");
     assert!(policy.contains("frame-ancestors 'none'") && !policy.contains("unsafe"), "{policy}");
@@ -112,12 +112,12 @@ fn the_page_loads_nothing_and_is_not_cached() {
     ] {
         assert_eq!(page.header(header), Some(value), "{header}");
     }
-    for never in ["<script", "http:", "https:", "<link", "<img", "@import", "url(h", "style=", "onload"] {
-        assert!(!page.body.contains(never), "the page has {never}");
+    for forbidden in ["<script", "http:", "https:", "<link", "<img", "@import", "url(h", "style=", "onload"] {
+        assert!(!page.body.contains(forbidden), "the page contains {forbidden}");
     }
-    assert!(page.body.contains("&lt;script&gt;alert(1)"), "a tag is text");
-    // The same policy applies to refused requests.
-    let refused = ask(port, "GET", "/", &[]).unwrap();
+    assert!(page.body.contains("&lt;script&gt;alert(1)"), "tags should be HTML-escaped");
+    // The same policy applies to rejected requests.
+    let refused = request(port, "GET", "/", &[]).unwrap();
     assert!(
         refused.header("content-security-policy").is_some()
             && refused.header("cache-control") == Some("no-store")
@@ -125,55 +125,55 @@ fn the_page_loads_nothing_and_is_not_cached() {
 }
 
 #[test]
-fn the_page_is_off_by_default_and_only_on_loopback() {
+fn page_is_disabled_by_default_and_loopback_only() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     ca.issue(&world, "plain");
     let plain = world.agent("plain", &[]).started();
-    world.run(&["web", "--dir", plain.dir()]).expect_code(2).says(&["no page", "--web"]);
+    world.run(&["web", "--dir", plain.dir()]).expect_code(2).expect_stderr(&["no page", "--web"]);
     ca.issue(&world, "open");
-    world.agent("open", &["--web", "0.0.0.0:0"]).process.fails(2, &["loopback", "ssh -L"]);
+    world.agent("open", &["--web", "0.0.0.0:0"]).process.expect_failure(2, &["loopback", "ssh -L"]);
     let (mut agent, port) = agent(&world, &ca, "node", &[]);
     let old = url(&world, &agent);
     agent.process.signal("-TERM");
     agent.process.wait();
-    world.run(&["web", "--dir", agent.dir()]).expect_code(1).says(&["no agent runs"]);
-    // The next run has another token.
+    world.run(&["web", "--dir", agent.dir()]).expect_code(1).expect_stderr(&["no agent runs"]);
+    // A restart generates a new token.
     let agent = world.agent("node", &["--web", &port.to_string()]).started();
     let new = url(&world, &agent);
-    assert_eq!(ask(port, "GET", "/", &[&bearer(&old)]).unwrap().status, 401);
-    assert_eq!(ask(port, "GET", "/", &[&bearer(&new)]).unwrap().status, 200);
+    assert_eq!(request(port, "GET", "/", &[&bearer(&old)]).unwrap().status, 401);
+    assert_eq!(request(port, "GET", "/", &[&bearer(&new)]).unwrap().status, 200);
 }
 
-/// A network with a crashed member, and an agent whose page has its first curves.
-fn eventful(world: &World) -> (Vec<Agent>, u16, String) {
+/// Creates a network with a crashed member and waits until the first agent's page has a traffic chart.
+fn network_with_crash(world: &World) -> (Vec<Agent>, u16, String) {
     let ca = Ca::init(world, "ca");
     let (first, port) = agent(world, &ca, "node0", &["--name", "first", "--tags", "role=db"]);
     let mut agents = vec![first];
     for n in 1..6 {
         let name = format!("node{n}");
         ca.issue(world, &name);
-        let (seed, called) = (agents[0].addr.clone(), format!("web-{n}"));
-        let args = ["--seed-addr", &seed, "--name", &called, "--tags", "zone=eu"];
+        let (seed, display_name) = (agents[0].addr.clone(), format!("web-{n}"));
+        let args = ["--seed-addr", &seed, "--name", &display_name, "--tags", "zone=eu"];
         agents.push(world.agent(&name, &args).started());
     }
-    agents[0].sees_live(world, 6);
-    let gone = agents.pop().unwrap();
-    let id = gone.id.clone();
-    drop(gone);
-    agents[0].sees(world, &id, "down");
+    agents[0].wait_for_live(world, 6);
+    let victim = agents.pop().unwrap();
+    let id = victim.id.clone();
+    drop(victim);
+    agents[0].wait_for_state(world, &id, "down");
     let url = url(world, &agents[0]);
-    wait_for("the first curves", || {
-        ask(port, "GET", "/", &[&bearer(&url)])?.body.contains("<polyline").then_some(())
+    wait_for("the traffic chart is drawn", || {
+        request(port, "GET", "/", &[&bearer(&url)])?.body.contains("<polyline").then_some(())
     });
     (agents, port, url)
 }
 
 #[test]
-#[ignore = "long: .ci/run runs it"]
-fn the_page_shows_members_rings_trouble_and_traffic_light_and_dark() {
+#[ignore = "slow; run by .ci/run"]
+fn page_renders_all_sections_in_light_and_dark_mode() {
     let world = World::new();
-    let (agents, port, url) = eventful(&world);
+    let (agents, port, url) = network_with_crash(&world);
     let ids = agents.iter().map(|agent| agent.id.as_str());
     let parts = [
         "web-1",
@@ -186,32 +186,41 @@ fn the_page_shows_members_rings_trouble_and_traffic_light_and_dark() {
         "5</span>",
     ];
     let parts: Vec<_> = parts.into_iter().chain(ids).collect();
-    let page = || ask(port, "GET", "/", &[&bearer(&url)]).unwrap().body;
-    // On a busy machine one may be missing for a moment.
-    let page = wait_or(
-        "the page shows it all",
+    let page = || request(port, "GET", "/", &[&bearer(&url)]).unwrap().body;
+    // Retry, because on a busy machine some content may be missing briefly.
+    let page = wait_with_context(
+        "the page has all expected content",
         || Some(page()).filter(|page| parts.iter().all(|part| page.contains(part))),
         || {
             let page = page();
             let missing: Vec<_> = parts.iter().filter(|part| !page.contains(**part)).collect();
-            format!("{missing:?} is missing in\n{page}")
+            format!("{missing:?} not found in\n{page}")
         },
     );
-    assert_eq!(page.matches("class=\"ring\"").count(), 12, "the first rings are drawn");
+    assert_eq!(page.matches("class=\"ring\"").count(), 12, "only the first 12 rings should be drawn");
     let Some(browser) = Browser::find() else { return };
     let scratch = tempfile::tempdir().unwrap();
     let dir = std::env::var_os("KEEP_REPORTS").map_or_else(|| scratch.path().into(), PathBuf::from);
-    for (scheme, paper) in [(Scheme::Light, [255, 255, 255]), (Scheme::Dark, [17, 22, 28])] {
-        // As a browser gets it: the token traded for a cookie, the style let in by its hash.
-        let picture = browser.see(scheme, &url, &dir.join(format!("web-{scheme:?}.png").to_lowercase()));
-        assert_eq!((picture.width, picture.paper()), (WIDTH, paper), "{scheme:?}");
-        assert!((0.02..0.6).contains(&picture.ink()), "{scheme:?}: {} of it is not paper", picture.ink());
+    for (scheme, background) in [(Scheme::Light, [255, 255, 255]), (Scheme::Dark, [17, 22, 28])] {
+        // Load the page in a real browser, which exercises the cookie exchange and the stylesheet's CSP hash.
+        let screenshot =
+            browser.screenshot_url(scheme, &url, &dir.join(format!("web-{scheme:?}.png").to_lowercase()));
+        assert_eq!((screenshot.width, screenshot.background()), (WIDTH, background), "{scheme:?}");
+        assert!(
+            (0.02..0.6).contains(&screenshot.foreground_fraction()),
+            "{scheme:?}: foreground ratio is {}",
+            screenshot.foreground_fraction()
+        );
         let file = dir.join(format!("web-{scheme:?}.html").to_lowercase());
         fs::write(&file, page.replace("http-equiv=\"refresh\"", "name=\"no-refresh\"")).unwrap();
         let measured = browser.measure(scheme, &file);
         let one = |kind: &str| measured.iter().find(|(of, _)| of == kind).map(|(_, what)| what.as_str());
         assert_eq!(one("dark"), Some(if scheme == Scheme::Dark { "true" } else { "false" }));
-        assert_eq!(one("width"), Some(format!("{WIDTH} of {WIDTH}").as_str()), "it does not fit");
+        assert_eq!(
+            one("width"),
+            Some(format!("{WIDTH} of {WIDTH}").as_str()),
+            "the page overflows horizontally"
+        );
         let faults: Vec<_> = measured
             .iter()
             .filter(|(kind, _)| ["outside", "overlap", "faint", "nameless"].contains(&kind.as_str()))

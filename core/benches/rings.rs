@@ -1,6 +1,6 @@
-//! What the rings cost: memory, and the work of changing them. `cargo bench -p ifrit-core --bench rings`
+//! Benchmarks the memory usage and update cost of the rings. Run with `cargo bench -p ifrit-core --bench rings`.
 //!
-//! Times differ between machines; the bytes and the ratios are what is claimed.
+//! Timings vary between machines; only the byte counts and ratios are meaningful.
 
 mod counting;
 
@@ -38,13 +38,13 @@ fn main() {
     report("insert + remove", changed / CHANGES, bytes / CHANGES as usize, copied, copy);
     let (_, cloned, bytes) = cost(|| black_box(rings.clone()));
     println!("clone                     {cloned:?}, {bytes} bytes");
-    let kept = rings.clone();
+    let snapshot = rings.clone();
     let (_, changed, bytes) = cost(|| {
         rings.insert(&ids, N);
         rings.remove(&ids, N)
     });
-    report("the same, first on a clone", changed, bytes, copied, copy);
-    drop(kept);
+    report("first change after clone", changed, bytes, copied, copy);
+    drop(snapshot);
 
     let page: Vec<u32> = (N..N + PAGE).collect();
     let (mut batch, mut single) = (rings.clone(), rings.clone());
@@ -57,12 +57,12 @@ fn main() {
     );
     drop((batch, single));
 
-    let some = &ids[..PAGE as usize];
+    let sample = &ids[..PAGE as usize];
     let hash = |id| black_box(rings.position(3, id));
-    let (_, hashed, _) = cost(|| some.iter().map(hash).collect::<Vec<_>>());
+    let (_, hashed, _) = cost(|| sample.iter().map(hash).collect::<Vec<_>>());
     let closest = |id| black_box(rings.predecessors(&ids, 3, id).next());
-    let (_, looked, _) = cost(|| some.iter().map(closest).collect::<Vec<_>>());
-    println!("closest predecessor       {:?}, of which the hash {:?}", looked / PAGE, hashed / PAGE);
+    let (_, lookup_time, _) = cost(|| sample.iter().map(closest).collect::<Vec<_>>());
+    println!("closest predecessor       {:?}, of which hashing {:?}", lookup_time / PAGE, hashed / PAGE);
 
     let removed = all.iter().filter(|i| *i % 3 != 0 && rings.remove(&ids, **i)).count();
     assert_eq!(removed + rings.len(), all.len());

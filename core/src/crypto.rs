@@ -1,6 +1,6 @@
 //! Hashes, keys and signatures.
 //!
-//! All verifiers must accept exactly the same signatures, or views diverge: 64 bytes r‖s, low s only, over SHA-256.
+//! All verifiers must accept exactly the same signatures, or views will diverge: 64 bytes r‖s over SHA-256, with low s only.
 
 use alloc::{boxed::Box, sync::Arc};
 use core::fmt;
@@ -12,15 +12,17 @@ use sha2::{Digest, Sha256};
 /// A SHA-256 hash.
 pub type Hash = [u8; 32];
 
-/// SHA-256 over a domain and parts. The domain must determine the lengths of the parts.
+/// Computes SHA-256 over `domain` followed by `parts`. The domain must determine the lengths of the parts.
 pub fn hash(domain: &[u8], parts: &[&[u8]]) -> Hash {
     let mut state = Sha256::new();
     state.update(domain);
-    parts.iter().for_each(|part| state.update(part));
+    for part in parts {
+        state.update(part);
+    }
     state.finalize().into()
 }
 
-/// An ECDSA P-256 signature: r‖s, big-endian. Never identifies a record, because a relay can flip s.
+/// An ECDSA P-256 signature: r‖s, big-endian. Never used to identify a record, because a relay can negate s.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Signature(pub [u8; 64]);
 
@@ -30,20 +32,20 @@ impl fmt::Debug for Signature {
     }
 }
 
-/// Half the order of P-256, rounded down: the greatest low s.
+/// Half the order of P-256, rounded down: the largest low s.
 const HALF_ORDER: [u8; 32] = [
     0x7f, 0xff, 0xff, 0xff, 0x80, 0x00, 0x00, 0x00, 0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xde,
     0x73, 0x7d, 0x56, 0xd3, 0x8b, 0xcf, 0x42, 0x79, 0xdc, 0xe5, 0x61, 0x7e, 0x31, 0x92, 0xa8,
 ];
 
 impl Signature {
-    /// Whether s is at most half the group's order. Others are refused.
+    /// Returns `true` if s is at most half the group order. All other signatures are rejected.
     pub fn is_low_s(&self) -> bool {
         self.0[32..] <= HALF_ORDER[..]
     }
 }
 
-/// An uncompressed SEC1 point of P-256 (ring refuses compressed ones).
+/// A P-256 public key as an uncompressed SEC1 point (`ring` rejects compressed points).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PublicKey(pub [u8; 65]);
 
@@ -53,20 +55,19 @@ impl fmt::Debug for PublicKey {
     }
 }
 
-/// Checks signatures, with the same result on every machine.
+/// Verifies signatures. Implementations must give the same result on every machine.
 pub trait Verifier: Send + Sync + fmt::Debug {
-    /// Whether `key` made `signature` over SHA-256 of `message`, with a low s.
+    /// Returns `true` if `signature` is a valid low-s signature by `key` over the SHA-256 hash of `message`.
     fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> bool;
 }
 
-/// Signs with the member's key. Deterministic (RFC 6979), low s.
+/// Signs with the member's key. Signatures must be deterministic (RFC 6979) and have a low s.
 pub trait Signer: Send + fmt::Debug {
-    /// Signs SHA-256 of `message`.
+    /// Signs the SHA-256 hash of `message`.
     fn sign(&mut self, message: &[u8]) -> Signature;
-    /// The public key.
+    /// Returns the public key.
     fn public_key(&self) -> PublicKey;
-    /// Takes the signatures made since the last call, in order. Only a signer for a [recorder](crate::recorder) logs
-    /// them.
+    /// Takes the signatures created since the last call, in order. Only signers used with a [recorder](crate::recorder) log their signatures.
     fn take_log(&mut self) -> alloc::vec::Vec<Signature> {
         alloc::vec::Vec::new()
     }
@@ -92,12 +93,12 @@ impl Verifier for P256Verifier {
 pub struct P256Signer(Box<SigningKey>);
 
 impl P256Signer {
-    /// Creates a signer from its 32-byte secret scalar; `None` if that is zero or not below the group's order.
+    /// Creates a signer from a 32-byte secret scalar. Returns `None` if the scalar is zero or not less than the group order.
     pub fn from_scalar(scalar: &[u8; 32]) -> Option<Self> {
         SigningKey::from_slice(scalar).ok().map(|key| Self(Box::new(key)))
     }
 
-    /// The 32-byte secret scalar.
+    /// Returns the 32-byte secret scalar.
     pub fn scalar(&self) -> [u8; 32] {
         self.0.to_bytes().into()
     }
@@ -105,7 +106,7 @@ impl P256Signer {
 
 impl Signer for P256Signer {
     fn sign(&mut self, message: &[u8]) -> Signature {
-        // Signing any 32-byte digest works: r = 0 or s = 0 has probability 2⁻²⁵⁶, and RFC 6979 retries.
+        // Signing a 32-byte digest cannot fail: r = 0 or s = 0 has probability 2⁻²⁵⁶, and RFC 6979 retries.
         #[expect(clippy::unwrap_used)]
         let signature: P256Signature = self.0.sign_prehash(&Sha256::digest(message)).unwrap();
         Signature(signature.normalize_s().to_bytes().into())
@@ -124,18 +125,18 @@ impl fmt::Debug for P256Signer {
     }
 }
 
-/// A signed body in its original encoding, so that nobody encodes it again to verify it.
+/// A signed body in its original encoding, so that verification never has to re-encode it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Signed {
-    /// The body, then 64 bytes of signature.
+    /// The body, followed by the 64-byte signature.
     bytes: Arc<[u8]>,
 }
 
 impl Signed {
-    /// Bytes of the signature.
+    /// Length of the signature in bytes.
     pub const SIGNATURE: usize = 64;
 
-    /// Parses `body ‖ signature`; `None` if shorter than a signature.
+    /// Parses `body ‖ signature`. Returns `None` if the input is shorter than a signature.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         (bytes.len() >= Self::SIGNATURE).then(|| Self { bytes: bytes.into() })
     }
@@ -148,29 +149,29 @@ impl Signed {
         Self { bytes: bytes.into() }
     }
 
-    /// The signed bytes.
+    /// Returns the bytes covered by the signature.
     pub fn body(&self) -> &[u8] {
         &self.bytes[..self.bytes.len() - Self::SIGNATURE]
     }
 
-    /// The signature.
+    /// Returns the signature.
     pub fn signature(&self) -> Signature {
         let mut bytes = [0; 64];
         bytes.copy_from_slice(&self.bytes[self.bytes.len() - Self::SIGNATURE..]);
         Signature(bytes)
     }
 
-    /// Body and signature, as sent.
+    /// Returns the body and signature as sent on the wire.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// The hash of the body without the signature, which identifies the record.
+    /// Returns the hash that identifies the record. It covers the body but not the signature.
     pub fn hash(&self) -> Hash {
         hash(crate::tags::HASH_RECORD, &[self.body()])
     }
 
-    /// Whether `key` made the signature.
+    /// Returns `true` if the signature is valid for `key`.
     pub fn verify(&self, verifier: &dyn Verifier, key: &PublicKey) -> bool {
         verifier.verify(key, self.body(), &self.signature())
     }
@@ -182,7 +183,7 @@ impl fmt::Debug for Signed {
     }
 }
 
-/// The first 16 bytes of a [`tyalias@Hash`]. A collision costs only another round of synchronisation.
+/// The first 16 bytes of a [`tyalias@Hash`]. A collision only costs an extra round of synchronisation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct ShortHash(pub [u8; 16]);
 
@@ -199,18 +200,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn high_s_is_refused() {
-        let mut signer = P256Signer::from_scalar(&[7; 32]).expect("in range");
+    fn high_s_signature_is_rejected() {
+        let mut signer = P256Signer::from_scalar(&[7; 32]).expect("valid scalar");
         let signed = Signed::sign(b"body", &mut signer);
         assert!(signed.verify(&P256Verifier, &signer.public_key()));
-        let flipped = P256Signature::from_slice(&signed.signature().0).expect("valid");
+        let flipped = P256Signature::from_slice(&signed.signature().0).expect("valid signature");
         let (r, s) = flipped.split_scalars();
-        let high = P256Signature::from_scalars(r.to_bytes(), (-s).to_bytes()).expect("valid");
+        let high = P256Signature::from_scalars(r.to_bytes(), (-s).to_bytes()).expect("valid signature");
         let high = Signature(high.to_bytes().into());
         assert!(!high.is_low_s());
         assert!(!P256Verifier.verify(&signer.public_key(), b"body", &high));
-        let plain = VerifyingKey::from_sec1_bytes(&signer.public_key().0).expect("key");
-        let high = P256Signature::from_slice(&high.0).expect("valid");
-        assert!(plain.verify_prehash(&Sha256::digest(b"body"), &high).is_ok(), "only the rule refuses it");
+        let plain = VerifyingKey::from_sec1_bytes(&signer.public_key().0).expect("valid key");
+        let high = P256Signature::from_slice(&high.0).expect("valid signature");
+        assert!(
+            plain.verify_prehash(&Sha256::digest(b"body"), &high).is_ok(),
+            "valid apart from the low-s rule"
+        );
     }
 }

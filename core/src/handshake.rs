@@ -1,4 +1,4 @@
-//! What two members tell each other about themselves: when a link is new, and when one sees the other as down (R3).
+//! State that two members exchange when a link is established, and when one of them considers the other down (R3).
 
 use crate::{
     api::event::Lane,
@@ -16,36 +16,34 @@ use crate::{
 use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
-/// This build's minor version of the protocol. WIRE.md says what a later one may add, and that this build ignores it. No
-/// peer is refused because of its minor version, so a network can be upgraded one member at a time.
+/// Minor protocol version of this build. WIRE.md describes what later versions may add, which this build ignores. Peers are never rejected because of their minor version, which allows rolling upgrades.
 const MINOR: u16 = 0;
 
-/// How often per Δ a peer gets the time if it asks (R9). Correct members ask once. The rest is for questions that the
-/// network has delayed, and that arrive together.
+/// Maximum number of clock queries per Δ that are answered for each peer (R9). Correct members query once; the headroom is for queries that were delayed by the network and arrive together.
 const CLOCKS_PER_DELTA: u32 = 8;
 
-/// The state of the handshake with each linked peer.
+/// Handshake state of each connected peer.
 #[derive(Debug)]
 pub(crate) struct Handshakes {
     peers: IdMap<Peer>,
     minor: u16,
-    /// The certificate was renewed during this run, so older links may have shown the previous one.
+    /// Whether the certificate was renewed during this run, in which case older links may have presented the previous one.
     is_renewed: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
     minor: Option<u16>,
-    /// When this member may next send it something that is limited to once per Δ.
-    next_told: Mono,
-    /// When it may next get the time because it asks.
+    /// Earliest time at which the peer may be sent another message that is limited to once per Δ.
+    next_notice: Mono,
+    /// Earliest time at which the peer's next clock query is answered.
     next_clock: Mono,
-    /// The epoch for which it was last notified that it is down here.
-    told_down: u64,
-    /// The epoch at which it sees this member as down; 0 if it does not.
-    sees_down: u64,
-    /// The hash of the accusations against it that were sent last.
-    shown: Option<ShortHash>,
+    /// Epoch for which the peer was last notified that it is down in the local view.
+    reported_down_at: u64,
+    /// Epoch at which the peer considers this member down, or 0 if it does not.
+    sees_down_at: u64,
+    /// Hash of the accusations against the peer that were last sent to it.
+    sent_accusations: Option<ShortHash>,
 }
 
 impl Handshakes {
@@ -53,12 +51,12 @@ impl Handshakes {
         Self { peers: IdMap::default(), minor: MINOR, is_renewed: false }
     }
 
-    /// For tests of mixed versions: announces another minor version from now on.
-    pub(crate) fn speak(&mut self, minor: u16) {
+    /// Overrides the advertised minor version. Used by mixed-version tests.
+    pub(crate) fn set_minor(&mut self, minor: u16) {
         self.minor = minor;
     }
 
-    /// Whether this member sends frames of a later version, which only tests do.
+    /// Returns `true` if this member sends frames of a later version, which happens only in tests.
     pub(crate) fn speaks_later_version(&self) -> bool {
         self.minor > MINOR
     }
@@ -79,14 +77,14 @@ impl Handshakes {
         self.peers.remove(peer);
     }
 
-    /// Sends the first frame on a link. It says whether the peer is down here.
-    pub(crate) fn say_hello(&self, peer: MemberId, members: &Membership, out: &mut Outbox) {
+    /// Sends the first frame on a link, which states whether the peer is down in the local view.
+    pub(crate) fn send_hello(&self, peer: MemberId, members: &Membership, out: &mut Outbox) {
         let is_later = self.speaks_later_version();
         let down_at = down_at(&peer, members);
         let hello = Hello { minor: self.minor, features: u64::from(is_later), down_at };
         let mut hello = Frame::Hello(hello).encode();
         if is_later {
-            hello.extend([0xff; 4]); // what a later version may append
+            hello.extend([0xff; 4]); // simulates fields appended by a later version
         }
         out.send(peer, Lane::Urgent, hello);
         if is_later {
@@ -94,10 +92,8 @@ impl Handshakes {
         }
     }
 
-    /// Sends this member's own records after the hello, and the accusations against the peer. A member that was accused
-    /// because it had no link could not receive them before (R3). A peer that is down here needs no accusations: it
-    /// answers the hello.
-    pub(crate) fn show_records(
+    /// Sends the local member's records after the hello, followed by any accusations against the peer, which it could not receive while it was disconnected (R3). A peer that is already down needs no accusations, because it reacts to the hello.
+    pub(crate) fn send_records(
         &mut self,
         peer: MemberId,
         me: Ix,
@@ -105,42 +101,42 @@ impl Handshakes {
         out: &mut Outbox,
         now: Mono,
     ) {
-        // The TLS handshake has shown the certificate, unless it was renewed since.
+        // The TLS handshake already presented the certificate, unless it has been renewed since.
         let mine = frames::bundle(members, me, self.is_renewed, true, &[]);
         out.send(peer, Lane::Urgent, Frame::Records(alloc::vec![mine]).encode());
         let down_at = down_at(&peer, members);
         match self.peers.get_mut(&peer) {
             Some(known) if down_at > 0 => {
-                (known.next_told, known.told_down) = (now + members.delta(), down_at)
+                known.next_notice = now + members.delta();
+                known.reported_down_at = down_at;
             }
-            _ => self.show_accusations(peer, members, out, now),
+            _ => self.send_accusations(peer, members, out, now),
         }
     }
 
-    /// R3: sends all accusations against a peer, unless it got the same ones on this link before. Links are reliable
-    /// and the peer keeps them, so once is enough. Otherwise a peer that never accepts the rebuttal, for example
-    /// because of a wrong clock, would get them every Δ.
-    fn show_accusations(&mut self, peer: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
+    /// Sends a peer all accusations against it, unless the same set was already sent on this link (R3). Links are reliable and the peer stores the accusations, so once is enough. Without this check, a peer whose rebuttal is never accepted, for example because of a wrong clock, would receive them every Δ.
+    fn send_accusations(&mut self, peer: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
         let Some(suspicion) = members.ix(&peer).and_then(|ix| members.suspicion(ix)) else { return };
-        let held: Vec<Arc<Accusation>> =
+        let stored: Vec<Arc<Accusation>> =
             suspicion.slots.iter().map(|slot| Arc::clone(&slot.accusation)).collect();
-        let hashes: Vec<&[u8]> = held.iter().map(|held| &held.hash()[..]).collect();
+        let hashes: Vec<&[u8]> = stored.iter().map(|stored| &stored.hash()[..]).collect();
         let all = crypto::hash(HASH_CHARGES, &hashes).into();
-        let Some(known) = self.peers.get_mut(&peer).filter(|known| known.shown != Some(all)) else { return };
-        for accusation in held {
-            // R13: otherwise a peer that is down could get them all again with each new link.
-            if out.is_spent(&peer, now) {
+        let Some(known) = self.peers.get_mut(&peer).filter(|known| known.sent_accusations != Some(all))
+        else {
+            return;
+        };
+        for accusation in stored {
+            // R13: prevents a peer that is down from downloading all accusations again on every new link.
+            if out.is_quota_exhausted(&peer, now) {
                 return;
             }
             out.upload(peer, Lane::Urgent, frames::accusation(members, &accusation, true, now), now);
         }
-        known.shown = Some(all);
+        known.sent_accusations = Some(all);
     }
 
-    /// R3: notifies a peer that is down here but pings or answers, once per Δ. That heals partitions: the peer's next
-    /// note ends all accusations against it. Only if it does not send one, it gets the accusations too, up to a page
-    /// for each ring. Returns whether it was notified.
-    pub(crate) fn show_down(
+    /// Notifies a peer that is down in the local view but still sends pings or pongs, at most once per Δ (R3). This heals partitions, because the peer's next note supersedes all accusations against it. The accusations themselves, up to a page per ring, are sent only if no such note arrives. Returns `true` if the peer was notified.
+    pub(crate) fn notify_down(
         &mut self,
         peer: MemberId,
         members: &Membership,
@@ -149,35 +145,36 @@ impl Handshakes {
     ) -> bool {
         planted!(DownUntold => return false);
         let down_at = down_at(&peer, members);
-        if down_at == 0 || !self.may_tell(&peer, members, now) {
+        if down_at == 0 || !self.try_acquire_notice(&peer, members, now) {
             return false;
         }
-        self.say_hello(peer, members, out);
+        self.send_hello(peer, members, out);
         let known = self.peers.get_mut(&peer);
-        let told = known.map(|known| core::mem::replace(&mut known.told_down, down_at));
-        if told == Some(down_at) {
-            self.show_accusations(peer, members, out, now);
+        let reported = known.map(|known| core::mem::replace(&mut known.reported_down_at, down_at));
+        if reported == Some(down_at) {
+            self.send_accusations(peer, members, out, now);
         }
         true
     }
 
-    fn may_tell(&mut self, peer: &MemberId, members: &Membership, now: Mono) -> bool {
+    fn try_acquire_notice(&mut self, peer: &MemberId, members: &Membership, now: Mono) -> bool {
         let Some(known) = self.peers.get_mut(peer) else { return false };
-        let may = known.next_told <= now;
-        if may {
-            known.next_told = now + members.delta();
+        let is_allowed = known.next_notice <= now;
+        if is_allowed {
+            known.next_notice = now + members.delta();
         }
-        may
+        is_allowed
     }
 
     pub(crate) fn on_hello(&mut self, from: &MemberId, hello: Hello) {
         if let Some(known) = self.peers.get_mut(from) {
-            (known.minor, known.sees_down) = (Some(hello.minor), hello.down_at);
+            known.minor = Some(hello.minor);
+            known.sees_down_at = hello.down_at;
         }
     }
 
-    /// Sends this member's note to a peer that lacks it, and therefore sees this member as down.
-    pub(crate) fn show_note(
+    /// Sends the local note to a peer that lacks it and therefore considers this member down.
+    pub(crate) fn send_note(
         &self,
         peer: MemberId,
         me: Ix,
@@ -185,14 +182,13 @@ impl Handshakes {
         out: &mut Outbox,
         now: Mono,
     ) {
-        if !out.is_spent(&peer, now) {
+        if !out.is_quota_exhausted(&peer, now) {
             out.upload(peer, Lane::Urgent, frames::note(members, me, now), now);
         }
     }
 
-    /// Sends the new note directly to all peers that see this member as down at `epoch`. They may be down here too, and
-    /// pushes skip members that are down. It counts against their quotas (R13).
-    pub(crate) fn show_note_to_all(
+    /// Sends the new note directly to all peers that consider this member down at `epoch`. Those peers may be down in the local view too, and pushes skip members that are down. The note counts against their quotas (R13).
+    pub(crate) fn send_note_to_all(
         &self,
         epoch: u64,
         me: Ix,
@@ -200,28 +196,23 @@ impl Handshakes {
         out: &mut Outbox,
         now: Mono,
     ) {
-        let see_down = self.peers.iter().filter(|(_, known)| known.sees_down == epoch);
-        see_down.for_each(|(peer, _)| self.show_note(*peer, me, members, out, now));
+        let recipients = self.peers.iter().filter(|(_, known)| known.sees_down_at == epoch);
+        for (peer, _) in recipients {
+            self.send_note(*peer, me, members, out, now);
+        }
     }
 
-    /// R15: sends a peer its own newest note, because it has sent an old one and so does not know its last epoch.
-    pub(crate) fn show_own_note(
-        &mut self,
-        peer: MemberId,
-        members: &Membership,
-        out: &mut Outbox,
-        now: Mono,
-    ) {
+    /// Sends a peer its own newest note, because it sent an older one and so does not know its latest epoch (R15).
+    pub(crate) fn echo_note(&mut self, peer: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
         if let Some(ix) = members.ix(&peer)
-            && self.may_tell(&peer, members, now)
+            && self.try_acquire_notice(&peer, members, now)
         {
             out.send(peer, Lane::Urgent, frames::note(members, ix, now));
         }
     }
 
-    /// R9: sends the time of this member's clock, because the peer asked for it. What else the peer was told does not matter: a
-    /// vote needs all answers.
-    pub(crate) fn answer_clock(&mut self, peer: MemberId, delta: Duration, out: &mut Outbox, now: Now) {
+    /// Responds to a clock query with the local wall-clock time (R9). The limit is independent of other messages to the peer, because a vote needs every response.
+    pub(crate) fn reply_with_clock(&mut self, peer: MemberId, delta: Duration, out: &mut Outbox, now: Now) {
         let Some(known) = self.peers.get_mut(&peer) else { return };
         if known.next_clock <= now.mono {
             known.next_clock = now.mono + delta / CLOCKS_PER_DELTA;
@@ -229,15 +220,15 @@ impl Handshakes {
         }
     }
 
-    /// R9: sends the time of this member's clock, because the peer's differs.
-    pub(crate) fn show_clock(&mut self, peer: MemberId, members: &Membership, out: &mut Outbox, now: Now) {
-        if self.may_tell(&peer, members, now.mono) {
+    /// Sends the local wall-clock time to a peer whose clock differs (R9).
+    pub(crate) fn send_clock(&mut self, peer: MemberId, members: &Membership, out: &mut Outbox, now: Now) {
+        if self.try_acquire_notice(&peer, members, now.mono) {
             out.send(peer, Lane::Urgent, Frame::Clock(now.wall.0).encode());
         }
     }
 }
 
-/// The epoch at which `peer` is down here; 0 if it is not.
+/// Returns the epoch at which `peer` is down in the local view, or 0 if it is not down.
 fn down_at(peer: &MemberId, members: &Membership) -> u64 {
     if members.is_down(peer) { members.by_id(peer).map_or(0, |peer| peer.note.epoch()) } else { 0 }
 }
@@ -253,7 +244,7 @@ mod tests {
     const PEER: u8 = 0;
     const ME: u8 = 6;
 
-    /// A link to an accused member.
+    /// Sets up a link to an accused member.
     fn link_to_accused() -> (Membership, Handshakes, Outbox) {
         let network = network(RINGS);
         let mut members = world(&network);
@@ -265,8 +256,8 @@ mod tests {
         (members, handshakes, out)
     }
 
-    /// How many accusations were sent since the last call, and at which epoch the peer was reported as down.
-    fn told(out: &mut Outbox) -> (usize, Option<u64>) {
+    /// Drains the outbox. Returns the number of accusations sent, and the epoch at which the peer was reported down.
+    fn drain_sent(out: &mut Outbox) -> (usize, Option<u64>) {
         let (mut accusations, mut down_at) = (0, None);
         while let Action::Frame { bytes, .. } = out.poll(None, WaitReason::Idle) {
             match Frame::decode(bytes) {
@@ -281,37 +272,37 @@ mod tests {
     }
 
     #[test]
-    fn r3_whoever_was_accused_without_a_link_is_told_once_it_has_one() {
+    fn r3_accused_peer_receives_accusations_on_link_up() {
         let (members, mut handshakes, mut out) = link_to_accused();
         let mut greet = |ms| {
-            handshakes.show_records(id(PEER), ix(&members, ME), &members, &mut out, now(ms).mono);
-            told(&mut out).0
+            handshakes.send_records(id(PEER), ix(&members, ME), &members, &mut out, now(ms).mono);
+            drain_sent(&mut out).0
         };
         assert_eq!((greet(2), greet(3)), (1, 0));
     }
 
     #[test]
-    fn r3_a_peer_that_is_down_is_told_so_once_per_delta_and_then_why() {
+    fn r3_down_peer_is_notified_per_delta_then_sent_accusations() {
         let (mut members, mut handshakes, mut out) = link_to_accused();
         let delta = members.delta();
-        let down = members.next_timer().expect("it is accused");
+        let down = members.next_timer().expect("peer should be accused");
         members.on_timeout(ix(&members, PEER), down);
-        let mut answer = |at| {
-            handshakes.show_down(id(PEER), &members, &mut out, at);
-            told(&mut out)
+        let mut notify = |at| {
+            handshakes.notify_down(id(PEER), &members, &mut out, at);
+            drain_sent(&mut out)
         };
-        assert_eq!(answer(down), (0, Some(1)));
-        assert_eq!(answer(down + delta / 2), (0, None));
-        assert_eq!(answer(down + delta), (1, Some(1)), "it has not answered");
+        assert_eq!(notify(down), (0, Some(1)));
+        assert_eq!(notify(down + delta / 2), (0, None));
+        assert_eq!(notify(down + delta), (1, Some(1)), "peer has not sent a rebuttal");
     }
 
     #[test]
-    fn r3_a_new_note_goes_to_those_that_see_its_owner_as_down() {
+    fn r3_new_note_is_sent_to_peers_that_see_owner_down() {
         let (members, mut handshakes, mut out) = link_to_accused();
         let me = ix(&members, ME);
         let mut notes = |down_at| {
             handshakes.on_hello(&id(PEER), Hello { minor: MINOR, features: 0, down_at });
-            handshakes.show_note_to_all(7, me, &members, &mut out, now(2).mono);
+            handshakes.send_note_to_all(7, me, &members, &mut out, now(2).mono);
             core::iter::from_fn(|| {
                 matches!(out.poll(None, WaitReason::Idle), Action::Frame { .. }).then_some(())
             })

@@ -1,40 +1,36 @@
-//! Flap damping (R8): a member whose own links keep failing declares itself degraded, and stays out until they are good.
+//! Flap damping (R8): a member whose links keep failing declares itself degraded until they recover.
 //!
-//! Only the member itself can say that it is degraded, with a flag in its note. Then it is not live in any view, nobody
-//! accuses it, and it accuses nobody. It is still pinged, and still takes part in gossip.
+//! Only the member itself can declare that it is degraded, by setting a flag in its note. A degraded member is not live in any view, is never accused, and makes no accusations. It is still pinged and still takes part in gossip.
 //!
-//! The evidence is its own: it was [isolated](Isolation) for at least the answer time + Δ. A *strike* is an accusation that
-//! it must answer during such an isolation or right after it. At the second strike it declares itself degraded instead of
-//! rebutting. So one healed partition costs nothing, a restart forgets all strikes, and accusations alone cause none.
+//! The evidence is local: the member was [isolated](Isolation) for at least the rebuttal timeout + Δ. A *strike* is an accusation that it must rebut during or immediately after such an isolation. On the second strike, it declares itself degraded instead of rebutting. A single healed partition therefore has no effect, a restart clears all strikes, and accusations alone never cause a strike.
 //!
-//! Peers can only prevent it. Pings and pongs carry their share of late answers, and trouble that nearly all of them share
-//! degrades nobody: otherwise two outages of a switch would leave no member live.
+//! Peers can only prevent degradation, not cause it. Pings and pongs carry the sender's percentage of late responses, and loss that affects nearly all peers degrades no member. Otherwise, two outages of a switch would leave no member live.
 //!
-//! A degraded member recovers after a probation without isolation ([`RecoveryPolicy`]).
+//! A degraded member recovers after a probation period without isolation ([`RecoveryPolicy`]).
 
 use crate::{
     api::config::RecoveryPolicy,
     detector::{Detector, Isolation},
     id::MemberId,
     id_map::IdMap,
-    limits::{FLAP_MEMORY, ISOLATION_DELTAS, STRAIN_SHARED_MIN},
+    limits::{FLAP_MEMORY, ISOLATION_DELTAS, SHARED_LATE_PERCENT_MIN},
     params::Params,
     time::Mono,
 };
 use core::time::Duration;
 
-/// The report of a member that knows too little.
+/// Value reported by a member that has too few samples.
 const UNKNOWN: u8 = 255;
 
-/// What this member reports to `peer` about its links to the others: the percentage of late answers.
+/// Returns the percentage of late responses on the links to other members, as reported to `peer`.
 pub(crate) fn report(detector: &Detector, peer: &MemberId, params: &Params, now: Mono) -> u8 {
-    if recent(detector.isolation(), params, now).is_some() || detector.is_struggling(peer) {
+    if recent(detector.isolation(), params, now).is_some() || detector.is_nearly_isolated(peer) {
         return 100;
     }
     detector.late_percent(peer).unwrap_or(UNKNOWN)
 }
 
-/// The isolation, if it was long enough to put this member down, and lasts or has just ended.
+/// Returns the isolation if it was long enough to get this member marked down, and is ongoing or has just ended.
 fn recent(isolation: Option<Isolation>, params: &Params, now: Mono) -> Option<Isolation> {
     isolation.filter(|isolation| {
         is_long(isolation, params, now)
@@ -42,34 +38,33 @@ fn recent(isolation: Option<Isolation>, params: &Params, now: Mono) -> Option<Is
     })
 }
 
-/// Shorter isolations are also caused by a single lost ping, or by a pause of others that the patience forgives, followed by
-/// the time to ping them again.
+/// Returns `true` if the isolation is long enough to count. Shorter isolations can result from a single lost ping, or from peers pausing within the patience plus the time needed to ping them again.
 fn is_long(isolation: &Isolation, params: &Params, now: Mono) -> bool {
-    isolation.until.unwrap_or(now).since(isolation.since) >= params.answer_time + params.delta
+    isolation.until.unwrap_or(now).since(isolation.since) >= params.rebuttal_timeout + params.delta
 }
 
-/// Whether this member is degraded, or about to be.
+/// Tracks whether the local member is degraded or about to be.
 #[derive(Debug)]
 pub(crate) struct Health {
     config: RecoveryPolicy,
     is_degraded: bool,
-    /// The last strike.
+    /// Most recent strike.
     strike: Option<Strike>,
-    /// How long it must not be isolated before it is live again.
+    /// Time without isolation that is required before the member becomes live again.
     probation: Duration,
-    /// When the running probation ends.
+    /// End of the current probation period.
     recovers: Option<Mono>,
     recovered: Option<Mono>,
-    /// What peers last reported of their own links, and when.
+    /// Late percentage last reported by each peer, and the time of the report.
     reports: IdMap<(u8, Mono)>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Strike {
     at: Mono,
-    /// Whether there was another one shortly before.
+    /// Whether another strike occurred shortly before this one.
     is_repeat: bool,
-    /// Whether peers had good links at this strike, or at the one before. A member that is deaf cannot learn that now.
+    /// Whether peers had healthy links at this strike or the previous one. The previous strike counts because a member that receives nothing cannot check now.
     is_own_fault: bool,
 }
 
@@ -79,12 +74,12 @@ impl Health {
         Self { config, is_degraded: false, strike: None, probation, recovers: None, recovered: None, reports }
     }
 
-    /// R8: a degraded member accuses nobody, because the silence may be due to its own links.
+    /// Returns `true` if this member is degraded. It then makes no accusations, because missed pings may be caused by its own links (R8).
     pub(crate) fn is_degraded(&self) -> bool {
         self.is_degraded
     }
 
-    /// A linked peer reports about its own links.
+    /// Records a connected peer's report on the health of its links.
     pub(crate) fn on_report(&mut self, from: MemberId, percent: u8, now: Mono) {
         self.reports.insert(from, (if percent <= 100 { percent } else { 0 }, now));
     }
@@ -93,11 +88,11 @@ impl Health {
         self.reports.remove(peer);
     }
 
-    /// Returns whether this member became degraded, or recovered. Call it before a rebuttal is signed.
+    /// Returns `true` if this member became degraded or recovered. Must be called before a rebuttal is signed.
     pub(crate) fn poll(
         &mut self,
         isolation: Option<Isolation>,
-        must_answer: impl FnOnce() -> bool,
+        must_rebut: impl FnOnce() -> bool,
         params: &Params,
         now: Mono,
     ) -> bool {
@@ -105,14 +100,14 @@ impl Health {
         if self.is_degraded {
             return self.poll_recovery(isolation, params, now);
         }
-        planted!(DegradedEasily => return must_answer() && self.degrade(now));
+        planted!(DegradedEasily => return must_rebut() && self.degrade(now));
         let Some(isolation) = recent(isolation, params, now) else { return false };
-        // One isolation gives further strikes only while pings are still being lost.
+        // A single isolation causes further strikes only while pings are still being lost.
         let is_new = |last: Strike| {
             last.at < isolation.since
                 || isolation.until.is_none() && isolation.last_loss > last.at + params.delta
         };
-        if self.strike.is_none_or(is_new) && must_answer() {
+        if self.strike.is_none_or(is_new) && must_rebut() {
             let last = self.strike.filter(|last| now.since(last.at) <= FLAP_MEMORY);
             let is_own_fault = last.is_some_and(|last| last.is_own_fault);
             self.strike = Some(Strike { at: now, is_repeat: last.is_some(), is_own_fault });
@@ -125,11 +120,11 @@ impl Health {
         strike.is_repeat && strike.is_own_fault && self.degrade(now)
     }
 
-    /// Whether at least a quarter of the peers that have reported since this time have good links.
+    /// Returns `true` if at least a quarter of the peers that have reported since `since` have healthy links.
     fn has_healthy_peers(&self, since: Mono) -> bool {
         let fresh = self.reports.values().filter(|(_, at)| *at >= since);
         let (all, healthy) = fresh.fold((0, 0), |(all, healthy), (percent, _)| {
-            (all + 1, healthy + u32::from(*percent < STRAIN_SHARED_MIN))
+            (all + 1, healthy + u32::from(*percent < SHARED_LATE_PERCENT_MIN))
         });
         healthy > 0 && healthy * 4 >= all
     }
@@ -138,7 +133,8 @@ impl Health {
         let is_relapse = self.recovered.is_some_and(|at| now.since(at) < self.config.longest);
         self.probation =
             if is_relapse { (self.probation * 2).min(self.config.longest) } else { self.config.first };
-        (self.is_degraded, self.recovers) = (true, None);
+        self.is_degraded = true;
+        self.recovers = None;
         true
     }
 
@@ -149,19 +145,20 @@ impl Health {
             self.recovers = isolation.until.map(|until| until + self.probation);
         }
         if isolation.is_some_and(|isolation| isolation.until.is_none()) {
-            // It is too early to say whether this isolation is a short one.
+            // It is too early to tell whether this isolation will be short.
             self.recovers = self.recovers.map(|at| at.max(now + params.ping_period));
         }
         if self.recovers.is_none_or(|at| at > now) {
             return false;
         }
-        (self.is_degraded, self.recovered) = (false, Some(now));
+        self.is_degraded = false;
+        self.recovered = Some(now);
         self.strike = Some(Strike { at: now, is_repeat: false, is_own_fault: false });
         self.recovers = planted!(Restless => self.recovers, else None);
         true
     }
 
-    /// When [`Health::poll`] must be called, if nothing else happens before.
+    /// Returns the time at which [`Health::poll`] must be called next, absent other events.
     pub(crate) fn next(&self) -> Option<Mono> {
         self.recovers
     }
@@ -181,7 +178,7 @@ mod tests {
         Some(Isolation { since: at(since), until: until.map(at), last_loss: at(last_loss) })
     }
 
-    /// The member is accused at `now`, and a peer has just reported `late`. Returns whether its state changes.
+    /// Simulates an accusation at `now`, just after a peer reported `late`. Returns `true` if the state changes.
     fn accused(health: &mut Health, isolation: Option<Isolation>, late: u8, now: u64) -> bool {
         health.on_report(id(1), late, at(now));
         health.poll(isolation, || true, &Params::derive(&network(RINGS)), at(now))
@@ -192,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn r8_second_return_from_isolation_degrades_and_the_first_does_not() {
+    fn r8_member_degrades_only_on_second_isolation() {
         for (second, is_degraded) in [(50, true), (700, false)] {
             let mut health = fresh();
             assert!((30..40).all(|now| !accused(&mut health, isolation(10, Some(30), 29), 0, now)));
@@ -202,14 +199,14 @@ mod tests {
     }
 
     #[test]
-    fn r8_one_isolation_degrades_only_while_pings_are_lost() {
+    fn r8_single_isolation_degrades_only_while_pings_are_lost() {
         let mut health = fresh();
         assert!((13..30).all(|now| !accused(&mut health, isolation(10, None, 13), 0, now)));
         assert!(accused(&mut health, isolation(10, None, 29), 0, 30));
     }
 
     #[test]
-    fn r8_accusations_short_isolations_and_shared_trouble_degrade_nobody() {
+    fn r8_accusations_short_isolation_or_shared_loss_do_not_degrade() {
         let (mut accused_only, mut short, mut shared) = (fresh(), fresh(), fresh());
         for now in (10..600).step_by(10) {
             assert!(!accused(&mut accused_only, None, 0, now));
@@ -219,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn r8_probation_doubles_up_to_the_longest_and_starts_over_after_it() {
+    fn r8_probation_doubles_up_to_max_then_resets() {
         let longest = Duration::from_secs(100);
         let mut health = Health::new(RecoveryPolicy { first: Duration::from_secs(30), longest });
         let (mut now, mut served) = (0, Vec::new());
@@ -227,9 +224,11 @@ mod tests {
             let since = now + pause + 1;
             let set =
                 (since..since + 20).find(|now| accused(&mut health, isolation(since, None, *now), 0, *now));
-            let ended = set.expect("degraded") + 5;
+            let ended = set.expect("member should degrade") + 5;
             let over = isolation(since, Some(ended), ended);
-            now = (ended..ended + 200).find(|now| accused(&mut health, over, 0, *now)).expect("recovered");
+            now = (ended..ended + 200)
+                .find(|now| accused(&mut health, over, 0, *now))
+                .expect("member should recover");
             served.push(now - ended);
             assert_eq!(health.next(), None, "a deadline in the past would wake the loop forever");
         }

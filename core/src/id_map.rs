@@ -1,42 +1,40 @@
-//! A map and a set for what a member keeps about each of its peers, in the order of their ids.
+//! A map and a set for per-peer state, ordered by member id.
 //!
-//! An event looks up its peer in several of these. The member has slept since the last one, so they are in no cache. A
-//! search here reads about three cache lines where a `BTreeMap` reads ten, and the map takes two thirds of the memory.
-//! But adding or removing a peer moves the others: do not use it for something that a single frame can fill.
+//! Each event looks up its peer in several of these maps, which are cache-cold because the member has slept since the previous event. A lookup reads about three cache lines where a `BTreeMap` reads ten, and the map needs two thirds of the memory. However, insertion and removal shift the other entries, so do not use it for data that a single frame can fill.
 
 use crate::id::MemberId;
 use alloc::vec::Vec;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct IdMap<V> {
-    /// The first two bytes of each id. Ids are random, so these nearly always decide a search.
-    leads: Vec<u16>,
+    /// First two bytes of each id. Ids are random, so these almost always decide a lookup.
+    prefixes: Vec<u16>,
     entries: Vec<(MemberId, V)>,
 }
 
 impl<V> Default for IdMap<V> {
     fn default() -> Self {
-        Self { leads: Vec::new(), entries: Vec::new() }
+        Self { prefixes: Vec::new(), entries: Vec::new() }
     }
 }
 
-fn lead(id: &MemberId) -> u16 {
+fn id_prefix(id: &MemberId) -> u16 {
     u16::from_be_bytes([id.0[0], id.0[1]])
 }
 
 impl<V> IdMap<V> {
-    /// The place of `id`, or where it belongs.
+    /// Returns the index of `id`, or the index at which it would be inserted.
     fn find(&self, id: &MemberId) -> Result<usize, usize> {
-        let at = self.leads.binary_search(&lead(id))?;
+        let at = self.prefixes.binary_search(&id_prefix(id))?;
         if self.entries[at].0 == *id { Ok(at) } else { self.entries.binary_search_by_key(id, |(id, _)| *id) }
     }
 
     fn insert_at(&mut self, at: usize, id: MemberId, value: V) {
         if self.entries.len() == self.entries.capacity() {
-            // The number of peers soon stops growing, so doubling would waste much.
+            // The number of peers levels off quickly, so doubling the capacity would waste memory.
             self.entries.reserve_exact(self.entries.len() / 8 + 4);
         }
-        self.leads.insert(at, lead(&id));
+        self.prefixes.insert(at, id_prefix(&id));
         self.entries.insert(at, (id, value));
     }
 
@@ -77,16 +75,16 @@ impl<V> IdMap<V> {
 
     pub(crate) fn remove(&mut self, id: &MemberId) -> Option<V> {
         let at = self.find(id).ok()?;
-        self.leads.remove(at);
+        self.prefixes.remove(at);
         Some(self.entries.remove(at).1)
     }
 
-    /// Removes the other entries, and frees their memory.
+    /// Retains only the entries that match the predicate, and releases unused memory.
     pub(crate) fn retain(&mut self, keep: impl Fn(&MemberId, &V) -> bool) {
         self.entries.retain(|(id, value)| keep(id, value));
-        if self.entries.len() < self.leads.len() {
+        if self.entries.len() < self.prefixes.len() {
             self.entries.shrink_to_fit();
-            self.leads = self.keys().map(lead).collect();
+            self.prefixes = self.keys().map(id_prefix).collect();
         }
     }
 
@@ -107,7 +105,7 @@ impl<V> IdMap<V> {
     }
 }
 
-/// A set of peers. It is built once, and then only read.
+/// An immutable set of member ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct IdSet(IdMap<()>);
 
@@ -130,7 +128,7 @@ impl FromIterator<MemberId> for IdSet {
         let mut entries: Vec<_> = ids.into_iter().map(|id| (id, ())).collect();
         entries.sort_unstable();
         entries.dedup();
-        Self(IdMap { leads: entries.iter().map(|(id, ())| lead(id)).collect(), entries })
+        Self(IdMap { prefixes: entries.iter().map(|(id, ())| id_prefix(id)).collect(), entries })
     }
 }
 
@@ -142,7 +140,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_behaves_like_a_btree_map_also_if_ids_begin_alike(
+        fn matches_btree_map_with_colliding_prefixes(
             steps in prop::collection::vec((0..4u8, 0..4u8, 0..4u8, any::<u8>()), 0..100),
         ) {
             let (mut map, mut model) = (IdMap::default(), BTreeMap::new());
@@ -157,8 +155,8 @@ mod tests {
                     1 => prop_assert_eq!(map.get_or_insert_with(id, || value), model.entry(id.0).or_insert(value)),
                     2 => prop_assert_eq!(map.remove(&id), model.remove(&id.0)),
                     _ => {
-                        map.retain(|_, held| *held > value / 8);
-                        model.retain(|_, held| *held > value / 8);
+                        map.retain(|_, stored| *stored > value / 8);
+                        model.retain(|_, stored| *stored > value / 8);
                     }
                 }
                 prop_assert_eq!(map.get(&id), model.get(&id.0));

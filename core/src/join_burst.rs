@@ -1,15 +1,14 @@
-//! Detects when many members become known at once (R16). Until the burst ends, the ring neighbours are not final.
+//! Detects bursts of newly discovered members (R16). The ring neighbours are not final until the burst ends.
 
 use crate::time::Mono;
 use core::time::Duration;
 
 /// A burst ends after a pause of Δ/8.
 const PAUSE: u32 = 8;
-/// A member waits at most this many Δ for the end. Otherwise a peer that keeps announcing new members could prevent it
-/// from joining and from opening links.
+/// Maximum time to wait for a burst to end, in multiples of Δ. Without this limit, a peer that keeps announcing new members could prevent this member from joining and opening links.
 pub(crate) const BURST_DELTAS_MAX: u32 = 4;
 
-/// The last burst of new members.
+/// The most recent burst of new members.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct JoinBurst {
     first: Mono,
@@ -18,16 +17,17 @@ pub(crate) struct JoinBurst {
 }
 
 impl JoinBurst {
-    /// Another member became known.
-    pub(crate) fn came(&mut self, now: Mono, delta: Duration) {
+    /// Records the discovery of a new member.
+    pub(crate) fn on_new_member(&mut self, now: Mono, delta: Duration) {
         if self.count == 0 || now.since(self.last) >= delta / PAUSE {
-            (self.first, self.count) = (now, 0);
+            self.first = now;
+            self.count = 0;
         }
         self.last = now;
         self.count = self.count.saturating_add(1);
     }
 
-    /// When the burst ends, unless more members follow. In the past if there is none.
+    /// Returns the time at which the burst ends unless more members follow, or a time in the past if there is no burst.
     pub(crate) fn ends(&self, delta: Duration) -> Mono {
         match self.count {
             0 => Mono(0),
@@ -35,9 +35,9 @@ impl JoinBurst {
         }
     }
 
-    /// Whether the burst has at least `many` members.
-    pub(crate) fn is_bulk(&self, many: usize) -> bool {
-        self.count >= many
+    /// Returns `true` if the burst has at least `threshold` members.
+    pub(crate) fn is_bulk(&self, threshold: usize) -> bool {
+        self.count >= threshold
     }
 }
 
@@ -52,16 +52,18 @@ mod tests {
     }
 
     #[test]
-    fn r16_burst_ends_after_a_pause_and_at_four_delta_at_the_latest() {
+    fn r16_burst_ends_after_pause_or_four_delta() {
         let mut burst = JoinBurst::default();
-        assert_eq!(burst.ends(DELTA), Mono(0), "nothing is waited for");
-        burst.came(at(1_000), DELTA);
-        burst.came(at(1_050), DELTA);
+        assert_eq!(burst.ends(DELTA), Mono(0), "no burst has started");
+        burst.on_new_member(at(1_000), DELTA);
+        burst.on_new_member(at(1_050), DELTA);
         assert_eq!(burst.ends(DELTA), at(1_150));
         assert!(burst.is_bulk(2) && !burst.is_bulk(3));
-        burst.came(at(1_150), DELTA);
-        assert!(!burst.is_bulk(2), "after a pause another stretch begins");
-        (1_150..9_000).step_by(50).for_each(|ms| burst.came(at(ms), DELTA));
-        assert_eq!(burst.ends(DELTA), at(1_150 + 3_200), "whoever drips keeps nobody waiting for longer");
+        burst.on_new_member(at(1_150), DELTA);
+        assert!(!burst.is_bulk(2), "a pause should start a new burst");
+        for ms in (1_150..9_000).step_by(50) {
+            burst.on_new_member(at(ms), DELTA);
+        }
+        assert_eq!(burst.ends(DELTA), at(1_150 + 3_200), "a trickle must not extend the burst beyond 4Δ");
     }
 }

@@ -1,120 +1,93 @@
-//! The Fireflies membership protocol as a pure, deterministic, sans-IO state machine: it tells who is alive, even when
-//! some members lie.
+//! The Fireflies membership protocol as a pure, deterministic, sans-IO state machine. It determines which members are alive, even when some of them are Byzantine.
 //!
 //! ```text
-//!   ifrit-node (QUIC links, requests, disk), the simulator, or a loop of your own
+//!   ifrit-node (QUIC links, requests, disk), the simulator, or your own event loop
 //!        │ Event: packets, frames, links, commands, Wake       ▲ Action: packets, frames, dials, notifications, Wait
 //! ┌──────▼─────────────────────────────────────────────────────┴───────────────────┐
-//! │ member         handle(now, event)                              poll_action()    │  passes data between the parts
+//! │ member         handle(now, event)                              poll_action()    │  connects the components
 //! ├─────────────────────────────────────────────────────────────────────────────────┤
-//! │ membership     records held, and who is down    │ detector      whom to ping    │
-//! │ rebuttal       this member's note, its answers  │ health        is it me?       │
-//! │ intake, trust  what a received record is worth  │ dissemination how it travels  │
-//! │ bootstrap      joining and healing              │ links         and their cost  │
-//! │ values         what members publish for all     │                               │
+//! │ membership     stored records, member states    │ detector      ping scheduling │
+//! │ rebuttal       local note and rebuttals         │ health        flap damping    │
+//! │ intake, trust  validation of received records   │ dissemination gossip and sync │
+//! │ bootstrap      joining and healing              │ links         queues, quotas  │
+//! │ values         published key-value pairs        │                               │
 //! ├─────────────────────────────────────────────────────────────────────────────────┤
-//! │ rings, merkle  who follows whom; one digest of it all                           │
+//! │ rings, merkle  ring ordering, view digest                                       │
 //! │ records, wire  signed statements, frames        │ params, limits                │
 //! └─────────────────────────────────────────────────────────────────────────────────┘
-//!   below it: nothing. No socket, no clock, no thread, no randomness but the seed's; no_std + alloc
+//!   no lower layer: no sockets, clocks or threads; all randomness comes from the seed; no_std + alloc
 //! ```
 //!
-//! `PROTOCOL.md` in this crate's folder explains the protocol, its words and its rules, and which attack each rule
-//! stops. Start there, then read [`Member`](member::Member), which documents how to call it. Its input is [`event`],
-//! its output is [`action`], and [`view`] has the queries. [`recorder`] records a run and replays it, bit for bit.
-//! [`limits`] bounds what a peer can cost; all periods and quotas follow from [`params`]. The macros `planted!` and
-//! `mark!` in the code are for tests: normal builds contain nothing of them.
+//! `PROTOCOL.md` in this crate's directory describes the protocol, its terminology, its rules, and the attack that each rule prevents. Start there, then read [`Protocol`](member::Protocol), which documents the calling contract. Inputs are defined in [`event`], outputs in [`action`], and queries in [`view`]. [`recorder`] records a run and replays it bit for bit. [`limits`] bounds the resources a peer can consume, and all periods and quotas are derived from [`params`]. The `planted!` and `mark!` macros are test hooks that are compiled out of normal builds.
 //!
 //! # The promise
-//! **No correct member is down in the view of another, and one that crashes is down in all of these views within
-//! [`Params::detection`](params::Params::detection)**, while all of this is true:
-//! * **Rings**: on one of its enabled rings, a member has a correct predecessor. Only the detection of crashes needs this. The CA draws ids at random,
-//!   so nobody chooses a place. [`rings_for`](params::rings_for) gives the network enough rings for a share p of liars.
-//!   Small clusters [disable fewer rings](params::Params::disabled_rings_max) instead. A risk ε remains, for the whole network at any one time. Each member that is replaced adds
-//!   to it: [`risk`](params::NetworkParams::risk).
-//! * **Δ**: what a correct member sends reaches all other correct ones within Δ.
-//! * **Clocks** of correct members differ from each other by at most [`Params::allowance`](params::Params::allowance):
-//!   10 minutes, less with short leases.
-//! * **Contacts**: of the [`Params::contacts`](params::Params::contacts) through which a newcomer joins, at least one is correct.
-//! * **CPU**: each correct member has the CPU time to answer pings and accusations within Δ.
+//! **No correct member is down in the view of another correct member, and a crashed member is down in all such views within [`Params::detection`](params::Params::detection)**, under the following assumptions:
+//! * **Rings**: every member has a correct predecessor on at least one of its enabled rings. Only crash detection depends on this. The CA generates ids at random, so members cannot choose their ring positions. [`rings_for`](params::rings_for) computes the number of rings needed for a Byzantine fraction p. Small clusters [disable fewer rings](params::Params::disabled_rings_max) instead. A residual risk ε remains for the whole network at any given time, and every replaced member adds to it: see [`risk`](params::NetworkParams::risk).
+//! * **Δ**: a message from a correct member reaches all other correct members within Δ.
+//! * **Clocks**: the clocks of correct members differ by at most [`Params::max_clock_skew`](params::Params::max_clock_skew), which is 10 minutes, or less with short leases.
+//! * **Contacts**: at least one of the [`Params::contacts`](params::Params::contacts) through which a newcomer joins is correct.
+//! * **CPU**: every correct member has enough CPU time to respond to pings and accusations within Δ.
 //!
-//! For 1000 members and the preset LAN: p = 10 %, ε = 10⁻³, k = 23, Δ = 0.9 s. A member may pause for 2 s. A
-//! crash is usually known after 2.6 s, and after 17.6 s at the latest.
+//! For 1000 members with the LAN preset: p = 10 %, ε = 10⁻³, k = 23, Δ = 0.9 s. A member may pause for 2 s. A crash is typically detected in 2.6 s, and in 17.6 s in the worst case.
 //!
-//! What it does not cover:
-//! * Liars directly before a member on more than t rings do not remove it (module [`membership`], `verdict`, has the
-//!   proof). But they can make it answer accusations again and again, and delay the news of its crash. If they could
-//!   choose their ids, t + 1 liars would be enough for that.
-//! * A member with bad links says so itself: it is *degraded*, and not among the live ones until its links are good again.
-//! * A crashed member whose key a liar has stays alive as long as the liar answers for it.
-//! * The CA is trusted. In a network without one ("open"), anybody can make any number of members, and nothing is promised.
+//! Limitations:
+//! * Byzantine members that directly precede a member on more than t rings cannot remove it (see the proof in [`membership`], module `verdict`). They can, however, force it to rebut accusations repeatedly, and delay the detection of its crash. If attackers could choose their ids, t + 1 of them would suffice for this.
+//! * A member with poor connectivity declares itself *degraded* and is not live until its links recover.
+//! * A crashed member stays live for as long as an attacker who holds its key responds on its behalf.
+//! * The CA is trusted. In a network without a CA ("open"), anyone can create any number of members, and no guarantees apply.
 //!
-//! # One crash
-//! [`detector`] pings the members that this one watches. A ping without an answer in time is a miss, and faster pings
-//! follow. After enough misses in a row, `Member::accuse` signs an [`accusation`] for each ring on which this member is
-//! the closest live predecessor, and sends it to the accused. [`dissemination`] pushes it to others, with all records
-//! on which it depends.
+//! # Walkthrough: a crash
+//! [`detector`] pings the members that the local member monitors. A ping that times out is a miss and triggers faster pings. After enough consecutive misses, `Protocol::accuse` signs an [`accusation`] for each ring on which the local member is the closest live predecessor, and sends it to the accused. [`dissemination`] pushes it to other members, together with all the records it depends on.
 //!
-//! There, [`intake`] parses it, compares it with what is known, and checks its signature last. In [`membership`],
-//! `verdict` decides whether the accusation is valid, and `ages` for how long it has been. When the accused has
-//! had its time to answer, everything received about it is processed first. Then **`Membership::on_timeout` decides
-//! that the member is down**: [`Notification::Down`](action::Notification::Down), with the evidence.
+//! On each receiver, [`intake`] parses the accusation, compares it with the stored records, and verifies its signature last. In [`membership`], `verdict` decides whether the accusation is valid, and `ages` tracks how long it has been valid. When the rebuttal timeout expires, all queued records about the accused are processed first. Then **`Membership::on_timeout` marks the member down** and emits [`Notification::Down`](action::Notification::Down) with the evidence.
 //!
-//! # One rebuttal
-//! [`intake`] passes an accusation of this member itself to [`rebuttal`], where **`LocalNote::must_answer` decides
-//! whether this member answers**. The answer is a note with a higher epoch, which may also switch off the liar's ring.
-//! It is pushed whole. At the other members it ends all accusations of older epochs:
-//! [`Notification::Rebutted`](action::Notification::Rebutted).
+//! # Walkthrough: a rebuttal
+//! [`intake`] passes an accusation against the local member to [`rebuttal`], where **`LocalNote::must_rebut` decides whether to rebut it**. The rebuttal is a note with a higher epoch, which may also disable the false accuser's ring. It is pushed in full. On other members it supersedes all accusations for older epochs and emits [`Notification::Rebutted`](action::Notification::Rebutted).
 //!
-//! # One join
-//! [`bootstrap`] dials seeds and members of an earlier run. The whole view is compared with each such contact
-//! (`dissemination::sync`), and missing records are requested. **`Bootstrap::poll_join` decides that this member has
-//! joined**: [`Notification::Joined`](action::Notification::Joined). The others see a newcomer as live as soon as they
-//! accept its first note, in `Membership::apply_note`: [`Notification::Up`](action::Notification::Up).
+//! # Walkthrough: a join
+//! [`bootstrap`] dials seeds and members remembered from an earlier run. The member syncs its whole view with each such contact (`dissemination::sync`) and requests the missing records. **`Bootstrap::poll_join` decides when the member has joined**, which emits [`Notification::Joined`](action::Notification::Joined). Other members consider a newcomer live as soon as they accept its first note in `Membership::apply_note`, which emits [`Notification::Up`](action::Notification::Up).
 //!
-//! # One change of a value
-//! [`Command::SetValues`](event::Command::SetValues) goes to [`values`], which signs a new set of all values and announces it. Each member asks for
-//! what has changed, checks the hash over all, and announces it in its turn:
-//! [`Notification::ValuesChanged`](action::Notification::ValuesChanged).
+//! # Walkthrough: a value update
+//! [`Command::SetValues`](event::Command::SetValues) is handled by [`values`], which signs a new set of all values and announces it. Each member requests the changes, verifies the hash of the whole set, re-announces it, and emits [`Notification::ValuesChanged`](action::Notification::ValuesChanged).
 //!
-//! # The rules, where they live, and which test holds them
-//! Tests are in the module itself ("here"), in `sim/tests/rules` ("sim"), in `tests/tests` ("tests"), or where said.
+//! # Rules, modules and tests
+//! Unless stated otherwise, tests are in the module itself ("here"), in `sim/tests/rules` ("sim"), or in `tests/tests` ("tests").
 //!
-//! | rule | says | lives in | held by |
+//! | rule | summary | implemented in | tested by |
 //! |---|---|---|---|
-//! | R1 | which accusation is valid: nobody between is live | `membership::verdict` | here: `r1_an_accusation_is_valid_iff_all_between_are_out`; sim: `r1_chain_accuser_removes_nobody` |
-//! | R2 | the closest accusation per ring; no circular support | `membership::verdict`, `membership::support` | here: `r2_same_records_in_any_order_same_state`; sim: `r2_mutual_accusers_remove_nobody` |
-//! | R3 | what is rebutted, and which rings are switched off | `rebuttal`, `rebuttal::rings`, `handshake` | sim: `r3_a_false_accusation_is_answered`, `r3_more_liars_than_t_annoy_but_do_not_remove` |
-//! | R4 | a member goes down when an accusation was not answered in time, without a change in anything on which it depends; all times follow from the patience; why liars remove no correct member | `membership::ages`, `membership::verdict`, `stalls`, `params` | here: `r4_a_member_goes_down_after_the_answer_time_and_not_before`; sim: `r4_a_pause_as_long_as_the_patience_removes_nobody`, `r4_half_of_the_network_pauses_and_removes_nobody` |
-//! | R5 | who watches whom; how many misses accuse | `detector`, `detector::connections`, `params` | sim: `r5_a_crashed_member_goes_down_everywhere`, `r5_loss_removes_nobody`, `r5_dials_that_wait_for_their_turn_accuse_nobody` |
-//! | R6 | members that are down stay down | `detector::survey`, `membership::support` | here: `r6_a_down_member_without_support_is_held_and_then_returns`; sim: `r6_a_crashed_member_stays_down_when_the_network_grows` |
-//! | R7 | what is pushed, what is announced | `dissemination::push`, `dissemination::announcements`, `dissemination::requests` | tests: the golden transcript `r7_order` |
-//! | R8 | degraded members: a member with bad links says so itself | `health` | sim: `r8_a_member_with_bad_links_becomes_degraded_and_comes_back_once`, `r8_neither_a_restart_nor_a_heal_degrades_anybody` |
-//! | R9 | leases, renewal, clocks; a newer note never ends sooner | `membership`, `clock_check` | here: `r9_whatever_is_out_of_lease_is_forgotten_with_its_accusations`; sim: `r9_leases_are_renewed`, `r9_a_clock_that_jumps_expires_nothing_and_is_checked_first`, `r9_the_majority_decides_whose_clock_is_wrong` |
-//! | R10 | duplicate, refusal, misbehaviour | `intake`, `trust` | sim: `r10_garbage_ahead_of_the_genuine_rebuttal_removes_nobody` |
-//! | R11 | fairness between links, and how much work peers may cause | `links::work`, `intake::inbox` | here: `r11_all_peers_together_cause_no_more_than_the_budget`; tests: `r11_whatever_peers_send_the_work_is_bounded`; sim: `r11_a_silent_member_does_not_slow_its_neighbours` |
-//! | R12 | how often notes are forwarded, how often members are dialled | `intake::note_limiter`, `links::dialer` | sim: `r12_of_two_notes_with_one_epoch_all_keep_the_lower_hash` |
-//! | R13 | anti-entropy: comparing whole views | `dissemination::sync`, `dissemination::inquiries`, `merkle`, `links::quota` | here: `trie_difference_of_d_records_costs_d_log_n_bytes`; sim: `heal_after_halves_at_several_sizes`, `r13_a_member_without_its_disk_joins_when_a_liar_has_used_up_the_reserves` |
-//! | R14 | renewed certificates, revocation | `records::certificate`, `records::revocation`, `dissemination::revocations` | here: `r14_the_later_not_before_counts_then_the_lower_hash`; sim: `r14_an_older_certificate_shown_again_changes_nothing`, `r14_revoked_is_out_everywhere_at_once_and_nobody_else_is`, `r14_another_root_is_believed_everywhere_at_once_and_nobody_is_interrupted` |
-//! | R15 | epochs never repeat | `rebuttal::epochs` | sim: `r15_a_restart_with_an_old_disk_comes_back_with_a_higher_epoch`, `r15_a_foreign_note_is_jumped_above` |
-//! | R16 | when a member has joined, and who counts as live then | `bootstrap::join`, `bootstrap::remembered` | sim: `r16_a_hundred_join_through_one`, `r16_a_newcomer_whose_contacts_all_lie_is_not_confirmed_before_the_ca_names_others`, `r16_who_comes_back_alone_takes_nobody_for_live` |
-//! | R17 | the promise: how many rings tolerate how many liars | `params` | here: `r17_networks_of_all_sizes_tolerate_the_liars_that_they_are_made_for`; sim: `r5_five_that_crash_at_once_go_down_everywhere` |
-//! | R18 | the values of a member are one set, under one signature | `records::values` | here: `r18_a_set_is_one_byte_string_under_one_signature`, `r18_what_is_too_large_is_refused_before_any_effect` |
-//! | R19 | of two sets of one member the same counts everywhere | `records::values` | here: `r19_the_higher_number_counts_then_the_lower_hash`; sim: `r19_of_two_sets_with_one_number_all_keep_the_same` |
-//! | R20 | only changed values travel; who is wrong if they do not fit | `records::values`, `values` | here: `r20_changes_make_the_owner_s_set_of_any_older_one`; sim: `r20_a_change_reaches_all_and_nothing_else_travels`, `r20_relays_hide_and_change_nothing` |
-//! | R21 | how much a member may cost others by changing its values | `rate_limit`, `values::own` | here: `r21_nobody_spends_more_than_the_burst_and_its_share`; sim: `r21_liars_that_change_their_values_all_the_time_cost_a_stated_bound` |
-//! | R22 | how values spread, after all else | `values`, `values::requests`, `values::held` | here: `r22_who_announces_and_sends_nothing_is_not_asked_for_a_while`; sim: `r22_a_newcomer_gets_the_values_of_all`, `r22_values_delay_neither_a_crash_nor_a_rebuttal` |
-//! | R23 | the owner's present values replace those of earlier runs | `values::own` | sim: `r23_after_a_restart_only_what_the_new_run_publishes_is_left` |
-//! | R24 | when values are forgotten | `values` | sim: `r24_values_are_forgotten_with_their_owner` |
-//! | R25 | wills: a process that ends is down at once, with the cause | `records::cause`, `records::note`, `intake::note_limiter` | here: `r25_wills_have_epochs_of_their_own`; sim: `r25_a_crash_with_a_will_is_known_at_once_with_its_cause`, `r25_a_stolen_will_is_answered_at_once`, `r25_a_flood_of_wills_costs_no_more_than_its_budget` |
+//! | R1 | an accusation is valid if it skips no live member | `membership::verdict` | here: `r1_accusation_is_valid_iff_it_skips_no_live_member`; sim: `r1_chain_accuser_removes_no_members` |
+//! | R2 | the closest accusation per ring; no circular support | `membership::verdict`, `membership::support` | here: `r2_state_is_independent_of_record_order`; sim: `r2_mutual_accusers_remove_no_members` |
+//! | R3 | which accusations are rebutted, and which rings are disabled | `rebuttal`, `rebuttal::rings`, `handshake` | sim: `r3_false_accusation_is_rebutted`, `r3_more_than_t_accusers_do_not_remove_member` |
+//! | R4 | a member is marked down if an accusation is not rebutted in time and its dependencies have not changed; all timeouts derive from the patience; why attackers cannot remove a correct member | `membership::ages`, `membership::verdict`, `stalls`, `params` | here: `r4_member_goes_down_exactly_at_rebuttal_timeout`; sim: `r4_pause_within_patience_causes_no_removal`, `r4_paused_half_of_network_removes_no_members` |
+//! | R5 | monitor assignment; number of misses before an accusation | `detector`, `detector::connections`, `params` | sim: `r5_crashed_member_goes_down_everywhere`, `r5_loss_causes_no_removals`, `r5_queued_dials_do_not_cause_accusations` |
+//! | R6 | members that are down stay down | `detector::survey`, `membership::support` | here: `r6_unsupported_member_is_quarantined_then_returns`; sim: `r6_crashed_member_stays_down_as_network_grows` |
+//! | R7 | which records are pushed and which are announced | `dissemination::push`, `dissemination::announcements`, `dissemination::requests` | tests: the golden transcript `r7_order` |
+//! | R8 | a member with poor connectivity declares itself degraded | `health` | sim: `r8_lossy_member_degrades_and_recovers_once`, `r8_restart_and_heal_degrade_no_members` |
+//! | R9 | leases, renewal, clocks; a newer note never expires sooner | `membership`, `clock_check` | here: `r9_expired_members_are_removed_with_their_accusations`; sim: `r9_leases_are_renewed`, `r9_clock_jump_is_verified_and_expires_nothing`, `r9_majority_decides_which_clock_is_wrong` |
+//! | R10 | duplicates, rejections, misbehaviour | `intake`, `trust` | sim: `r10_forged_copies_racing_rebuttal_remove_no_members` |
+//! | R11 | fairness between links, and the work budget of peers | `links::work`, `intake::inbox` | here: `r11_total_work_stays_within_budget`; tests: `r11_work_is_bounded_for_all_frame_kinds`; sim: `r11_silent_member_does_not_slow_neighbours` |
+//! | R12 | rate limits for forwarding notes and dialling members | `intake::note_limiter`, `links::dialer` | sim: `r12_equivocation_resolves_to_lower_hash` |
+//! | R13 | anti-entropy: syncing whole views | `dissemination::sync`, `dissemination::inquiries`, `merkle`, `links::quota` | here: `trie_difference_of_d_records_costs_d_log_n_bytes`; sim: `even_split_heals_at_several_sizes`, `r13_member_without_disk_joins_despite_exhausted_reserves` |
+//! | R14 | certificate renewal, revocation | `records::certificate`, `records::revocation`, `dissemination::revocations` | here: `r14_later_not_before_wins_then_lower_hash`; sim: `r14_replayed_older_certificate_is_ignored`, `r14_revocation_removes_only_its_target_immediately`, `r14_root_rotation_propagates_quickly_without_disruption` |
+//! | R15 | epochs never repeat | `rebuttal::epochs` | sim: `r15_restart_with_stale_disk_uses_higher_epoch`, `r15_foreign_note_is_superseded` |
+//! | R16 | when a member has joined, and which members it then considers live | `bootstrap::join`, `bootstrap::remembered` | sim: `r16_hundred_members_join_through_one_seed`, `r16_eclipsed_newcomer_is_unconfirmed_until_ca_adds_contacts`, `r16_lone_restart_reports_no_remembered_member_live` |
+//! | R17 | the promise: number of rings needed for a given Byzantine fraction | `params` | here: `r17_all_sizes_tolerate_configured_byzantine_fraction`; sim: `r5_five_simultaneous_crashes_are_detected` |
+//! | R18 | a member's values form one set with one signature | `records::values` | here: `r18_signature_covers_entire_set`, `r18_oversized_change_is_rejected_up_front` |
+//! | R19 | all members choose the same one of two conflicting sets | `records::values` | here: `r19_higher_number_wins_then_lower_hash`; sim: `r19_values_equivocation_resolves_to_same_set` |
+//! | R20 | only changed values are sent; which peer is blamed for a mismatch | `records::values`, `values` | here: `r20_delta_updates_any_older_set`; sim: `r20_change_reaches_all_members_as_delta`, `r20_relays_cannot_withhold_or_modify_values` |
+//! | R21 | limit on the traffic caused by a member's value updates | `rate_limit`, `values::own` | here: `r21_spending_is_bounded_by_burst_plus_rate`; sim: `r21_traffic_from_value_churn_stays_within_bound` |
+//! | R22 | values are disseminated at the lowest priority | `values`, `values::requests`, `values::held` | here: `r22_unresponsive_announcer_is_temporarily_penalised`; sim: `r22_newcomer_receives_all_values`, `r22_value_flood_delays_neither_detection_nor_rebuttal` |
+//! | R23 | the owner's current values replace those of earlier runs | `values::own` | sim: `r23_restart_discards_values_of_previous_run` |
+//! | R24 | when values are removed | `values` | sim: `r24_values_are_evicted_with_their_owner` |
+//! | R25 | wills: a terminated process is reported down immediately, with the cause | `records::cause`, `records::note`, `intake::note_limiter` | here: `r25_wills_have_distinct_epochs`; sim: `r25_crash_with_will_is_reported_immediately_with_cause`, `r25_stolen_will_is_rebutted_immediately`, `r25_will_flood_stays_within_verification_budget` |
 //!
-//! `cargo doc --document-private-items` makes pages of the private modules too.
+//! Run `cargo doc --document-private-items` to include the private modules in the documentation.
 #![no_std]
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 #![allow(
     rustdoc::private_intra_doc_links,
-    reason = "the tour names private modules; in private docs it links them"
+    reason = "the overview links to private modules, which resolve in private docs"
 )]
 #![warn(clippy::std_instead_of_core, clippy::alloc_instead_of_core, clippy::wildcard_enum_match_arm)]
 

@@ -1,101 +1,100 @@
-//! The parameters of a network, and all periods, bounds and quotas that follow from them.
+//! Network parameters, and the periods, bounds and quotas derived from them.
 
 use crate::{id::NetworkId, limits::NOTE_BUCKET, rate_limit::RateLimit};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// Where the network runs, which decides timeouts. The same for all members.
+/// The deployment environment, which determines the timeouts. Shared by all members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Preset {
-    /// One data centre: round trips of a few ms.
+    /// A single data centre, with round trips of a few milliseconds.
     Lan,
-    /// Several continents: round trips up to 400 ms.
+    /// Multiple continents, with round trips of up to 400 ms.
     Wan,
-    /// One machine.
+    /// A single machine.
     Local,
 }
 
-/// The parameters in the root's extension (PROTOCOL.md, "Identity"), the same for all members.
+/// Parameters shared by all members, stored in an extension of the root certificate (PROTOCOL.md, "Identity").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkParams {
-    /// Identifies the network.
+    /// Unique network id.
     pub id: NetworkId,
-    /// k: odd, 1 to 255.
+    /// Number of rings (k). Must be odd and between 1 and 255.
     pub rings: u8,
-    /// N: the expected number of members.
+    /// Expected number of members (N).
     pub members: u32,
-    /// p: the share of members that may lie, in parts per million.
+    /// Fraction of members that may be Byzantine (p), in parts per million.
     pub byzantine_ppm: u32,
-    /// ε: the accepted probability, in parts per million, that at any one time some member has liars as predecessors
-    /// on more than t rings.
+    /// Accepted probability (ε), in parts per million, that at any given time some member has Byzantine predecessors on more than t rings.
     pub epsilon_ppm: u32,
-    /// Where it runs.
+    /// Deployment environment.
     pub preset: Preset,
-    /// How long a healthy member may stand still without being reported down, in ms (R4).
+    /// Longest pause for which a healthy member is not reported down, in milliseconds (R4).
     pub patience_ms: u32,
-    /// The lease of a note in seconds (R9).
+    /// Lease duration of a note, in seconds (R9).
     pub lease_s: u32,
-    /// How far the clocks of correct members may differ, in seconds.
-    pub allowance_s: u32,
+    /// Maximum clock skew between correct members, in seconds.
+    pub max_clock_skew_s: u32,
 }
 
-/// Why parameters are invalid.
+/// Error returned for invalid network parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParamsError {
-    /// k must be odd, and 1 to 255.
+    /// k is even or outside the range 1 to 255.
     #[error("the number of rings must be odd and between 1 and 255")]
     Rings,
-    /// No k up to 255 is enough for this N, p and ε.
+    /// No k up to 255 satisfies the given N, p and ε.
     #[error(
-        "of {members} members at most {most} may lie, with any number of rings: expect more members or fewer liars"
+        "at most {max} of {members} members may be Byzantine with any number of rings: increase the member count or lower the Byzantine fraction"
     )]
-    TooManyLiars {
-        /// N.
+    TooManyByzantine {
+        /// Expected number of members (N).
         members: u32,
-        /// Liars that 255 rings tolerate.
-        most: u32,
+        /// Number of Byzantine members that 255 rings tolerate.
+        max: u32,
     },
-    /// p must be above 0 and below 1/2.
-    #[error("the share of liars must be above 0 and below 0.5")]
+    /// p is not strictly between 0 and 1/2.
+    #[error("the Byzantine fraction must be above 0 and below 0.5")]
     Byzantine,
-    /// ε must be above 0 and below 1.
+    /// ε is not strictly between 0 and 1.
     #[error("epsilon must be above 0 and below 1")]
     Epsilon,
-    /// Lease and members must not be 0.
-    #[error("lease and members must not be zero")]
+    /// The lease or the member count is zero.
+    #[error("the lease and the member count must be non-zero")]
     Zero,
-    /// In a shorter time an answer does not reach everybody. In a longer one, links end.
+    /// The patience is too short for a rebuttal to reach all members, or so long that links would time out.
     #[error(
-        "the patience must be between {least:?} and {PATIENCE_MAX:?} with {members} members and this preset"
+        "the patience must be between {min:?} and {PATIENCE_MAX:?} for {members} members with this preset"
     )]
     Patience {
-        /// The shortest that is possible.
-        least: Duration,
-        /// N.
+        /// Minimum patience.
+        min: Duration,
+        /// Expected number of members (N).
         members: u32,
     },
 }
 
-/// The choices of `ca init`.
+/// Operator-supplied settings for a new network, as passed to `ca init`.
 #[derive(Clone, Copy, Debug)]
-pub struct Wish {
-    /// Expected members.
+pub struct NetworkSpec {
+    /// Expected number of members.
     pub members: u32,
-    /// Share of liars in ppm; 100,000 if `rings` is set.
+    /// Byzantine fraction in ppm. 100,000 if `rings` is set.
     pub byzantine_ppm: u32,
-    /// ε in ppm; 1,000 if `rings` is set.
+    /// Accepted risk (ε) in ppm. 1,000 if `rings` is set.
     pub epsilon_ppm: u32,
-    /// k; computed if `None`.
+    /// Number of rings (k). Computed if `None`.
     pub rings: Option<u8>,
-    /// Where it runs.
+    /// Deployment environment.
     pub preset: Preset,
-    /// How long a member may stand still; the preset's if `None`.
+    /// Longest tolerated pause of a member. Defaults to the preset's value.
     pub patience: Option<Duration>,
-    /// The lease; computed if `None`.
+    /// Lease duration of a note. Computed if `None`.
     pub lease: Option<Duration>,
 }
 
-impl Default for Wish {
+impl Default for NetworkSpec {
     fn default() -> Self {
         Self {
             members: 1000,
@@ -109,43 +108,44 @@ impl Default for Wish {
     }
 }
 
-/// How far clocks may differ (R9): what machines achieve without NTP.
-const ALLOWANCE_S: u32 = 600;
-/// The allowance is at most this part of a lease (R9). Members renew notes when a quarter of the lease is left, and
-/// that must be far from its end by every clock.
-const ALLOWANCES_PER_LEASE: u64 = 16;
-/// The lease up to 10⁴ members. Above, it grows with N, which keeps renewals at about one per 9 s (R9).
+/// Maximum clock skew (R9), achievable even without NTP.
+const MAX_CLOCK_SKEW_S: u32 = 600;
+/// Minimum ratio of the lease to the max clock skew (R9). Members renew their notes with a quarter of the lease remaining, which must be well before expiry on every clock.
+const LEASE_TO_SKEW_RATIO: u64 = 16;
+/// Lease duration for up to 10⁴ members. Beyond that it scales with N, which keeps renewals at about one every 9 s (R9).
 const LEASE_S: u32 = 24 * 3600;
 
 impl NetworkParams {
-    /// Computes the parameters for `wish`.
-    pub fn new(id: NetworkId, wish: &Wish) -> Result<Self, ParamsError> {
-        let rings = match wish.rings {
+    /// Computes the parameters for `spec`.
+    pub fn new(id: NetworkId, spec: &NetworkSpec) -> Result<Self, ParamsError> {
+        let rings = match spec.rings {
             Some(rings) => rings,
-            None => rings_for(wish.members, wish.byzantine_ppm, wish.epsilon_ppm)?,
+            None => rings_for(spec.members, spec.byzantine_ppm, spec.epsilon_ppm)?,
         };
-        let lease_s = wish.lease.map_or_else(
-            || u64::from(LEASE_S) * u64::from(wish.members.max(10_000)) / 10_000,
+        let lease_s = spec.lease.map_or_else(
+            || u64::from(LEASE_S) * u64::from(spec.members.max(10_000)) / 10_000,
             |lease| lease.as_secs(),
         );
-        let usual = || Times::of(wish.preset).patience.max(least_patience(wish.members, wish.preset));
-        let patience = wish.patience.unwrap_or_else(usual);
+        let default_patience =
+            || Timings::of(spec.preset).patience.max(min_patience(spec.members, spec.preset));
+        let patience = spec.patience.unwrap_or_else(default_patience);
         let params = Self {
             id,
             rings,
-            members: wish.members,
-            byzantine_ppm: wish.byzantine_ppm,
-            epsilon_ppm: wish.epsilon_ppm,
-            preset: wish.preset,
+            members: spec.members,
+            byzantine_ppm: spec.byzantine_ppm,
+            epsilon_ppm: spec.epsilon_ppm,
+            preset: spec.preset,
             patience_ms: u32::try_from(patience.as_millis()).unwrap_or(u32::MAX),
             lease_s: u32::try_from(lease_s).unwrap_or(u32::MAX),
-            allowance_s: ALLOWANCE_S.min(u32::try_from(lease_s / ALLOWANCES_PER_LEASE).unwrap_or(u32::MAX)),
+            max_clock_skew_s: MAX_CLOCK_SKEW_S
+                .min(u32::try_from(lease_s / LEASE_TO_SKEW_RATIO).unwrap_or(u32::MAX)),
         };
         params.check()?;
         Ok(params)
     }
 
-    /// Whether the values are valid.
+    /// Validates the parameters.
     pub fn check(&self) -> Result<(), ParamsError> {
         if self.rings.is_multiple_of(2) {
             return Err(ParamsError::Rings);
@@ -159,52 +159,47 @@ impl NetworkParams {
         if self.members == 0 || self.lease_s == 0 {
             return Err(ParamsError::Zero);
         }
-        let least = least_patience(self.members, self.preset);
-        if !(least..=PATIENCE_MAX).contains(&self.patience()) {
-            return Err(ParamsError::Patience { least, members: self.members });
+        let min = min_patience(self.members, self.preset);
+        if !(min..=PATIENCE_MAX).contains(&self.patience()) {
+            return Err(ParamsError::Patience { min, members: self.members });
         }
         Ok(())
     }
 
-    /// Whether a running network can change from `former` to these parameters (R14). Only the patience can change. Each
-    /// note says on which rings its owner can be accused, and when its lease ends: members with other rings or leases
-    /// would not agree on that.
-    pub fn may_follow(&self, former: &Self) -> bool {
+    /// Returns `true` if a running network can switch from `former` to these parameters (R14). Only the patience may change: a note determines the rings on which its owner can be accused and when its lease expires, and members with different ring counts or leases would disagree on both.
+    pub fn can_replace(&self, former: &Self) -> bool {
         *self == Self { patience_ms: self.patience_ms, ..*former }
     }
 
-    /// How long a healthy member may stand still without being reported down (R4).
+    /// Returns the longest pause for which a healthy member is not reported down (R4).
     pub fn patience(&self) -> Duration {
         Duration::from_millis(self.patience_ms.into())
     }
 
-    /// How long an accused member has to answer (R4). If it stood still for as long as the patience, and was accused at
-    /// the very beginning, its answer still has the time of a push.
-    pub fn answer_time(&self) -> Duration {
+    /// Returns the time that an accused member has to rebut (R4). A member that is accused at the start of a pause as long as the patience still has one push time left for its rebuttal.
+    pub fn rebuttal_timeout(&self) -> Duration {
         self.patience() + push_time(self.members, self.preset)
     }
 
-    /// Δ: the time that members allow for a message to reach all correct ones. Half of the answer time, because an
-    /// accusation and its answer must both arrive in it. But retries and healing depend on Δ too, and must not become
-    /// slow where the patience is long.
+    /// Returns Δ, the time allowed for a message to reach all correct members. It is half the rebuttal timeout, within which both the accusation and the rebuttal must arrive. Δ is capped so that retries and healing, which also depend on it, stay fast with a long patience.
     pub fn delta(&self) -> Duration {
-        let most = Times::of(self.preset).delta_max.max(push_time(self.members, self.preset) * 2);
-        (self.answer_time() / 2).min(most)
+        let max = Timings::of(self.preset).delta_max.max(push_time(self.members, self.preset) * 2);
+        (self.rebuttal_timeout() / 2).min(max)
     }
 
-    /// t, where k = 2t + 1: on so many rings a liar may be a member's predecessor.
+    /// Returns t, where k = 2t + 1: the number of rings on which a member may have a Byzantine predecessor.
     pub fn tolerance(&self) -> u8 {
         self.rings / 2
     }
 
-    /// How many Byzantine members cannot hide a crash while `members` are live, except with probability ε (R17).
-    pub fn tolerated_liars(&self, members: u32) -> u32 {
-        tolerated_liars(members, epsilon(self.epsilon_ppm), |liars| self.risk_with(members, liars))
+    /// Returns the number of Byzantine members that are unable to hide a crash among `members` live members, except with probability ε (R17).
+    pub fn tolerated_byzantine(&self, members: u32) -> u32 {
+        tolerated_byzantine(members, epsilon(self.epsilon_ppm), |liars| self.risk_with(members, liars))
     }
 
-    /// An upper bound on the probability that `liars` of `members` could hide the crash of some correct member (R17).
-    pub fn risk_with(&self, members: u32, liars: u32) -> f64 {
-        risk(self.rings, self.ring_policy().disabled_max(members), members, liars.into(), 0)
+    /// Returns an upper bound on the probability that `byzantine` out of `members` members can hide the crash of some correct member (R17).
+    pub fn risk_with(&self, members: u32, byzantine: u32) -> f64 {
+        risk(self.rings, self.ring_policy().disabled_max(members), members, byzantine.into(), 0)
     }
 
     fn ring_policy(&self) -> RingPolicy {
@@ -213,34 +208,31 @@ impl NetworkParams {
         RingPolicy { rings: self.rings, epsilon_ppm: is_tolerant.then_some(self.epsilon_ppm) }
     }
 
-    /// How many of the expected members may lie at one time (R17): the share for which the rings were chosen but at
-    /// least two, as far as the rings tolerate them.
-    pub fn liars(&self) -> u32 {
-        self.tolerated_liars(self.members)
-            .min((liars(self.members, self.byzantine_ppm) as u32).max(SMALL_CLUSTER_LIARS))
+    /// Returns how many of the expected members may be Byzantine at the same time (R17): the fraction for which the rings were sized, but at least two, capped at what the rings tolerate.
+    pub fn byzantine_max(&self) -> u32 {
+        self.tolerated_byzantine(self.members)
+            .min((byzantine_count(self.members, self.byzantine_ppm) as u32).max(SMALL_CLUSTER_BYZANTINE))
     }
 
-    /// An upper bound on the probability that these liars precede some correct member on all its enabled rings, at any
-    /// time until `replaced` members have been replaced by others (R17).
+    /// Returns an upper bound on the probability that the tolerated Byzantine members precede some correct member on all its enabled rings, at any time before `replaced` members have been replaced (R17).
     pub fn risk(&self, replaced: u32) -> f64 {
         let disabled = self.ring_policy().disabled_max(self.members);
-        risk(self.rings, disabled, self.members, self.liars().into(), replaced)
+        risk(self.rings, disabled, self.members, self.byzantine_max().into(), replaced)
     }
 }
 
-/// Byzantine members that clusters of five or more tolerate, even if that is more than their share p (R17).
-const SMALL_CLUSTER_LIARS: u32 = 2;
-/// Smaller networks get the rings of this size, and disable fewer of them. To disable t, four members would need 99 rings.
+/// Number of Byzantine members tolerated by clusters of five or more, even if it exceeds the fraction p (R17).
+const SMALL_CLUSTER_BYZANTINE: u32 = 2;
+/// Minimum network size used to choose k. Smaller networks disable fewer rings instead: four members would need 99 rings to disable t.
 const SIZED_FOR_MIN: u32 = 7;
 
-/// How many rings a member may disable (R3).
+/// Limits the number of rings that a member may disable (R3).
 ///
-/// Attackers decide which rings that are: they can provoke rebuttals on the rings of correct monitors too. In a small
-/// cluster they precede a member on up to half of its rings, so disabling t could leave it without a correct monitor.
+/// Attackers control which rings get disabled, because they can also provoke rebuttals on the rings of correct monitors. In a small cluster they precede a member on up to half of its rings, so disabling t rings could leave it without a correct monitor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RingPolicy {
     rings: u8,
-    /// ε; `None` if the operator chose so few rings that they tolerate no Byzantine member.
+    /// Accepted risk (ε), or `None` if the operator chose too few rings to tolerate any Byzantine member.
     epsilon_ppm: Option<u32>,
 }
 
@@ -251,8 +243,9 @@ impl RingPolicy {
         let Some(epsilon_ppm) = self.epsilon_ppm else { return tolerance };
         // Attackers that declare themselves degraded are not counted in `live`, which errs on the safe side.
         let is_affordable = |disabled: &u8| {
-            live > 2 * SMALL_CLUSTER_LIARS + 1
-                && risk(self.rings, *disabled, live, SMALL_CLUSTER_LIARS.into(), 0) <= epsilon(epsilon_ppm)
+            live > 2 * SMALL_CLUSTER_BYZANTINE + 1
+                && risk(self.rings, *disabled, live, SMALL_CLUSTER_BYZANTINE.into(), 0)
+                    <= epsilon(epsilon_ppm)
         };
         (1..=tolerance).rev().find(is_affordable).unwrap_or(0)
     }
@@ -262,11 +255,9 @@ fn epsilon(ppm: u32) -> f64 {
     f64::from(ppm) / 1e6
 }
 
-/// The least odd k = 2t + 1 that tolerates `byzantine_ppm` of `members`, and at least one liar: at any one time, the
-/// probability that liars precede some correct member on more than t rings is at most ε. Networks of fewer than seven members
-/// get the rings of seven.
+/// Returns the smallest odd k = 2t + 1 that tolerates a Byzantine fraction of `byzantine_ppm` among `members`, and at least one Byzantine member. With this k, the probability at any given time that attackers precede some correct member on more than t rings is at most ε. Networks with fewer than seven members are sized for seven.
 ///
-/// Only the CA calls it, once. Members read k from the root.
+/// Called once, by the CA. Members read k from the root certificate.
 pub fn rings_for(members: u32, byzantine_ppm: u32, epsilon_ppm: u32) -> Result<u8, ParamsError> {
     if byzantine_ppm == 0 || byzantine_ppm >= 500_000 {
         return Err(ParamsError::Byzantine);
@@ -278,25 +269,25 @@ pub fn rings_for(members: u32, byzantine_ppm: u32, epsilon_ppm: u32) -> Result<u
         return Err(ParamsError::Zero);
     }
     let (epsilon, sized_for) = (epsilon(epsilon_ppm), members.max(SIZED_FOR_MIN));
-    let risk = |rings: u8, liars| risk(rings, rings / 2, sized_for, liars, 0);
+    let risk = |rings: u8, byzantine| risk(rings, rings / 2, sized_for, byzantine, 0);
     (1..=RINGS_MAX)
         .step_by(2)
-        .find(|rings| risk(*rings, liars(sized_for, byzantine_ppm)) <= epsilon)
+        .find(|rings| risk(*rings, byzantine_count(sized_for, byzantine_ppm)) <= epsilon)
         .ok_or_else(|| {
-            let most = tolerated_liars(sized_for, epsilon, |liars| risk(RINGS_MAX, liars.into()));
-            ParamsError::TooManyLiars { members: sized_for, most }
+            let max = tolerated_byzantine(sized_for, epsilon, |liars| risk(RINGS_MAX, liars.into()));
+            ParamsError::TooManyByzantine { members: sized_for, max }
         })
 }
 
-/// The size of a ring mask.
+/// Maximum number of rings, limited by the size of a ring mask.
 const RINGS_MAX: u8 = 255;
 
-/// How many of `members` may lie; at least one.
-fn liars(members: u32, byzantine_ppm: u32) -> f64 {
+/// Returns how many of `members` may be Byzantine, which is at least one.
+fn byzantine_count(members: u32, byzantine_ppm: u32) -> f64 {
     (f64::from(members) * f64::from(byzantine_ppm) / 1e6).max(1.0)
 }
 
-fn tolerated_liars(members: u32, epsilon: f64, risk: impl Fn(u32) -> f64) -> u32 {
+fn tolerated_byzantine(members: u32, epsilon: f64, risk: impl Fn(u32) -> f64) -> u32 {
     let (mut tolerated, mut too_many) = (0, members.max(1));
     while too_many - tolerated > 1 {
         let middle = tolerated + (too_many - tolerated) / 2;
@@ -306,84 +297,79 @@ fn tolerated_liars(members: u32, epsilon: f64, risk: impl Fn(u32) -> f64) -> u32
     tolerated
 }
 
-/// [`NetworkParams::risk`] for this number of liars, if members disable up to `disabled` rings.
+/// Computes [`NetworkParams::risk`] for `byzantine` attackers when members disable up to `disabled` rings.
 ///
-/// Ids are random, so on each ring every other member is equally likely to be the predecessor. Each replacement gives
-/// at most k members a new predecessor where one left, k where one joined, and the newcomer itself has k: 2k + 1
-/// draws.
-fn risk(rings: u8, disabled: u8, members: u32, liars: f64, replaced: u32) -> f64 {
-    let share = liars / f64::from(members.max(2) - 1);
+/// Ids are random, so on each ring every other member is equally likely to be the predecessor. A replacement changes the predecessor of at most k members for the departure and k for the join, and the newcomer has its own k predecessors. That makes 2k + 1 trials.
+fn risk(rings: u8, disabled: u8, members: u32, byzantine: f64, replaced: u32) -> f64 {
+    let share = byzantine / f64::from(members.max(2) - 1);
     if share > 0.5 {
         return 1.0;
     }
-    let draws = f64::from(members) - liars + f64::from(replaced) * (2.0 * f64::from(rings) + 1.0);
-    (draws * binomial_tail(rings, share, rings - disabled)).min(1.0)
+    let trials = f64::from(members) - byzantine + f64::from(replaced) * (2.0 * f64::from(rings) + 1.0);
+    (trials * binomial_tail(rings, share, rings - disabled)).min(1.0)
 }
 
-/// P[Binomial(k, p) ≥ least], with each term computed from the last.
-fn binomial_tail(k: u8, p: f64, least: u8) -> f64 {
+/// Computes P[Binomial(k, p) ≥ min], deriving each term from the previous one.
+fn binomial_tail(k: u8, p: f64, min: u8) -> f64 {
     let q = 1.0 - p;
     let mut term = (0..k).fold(1.0, |product, _| product * q);
     let mut tail = 0.0;
     for i in 1..=k {
         term *= f64::from(k - i + 1) / f64::from(i) * (p / q);
-        if i >= least {
+        if i >= min {
             tail += term;
         }
     }
     tail
 }
 
-/// To how many members each receiver of a new record pushes it (R7).
+/// Number of members to which each receiver pushes a new record (R7).
 pub const FAN_OUT: u32 = 4;
 
-/// The time in which a pushed record reaches all `members`, also if two packets in a row are lost on the way.
+/// Returns the time for a pushed record to reach all `members`, allowing for two consecutive packet losses.
 pub fn push_time(members: u32, preset: Preset) -> Duration {
-    let times = Times::of(preset);
-    times.hop * hops(members) + times.losses
+    let times = Timings::of(preset);
+    times.hop * hops(members) + times.loss_recovery
 }
 
-/// Hops that a push takes to reach `members`, plus one.
+/// Returns the number of hops that a push needs to reach `members`, plus one.
 fn hops(members: u32) -> u32 {
     (0..32).find(|hops| FAN_OUT.saturating_pow(*hops) >= members).unwrap_or(32) + 1
 }
 
-/// The shortest patience with which the answer time is 4 pushes. Of these, the accusation has one, the answer has one,
-/// and each may wait as long before it is sent (R3, R12).
-fn least_patience(members: u32, preset: Preset) -> Duration {
+/// Returns the minimum patience, at which the rebuttal timeout equals four push times: one each for the accusation and the rebuttal, and one for the delay before each is sent (R3, R12).
+fn min_patience(members: u32, preset: Preset) -> Duration {
     push_time(members, preset) * 3
 }
 
-/// Links end after a minute without an answer, and a member without links answers nothing. So this is half of it.
+/// Maximum patience: half of the one-minute link timeout, because a member without links cannot rebut.
 const PATIENCE_MAX: Duration = Duration::from_secs(30);
-/// A ping may take at most this part of the patience, so that the pings before an accusation take about a fifth of it
-/// (R5).
+/// Minimum ratio of the patience to the ping timeout, so that the pings before an accusation take about a fifth of the patience (R5).
 const PINGS_PER_PATIENCE: u32 = 20;
 
-/// The values that a preset sets directly.
-struct Times {
-    /// The usual patience.
+/// Timing values defined directly by a preset.
+struct Timings {
+    /// Default patience.
     patience: Duration,
-    /// The longest Δ.
+    /// Upper limit for Δ.
     delta_max: Duration,
-    /// One hop of a push.
+    /// Latency of one hop of a push.
     hop: Duration,
-    /// QUIC's wait for two packets that are lost in a row.
-    losses: Duration,
-    /// How long announcements are collected.
-    gather: Duration,
-    /// The longest time that a ping may take.
+    /// Time that QUIC needs to recover from two consecutive packet losses.
+    loss_recovery: Duration,
+    /// Batching window for announcements.
+    batch_window: Duration,
+    /// Maximum ping timeout.
     ping_timeout: Duration,
-    /// The same where round trips are short. Members that are busy for longer than a few of these are accused, and must
-    /// answer.
+    /// Ping timeout when round trips are short. A member that is busy for a few of these timeouts is accused and must rebut.
     ping_timeout_min: Duration,
-    /// The longest time between two pings of a member by any of its monitors.
+    /// Maximum interval between pings to a member, across all its monitors.
     ping_period: Duration,
-    /// Assumed loss of a ping or its answer, in ppm, before anything is measured.
+    /// Initial estimate of the loss rate of a ping or its pong, in ppm.
     loss_ppm: u32,
 }
 
-impl Times {
+impl Timings {
     fn of(preset: Preset) -> Self {
         let ms = Duration::from_millis;
         match preset {
@@ -391,8 +377,8 @@ impl Times {
                 patience: ms(1200),
                 delta_max: ms(500),
                 hop: ms(3),
-                losses: ms(80),
-                gather: ms(10),
+                loss_recovery: ms(80),
+                batch_window: ms(10),
                 ping_timeout: ms(100),
                 ping_timeout_min: ms(50),
                 ping_period: ms(250),
@@ -402,8 +388,8 @@ impl Times {
                 patience: ms(2000),
                 delta_max: ms(900),
                 hop: ms(5),
-                losses: ms(100),
-                gather: ms(20),
+                loss_recovery: ms(100),
+                batch_window: ms(20),
                 ping_timeout: ms(150),
                 ping_timeout_min: ms(50),
                 ping_period: ms(434),
@@ -413,8 +399,8 @@ impl Times {
                 patience: ms(8000),
                 delta_max: ms(4500),
                 hop: ms(150),
-                losses: ms(600),
-                gather: ms(250),
+                loss_recovery: ms(600),
+                batch_window: ms(250),
                 ping_timeout: ms(1000),
                 ping_timeout_min: ms(400),
                 ping_period: ms(1000),
@@ -424,62 +410,62 @@ impl Times {
     }
 }
 
-/// All values that follow from network parameters and preset. Members, simulator and calculator use them.
+/// Values derived from the network parameters and the preset. Used by members, the simulator and the calculator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Params {
-    /// How long a healthy member may stand still without being reported down (R4).
+    /// Longest pause for which a healthy member is not reported down (R4).
     pub patience: Duration,
-    /// How long an accused member has to answer (R4): at least 2Δ.
-    pub answer_time: Duration,
-    /// Δ.
+    /// Time that an accused member has to rebut (R4). At least 2Δ.
+    pub rebuttal_timeout: Duration,
+    /// Time allowed for a message to reach all correct members (Δ).
     pub delta: Duration,
-    /// The time within which any note that one correct member has accepted reaches all of them, even if its owner keeps
-    /// their rate limits exhausted (R12): Δ/2 for each hop.
+    /// Time for a note accepted by one correct member to reach all correct members, even if its owner keeps their rate limits exhausted (R12). Δ/2 per hop.
     pub note_spread: Duration,
-    /// k.
+    /// Number of rings (k).
     pub rings: u8,
-    /// t.
+    /// Number of rings on which a member may have a Byzantine predecessor (t).
     pub tolerance: u8,
     pub(crate) ring_policy: RingPolicy,
-    /// p, in parts per million.
+    /// Byzantine fraction (p), in parts per million.
     pub byzantine_ppm: u32,
-    /// The lease of a note (R9).
+    /// Lease duration of a note (R9).
     pub lease: Duration,
-    /// How far clocks may differ (R9).
-    pub allowance: Duration,
-    /// 1/R: the time between two pings of a member by any of its monitors (R5).
+    /// Maximum clock skew between correct members (R9).
+    pub max_clock_skew: Duration,
+    /// Interval between pings to a member across all its monitors, 1/R (R5).
     pub ping_period: Duration,
-    /// A ping without an answer in this time is a miss, unless the round trips to that very member are longer (R5).
+    /// Time after which an unanswered ping counts as a miss, unless the round-trip time to that member is longer (R5).
     pub ping_timeout: Duration,
-    /// The same where round trips are short.
+    /// Ping timeout when round trips are short.
     pub ping_timeout_min: Duration,
-    /// Assumed loss in ppm, before anything is measured (R5).
+    /// Initial estimate of the loss rate, in ppm (R5).
     pub loss_ppm: u32,
-    /// Contacts with which a newcomer synchronises (R16).
+    /// Number of contacts with which a newcomer synchronises (R16).
     pub contacts: usize,
-    /// To how many members a record is pushed (R7).
+    /// Number of members to which a record is pushed (R7).
     pub fan_out: usize,
-    /// The longest time from a crash until all members know of it.
+    /// Upper bound on the time from a crash until all members have detected it.
     pub detection: Duration,
-    /// The time between attempts to reach members that are down.
+    /// Interval between attempts to reach members that are down.
     pub heal_period: Duration,
-    /// The first wait between dials of a seed, doubling to 60 s.
-    pub seed_wait: Duration,
-    /// Announcements are collected for this long (R7).
-    pub gather: Duration,
+    /// Initial backoff between dials to a seed. Doubles up to 60 s.
+    pub seed_backoff: Duration,
+    /// Batching window for announcements (R7).
+    pub batch_window: Duration,
 }
 
 impl Params {
-    /// Computes all values.
+    /// Derives all values from the network parameters.
     pub fn derive(network: &NetworkParams) -> Self {
-        let times = Times::of(network.preset);
-        let (patience, answer_time, delta) = (network.patience(), network.answer_time(), network.delta());
-        // With a short patience, much of the time would pass before the first ping.
+        let times = Timings::of(network.preset);
+        let (patience, rebuttal_timeout, delta) =
+            (network.patience(), network.rebuttal_timeout(), network.delta());
+        // Scale the period down for a short patience, much of which would otherwise elapse before the first ping.
         let ping_period = (patience * 2 / 5).clamp(times.ping_period / 2, times.ping_period);
         let probes = times.ping_timeout * (crate::limits::MISSES_MAX + 1);
         Self {
             patience,
-            answer_time,
+            rebuttal_timeout,
             delta,
             note_spread: delta / 2 * hops(network.members).max(2),
             rings: network.rings,
@@ -487,64 +473,59 @@ impl Params {
             ring_policy: network.ring_policy(),
             byzantine_ppm: network.byzantine_ppm,
             lease: Duration::from_secs(u64::from(network.lease_s)),
-            allowance: Duration::from_secs(u64::from(network.allowance_s)),
+            max_clock_skew: Duration::from_secs(u64::from(network.max_clock_skew_s)),
             ping_period,
             ping_timeout: times.ping_timeout,
             ping_timeout_min: (patience / PINGS_PER_PATIENCE).min(times.ping_timeout_min),
             loss_ppm: times.loss_ppm,
             contacts: contacts(network),
             fan_out: FAN_OUT as usize,
-            // The last of at most k monitors pings once in k periods. Then follow fast pings, the longest backoff, the push,
-            // and the answer time.
-            detection: ping_period * u32::from(network.rings) + probes + patience + delta + answer_time,
+            // Worst case: the only remaining monitor pings once every k periods, followed by the fast pings, the maximum backoff, the push and the rebuttal timeout.
+            detection: ping_period * u32::from(network.rings) + probes + patience + delta + rebuttal_timeout,
             heal_period: delta * 2,
-            seed_wait: delta.max(Duration::from_millis(500)),
-            gather: times.gather,
+            seed_backoff: delta.max(Duration::from_millis(500)),
+            batch_window: times.batch_window,
         }
     }
 
-    /// How many rings a member may disable while `live` members are live (R3): t in a large cluster, none up to five.
+    /// Returns how many rings a member may disable with `live` live members (R3): t in a large cluster, none with five or fewer.
     pub fn disabled_rings_max(&self, live: usize) -> u8 {
         self.ring_policy.disabled_max(u32::try_from(live).unwrap_or(u32::MAX))
     }
 
-    /// The time between two pings of a member by its monitor on one ring, with all rings enabled (R5).
+    /// Returns the interval between pings from a single monitor when all rings are enabled (R5).
     pub fn ping_interval(&self) -> Duration {
         self.ping_period * u32::from(self.rings)
     }
 
-    /// The time between two notes accepted from one member (R12): correct ones sign no more often (R3).
+    /// Returns the refill interval of the per-member note limit (R12). Correct members never sign notes faster (R3).
     pub fn note_refill(&self) -> Duration {
         self.delta / 2
     }
 
-    /// The rate limit for the notes of one member (R12).
+    /// Returns the per-member rate limit for notes (R12).
     pub(crate) fn note_limit(&self) -> RateLimit {
         RateLimit::every(NOTE_BUCKET.into(), self.note_refill())
     }
 
-    /// Longer round trips cause [`Notification::Slow`](crate::action::Notification::Slow): above Δ/2, the network's Δ may be too
-    /// short (R4).
-    pub fn slow(&self) -> Duration {
+    /// Returns the round-trip time above which [`Notification::Slow`](crate::action::Notification::Slow) is raised. A round trip above Δ/2 suggests that Δ is too short for the network (R4).
+    pub fn slow_rtt(&self) -> Duration {
         self.delta / 2
     }
 
-    /// The expected time from a crash until all members know of it, for people; the bound is [`Params::detection`].
-    /// Half a ping period until the next ping, then the misses, the answer time, and one push. `loss_ppm` is the loss
-    /// that monitors measure.
+    /// Estimates the time from a crash until all members have detected it: half a ping period, the missed pings, the rebuttal timeout and one push. `loss_ppm` is the loss rate measured by the monitors. For display only; the bound is [`Params::detection`].
     pub fn expected_detection(&self, loss_ppm: u32) -> Duration {
         let probes = self.ping_timeout_min * self.misses(loss_ppm);
-        self.ping_period / 2 + probes + self.gather + self.answer_time
+        self.ping_period / 2 + probes + self.batch_window + self.rebuttal_timeout
     }
 
-    /// How many misses in a row lead to an accusation (R5): the least m with lossᵐ ≤ 10⁻⁶, from 3 to
-    /// [`MISSES_MAX`](crate::limits::MISSES_MAX).
+    /// Returns the number of consecutive misses that trigger an accusation (R5): the smallest m with lossᵐ ≤ 10⁻⁶, clamped between 3 and [`MISSES_MAX`](crate::limits::MISSES_MAX).
     pub fn misses(&self, loss_ppm: u32) -> u32 {
-        const MISTAKE: u64 = 1_000_000; // 10⁻⁶ in units of 10⁻¹²
+        const FALSE_POSITIVE_RATE: u64 = 1_000_000; // 10⁻⁶ in units of 10⁻¹²
         let mut chance: u64 = 1_000_000_000_000;
         for misses in 1..crate::limits::MISSES_MAX {
             chance = (u128::from(chance) * u128::from(loss_ppm.min(1_000_000)) / 1_000_000) as u64;
-            if chance <= MISTAKE && misses >= 3 {
+            if chance <= FALSE_POSITIVE_RATE && misses >= 3 {
                 return misses;
             }
         }
@@ -552,8 +533,7 @@ impl Params {
     }
 }
 
-/// c: the least number with N · pᶜ ≤ ε (R16), so that ε is valid for all N joins together. In small networks more
-/// than half of the others are enough.
+/// Returns the number of contacts: the smallest c with N · pᶜ ≤ ε (R16), so that ε bounds the risk across all N joins. In small networks, a majority of the other members suffices.
 fn contacts(network: &NetworkParams) -> usize {
     let members = u128::from(network.members);
     // In units of 10⁻¹⁸.
@@ -571,7 +551,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rings_follow_the_design_s_examples() {
+    fn ring_counts_match_design_examples() {
         for (members, byzantine_ppm, rings) in [
             (1_000, 50_000, 13),
             (1_000, 100_000, 23),
@@ -584,24 +564,24 @@ mod tests {
     }
 
     #[test]
-    fn r16_epsilon_holds_for_all_joins_together() {
+    fn r16_epsilon_bounds_risk_across_all_joins() {
         for (members, contacts) in [(1, 1), (3, 2), (5, 3), (50, 5), (1_000, 6), (100_000, 8)] {
-            let wish = Wish { members, rings: Some(7), ..Wish::default() };
-            let network = NetworkParams::new(NetworkId([0; 32]), &wish);
-            assert_eq!(Params::derive(&network.expect("possible")).contacts, contacts, "of {members}");
+            let spec = NetworkSpec { members, rings: Some(7), ..NetworkSpec::default() };
+            let network = NetworkParams::new(NetworkId([0; 32]), &spec);
+            assert_eq!(Params::derive(&network.expect("valid spec")).contacts, contacts, "{members} members");
         }
     }
 
     #[test]
-    fn r17_networks_of_all_sizes_tolerate_the_liars_that_they_are_made_for() {
+    fn r17_all_sizes_tolerate_configured_byzantine_fraction() {
         for byzantine_ppm in [50_000, 100_000, 200_000] {
             for members in (4..=60).chain([100, 333, 1_000, 100_000]) {
-                let liars = u64::from(members) * u64::from(byzantine_ppm) / 1_000_000;
-                let wish = Wish { members, byzantine_ppm, ..Wish::default() };
-                let network = NetworkParams::new(NetworkId([0; 32]), &wish).expect("possible");
+                let byzantine = u64::from(members) * u64::from(byzantine_ppm) / 1_000_000;
+                let spec = NetworkSpec { members, byzantine_ppm, ..NetworkSpec::default() };
+                let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
                 assert_eq!(
-                    u64::from(network.liars()),
-                    liars.max(if members < 5 { 1 } else { 2 }),
+                    u64::from(network.byzantine_max()),
+                    byzantine.max(if members < 5 { 1 } else { 2 }),
                     "{members} {byzantine_ppm}"
                 );
                 assert!(network.risk(0) <= 1e-3, "{members} {byzantine_ppm}");
@@ -615,18 +595,19 @@ mod tests {
     }
 
     #[test]
-    fn r17_what_no_number_of_rings_tolerates_is_refused_with_what_is_possible() {
-        for (members, byzantine_ppm, most) in [(7, 450_000, 2), (1_000, 499_000, 356)] {
-            let refused = Err(ParamsError::TooManyLiars { members, most });
-            assert_eq!(rings_for(members, byzantine_ppm, 1_000), refused, "{members}");
+    fn r17_infeasible_byzantine_fraction_reports_maximum() {
+        for (members, byzantine_ppm, max) in [(7, 450_000, 2), (1_000, 499_000, 356)] {
+            let expected_error = Err(ParamsError::TooManyByzantine { members, max });
+            assert_eq!(rings_for(members, byzantine_ppm, 1_000), expected_error, "{members}");
         }
         assert_eq!(rings_for(0, 100_000, 1_000), Err(ParamsError::Zero));
     }
 
     #[test]
-    fn r17_fewer_members_tolerate_fewer_liars() {
-        let network = NetworkParams::new(NetworkId([0; 32]), &Wish::default()).expect("defaults");
-        for (members, liars) in [
+    fn r17_smaller_clusters_tolerate_fewer_attackers() {
+        let network =
+            NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default()).expect("default spec is valid");
+        for (members, byzantine) in [
             (0, 0),
             (1, 0),
             (2, 0),
@@ -639,19 +620,20 @@ mod tests {
             (100, 13),
             (1_000, 108),
         ] {
-            assert_eq!(network.tolerated_liars(members), liars, "of {members}");
+            assert_eq!(network.tolerated_byzantine(members), byzantine, "{members} members");
         }
     }
 
     #[test]
     fn r17_default_network_tolerates_one_attacker_from_three_members_and_two_from_five() {
-        let network = NetworkParams::new(NetworkId([0; 32]), &Wish::default()).expect("defaults");
+        let network =
+            NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default()).expect("default spec is valid");
         let params = Params::derive(&network);
         for members in 3..=1_000 {
-            let liars = if members < 5 { 1 } else { 2 };
-            let most = if members <= 5 { 4e-7 } else { 1e-3 };
-            assert!(network.risk_with(members, liars) <= most, "{members}");
-            // Attackers that are degraded lower the count of live members, but never raise the limit.
+            let byzantine = if members < 5 { 1 } else { 2 };
+            let max = if members <= 5 { 4e-7 } else { 1e-3 };
+            assert!(network.risk_with(members, byzantine) <= max, "{members}");
+            // Degraded attackers lower the live count, which must never raise the limit.
             assert!(
                 params.disabled_rings_max(members as usize - 1)
                     <= params.disabled_rings_max(members as usize)
@@ -660,21 +642,22 @@ mod tests {
         assert_eq!([5, 6, 10, 14].map(|live| params.disabled_rings_max(live)), [0, 5, 9, 11]);
     }
 
-    /// 1000 members, a tenth of them liars. Each replacement draws new predecessors.
+    /// Uses 1000 members, 10 % of them Byzantine. Each replacement samples new predecessors.
     #[test]
-    fn r17_the_risk_grows_with_each_member_that_is_replaced() {
-        let network = NetworkParams::new(NetworkId([0; 32]), &Wish::default()).expect("defaults");
+    fn r17_risk_grows_with_churn() {
+        let network =
+            NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default()).expect("default spec is valid");
         let (now, replaced) = (network.risk(0), network.risk(1_000));
         assert!(now <= 1e-3 && replaced > 1e-2, "{now} {replaced}");
         assert_eq!(network.risk(u32::MAX), 1.0);
     }
 
     #[test]
-    fn what_is_expected_stays_within_the_bound() {
+    fn expected_detection_time_is_below_bound() {
         for preset in [Preset::Local, Preset::Lan, Preset::Wan] {
             for members in [4, 100, 1_000, 100_000] {
-                let wish = Wish { members, preset, ..Wish::default() };
-                let network = NetworkParams::new(NetworkId([0; 32]), &wish).expect("possible");
+                let spec = NetworkSpec { members, preset, ..NetworkSpec::default() };
+                let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid spec");
                 let params = Params::derive(&network);
                 for loss_ppm in [0, params.loss_ppm, 999_999] {
                     let expected = params.expected_detection(loss_ppm);
@@ -684,42 +667,46 @@ mod tests {
         }
     }
 
-    fn patient(
+    fn with_patience(
         members: u32,
         preset: Preset,
         patience: Option<Duration>,
     ) -> Result<NetworkParams, ParamsError> {
-        let wish = Wish { members, preset, patience, rings: Some(23), ..Wish::default() };
-        NetworkParams::new(NetworkId([0; 32]), &wish)
+        let spec = NetworkSpec { members, preset, patience, rings: Some(23), ..NetworkSpec::default() };
+        NetworkParams::new(NetworkId([0; 32]), &spec)
     }
 
     #[test]
-    fn r4_an_answer_has_the_time_of_a_push_after_the_longest_pause() {
+    fn r4_rebuttal_has_one_push_time_after_longest_pause() {
         for preset in [Preset::Local, Preset::Lan, Preset::Wan] {
             for members in [1, 4, 100, 1_000, 100_000, u32::MAX] {
-                let (push, least) = (push_time(members, preset), least_patience(members, preset));
-                for patience in [None, Some(least), Some(PATIENCE_MAX)] {
-                    let params = Params::derive(&patient(members, preset, patience).expect("possible"));
-                    assert_eq!(params.answer_time, params.patience + push);
-                    assert!(params.answer_time >= params.delta * 2 && params.delta >= push * 2, "{params:?}");
+                let (push, min) = (push_time(members, preset), min_patience(members, preset));
+                for patience in [None, Some(min), Some(PATIENCE_MAX)] {
+                    let params =
+                        Params::derive(&with_patience(members, preset, patience).expect("valid spec"));
+                    assert_eq!(params.rebuttal_timeout, params.patience + push);
+                    assert!(
+                        params.rebuttal_timeout >= params.delta * 2 && params.delta >= push * 2,
+                        "{params:?}"
+                    );
                 }
-                for patience in [least - Duration::from_millis(1), PATIENCE_MAX * 2] {
-                    let refused = Err(ParamsError::Patience { least, members });
-                    assert_eq!(patient(members, preset, Some(patience)), refused);
+                for patience in [min - Duration::from_millis(1), PATIENCE_MAX * 2] {
+                    let expected_error = Err(ParamsError::Patience { min, members });
+                    assert_eq!(with_patience(members, preset, Some(patience)), expected_error);
                 }
             }
         }
     }
 
-    /// The aims of a LAN with 1000 members: all of them know of a crash 0.9 s after the patience, and after 1 s in all
-    /// if it is 0.5 s. Then pings may cost twice as much.
+    /// Targets for a LAN with 1000 members: all members detect a crash within the patience plus 0.9 s, or within 1 s in total with a patience of 0.5 s, at up to twice the ping cost.
     #[test]
-    fn r4_a_crash_is_known_soon_after_the_patience() {
+    fn r4_crash_is_detected_shortly_after_patience() {
         for (patience, later, pings) in [(500, 500, 2), (1_000, 900, 2), (2_000, 900, 1), (10_000, 900, 1)] {
             let ms = Duration::from_millis;
-            let params = Params::derive(&patient(1_000, Preset::Lan, Some(ms(patience))).expect("possible"));
+            let params =
+                Params::derive(&with_patience(1_000, Preset::Lan, Some(ms(patience))).expect("valid spec"));
             let probes = params.ping_timeout_min * params.misses(params.loss_ppm);
-            let known = params.ping_period + probes + params.gather + params.answer_time;
+            let known = params.ping_period + probes + params.batch_window + params.rebuttal_timeout;
             assert!(known <= ms(patience + later), "{known:?} with {patience} ms");
             assert!(params.ping_period * pings >= ms(434), "{patience}");
         }

@@ -1,4 +1,4 @@
-//! The token bucket behind every rate limit of the core and the transport.
+//! Token bucket used for all rate limits in the core and the transport.
 //!
 //! ```
 //! use core::time::Duration;
@@ -14,51 +14,50 @@
 use crate::time::Mono;
 use core::time::Duration;
 
-/// The capacity and refill rate of a [`TokenBucket`]. A token is whatever is limited: a byte, a note, a handshake.
+/// The capacity and refill rate of a [`TokenBucket`]. A token is one unit of the limited resource, such as a byte, a note or a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateLimit {
     /// The capacity, in tokens.
     pub burst: u64,
-    /// Tokens added per `period`; 0 counts as 1.
+    /// Number of tokens added per `period`. Zero is treated as 1.
     pub tokens: u64,
-    /// See `tokens`.
+    /// Refill period.
     pub period: Duration,
 }
 
 impl RateLimit {
-    /// `burst` tokens at once, then `tokens` per second.
+    /// Creates a limit with a capacity of `burst` that refills `tokens` per second.
     pub const fn per_second(burst: u64, tokens: u64) -> Self {
         Self { burst, tokens, period: Duration::from_secs(1) }
     }
 
-    /// `burst` tokens at once, then one per `period`.
+    /// Creates a limit with a capacity of `burst` that refills one token per `period`.
     pub const fn every(burst: u64, period: Duration) -> Self {
         Self { burst, tokens: 1, period }
     }
 
-    /// The time in which `tokens` are refilled.
+    /// Returns the time needed to refill `tokens`.
     fn refill_time(self, tokens: u64) -> Duration {
         let ns = u128::from(tokens).saturating_mul(self.period.as_nanos()) / u128::from(self.tokens.max(1));
         Duration::from_nanos(u64::try_from(ns).unwrap_or(u64::MAX))
     }
 }
 
-/// A token bucket, stored as the time at which it is full again (the generic cell rate algorithm, ITU-T I.371). The
-/// default is full.
+/// A token bucket, represented by the time at which it will be full (the generic cell rate algorithm, ITU-T I.371). A default bucket is full.
 ///
-/// The limit is an argument, so a bucket takes 8 bytes, and many buckets can share a limit.
+/// The limit is passed to each call, so a bucket occupies only 8 bytes and many buckets can share one limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TokenBucket {
     full_at: Mono,
 }
 
 impl TokenBucket {
-    /// Takes tokens, even if fewer are available: the debt delays later ones. For costs that are known only afterwards.
+    /// Takes `tokens` unconditionally, going into debt if necessary. Intended for costs that are only known after the fact.
     pub fn take(&mut self, tokens: u64, limit: RateLimit, now: Mono) {
         self.full_at = self.full_at.max(now) + limit.refill_time(tokens);
     }
 
-    /// Takes one token if there is one. Returns whether there was.
+    /// Takes one token if available. Returns `true` on success.
     pub fn try_take(&mut self, limit: RateLimit, now: Mono) -> bool {
         let has_token = self.has(1, limit, now);
         if has_token {
@@ -67,28 +66,28 @@ impl TokenBucket {
         has_token
     }
 
-    /// Whether this many tokens are available.
+    /// Returns `true` if at least `tokens` tokens are available.
     pub fn has(self, tokens: u64, limit: RateLimit, now: Mono) -> bool {
         self.ready_at(tokens, limit) <= now
     }
 
-    /// When this many tokens, at most a burst, are available. It may be in the past.
+    /// Returns the time, possibly in the past, at which `tokens` tokens are available. `tokens` is capped at the burst size.
     pub fn ready_at(self, tokens: u64, limit: RateLimit) -> Mono {
         self.full_at - limit.refill_time(limit.burst.saturating_sub(tokens))
     }
 
-    /// How many tokens are not refilled yet. After [`TokenBucket::take`] that may be more than a burst.
+    /// Returns the number of tokens not yet refilled, which may exceed the burst size after [`TokenBucket::take`].
     pub fn used(self, limit: RateLimit, now: Mono) -> u64 {
         let used = self.full_at.since(now).as_nanos() * u128::from(limit.tokens.max(1));
         u64::try_from(used.div_ceil(limit.period.as_nanos().max(1))).unwrap_or(u64::MAX)
     }
 
-    /// How many tokens are available.
+    /// Returns the number of available tokens.
     pub fn available(self, limit: RateLimit, now: Mono) -> u64 {
         limit.burst.saturating_sub(self.used(limit, now))
     }
 
-    /// Whether the bucket is full. Then it equals a new one, and need not be stored.
+    /// Returns `true` if the bucket is full. A full bucket is equivalent to a new one and need not be stored.
     pub fn is_full(self, now: Mono) -> bool {
         self.full_at <= now
     }
@@ -99,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn r21_nobody_spends_more_than_the_burst_and_its_share() {
+    fn r21_spending_is_bounded_by_burst_plus_rate() {
         let limit = RateLimit::per_second(5_000, 20);
         let (mut bucket, mut spent) = (TokenBucket::default(), 0);
         let start = Mono(1_000_000_000_000);
@@ -115,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn debt_delays_the_next_token_and_idle_time_refills_one_burst() {
+    fn debt_delays_next_token_and_refill_is_capped_at_burst() {
         let at = |ms: u64| Mono(ms * 1_000_000);
         let (limit, mut bucket) = (RateLimit::per_second(50, 1000), TokenBucket::default());
         bucket.take(80, limit, at(0));

@@ -1,6 +1,6 @@
 //! A bounds-checked reader for signed bodies.
 
-/// Reads fields from the front. Methods return `None` if too few bytes are left.
+/// Reads fields sequentially from a byte slice. Methods return `None` if the input is too short.
 pub(crate) struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -34,7 +34,7 @@ impl<'a> Reader<'a> {
         self.0.is_empty()
     }
 
-    /// `None` if bytes are left: each value has one encoding.
+    /// Returns `None` if there are trailing bytes, so that each value has exactly one encoding.
     pub(crate) fn end(self) -> Option<()> {
         self.0.is_empty().then_some(())
     }

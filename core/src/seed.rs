@@ -1,4 +1,4 @@
-//! Deterministic randomness: one seed, with a labelled stream for each part.
+//! Deterministic randomness: a single seed, with a labelled stream for each component.
 
 use alloc::vec::Vec;
 use chacha20::{
@@ -8,13 +8,12 @@ use chacha20::{
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// 32 bytes that determine all random choices of a member. Draw them from the operating system: whoever knows a seed can
-/// predict these choices. A recording contains the seed of the core, from which that of the transport cannot be derived.
+/// 32 bytes that determine all random choices of a member. Obtain them from the operating system, because anyone who knows the seed can predict those choices. A recording contains the core's seed, from which the transport's seed cannot be derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seed(pub [u8; 32]);
+pub struct RngSeed(pub [u8; 32]);
 
-impl Seed {
-    /// The seed for `label`. Draws in one part do not affect the others.
+impl RngSeed {
+    /// Derives an independent seed for `label`, so that components do not affect each other's random streams.
     pub fn child(&self, label: &str) -> Self {
         let mut hash = Sha256::new();
         hash.update(b"ifrit seed 1");
@@ -23,36 +22,35 @@ impl Seed {
         Self(hash.finalize().into())
     }
 
-    /// A generator over this seed.
+    /// Creates a random number generator from this seed.
     pub fn rng(&self) -> Rng {
         Rng(ChaCha12Rng::from_seed(self.0))
     }
 }
 
-/// A cryptographic generator (ChaCha12): its earlier outputs reveal nothing about later ones. Peers see many of them, such
-/// as QUIC connection ids and the targets of pushes.
+/// A cryptographically secure generator (ChaCha12). Peers observe many of its outputs, such as QUIC connection ids and push targets, so earlier outputs must not reveal later ones.
 #[derive(Debug)]
 pub struct Rng(ChaCha12Rng);
 
 impl Rng {
-    /// 64 random bits.
+    /// Returns 64 random bits.
     pub fn next_u64(&mut self) -> u64 {
         self.0.next_u64()
     }
 
-    /// A number below `bound`; 0 if `bound` is 0. The bias is below `bound` / 2⁶⁴.
+    /// Returns a random number less than `bound`, or 0 if `bound` is 0. The bias is less than `bound` / 2⁶⁴.
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// Keeps `count` random elements of `all`.
-    pub(crate) fn draw<T>(&mut self, all: &mut Vec<T>, count: usize) {
-        let count = count.min(all.len());
+    /// Reduces `items` to a random sample of `count` elements.
+    pub(crate) fn sample<T>(&mut self, items: &mut Vec<T>, count: usize) {
+        let count = count.min(items.len());
         for at in 0..count {
-            let other = at + self.below((all.len() - at) as u64) as usize;
-            all.swap(at, other);
+            let other = at + self.below((items.len() - at) as u64) as usize;
+            items.swap(at, other);
         }
-        all.truncate(count);
+        items.truncate(count);
     }
 }
 
@@ -60,15 +58,15 @@ impl Rng {
 mod tests {
     use super::*;
 
-    /// The test vector of ChaCha12 for a zero key (draft-strombergson-chacha-test-vectors-01, TC1). Recordings depend on it.
+    /// Checks the ChaCha12 test vector for a zero key (draft-strombergson-chacha-test-vectors-01, TC1). Recordings depend on this output.
     #[test]
-    fn generator_is_chacha12_keyed_by_the_whole_seed() {
+    fn generator_is_chacha12_keyed_by_full_seed() {
         assert_eq!(
-            Seed([0; 32]).rng().next_u64().to_le_bytes(),
+            RngSeed([0; 32]).rng().next_u64().to_le_bytes(),
             [0x9b, 0xf4, 0x9a, 0x6a, 0x07, 0x55, 0xf9, 0x53]
         );
-        let mut other = Seed([0; 32]);
+        let mut other = RngSeed([0; 32]);
         other.0[31] = 1;
-        assert_ne!(other.rng().next_u64(), Seed([0; 32]).rng().next_u64());
+        assert_ne!(other.rng().next_u64(), RngSeed([0; 32]).rng().next_u64());
     }
 }

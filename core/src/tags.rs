@@ -1,6 +1,6 @@
 //! All wire tags and signing domains. Numbers are never reused.
 
-/// Version of signed bodies. Newer ones are refused, but are no misbehaviour.
+/// Version of signed bodies. Newer versions are rejected but do not count as misbehaviour.
 pub const BODY_VERSION: u8 = 1;
 /// Version of revocation lists that contain a new root.
 pub const BODY_VERSION_SUCCESSION: u8 = 2;
@@ -13,93 +13,93 @@ pub const BODY_ACCUSATION: u8 = 2;
 pub const BODY_REVOCATION: u8 = 3;
 /// Domain of a [broadcast](crate::broadcast).
 pub const BODY_BROADCAST: u8 = 4;
-/// Domain of [what an application signs](crate::application).
+/// Domain of [signed application data](crate::application).
 pub const BODY_APPLICATION: u8 = 5;
 
 /// Domain of [a member's values](crate::event::Command::SetValues).
 pub const BODY_VALUES: u8 = 6;
 
-/// First byte of a frame: the first frame on a link.
+/// Frame tag (the first byte) of the hello, which is the first frame on a link.
 pub const FRAME_HELLO: u8 = 1;
-/// Records.
+/// Carries records.
 pub const FRAME_RECORDS: u8 = 2;
 /// Announces members whose records changed.
 pub const FRAME_ANNOUNCE: u8 = 3;
 /// Requests records.
 pub const FRAME_WANT: u8 = 4;
-/// Asks for trie nodes.
+/// Requests trie nodes.
 pub const FRAME_WALK_ASK: u8 = 5;
-/// Answers with trie nodes.
+/// Returns the requested trie nodes.
 pub const FRAME_WALK_TELL: u8 = 6;
-/// Names other members to ask.
+/// Redirects the receiver to other members.
 pub const FRAME_REDIRECT: u8 = 7;
-/// The sender's wall clock.
+/// Reports the sender's wall clock.
 pub const FRAME_CLOCK: u8 = 8;
 
-/// Asks for the receiver's wall clock.
+/// Requests the receiver's wall clock.
 pub const FRAME_CLOCK_ASK: u8 = 9;
 
-/// A packed frame.
+/// Carries a compressed frame.
 pub const FRAME_PACKED: u8 = 10;
 
-/// Which revocation list the sender has.
+/// Reports the version of the sender's revocation list.
 pub const FRAME_HOLDS: u8 = 11;
-/// A revocation list.
+/// Carries a revocation list.
 pub const FRAME_REVOCATIONS: u8 = 12;
 
-/// Answers a request: the sender has nothing newer.
+/// Responds to a request when the sender has nothing newer.
 pub const FRAME_NO_NEWS: u8 = 13;
 
-/// Announces newer sets of values.
+/// Announces newer value sets.
 pub const FRAME_VALUES_ANNOUNCE: u8 = 14;
-/// Requests sets of values.
+/// Requests value sets.
 pub const FRAME_VALUES_WANT: u8 = 15;
-/// A set of values, or what changed in it.
+/// Carries a full value set or a delta.
 pub const FRAME_VALUES: u8 = 16;
-/// Asks for nodes of the trie of values.
+/// Requests nodes of the values trie.
 pub const FRAME_VALUES_ASK: u8 = 17;
-/// Answers with nodes of the trie of values.
+/// Returns the requested nodes of the values trie.
 pub const FRAME_VALUES_TELL: u8 = 18;
 
-/// Asks which members are down for the receiver.
+/// Requests the members that are down in the receiver's view.
 pub const FRAME_DOWN_ASK: u8 = 19;
-/// Members that are down for the sender.
+/// Lists the members that are down in the sender's view.
 pub const FRAME_DOWN: u8 = 20;
 
-/// Marks a saved view that was not compared with enough contacts. Not a frame.
+/// Marks a saved view that was not confirmed by enough contacts. Not a frame tag.
 pub const SAVED_UNCONFIRMED: u8 = 254;
 
-/// Reserved for tests, which send it as a frame of a later version.
+/// Reserved for tests, which use it to imitate a frame from a later version.
 pub const FRAME_LATER: u8 = 255;
 
-/// First byte of a datagram: a ping that wants a pong.
+/// Datagram tag (the first byte) of a ping that requires a pong.
 pub const DATAGRAM_PING: u8 = 1;
-/// The answer to a ping.
+/// The response to a ping.
 pub const DATAGRAM_PONG: u8 = 2;
-/// A ping that wants a pong only if that says something new: the transport acknowledges it.
+/// A ping that the transport acknowledges. It requires a pong only if the pong would carry new information.
 pub const DATAGRAM_QUIET_PING: u8 = 3;
 
-/// Hash domains, so that each hash has only one meaning. This one is for ring positions.
+/// Hash domain for ring positions. Each use of the hash function has its own domain.
 pub const HASH_RING: &[u8] = b"ifrit ring 1";
-/// The identity of a record.
+/// Hash domain for record identities.
 pub const HASH_RECORD: &[u8] = b"ifrit record 1";
-/// A leaf of the trie.
+/// Hash domain for trie leaves.
 pub const HASH_LEAF: &[u8] = b"ifrit leaf 1";
-/// A bucket of leaves.
+/// Hash domain for buckets of leaves.
 pub const HASH_BUCKET: &[u8] = b"ifrit bucket 1";
-/// An inner node of the trie.
+/// Hash domain for inner trie nodes.
 pub const HASH_NODE: &[u8] = b"ifrit node 1";
-/// A view with a revocation list.
+/// Hash domain for a view combined with its revocation list.
 pub const HASH_VIEW: &[u8] = b"ifrit view 1";
-/// The accusations that were sent to the accused.
+/// Hash domain for the accusations sent to the accused.
 pub const HASH_CHARGES: &[u8] = b"ifrit charges 1";
-/// The pairs of a set of values.
+/// Hash domain for the pairs of a value set.
 pub const HASH_VALUES: &[u8] = b"ifrit values 1";
-/// The digest of all sets of values in a pong.
-pub const HASH_VALUES_SHOWN: &[u8] = b"ifrit shown 1";
-/// A body with a wrong signature.
+/// Hash domain for the digest of all value sets in a pong.
+pub const HASH_VALUES_DIGEST: &[u8] = b"ifrit shown 1";
+/// Hash domain for records with an invalid signature.
 pub const HASH_FAILED: &[u8] = b"ifrit failed 1";
-/// The key of an [open network](crate::certificate::open_signer)'s root.
+/// Hash domain for the root key of an [open network](crate::certificate::open_signer).
 pub const HASH_OPEN: &[u8] = b"ifrit open 1";
-/// Checksums of a [trace](crate::recorder)'s records.
+/// Hash domain for the checksums of [trace](crate::recorder) records.
 pub const HASH_TRACE: &[u8] = b"ifrit trace 1";

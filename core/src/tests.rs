@@ -1,5 +1,4 @@
-//! The examples in WIRE.md are what this version sends, byte for byte. If one changes, the members of a running network
-//! no longer understand each other.
+//! Checks that this version's encodings match the examples in WIRE.md byte for byte. Any change breaks compatibility with the members of a running network.
 
 use crate::{
     crypto::{P256Signer, ShortHash, Signature, Signed, Signer, hash},
@@ -7,27 +6,27 @@ use crate::{
     membership::fixture,
     merkle::{
         Prefix, Trie,
-        walk::{Ask, Shown, Tell},
+        walk::{RemoteNode, WalkRequest, WalkResponse},
     },
-    params::{NetworkParams, Wish},
+    params::{NetworkParams, NetworkSpec},
     records::{
         accusation, application,
-        broadcast::{Message, RunId},
+        broadcast::{BroadcastMessage, RunId},
         cause::Cause,
         mask::Mask,
         note,
-        revocation::{self, Entry},
+        revocation::{self, RevocationEntry},
         values::ValueSet,
     },
     rings::Rings,
     tags::{HASH_BUCKET, HASH_LEAF, HASH_RING},
     time::Wall,
-    wire::{Bundle, Datagram, Frame, Hello, Kind, ShownSet, Summary, ValuesDigest, Want, pack::pack},
+    wire::{AdvertisedSet, Bundle, Datagram, Frame, Hello, Kind, Summary, ValuesDigest, Want, pack::pack},
 };
 use alloc::{boxed::Box, collections::BTreeMap, format, string::String, vec, vec::Vec};
 use data_encoding::HEXLOWER;
 
-const PAGE: &str = include_str!("../WIRE.md");
+const WIRE_SPEC: &str = include_str!("../WIRE.md");
 
 const NETWORK: NetworkId = NetworkId([3; 32]);
 const ME: MemberId = MemberId([1; 32]);
@@ -35,26 +34,25 @@ const OTHER: MemberId = MemberId([2; 32]);
 /// 2026-01-01.
 const EPOCH: u64 = 1_767_225_600_000;
 
-/// The examples by name, without those of the node crate. The first word of each line is in hex, unless the line begins
-/// with `=`.
+/// Returns the examples by name, excluding those for the node crate. The first word of each line is hex, unless the line starts with `=`.
 fn examples() -> BTreeMap<&'static str, Vec<u8>> {
-    let of_core = ["record", "params", "pairs", "frame", "datagram", "hash"];
-    let blocks = PAGE.split("\n```vector ").skip(1).filter_map(|block| {
+    let core_kinds = ["record", "params", "pairs", "frame", "datagram", "hash"];
+    let blocks = WIRE_SPEC.split("\n```vector ").skip(1).filter_map(|block| {
         let (name, rest) = block.split_once('\n')?;
         let lines = rest.split("\n```").next()?.lines().filter(|line| !line.starts_with('='));
         let hex: String = lines.filter_map(|line| line.split_whitespace().next()).collect();
-        let is_of_core = of_core.contains(&name.split(' ').next()?);
-        is_of_core.then(|| (name, HEXLOWER.decode(hex.as_bytes()).expect(name)))
+        let is_core = core_kinds.contains(&name.split(' ').next()?);
+        is_core.then(|| (name, HEXLOWER.decode(hex.as_bytes()).expect(name)))
     });
     blocks.collect()
 }
 
 fn network() -> NetworkParams {
-    NetworkParams::new(NETWORK, &Wish::default()).expect("defaults")
+    NetworkParams::new(NETWORK, &NetworkSpec::default()).expect("default spec is valid")
 }
 
 fn signer() -> P256Signer {
-    P256Signer::from_scalar(&[7; 32]).expect("a key")
+    P256Signer::from_scalar(&[7; 32]).expect("valid scalar")
 }
 
 struct Records {
@@ -69,30 +67,30 @@ impl Records {
         let (network, mut signer) = (network(), signer());
         let mut mask = Mask::all(network.rings);
         mask.disable(2);
-        let addrs = ["192.0.2.1:8400", "[2001:db8::1]:8400"].map(|addr| addr.parse().expect("an address"));
-        let note = note::Fields {
+        let addrs = ["192.0.2.1:8400", "[2001:db8::1]:8400"].map(|addr| addr.parse().expect("valid address"));
+        let note = note::NoteFields {
             id: ME,
             epoch: EPOCH,
             leaving: false,
             degraded: false,
-            answers: true,
+            rebuttal: true,
             mask,
             addrs: addrs.into(),
             tags: b"web".to_vec(),
         };
-        let accusation = accusation::Fields { accused: OTHER, epoch: EPOCH, ring: 2, accuser: ME };
-        let entry = Entry { id: OTHER, until: Wall(EPOCH + 1) };
-        let list = revocation::Fields { sequence: 7, entries: vec![entry], succession: vec![] };
+        let accusation = accusation::AccusationFields { accused: OTHER, epoch: EPOCH, ring: 2, accuser: ME };
+        let entry = RevocationEntry { id: OTHER, until: Wall(EPOCH + 1) };
+        let list = revocation::RevocationFields { sequence: 7, entries: vec![entry], succession: vec![] };
         let mut set = |number, previous: Option<&ValueSet>, pairs: &[(&'static str, &'static [u8])]| {
             let pairs = pairs.iter().copied();
-            ValueSet::sign(&network, &ME, number, previous, pairs, &mut signer).expect("a change")
+            ValueSet::sign(&network, &ME, number, previous, pairs, &mut signer).expect("pairs have changed")
         };
         let first = set(EPOCH, None, &[("old", b"1"), ("port", b"8400")]);
         let values = set(EPOCH + 1, Some(&first), &[("port", b"8400")]);
         Self {
             note: note.sign(&network, &mut signer),
             accusation: accusation.sign(&network, &mut signer),
-            list: list.sign(&network, &mut signer).expect("few"),
+            list: list.sign(&network, &mut signer).expect("list is within limits"),
             values,
         }
     }
@@ -100,14 +98,15 @@ impl Records {
     fn records(&self) -> Vec<(&'static str, Vec<u8>)> {
         let (network, mut signer) = (network(), signer());
         let mut wills = self.note.wills(&mut signer);
-        let (_, will) = wills.find(|(cause, _)| *cause == Cause::Signal(9)).expect("it is signed");
+        let (_, will) = wills.find(|(cause, _)| *cause == Cause::Signal(9)).expect("SIGKILL has a will");
         drop(wills);
-        let succession = revocation::Fields { sequence: 8, entries: vec![], succession: vec![0x30, 0] };
-        let succession = succession.sign(&network, &mut signer).expect("few");
-        let of = RunId { author: ME, run: EPOCH + 15 };
+        let succession =
+            revocation::RevocationFields { sequence: 8, entries: vec![], succession: vec![0x30, 0] };
+        let succession = succession.sign(&network, &mut signer).expect("list is within limits");
+        let run_id = RunId { author: ME, run: EPOCH + 15 };
         let mut sign = |body: &[u8]| -> Signature { signer.sign(body) };
-        let broadcast = Message::new(&network, of, 0, Wall(EPOCH), b"hello", &mut sign);
-        let application = Signed::sign(&application::body(&network, &ME, b"hello"), &mut signer);
+        let broadcast = BroadcastMessage::new(&network, run_id, 0, Wall(EPOCH), b"hello", &mut sign);
+        let application = Signed::sign(&application::application_body(&network, &ME, b"hello"), &mut signer);
         vec![
             ("record note", self.note.signed().bytes().to_vec()),
             ("record will", will.bytes().to_vec()),
@@ -130,15 +129,15 @@ impl Records {
         let accusation = Bundle { accusations: vec![self.accusation.signed().bytes()], ..bundle(OTHER) };
         let want =
             Want { id, epoch: EPOCH, note: [9; 8], certificate: false, accusations: Some(vec![[8; 4]]) };
-        let ask = Ask { nodes: vec![(Prefix::ROOT, short), (Prefix::of(&OTHER, 3), short)] };
-        let tell = Tell {
+        let ask = WalkRequest { nodes: vec![(Prefix::ROOT, short), (Prefix::of(&OTHER, 3), short)] };
+        let tell = WalkResponse {
             nodes: vec![
-                (Prefix::ROOT, Shown::Inner(Box::new([short; 16]))),
-                (Prefix::of(&OTHER, 1), Shown::Same),
-                (Prefix::of(&OTHER, 2), Shown::Bucket(vec![(OTHER, short)])),
+                (Prefix::ROOT, RemoteNode::Inner(Box::new([short; 16]))),
+                (Prefix::of(&OTHER, 1), RemoteNode::Same),
+                (Prefix::of(&OTHER, 2), RemoteNode::Bucket(vec![(OTHER, short)])),
             ],
         };
-        let shown = ShownSet { id: ME.prefix(), version: self.values.head().version() };
+        let advertised = AdvertisedSet { id: ME.prefix(), version: self.values.head().version() };
         let frames = [
             ("frame hello", Frame::Hello(Hello { minor: 0, features: 0, down_at: EPOCH })),
             ("frame records", Frame::Records(vec![note, accusation])),
@@ -157,8 +156,8 @@ impl Records {
                 Frame::Down(vec![crate::wire::DownEntry { id, epoch: 1_767_225_600_001, is_down: true }]),
             ),
             ("frame no-news", Frame::NoNews(vec![id])),
-            ("frame values-announce", Frame::ValuesAnnounce(vec![shown])),
-            ("frame values-want", Frame::ValuesWant(vec![shown])),
+            ("frame values-announce", Frame::ValuesAnnounce(vec![advertised])),
+            ("frame values-want", Frame::ValuesWant(vec![advertised])),
             ("frame values", Frame::Values(self.values.change_since(EPOCH))),
             ("frame values-ask", Frame::ValuesAsk(ask)),
             ("frame values-tell", Frame::ValuesTell(tell)),
@@ -176,7 +175,8 @@ impl Records {
 }
 
 fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
-    let datagram = |kind, values| Datagram { kind, token: 7, digest: ShortHash([9; 16]), strain: 20, values };
+    let datagram =
+        |kind, values| Datagram { kind, token: 7, digest: ShortHash([9; 16]), late_percentage: 20, values };
     vec![
         ("datagram ping", datagram(Kind::Ping, ValuesDigest::default()).encode()),
         ("datagram quiet-ping", datagram(Kind::QuietPing, ValuesDigest::default()).encode()),
@@ -184,8 +184,8 @@ fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-/// What is hashed.
-fn hashed() -> Vec<(&'static str, Vec<u8>)> {
+/// Returns the hash inputs, after checking that they produce the expected hashes.
+fn hash_inputs() -> Vec<(&'static str, Vec<u8>)> {
     let network = fixture::network(fixture::RINGS);
     let members = fixture::world(&network);
     let ix = fixture::ix(&members, 1);
@@ -207,12 +207,16 @@ fn hashed() -> Vec<(&'static str, Vec<u8>)> {
 }
 
 #[test]
-fn what_is_sent_is_what_the_page_shows() {
+fn encodings_match_wire_spec() {
     let (mut examples, records) = (examples(), Records::new());
-    let all = [records.records(), records.frames(), datagrams(), hashed()].concat();
-    let other = all.into_iter().filter(|(name, bytes)| examples.remove(name).as_ref() != Some(bytes));
-    let other: Vec<String> =
-        other.map(|(name, bytes)| format!("{name}: {}", HEXLOWER.encode(&bytes))).collect();
-    assert!(other.is_empty(), "sent, but not in WIRE.md:\n{}", other.join("\n"));
-    assert!(examples.is_empty(), "in WIRE.md, but not sent: {:?}", examples.keys());
+    let all = [records.records(), records.frames(), datagrams(), hash_inputs()].concat();
+    let mismatches = all.into_iter().filter(|(name, bytes)| examples.remove(name).as_ref() != Some(bytes));
+    let mismatches: Vec<String> =
+        mismatches.map(|(name, bytes)| format!("{name}: {}", HEXLOWER.encode(&bytes))).collect();
+    assert!(
+        mismatches.is_empty(),
+        "encodings missing from or different in WIRE.md:\n{}",
+        mismatches.join("\n")
+    );
+    assert!(examples.is_empty(), "examples in WIRE.md without a matching encoding: {:?}", examples.keys());
 }

@@ -1,20 +1,19 @@
-//! Time, which the core receives with every call and never reads itself.
+//! Time types. The core never reads a clock; the caller passes the current time to every call.
 
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// A time on the driver's monotonic clock, in nanoseconds since an arbitrary origin.
 ///
-/// Arithmetic saturates. Use a clock that continues during suspend if there is one, because leases are measured with
-/// it (R9).
+/// Arithmetic saturates. Prefer a clock that keeps running during suspend, because it is used to measure leases (R9).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Mono(pub u64);
 
 impl Mono {
-    /// A time that never comes.
+    /// A time in the infinite future.
     pub const NEVER: Self = Self(u64::MAX);
 
-    /// The time from `earlier` to `self`; zero if `earlier` is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later than `self`.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -36,13 +35,12 @@ impl core::ops::Sub<Duration> for Mono {
     }
 }
 
-/// Wall-clock time in milliseconds since the Unix epoch. Used for leases, certificates and the turns of monitors
-/// (R5), but never to decide who is down.
+/// Wall-clock time in milliseconds since the Unix epoch. Used for leases, certificates and monitor scheduling (R5), but never to decide whether a member is down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Wall(pub u64);
 
 impl Wall {
-    /// The time from `earlier` to `self`; zero if `earlier` is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later than `self`.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
@@ -56,10 +54,10 @@ impl core::ops::Add<Duration> for Wall {
     }
 }
 
-/// Both clocks at one time.
+/// A simultaneous reading of both clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Now {
-    /// The monotonic clock. If it goes back, it is treated as stopped.
+    /// The monotonic clock. If it goes backwards, it is treated as stopped.
     pub mono: Mono,
     /// The wall clock, which may jump (R9).
     pub wall: Wall,

@@ -1,4 +1,4 @@
-//! The trusted root, and the checks of signatures. Each signature is checked once (R10).
+//! The trusted root and signature verification. Each signature is verified only once (R10).
 
 use crate::{
     crypto::{Hash, PublicKey, Signed, Verifier, hash},
@@ -18,11 +18,11 @@ use alloc::{
     sync::Arc,
 };
 
-/// The signature is not valid.
+/// Error returned for an invalid signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BadSignature;
 
-/// The trusted root, the signature verifier, and the store in which members of one process share equal records.
+/// The trusted root, the signature verifier, and the interner through which members in one process share identical records.
 #[derive(Debug)]
 pub(crate) struct Trust {
     network: NetworkParams,
@@ -30,17 +30,17 @@ pub(crate) struct Trust {
     verifier: Arc<dyn Verifier>,
     store: Arc<dyn RecordInterner>,
     bad: BadSignatures,
-    /// How many signatures may still be checked during this event.
-    left: u32,
+    /// Number of signature checks remaining for the current event.
+    budget: u32,
     checked: u64,
     failed: u64,
 }
 
 impl Trust {
     pub(crate) fn new(root: Root, verifier: Arc<dyn Verifier>, store: Arc<dyn RecordInterner>) -> Self {
-        let (network, left) = (root.params, VERIFIES_PER_EVENT);
+        let (network, budget) = (root.params, VERIFIES_PER_EVENT);
         let bad = BadSignatures::default();
-        Self { network, root, verifier, store, bad, left, checked: 0, failed: 0 }
+        Self { network, root, verifier, store, bad, budget, checked: 0, failed: 0 }
     }
 
     pub(crate) fn network(&self) -> &NetworkParams {
@@ -51,9 +51,10 @@ impl Trust {
         &self.root
     }
 
-    /// R14: trusts another root from now on.
+    /// Replaces the trusted root (R14).
     pub(crate) fn set_root(&mut self, root: Root) {
-        (self.network, self.root) = (root.params, root);
+        self.network = root.params;
+        self.root = root;
     }
 
     pub(crate) fn verifier(&self) -> &dyn Verifier {
@@ -68,55 +69,54 @@ impl Trust {
         self.check(certificate.der(), |trust| certificate.verify(&trust.root, &*trust.verifier))
     }
 
-    /// R14: checks a revocation list. Returns the root to trust after it. `None` if the list does not count here, and its
-    /// sender is not to blame: the former root signed it, or only later versions understand its root.
+    /// Verifies a revocation list and returns the root to trust from then on (R14). Returns `None` if the list must be ignored through no fault of the sender: it was signed by the former root, or its root requires a later version.
     ///
     /// # Errors
-    /// If neither the trusted root, nor its successor, nor the former root signed it.
+    /// Fails if the list was not signed by the trusted root, its successor or the former root.
     pub(crate) fn verify_list(&mut self, list: &Revocations) -> Result<Option<Root>, BadSignature> {
         let mut root = None;
-        let is_good = self.check(list.signed().bytes(), |trust| {
+        let is_valid = self.check(list.signed().bytes(), |trust| {
             root = list.root_after(&trust.root, &*trust.verifier);
             root.is_some()
-                || list.is_by_former(&trust.root, &*trust.verifier)
-                || list.is_of_later_root(&trust.root, &*trust.verifier)
+                || list.is_signed_by_former(&trust.root, &*trust.verifier)
+                || list.has_unsupported_root(&trust.root, &*trust.verifier)
         });
         planted!(ForgedList => root = root.or_else(|| Some(self.root.clone())));
-        if root.is_some() || is_good { Ok(root) } else { Err(BadSignature) }
+        if root.is_some() || is_valid { Ok(root) } else { Err(BadSignature) }
     }
 
-    /// Checks a record with `is_good`, unless it failed before.
-    pub(crate) fn check(&mut self, record: &[u8], is_good: impl FnOnce(&Self) -> bool) -> bool {
+    /// Verifies a record with `is_valid`, unless the record is already known to be invalid.
+    pub(crate) fn check(&mut self, record: &[u8], is_valid: impl FnOnce(&Self) -> bool) -> bool {
         if self.bad.contains(record) {
             mark!(R10Remembered);
             return false;
         }
-        self.left = self.left.saturating_sub(1);
+        self.budget = self.budget.saturating_sub(1);
         self.checked += 1;
-        let is_good = is_good(self);
-        if !is_good {
+        let is_valid = is_valid(self);
+        if !is_valid {
             self.failed += 1;
             self.bad.insert(record);
         }
-        is_good
+        is_valid
     }
 
     /// Resets the budget of [`VERIFIES_PER_EVENT`] signatures for the next event.
     pub(crate) fn refill(&mut self) {
-        self.left = VERIFIES_PER_EVENT;
+        self.budget = VERIFIES_PER_EVENT;
     }
 
-    pub(crate) fn is_spent(&self) -> bool {
-        self.left == 0
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.budget == 0
     }
 
-    /// How many signatures were checked so far, and how many of them were bad.
+    /// Returns the number of signatures checked and the number that were invalid.
     pub(crate) fn counts(&self) -> (u64, u64) {
         (self.checked, self.failed)
     }
 
-    /// How many bad signatures are remembered.
-    pub(crate) fn remembered(&self) -> usize {
+    /// Returns the number of cached invalid signatures.
+    pub(crate) fn cached_failures(&self) -> usize {
         self.bad.order.len()
     }
 
@@ -124,21 +124,20 @@ impl Trust {
         &*self.store
     }
 
-    pub(crate) fn keep_certificate(&self, certificate: Certificate) -> Arc<Certificate> {
+    pub(crate) fn intern_certificate(&self, certificate: Certificate) -> Arc<Certificate> {
         self.store.certificate(certificate)
     }
 
-    pub(crate) fn keep_note(&self, note: Note) -> Arc<Note> {
+    pub(crate) fn intern_note(&self, note: Note) -> Arc<Note> {
         self.store.note(note)
     }
 
-    pub(crate) fn keep_accusation(&self, accusation: Accusation) -> Arc<Accusation> {
+    pub(crate) fn intern_accusation(&self, accusation: Accusation) -> Arc<Accusation> {
         self.store.accusation(accusation)
     }
 }
 
-/// R10: the last records with a bad signature, identified by body and signature together. If the body alone identified
-/// them, garbage that arrives before the genuine record would suppress it.
+/// Cache of recent records with an invalid signature, keyed by both body and signature (R10). Keying by the body alone would let a forgery that arrives first suppress the genuine record.
 #[derive(Debug, Default)]
 struct BadSignatures {
     set: BTreeSet<Hash>,
@@ -146,7 +145,7 @@ struct BadSignatures {
 }
 
 impl BadSignatures {
-    /// Computes a hash only if any are remembered.
+    /// Returns `true` if `record` is cached. Skips hashing while the cache is empty.
     fn contains(&self, record: &[u8]) -> bool {
         !self.set.is_empty() && self.set.contains(&key(record))
     }
@@ -174,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn r10_the_last_bad_signatures_are_remembered_with_their_bodies() {
+    fn r10_bad_signature_cache_is_keyed_by_body_and_signature() {
         let mut bad = BadSignatures::default();
         let record = |body: u16, signature: u8| {
             let mut record = body.to_le_bytes().to_vec();
@@ -187,6 +186,6 @@ mod tests {
         }
         assert_eq!((bad.order.len(), bad.set.len()), (FAILED_MEMORY, FAILED_MEMORY));
         assert!(!bad.contains(&record(0, 1)) && bad.contains(&record(1, 1)));
-        assert!(!bad.contains(&record(1, 2)), "the genuine one is still checked");
+        assert!(!bad.contains(&record(1, 2)), "the genuine record must still be verified");
     }
 }

@@ -1,4 +1,4 @@
-//! Rings and trie with the sizes of runs that users get: unit tests cut them short.
+//! Tests rings and the trie with production run sizes. Unit tests use much shorter runs.
 
 use ifrit_core::{
     crypto::{Hash, hash},
@@ -15,30 +15,42 @@ fn ids() -> Vec<MemberId> {
     (0..N).map(|i| MemberId(hash(b"test id", &[&i.to_be_bytes()]))).collect()
 }
 
-/// Some of all members, another choice for each `round`.
-fn some(round: u32) -> impl Iterator<Item = u32> {
+/// Returns a pseudorandom subset of the members, which differs for each `round`.
+fn subset(round: u32) -> impl Iterator<Item = u32> {
     (0..N).filter(move |i| hash(b"test choice", &[&i.to_be_bytes(), &round.to_be_bytes()])[0] < 100)
 }
 
 #[test]
-fn rings_of_thousands_equal_brute_force() {
+fn large_rings_match_brute_force() {
     let (ids, mut rings) = (ids(), Rings::new(NetworkId([3; 32]), 3));
-    let mut held = std::collections::BTreeSet::new();
+    let mut model = std::collections::BTreeSet::new();
     for round in 0..6 {
         match round {
-            0 | 2 => rings.insert_batch(&ids, &some(round).collect::<Vec<_>>()),
-            1 | 3 => some(round).for_each(|i| assert_eq!(rings.insert(&ids, i), !held.contains(&i))),
-            _ => some(round).for_each(|i| assert_eq!(rings.remove(&ids, i), held.contains(&i))),
+            0 | 2 => rings.insert_batch(&ids, &subset(round).collect::<Vec<_>>()),
+            1 | 3 => {
+                for i in subset(round) {
+                    assert_eq!(rings.insert(&ids, i), !model.contains(&i));
+                }
+            }
+            _ => {
+                for i in subset(round) {
+                    assert_eq!(rings.remove(&ids, i), model.contains(&i));
+                }
+            }
         }
         match round {
-            0..4 => held.extend(some(round)),
-            _ => some(round).for_each(|i| assert!(held.remove(&i) || !held.contains(&i))),
+            0..4 => model.extend(subset(round)),
+            _ => {
+                for i in subset(round) {
+                    assert!(model.remove(&i) || !model.contains(&i));
+                }
+            }
         }
-        assert_eq!(rings.len(), held.len());
+        assert_eq!(rings.len(), model.len());
         for ring in 0..3 {
-            let mut order: Vec<u32> = held.iter().copied().collect();
+            let mut order: Vec<u32> = model.iter().copied().collect();
             order.sort_by_key(|i| (rings.position(ring, &ids[*i as usize]), ids[*i as usize]));
-            let first = *order.first().expect("some are in");
+            let first = *order.first().expect("ring is not empty");
             order.rotate_left(1);
             order.pop();
             let after = rings.successors(&ids, ring, &ids[first as usize]);
@@ -50,7 +62,7 @@ fn rings_of_thousands_equal_brute_force() {
     }
 }
 
-/// The digest as the format defines it.
+/// Reference implementation of the digest, taken directly from the format definition.
 fn digest(leaves: &BTreeMap<MemberId, Hash>, depth: usize) -> Hash {
     match leaves.len() {
         0 => [0; 32],
@@ -69,20 +81,20 @@ fn digest(leaves: &BTreeMap<MemberId, Hash>, depth: usize) -> Hash {
 }
 
 #[test]
-fn trie_of_thousands_equals_brute_force() {
-    let (ids, mut trie, mut held) = (ids(), Trie::new(), BTreeMap::new());
+fn large_trie_matches_brute_force() {
+    let (ids, mut trie, mut model) = (ids(), Trie::new(), BTreeMap::new());
     for round in 0..8 {
-        for i in some(round) {
-            // The last rounds empty it, so that nodes become runs again.
+        for i in subset(round) {
+            // The last rounds remove leaves, so that inner nodes collapse into runs.
             let leaf = (round < 4).then_some([round as u8; 32]);
             trie.set(&ids, i, leaf);
             match leaf {
-                Some(leaf) => drop(held.insert(ids[i as usize], leaf)),
-                None => drop(held.remove(&ids[i as usize])),
+                Some(leaf) => drop(model.insert(ids[i as usize], leaf)),
+                None => drop(model.remove(&ids[i as usize])),
             }
         }
-        assert_eq!(trie.settle(&ids), digest(&held, 0));
-        assert_eq!(trie.len(), held.len());
+        assert_eq!(trie.settle(&ids), digest(&model, 0));
+        assert_eq!(trie.len(), model.len());
     }
     for i in 0..N {
         trie.set(&ids, i, None);

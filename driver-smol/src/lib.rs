@@ -1,9 +1,9 @@
-//! Ifrit membership on smol: which members of a cluster are alive, backed by signed evidence, even when some members lie.
+//! Byzantine fault-tolerant cluster membership for smol, backed by signed evidence.
 //!
 //! ```text
 //!        your service
 //!  ┌──────────▼─────────────────────────────────────────────────┐
-//!  │ ifrit-smol    sockets, timers and tasks of smol            │  you are here
+//!  │ ifrit-smol    smol sockets, timers and tasks               │  you are here
 //!  ├────────────────────────────────────────────────────────────┤
 //!  │ ifrit-node    Client; QUIC links, requests, files          │  any runtime
 //!  ├────────────────────────────────────────────────────────────┤
@@ -11,8 +11,7 @@
 //!  └────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! This program enrols with an invite (`ifrit ca invite` prints one), joins, greets all members, answers greetings and
-//! prints what happens.
+//! The following example enrols with an invite from `ifrit ca invite`, joins the network, greets all peers, replies to their greetings and prints events.
 //!
 //! ```no_run
 //! use ifrit_smol::builder;
@@ -22,7 +21,7 @@
 //! }
 //!
 //! async fn run() -> Result<(), Box<dyn std::error::Error>> {
-//!     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default(); // needed the first time
+//!     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default(); // only needed on first start
 //!     let me = builder()
 //!         .data_dir("hello-data")
 //!         .invite(invite)
@@ -36,8 +35,8 @@
 //!     me.joined().await?;
 //!     for peer in me.peers().await? {
 //!         match me.request(peer.id, "hello").await {
-//!             Ok(reply) => println!("{} answers {reply:?}", peer.id),
-//!             Err(error) => println!("{} gives no answer: {error}", peer.id),
+//!             Ok(reply) => println!("{} replied {reply:?}", peer.id),
+//!             Err(error) => println!("request to {} failed: {error}", peer.id),
 //!         }
 //!     }
 //!     while let Some(event) = events.next().await {
@@ -47,9 +46,7 @@
 //! }
 //! ```
 //!
-//! smol's executor runs on one thread unless `SMOL_THREADS` says otherwise. All but the runtime is shared with
-//! `ifrit-tokio`, and the same tests run on both. The page of `ifrit-tokio` gives an overview of the [`Client`]. The feature `ca` adds
-//! the modules `ca` and `testing`.
+//! smol's executor is single-threaded unless `SMOL_THREADS` is set. Everything except the runtime integration is shared with `ifrit-tokio`, and the same tests run on both. See the `ifrit-tokio` documentation for an overview of the [`Client`]. The `ca` feature enables the `ca` and `testing` modules.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
@@ -75,12 +72,12 @@ use std::{
 /// Configures and starts a member on smol.
 pub type Builder = ifrit_node::client::Builder<Smol>;
 
-/// Configures a member: `builder().data_dir("state").start().await`.
+/// Returns a [`Builder`] for a new member: `builder().data_dir("state").start().await`.
 pub fn builder() -> Builder {
     Builder::new(Smol)
 }
 
-/// smol's global executor and reactor; `SMOL_THREADS` says how many threads.
+/// Runs a member on smol's global executor and reactor. `SMOL_THREADS` sets the number of threads.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Smol;
 
@@ -112,7 +109,7 @@ impl Runtime for Smol {
     }
 }
 
-/// A UDP socket of smol.
+/// A UDP socket driven by smol.
 #[derive(Debug)]
 pub struct SmolSocket(Async<UdpSocket>, Udp);
 
@@ -129,7 +126,7 @@ impl Socket for SmolSocket {
         self.0.writable().await
     }
 
-    // The socket does not block: asking it is cheaper than a readiness that may be out of date.
+    // The socket is non-blocking, so attempting the read is cheaper than checking possibly stale readiness.
     fn try_receive(&mut self, into: &mut ReadBuffer) -> io::Result<()> {
         self.1.receive(self.0.get_ref(), into)
     }

@@ -1,4 +1,4 @@
-//! A network in one process, for tests of your application (feature `ca`).
+//! An in-process network for testing your application (feature `ca`).
 //!
 //! ```
 //! use ifrit_smol::testing;
@@ -12,10 +12,10 @@
 //! assert_eq!(first.request(second.id(), "who are you?").await?, "I am 1");
 //! network.stop().await;
 //! # Ok::<_, Box<dyn std::error::Error>>(())
-//! # }).expect("it runs");
+//! # }).expect("example failed");
 //! ```
 //!
-//! [`Client::abort`](crate::Client::abort) crashes a member, [`Network::ca`] admits further ones.
+//! Use [`Client::abort`](crate::Client::abort) to crash a member and [`Network::ca`] to admit additional members.
 
 use crate::Smol;
 

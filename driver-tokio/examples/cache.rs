@@ -1,6 +1,4 @@
-// A sharded cache: `cache DIR`, then KEY=VALUE stores and KEY reads, at any member. Each key lives at the
-// member that owns it, and moves when members come or go. The entries of a crashed member are lost. For
-// copies, use `owners(key, 2)`.
+// A sharded cache. Run `cache DIR`, then enter KEY=VALUE to store or KEY to read, on any member. Each key is stored on the member that owns it and migrates as members join and leave. The entries of a crashed member are lost; use `owners(key, 2)` for replication.
 use ifrit_tokio::{Bytes, Client, Context, Failure, builder};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +6,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Other members decide how much arrives, so it needs a limit.
+/// Maximum number of entries. A limit is needed because peers control how much data arrives.
 const ENTRIES_MAX: usize = 100_000;
 
 #[derive(Clone, Default)]
@@ -19,26 +17,26 @@ impl Shard {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// `KEY=VALUE` stores, `KEY` reads. A value that `moves` here does not replace a newer one.
-    fn handle(&self, text: &str, moves: bool) -> Result<String, Failure> {
+    /// Handles a write (`KEY=VALUE`) or a read (`KEY`). A migrated value never replaces an existing entry, which is newer.
+    fn handle(&self, text: &str, is_migration: bool) -> Result<String, Failure> {
         let mut entries = self.entries();
         let Some((key, value)) = text.split_once('=') else {
             return entries.get(text).cloned().ok_or_else(|| Failure::new(404, "not in the cache"));
         };
         if entries.len() >= ENTRIES_MAX && !entries.contains_key(key) {
-            return Err(Failure::new(507, "this member's part of the cache is full"));
+            return Err(Failure::new(507, "this member's shard is full"));
         }
-        if !moves || !entries.contains_key(key) {
+        if !is_migration || !entries.contains_key(key) {
             entries.insert(key.to_owned(), value.to_owned());
         }
         Ok("stored".to_owned())
     }
 
-    /// Sends entries that others own now to their owners.
-    async fn move_out(&self, me: &Client) -> Result<(), Error> {
+    /// Migrates the entries that this member no longer owns to their new owners.
+    async fn rebalance(&self, me: &Client) -> Result<(), Error> {
         let entries = self.entries().clone();
         for (key, value) in entries {
-            if !me.owns(&key).await? && ask(me, &key, format!("+{key}={value}")).await.is_ok() {
+            if !me.owns(&key).await? && request_owner(me, &key, format!("+{key}={value}")).await.is_ok() {
                 self.entries().remove(&key);
             }
         }
@@ -46,13 +44,13 @@ impl Shard {
     }
 }
 
-/// Asks the owner of a key, which may be this member.
-async fn ask(me: &Client, key: &str, text: String) -> Result<String, Error> {
-    let owner = me.owner(key).await?.ok_or("nobody is live")?;
-    let answer = me.request(owner.id, text).await?;
-    // Text of others must not control this terminal.
-    let answer = String::from_utf8_lossy(&answer).replace(char::is_control, "?");
-    Ok(format!("{answer} (from {})", owner.id.short()))
+/// Sends a request to the owner of `key`, which may be the local member.
+async fn request_owner(me: &Client, key: &str, text: String) -> Result<String, Error> {
+    let owner = me.owner(key).await?.ok_or("no live members")?;
+    let reply = me.request(owner.id, text).await?;
+    // Replace control characters, so that peers cannot control the terminal.
+    let reply = String::from_utf8_lossy(&reply).replace(char::is_control, "?");
+    Ok(format!("{reply} (from {})", owner.id.short()))
 }
 
 #[tokio::main]
@@ -60,20 +58,20 @@ async fn main() -> Result<(), Error> {
     let dir = std::env::args().nth(1).ok_or("usage: cache DIR")?;
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
     let shard = Shard::default();
-    let own = shard.clone();
-    let answer = move |context: Context, body: Bytes| {
-        let shard = own.clone();
+    let handler_shard = shard.clone();
+    let handler = move |context: Context, body: Bytes| {
+        let shard = handler_shard.clone();
         async move {
             let text = std::str::from_utf8(&body)?;
-            let (text, moves) = text.strip_prefix('+').map_or((text, false), |text| (text, true));
+            let (text, is_migration) = text.strip_prefix('+').map_or((text, false), |text| (text, true));
             let key = text.split('=').next().unwrap_or_default();
             if !context.client()?.owns(key).await? {
-                return Err(Failure::new(421, "another member owns this key: ask again"));
+                return Err(Failure::new(421, "another member owns this key: retry"));
             }
-            shard.handle(text, moves)
+            shard.handle(text, is_migration)
         }
     };
-    let me = builder().data_dir(dir).invite(invite).on_request(answer).start().await?;
+    let me = builder().data_dir(dir).invite(invite).on_request(handler).start().await?;
     me.joined().await?;
     println!("{} is ready", me.id());
     let (mut watch, mut lines) = (me.watch().await?, BufReader::new(stdin()).lines());
@@ -81,13 +79,13 @@ async fn main() -> Result<(), Error> {
         tokio::select! {
             live = watch.next() => {
                 live.ok_or("the member has stopped")?;
-                shard.move_out(&me).await?;
+                shard.rebalance(&me).await?;
             }
             line = lines.next_line() => {
                 let Some(line) = line? else { return Ok(me.leave().await?) };
                 let key = line.split('=').next().unwrap_or_default();
-                match ask(&me, key, line.clone()).await {
-                    Ok(answer) => println!("{answer}"),
+                match request_owner(&me, key, line.clone()).await {
+                    Ok(reply) => println!("{reply}"),
                     Err(error) => println!("{key}: {error}"),
                 }
             }

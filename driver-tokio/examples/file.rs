@@ -1,4 +1,4 @@
-// A file over a stream. `file DIR` receives files. `file DIR MEMBER FILE` sends one, and learns what arrived.
+// File transfer over a stream. `file DIR` receives files. `file DIR MEMBER FILE` sends a file and verifies that it arrived intact.
 use ifrit_tokio::{MemberId, MessageStream, builder};
 use indicatif::{ProgressBar, ProgressStyle};
 use sha2::{Digest, Sha256};
@@ -8,35 +8,35 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Bytes of one message.
+/// Size of each message in bytes.
 const CHUNK: usize = 64 * 1024;
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let (dir, what) = match &args[..] {
+    let (dir, transfer) = match &args[..] {
         [dir] => (dir, None),
         [dir, member, file] => (dir, Some((member.parse::<MemberId>()?, PathBuf::from(file)))),
         _ => return Err("usage: file DIR [MEMBER FILE]".into()),
     };
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
     let inbox = Path::new(dir).join("received");
-    let folder = inbox.clone();
-    let take = move |_, stream: MessageStream| {
-        let folder = folder.clone();
+    let target_dir = inbox.clone();
+    let handler = move |_, stream: MessageStream| {
+        let target_dir = target_dir.clone();
         async move {
             let from = stream.peer();
-            match receive(stream, &folder).await {
-                Ok(path) => println!("{path:?} from {from}"), // escapes the name, which may contain anything
-                Err(error) => println!("nothing came of a file from {from}: {error}"),
+            match receive(stream, &target_dir).await {
+                Ok(path) => println!("{path:?} from {from}"), // `Debug` escapes the untrusted name
+                Err(error) => println!("failed to receive a file from {from}: {error}"),
             }
         }
     };
-    let me = builder().data_dir(dir).invite(invite).on_stream(take).start().await?;
+    let me = builder().data_dir(dir).invite(invite).on_stream(handler).start().await?;
     me.joined().await?;
-    let Some((to, file)) = what else {
+    let Some((to, file)) = transfer else {
         tokio::fs::create_dir_all(&inbox).await?;
-        println!("files for {} go to {}", me.id(), inbox.display());
+        println!("files for {} are saved in {}", me.id(), inbox.display());
         return Ok(tokio::signal::ctrl_c().await?);
     };
     me.wait_for(move |view| view.member(&to).is_some_and(|member| member.state.is_live())).await?;
@@ -46,7 +46,7 @@ async fn main() -> Result<(), Error> {
 
 async fn send(mut stream: MessageStream, path: &Path) -> Result<(), Error> {
     let mut file = File::open(path).await?;
-    let name = path.file_name().ok_or("that is no file")?.to_string_lossy();
+    let name = path.file_name().ok_or("path has no file name")?.to_string_lossy();
     let bar = ProgressBar::new(file.metadata().await?.len());
     bar.set_style(ProgressStyle::with_template(
         "{wide_bar} {bytes}/{total_bytes} {binary_bytes_per_sec} {eta}",
@@ -60,26 +60,26 @@ async fn send(mut stream: MessageStream, path: &Path) -> Result<(), Error> {
         }
         hash.update(&chunk);
         bar.inc(chunk.len() as u64);
-        stream.send(chunk).await?; // waits for a slower receiver
+        stream.send(chunk).await?; // applies backpressure if the receiver is slow
     }
     stream.finish().await?;
     bar.finish();
-    // Only the receiver knows what has arrived.
-    let theirs = stream.recv().await?.ok_or("the receiver did not say what arrived")?;
-    if theirs[..] != hash.finalize()[..] {
-        return Err("something else has arrived".into());
+    // The receiver replies with the hash of the data that it received.
+    let remote_hash = stream.recv().await?.ok_or("the receiver did not send a checksum")?;
+    if remote_hash[..] != hash.finalize()[..] {
+        return Err("checksum mismatch".into());
     }
-    stream.recv().await?; // the end: both are done
-    println!("{name} is there, whole");
+    stream.recv().await?; // wait for the receiver to finish its side
+    println!("{name} was delivered intact");
     Ok(())
 }
 
-/// The name comes from the network. Only its last part is used, and no existing file is replaced.
-async fn receive(mut stream: MessageStream, folder: &Path) -> Result<PathBuf, Error> {
-    let name = String::from_utf8(stream.recv().await?.ok_or("no name")?.into())?;
-    let path = folder.join(Path::new(&name).file_name().ok_or("no name")?);
+/// Receives a file. The name is untrusted, so only its last component is used and existing files are never overwritten.
+async fn receive(mut stream: MessageStream, target_dir: &Path) -> Result<PathBuf, Error> {
+    let name = String::from_utf8(stream.recv().await?.ok_or("missing file name")?.into())?;
+    let path = target_dir.join(Path::new(&name).file_name().ok_or("invalid file name")?);
     let file = File::create_new(&path).await?;
-    if let Err(error) = fill(file, &mut stream).await {
+    if let Err(error) = write_chunks(file, &mut stream).await {
         tokio::fs::remove_file(&path).await?;
         return Err(error);
     }
@@ -87,7 +87,7 @@ async fn receive(mut stream: MessageStream, folder: &Path) -> Result<PathBuf, Er
     Ok(path)
 }
 
-async fn fill(mut file: File, stream: &mut MessageStream) -> Result<(), Error> {
+async fn write_chunks(mut file: File, stream: &mut MessageStream) -> Result<(), Error> {
     let mut hash = Sha256::new();
     while let Some(chunk) = stream.recv().await? {
         hash.update(&chunk);

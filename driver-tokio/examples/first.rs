@@ -3,23 +3,23 @@ use ifrit_tokio::{Event, builder};
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let dir = std::env::args().nth(1).ok_or("usage: first DIR")?;
-    let invite = std::env::var("IFRIT_JOIN").unwrap_or_default(); // needed the first time only
+    let invite = std::env::var("IFRIT_JOIN").unwrap_or_default(); // only needed on first start
     let me = builder()
         .data_dir(dir)
         .invite(invite)
         .on_request(|context, _| async move { Ok(format!("hello {}", context.from)) })
         .start()
         .await
-        .map_err(|error| error.to_string())?; // says what to do
+        .map_err(|error| error.to_string())?; // the message suggests a fix
     let mut events = me.events();
-    println!("waiting for the others");
+    println!("waiting for peers");
     me.joined().await?;
     while let Some(event) = events.next().await {
         println!("{event}");
         if let Event::Up { member } = event {
             match me.request(member.id, "hello").await {
                 Ok(reply) => println!("{} says {reply:?}", member.id),
-                Err(error) => println!("{} does not answer: {error}", member.id),
+                Err(error) => println!("request to {} failed: {error}", member.id),
             }
         }
     }

@@ -1,5 +1,4 @@
-// A web service between members: `hyper DIR` serves, `hyper DIR MEMBER` asks that member. To hyper, a stream is a
-// connection like any other, but certificates have proved who is at both ends. So nobody has to log in.
+// HTTP between members. `hyper DIR` runs a server; `hyper DIR MEMBER` sends a request to that member. hyper treats a stream like any other connection, but both ends are authenticated by certificate, so no login is needed.
 use http_body_util::{BodyExt, Empty};
 use hyper::body::{Bytes, Incoming};
 use hyper::{Request, Response, client, server, service::service_fn};
@@ -9,10 +8,10 @@ use std::convert::Infallible;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// A service like any other. It finds the caller among the request's extensions.
+/// An ordinary hyper service that reads the caller's id from the request extensions.
 async fn greet(request: Request<Incoming>) -> Result<Response<String>, Infallible> {
     let caller =
-        request.extensions().get::<MemberId>().map_or_else(|| "stranger".into(), MemberId::to_string);
+        request.extensions().get::<MemberId>().map_or_else(|| "unknown peer".into(), MemberId::to_string);
     Ok(Response::new(format!("Hello {caller}, this is {}", request.uri())))
 }
 
@@ -28,7 +27,7 @@ async fn main() -> Result<(), Error> {
     let me = builder().data_dir(dir).invite(invite).on_stream(serve).start().await?;
     me.joined().await?;
     let Some(to) = member else {
-        println!("{} serves", me.id());
+        println!("{} is serving", me.id());
         return Ok(tokio::signal::ctrl_c().await?);
     };
     println!("{}", get(me.open_stream(to).await?, "/greeting").await?);
@@ -43,7 +42,7 @@ async fn serve(context: Context, stream: MessageStream) {
     });
     let connection = server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
     if let Err(error) = connection.await {
-        println!("the connection of {caller} broke: {error}");
+        println!("connection from {caller} failed: {error}");
     }
 }
 
@@ -52,7 +51,7 @@ async fn get(stream: MessageStream, path: &str) -> Result<String, Error> {
     let connection = tokio::spawn(connection);
     let response = sender.send_request(Request::get(path).body(Empty::<Bytes>::new())?).await?;
     let body = response.into_body().collect().await?.to_bytes();
-    drop(sender); // ends the connection
+    drop(sender); // closes the connection
     connection.await??;
     Ok(String::from_utf8(body.into())?)
 }

@@ -1,5 +1,4 @@
-// A work queue that survives crashes. `jobs DIR` starts a worker. `jobs DIR FILE...` lets the workers hash
-// these files, one at a time each. If a worker goes down, another one gets its job.
+// A crash-tolerant work queue. `jobs DIR` starts a worker. `jobs DIR FILE...` distributes the files to the workers for hashing, one job per worker at a time. If a worker goes down, its job is reassigned.
 use ifrit_tokio::{Bytes, Change, Client, Context, MemberId, RequestError, builder};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -8,8 +7,8 @@ use tokio::task::{AbortHandle, JoinSet};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// How long a worker that gave no answer waits for its next job.
-const PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
+/// Delay before a worker whose request failed is given another job.
+const RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(1);
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
@@ -24,7 +23,7 @@ async fn main() -> Result<(), Error> {
     let me = builder().data_dir(dir).invite(invite).tag("role", role).on_request(work).start().await?;
     me.joined().await?;
     if files.is_empty() {
-        println!("{} works", me.id());
+        println!("{} is waiting for jobs", me.id());
         return Ok(tokio::signal::ctrl_c().await?);
     }
     run(&me, files.iter().map(PathBuf::from).collect()).await?;
@@ -33,7 +32,7 @@ async fn main() -> Result<(), Error> {
 
 async fn run(me: &Client, mut jobs: VecDeque<PathBuf>) -> Result<(), Error> {
     let (mut watch, mut free) = (me.watch().await?, BTreeSet::<MemberId>::new());
-    // The job of each busy worker, and a handle to cancel it.
+    // The current job of each busy worker, with a handle for cancelling it.
     let mut busy = BTreeMap::<MemberId, (PathBuf, AbortHandle)>::new();
     let mut running = JoinSet::new();
     while !(jobs.is_empty() && busy.is_empty()) {
@@ -41,11 +40,11 @@ async fn run(me: &Client, mut jobs: VecDeque<PathBuf>) -> Result<(), Error> {
             let (Some(worker), Some(job)) = (free.pop_first(), jobs.pop_front()) else { break };
             let (me, body) = (me.clone(), tokio::fs::read(&job).await?);
             let task = running.spawn(async move {
-                let answer = me.request(worker, body).await;
-                if answer.is_err() {
-                    tokio::time::sleep(PAUSE).await; // before it gets the next job
+                let result = me.request(worker, body).await;
+                if result.is_err() {
+                    tokio::time::sleep(RETRY_DELAY).await; // back off before reusing this worker
                 }
-                (worker, answer)
+                (worker, result)
             });
             busy.insert(worker, (job, task));
         }
@@ -55,9 +54,9 @@ async fn run(me: &Client, mut jobs: VecDeque<PathBuf>) -> Result<(), Error> {
                     Change::Added(member) if member.tag("role") == Some("worker") => _ = free.insert(member.id),
                     Change::Removed(member) => {
                         free.remove(&member.id);
-                        // It will not answer, so its job need not wait for the request's timeout.
+                        // The worker will not reply, so requeue its job without waiting for the request to time out.
                         if let Some((job, task)) = busy.remove(&member.id) {
-                            println!("{} again: {} is {}", job.display(), member.id, member.state);
+                            println!("requeueing {}: {} is {}", job.display(), member.id, member.state);
                             task.abort();
                             jobs.push_front(job);
                         }
@@ -65,15 +64,15 @@ async fn run(me: &Client, mut jobs: VecDeque<PathBuf>) -> Result<(), Error> {
                     Change::Added(_) | Change::Updated(_) => {}
                 }
             },
-            Some(ended) = running.join_next() => {
-                let Ok((worker, answer)) = ended else { continue }; // it was cancelled
+            Some(finished) = running.join_next() => {
+                let Ok((worker, result)) = finished else { continue }; // the task was cancelled
                 let Some((job, _)) = busy.remove(&worker) else { continue };
                 free.insert(worker);
-                match answer {
+                match result {
                     Ok(digest) => println!("{}  {} by {worker}", hex(&digest), job.display()),
                     Err(error @ RequestError::TooLarge { .. }) => println!("{}: {error}", job.display()),
                     Err(error) => {
-                        println!("{} again: {worker} gave no answer: {error}", job.display());
+                        println!("requeueing {}: request to {worker} failed: {error}", job.display());
                         jobs.push_back(job);
                     }
                 }

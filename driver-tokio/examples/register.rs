@@ -1,6 +1,4 @@
-// A replicated register: `register DIR`, then KEY=VALUE sets and KEY reads, at any member. Writes are
-// broadcast, and the last one wins everywhere, in any order of arrival. A member that missed some asks
-// another one for all.
+// A replicated register. Run `register DIR`, then enter KEY=VALUE to write or KEY to read, on any member. Writes are broadcast, and the last write wins regardless of arrival order. A member that missed writes fetches the full state from a peer.
 use ifrit_tokio::{Broadcast, Client, MemberId, builder};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,46 +6,49 @@ use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Other members decide how much arrives, so it needs a limit.
+/// Maximum number of keys. A limit is needed because peers control how much data arrives.
 const KEYS_MAX: usize = 10_000;
 
-/// The time and author of a write. Lamport's clock puts all writes in one order.
+/// Lamport timestamp and author of a write, which together order all writes.
 type Stamp = (u64, MemberId);
 
 #[derive(Clone, Default)]
 struct Register(Arc<Mutex<BTreeMap<String, (Stamp, String)>>>);
 
 impl Register {
-    fn held(&self) -> MutexGuard<'_, BTreeMap<String, (Stamp, String)>> {
+    fn entries(&self) -> MutexGuard<'_, BTreeMap<String, (Stamp, String)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Stores a line `TIME AUTHOR KEY=VALUE` if it is newer than the current value. The same line again
-    /// changes nothing.
-    fn take(&self, line: &str) -> Option<()> {
+    /// Applies a `TIME AUTHOR KEY=VALUE` line if it is newer than the stored value. Idempotent.
+    fn apply(&self, line: &str) -> Option<()> {
         let (time, rest) = line.split_once(' ')?;
         let (author, rest) = rest.split_once(' ')?;
         let (key, value) = rest.split_once('=')?;
-        let (stamp, mut held) = ((time.parse().ok()?, author.parse().ok()?), self.held());
-        if held.get(key).map_or(held.len() < KEYS_MAX, |(held, _)| *held < stamp) {
-            // Text of others must not control this terminal.
-            held.insert(key.to_owned(), (stamp, value.replace(char::is_control, "?")));
+        let stamp = (time.parse().ok()?, author.parse().ok()?);
+        let mut entries = self.entries();
+        if entries.get(key).map_or(entries.len() < KEYS_MAX, |(stored, _)| *stored < stamp) {
+            // Replace control characters, so that peers cannot control the terminal.
+            entries.insert(key.to_owned(), (stamp, value.replace(char::is_control, "?")));
         }
         Some(())
     }
 
-    /// Stores a write of this member, and returns the line for the others.
-    fn write(&self, me: MemberId, words: &str) -> String {
-        let last = self.held().values().map(|((time, _), _)| *time).max();
-        let line = format!("{} {me} {words}", last.unwrap_or(0) + 1);
-        self.take(&line);
+    /// Applies a local write and returns the line to broadcast.
+    fn write(&self, me: MemberId, assignment: &str) -> String {
+        let last = self.entries().values().map(|((time, _), _)| *time).max();
+        let line = format!("{} {me} {assignment}", last.unwrap_or(0) + 1);
+        self.apply(&line);
         line
     }
 
-    /// All entries, one per line.
+    /// Returns all entries, one per line.
     fn lines(&self) -> String {
-        let held = self.held();
-        held.iter().map(|(key, ((time, author), value))| format!("{time} {author} {key}={value}\n")).collect()
+        let entries = self.entries();
+        entries
+            .iter()
+            .map(|(key, ((time, author), value))| format!("{time} {author} {key}={value}\n"))
+            .collect()
     }
 }
 
@@ -58,9 +59,9 @@ async fn main() -> Result<(), Error> {
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
     let register = Register::default();
     let all = register.clone();
-    let tell_all = move |_, _| std::future::ready(Ok(all.lines()));
-    let me = builder().data_dir(dir).invite(invite).on_request(tell_all).start().await?;
-    let mut writes = me.broadcasts(); // before `catch_up`, so that no write is missed
+    let send_snapshot = move |_, _| std::future::ready(Ok(all.lines()));
+    let me = builder().data_dir(dir).invite(invite).on_request(send_snapshot).start().await?;
+    let mut writes = me.broadcasts(); // subscribe before `catch_up`, so that no write is missed
     me.joined().await?;
     catch_up(&me, &register).await?;
     println!("{} is ready", me.id());
@@ -68,21 +69,21 @@ async fn main() -> Result<(), Error> {
     loop {
         tokio::select! {
             write = writes.next() => match write.ok_or("the member has stopped")? {
-                // The signature proves the author, so the line must have the same name.
+                // The signature authenticates the author, who must match the author named in the line.
                 Broadcast::Message { author, body, .. } => {
                     let line = String::from_utf8_lossy(&body);
                     if line.split(' ').nth(1) == Some(&author.to_string()) {
-                        register.take(&line);
+                        register.apply(&line);
                     }
                 }
                 Broadcast::Missed { .. } | Broadcast::Lagged { .. } => catch_up(&me, &register).await?,
                 other => println!("{other:?}"),
             },
             line = lines.next_line() => match line? {
-                Some(words) if words.contains('=') => {
-                    me.broadcast(register.write(me.id(), &words)).await?;
+                Some(assignment) if assignment.contains('=') => {
+                    me.broadcast(register.write(me.id(), &assignment)).await?;
                 }
-                Some(key) => match register.held().get(&key) {
+                Some(key) => match register.entries().get(&key) {
                     Some(((_, author), value)) => println!("{key}={value}, written by {author}"),
                     None => println!("{key} was never written"),
                 },
@@ -92,11 +93,13 @@ async fn main() -> Result<(), Error> {
     }
 }
 
-/// Requests all entries from the others, until one of them answers.
+/// Requests the full state from each peer in turn until one replies.
 async fn catch_up(me: &Client, register: &Register) -> Result<(), Error> {
-    for other in me.peers().await? {
-        if let Ok(lines) = me.request(other.id, "all").await {
-            String::from_utf8_lossy(&lines).lines().for_each(|line| _ = register.take(line));
+    for peer in me.peers().await? {
+        if let Ok(lines) = me.request(peer.id, "all").await {
+            for line in String::from_utf8_lossy(&lines).lines() {
+                register.apply(line);
+            }
             return Ok(());
         }
     }

@@ -1,5 +1,4 @@
-// A service behind axum: `web DIR ADDR:PORT`. Any instance can answer. It asks the one that owns the
-// visitor's counter.
+// A web service built on axum. Run `web DIR ADDR:PORT`. Any instance can serve a request, by forwarding it to the member that owns the visitor's counter.
 //   curl http://127.0.0.1:8080/visit/alice    curl http://127.0.0.1:8080/members
 use axum::extract::{Path, State};
 use axum::{Json, Router, http::StatusCode, routing::get};
@@ -8,22 +7,26 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
-type Failed = (StatusCode, String);
+type HttpError = (StatusCode, String);
 
-/// Visitors choose their names, so the number of names needs a limit.
+/// Maximum number of counters. A limit is needed because visitors choose their own names.
 const VISITORS_MAX: usize = 100_000;
 
-fn unavailable(error: impl ToString) -> Failed {
+fn unavailable(error: impl ToString) -> HttpError {
     (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 
-async fn visit(State(me): State<Client>, Path(name): Path<String>) -> Result<String, Failed> {
-    let owner = me.owner(&name).await.map_err(unavailable)?.ok_or_else(|| unavailable("nobody is live"))?;
+async fn visit(State(me): State<Client>, Path(name): Path<String>) -> Result<String, HttpError> {
+    let owner = me.owner(&name).await.map_err(unavailable)?.ok_or_else(|| unavailable("no live members"))?;
     let count = me.request(owner.id, name.clone()).await.map_err(unavailable)?;
-    Ok(format!("{name} was here {} times, says {}\n", String::from_utf8_lossy(&count), owner.id.short()))
+    Ok(format!(
+        "{name} was here {} times, according to {}\n",
+        String::from_utf8_lossy(&count),
+        owner.id.short()
+    ))
 }
 
-async fn members(State(me): State<Client>) -> Result<Json<Vec<Member>>, Failed> {
+async fn members(State(me): State<Client>) -> Result<Json<Vec<Member>>, HttpError> {
     me.members().await.map(Json).map_err(unavailable)
 }
 
@@ -49,7 +52,7 @@ async fn main() -> Result<(), Error> {
         .route("/members", get(members))
         .with_state(me.clone());
     let listener = tokio::net::TcpListener::bind(addr).await?;
-    println!("{} serves http://{}", me.id(), listener.local_addr()?);
+    println!("{} is serving http://{}", me.id(), listener.local_addr()?);
     let stopped = async { _ = tokio::signal::ctrl_c().await };
     axum::serve(listener, app).with_graceful_shutdown(stopped).await?;
     Ok(me.leave().await?)

@@ -1,4 +1,4 @@
-//! A certificate authority in your program (feature `ca`). It admits members that have an invite.
+//! An embedded certificate authority (feature `ca`) that admits members with a valid invite.
 //!
 //! ```
 //! use ifrit_tokio::{builder, ca};
@@ -7,7 +7,7 @@
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let dir = tempfile::tempdir()?;
 //! # let dir = dir.path();
-//! // The first time, this creates the network.
+//! // Creates the network on first use.
 //! let ca = ca::serve(dir.join("ca"), "127.0.0.1:0").await?;
 //! let mut members = Vec::new();
 //! for n in 0..3 {
@@ -23,8 +23,7 @@
 //! # }
 //! ```
 //!
-//! Members need the CA to enrol and to renew their certificates, not otherwise. Its directory is that of the
-//! command `ifrit ca`, which can use it while your program does not run. [`builder`] has more options.
+//! Members need the CA only to enrol and to renew their certificates. The directory format is the same as for `ifrit ca`, so that command can use it while your program is not running. See [`builder`] for more options.
 
 #[doc(inline)]
 pub use ifrit_node::ca::{Builder, Ca, CaError, ServeError, Server, builder, serve};

@@ -1,9 +1,9 @@
-//! Ifrit membership on tokio: which members of a cluster are alive, backed by signed evidence, even when some members lie.
+//! Byzantine fault-tolerant cluster membership for tokio, backed by signed evidence.
 //!
 //! ```text
 //!        your service
 //!  ┌──────────▼─────────────────────────────────────────────────┐
-//!  │ ifrit-tokio   sockets, timers and tasks of tokio           │  you are here
+//!  │ ifrit-tokio   tokio sockets, timers and tasks              │  you are here
 //!  ├────────────────────────────────────────────────────────────┤
 //!  │ ifrit-node    Client; QUIC links, requests, files          │  any runtime
 //!  ├────────────────────────────────────────────────────────────┤
@@ -11,38 +11,28 @@
 //!  └────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! A first program. `ifrit ca invite` prints an invite; put it into `IFRIT_JOIN` and run
-//! `cargo run -p ifrit-tokio --example first -- DIR`:
+//! To run the following example, set `IFRIT_JOIN` to an invite from `ifrit ca invite` and run `cargo run -p ifrit-tokio --example first -- DIR`:
 //!
 //! ```no_run
 #![doc = include_str!("../examples/first.rs")]
 //! ```
 //!
-//! - [`builder`] takes a directory, and the first time an invite. [`Builder::start`] returns a [`Client`], which is cheap to clone and works
-//!   from any task.
-//! - [`Client::peers`] lists the live members, [`Client::watch`] follows them, and [`Client::events`] tells what happens.
-//!   [`Client::explain`] shows the signed evidence.
-//! - [`Client::request`] asks one member, [`Client::request_each`] many, and [`Builder::on_request`] answers. Each request ends exactly once,
-//!   with a reply or a [`RequestError`]. Certificates prove who is at both ends.
-//! - [`Client::values`] publishes key → value pairs of this member for all, newcomers too, and finds and watches those of others.
-//! - [`Client::owner`] names the member that is responsible for a key, the same one at all members.
-//! - [`Client::broadcast`] reaches all members, each once and in order. [`Client::open_stream`] gives a [`MessageStream`]: messages both ways with
-//!   back-pressure, or a connection for hyper and others.
-//! - [`Service`] is one type for all that a member does for others. Its handlers get a [`Context`].
-//! - Each log line, also of your handlers, is in a `tracing` span that names its member. With the feature `metrics`,
-//!   `Client::metrics` gives the metrics of `ifrit agent` to your Prometheus registry. Filter the target `quinn_proto` to errors: it
-//!   warns about each malformed packet of any stranger.
-//! - With the feature `ca`, `ca::serve` runs a certificate authority in the program, and `testing::network` a whole network for tests.
-//! - [`Client::leave`] says goodbye. If the last client is dropped, or the process is killed, the member falls silent and the
-//!   others find it down.
+//! - [`builder`] takes a data directory and, on first start, an invite. [`Builder::start`] returns a [`Client`], which is cheap to clone and can be used from any task.
+//! - [`Client::peers`] lists the live members, [`Client::watch`] tracks changes to that list, and [`Client::events`] streams membership events. [`Client::explain`] returns the signed evidence for a member's state.
+//! - [`Client::request`] sends a request to one member and [`Client::request_each`] to several; [`Builder::on_request`] registers the handler. Every request completes exactly once, with a reply or a [`RequestError`]. Both ends are authenticated by certificate.
+//! - [`Client::values`] publishes key-value pairs to all members, including those that join later, and queries or watches the values of peers.
+//! - [`Client::owner`] returns the member responsible for a key, consistently across members.
+//! - [`Client::broadcast`] delivers messages to all members, once and in order. [`Client::open_stream`] opens a [`MessageStream`]: a bidirectional message channel with backpressure, which can also serve as a connection for hyper and similar libraries.
+//! - [`Service`] combines all of a member's handlers in one type. Each handler receives a [`Context`].
+//! - All log output, including that of your handlers, is emitted in a `tracing` span that identifies the member. With the `metrics` feature, `Client::metrics` exports the same metrics as `ifrit agent` to your Prometheus registry. Restrict the `quinn_proto` log target to errors, because it warns about every malformed packet, even from unknown peers.
+//! - With the `ca` feature, `ca::serve` runs an embedded certificate authority and `testing::network` starts an in-process network for tests.
+//! - [`Client::leave`] leaves the network gracefully. If the last client is dropped or the process is killed, the member stops responding and its peers report it down.
 //!
-//! Membership alone gives no lock and no leader: views differ for a moment while news travels, and during a partition each side has its own.
-//! For those use a consensus system.
+//! Membership alone provides neither locks nor leader election: views differ briefly while updates propagate, and each side of a partition has its own view. Use a consensus system for those purposes.
 //!
-//! [`ifrit_core`](ifrit_node::ifrit_core#the-promise) says what is promised while some members lie, and on which conditions.
-//! All but the runtime is shared with `ifrit-smol`: see [`ifrit_node::client`].
+//! See [`ifrit_core`](ifrit_node::ifrit_core#the-promise) for the guarantees in the presence of Byzantine members and the assumptions behind them. Everything except the runtime integration is shared with `ifrit-smol`; see [`ifrit_node::client`].
 //!
-//! If you know the Go library, start at [`migration`].
+//! If you are coming from the Go library, start with the [`migration`] guide.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
@@ -61,19 +51,19 @@ use tokio::{io::Interest, net::UdpSocket, runtime::Handle, sync::oneshot, task, 
 
 #[doc = include_str!("migration.md")]
 pub mod migration {
-    #[expect(unused_imports, reason = "the page's links")]
+    #[expect(unused_imports, reason = "used by intra-doc links")]
     use super::*;
 }
 
 /// Configures and starts a member on tokio.
 pub type Builder = ifrit_node::client::Builder<Tokio>;
 
-/// Configures a member: `builder().data_dir("state").start().await`.
+/// Returns a [`Builder`] for a new member: `builder().data_dir("state").start().await`.
 pub fn builder() -> Builder {
     Builder::new(Tokio)
 }
 
-/// The tokio runtime in which [`Builder::start`] is called.
+/// Runs a member on the tokio runtime from which [`Builder::start`] is called.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tokio;
 
@@ -108,7 +98,7 @@ impl Runtime for Tokio {
         task::spawn_blocking(work).await.ok()
     }
 
-    /// On a thread of its own: when a runtime of tokio ends, it waits for its blocking tasks.
+    /// Uses a dedicated thread, because a tokio runtime waits for its blocking tasks on shutdown.
     async fn spawn_lookup<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let (done, result) = oneshot::channel();
         let thread = thread::Builder::new().name("ifrit-lookup".to_owned());
@@ -117,7 +107,7 @@ impl Runtime for Tokio {
     }
 }
 
-/// A UDP socket of tokio.
+/// A UDP socket driven by tokio.
 #[derive(Debug)]
 pub struct TokioSocket(UdpSocket, Udp);
 
@@ -153,14 +143,14 @@ mod tests {
     use std::{sync::mpsc::sync_channel, time::Duration};
 
     #[test]
-    fn a_name_server_that_does_not_answer_delays_no_end_of_a_runtime() {
-        let (answer, asked) = sync_channel::<()>(0);
-        let (begin, has_begun) = sync_channel(0);
-        let runtime = tokio::runtime::Runtime::new().expect("it starts");
-        let look_up = move || (begin.send(()), asked.recv_timeout(Duration::from_secs(10)));
-        runtime.spawn(Tokio.spawn_lookup(look_up));
-        has_begun.recv().expect("it begins");
+    fn hung_dns_lookup_does_not_block_runtime_shutdown() {
+        let (reply_tx, reply_rx) = sync_channel::<()>(0);
+        let (started_tx, started_rx) = sync_channel(0);
+        let runtime = tokio::runtime::Runtime::new().expect("failed to start the runtime");
+        let lookup = move || (started_tx.send(()), reply_rx.recv_timeout(Duration::from_secs(10)));
+        runtime.spawn(Tokio.spawn_lookup(lookup));
+        started_rx.recv().expect("lookup did not start");
         drop(runtime);
-        assert!(answer.send(()).is_ok(), "the look-up goes on");
+        assert!(reply_tx.send(()).is_ok(), "the lookup should still be running");
     }
 }

@@ -1,4 +1,4 @@
-//! A network in one process, for tests of your application (feature `ca`).
+//! An in-process network for testing your application (feature `ca`).
 //!
 //! ```
 //! use ifrit_tokio::testing;
@@ -16,7 +16,7 @@
 //! # }
 //! ```
 //!
-//! [`Client::abort`](crate::Client::abort) crashes a member, [`Network::ca`] admits further ones.
+//! Use [`Client::abort`](crate::Client::abort) to crash a member and [`Network::ca`] to admit additional members.
 
 use crate::Tokio;
 

@@ -15,9 +15,9 @@ use ifrit_node::{
         crypto::Signer,
         event::{Event, Lane, Refused},
         id::{MemberId, NetworkId},
-        member::Member,
-        params::{Preset, Wish},
-        seed::Seed,
+        member::Protocol,
+        params::{NetworkSpec, Preset},
+        seed::RngSeed,
         time::{Mono, Now, Wall},
     },
     pki::{Authority, Identity, RingVerifier, generate_key},
@@ -104,7 +104,7 @@ fn locked(post: &Mutex<Post>) -> MutexGuard<'_, Post> {
 
 /// The loop of one member. It ends when the member is killed, and returns what was on its disk.
 struct Runner {
-    member: Member,
+    member: Protocol,
     me: MemberId,
     post: Arc<Mutex<Post>>,
     mailbox: Receiver<Mail>,
@@ -217,8 +217,8 @@ fn start(
         recovery: RecoveryPolicy::default(),
         verifier: Arc::new(RingVerifier),
     };
-    let seed = Seed(generate_key().scalar()); // any 32 random bytes
-    let member = Member::new(config, identity.local(), disk.clone(), seed, now(clock))?;
+    let seed = RngSeed(generate_key().scalar()); // any 32 random bytes
+    let member = Protocol::new(config, identity.local(), disk.clone(), seed, now(clock))?;
     locked(post).boxes.insert(me, (letters, identity.certificate.der().to_vec()));
     let (post, told) = (Arc::clone(post), told.clone());
     let kept = VecDeque::new();
@@ -243,7 +243,7 @@ fn wait(
 }
 
 fn main() -> Result<(), Error> {
-    let wish = Wish { members: 8, rings: Some(3), preset: Preset::Local, ..Wish::default() };
+    let wish = NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
     let (begin, hour) = (now(Instant::now()).wall, Duration::from_secs(3600));
     let ca =
         Authority::create(generate_key(), NetworkId(generate_key().scalar()), &wish, begin, begin + hour)?;

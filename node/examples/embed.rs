@@ -7,7 +7,7 @@ use ifrit_node::{
     ifrit_core::{
         action::Notification,
         config::RecoveryPolicy,
-        seed::Seed,
+        seed::RngSeed,
         time::{Mono, Now, Wall},
     },
     limits::Limits,
@@ -39,7 +39,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         seeds: vec![first.clone()],
         contacts: None,
         stored: store.load().stored,
-        seed: Seed(random),
+        seed: RngSeed(random),
         limits: Limits::default(),
         recovery: RecoveryPolicy::default(),
     };

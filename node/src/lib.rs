@@ -72,7 +72,7 @@ pub mod testing;
 mod types;
 
 #[cfg(feature = "metrics")]
-pub use self::metrics::{Figure, METRICS, Metric, Sample, prometheus_client};
+pub use self::metrics::{METRICS, Metric, MetricValue, MetricsSample, prometheus_client};
 pub use self::{
     proto::{
         AppCounters, Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER,

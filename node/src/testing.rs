@@ -6,7 +6,7 @@ use crate::{
     driver::Runtime,
 };
 use futures_util::future::{Either, join_all, select, try_join_all};
-use ifrit_core::params::{Preset, Wish};
+use ifrit_core::params::{NetworkSpec, Preset};
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
@@ -92,7 +92,8 @@ pub async fn network<R: Runtime>(
 ) -> Result<Network, NetworkError> {
     let dir = tempfile::tempdir()?;
     let uses = u32::try_from(count.max(1)).unwrap_or(u32::MAX);
-    let wish = Wish { members: uses.max(MEMBERS_MIN), preset: Preset::Local, ..Wish::default() };
+    let wish =
+        NetworkSpec { members: uses.max(MEMBERS_MIN), preset: Preset::Local, ..NetworkSpec::default() };
     let ca = ca::builder(dir.path().join("ca")).network(wish).start().await?;
     let invite = ca.invite_many(uses, INVITE_LIFETIME).await.map_err(ServeError::from)?;
     let mut starts = (0..count).map(|n| {

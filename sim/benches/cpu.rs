@@ -1,8 +1,6 @@
-//! Measures what links and signatures cost a member on this machine: most of the table in
-//! `sim/src/world/cpu.rs`.
+//! Measures the CPU cost of links and signatures on this machine, which provides most of the table in `sim/src/world/cpu.rs`.
 //!
-//! `cargo bench -p ifrit-sim --bench cpu`. Two members with QUIC and TLS run in one thread. The cost of the
-//! operating system is not included.
+//! Run with `cargo bench -p ifrit-sim --bench cpu`. Two members communicate over QUIC and TLS in a single thread. Operating system overhead is not included.
 
 mod clock;
 
@@ -10,8 +8,8 @@ use clock::cpu;
 use ifrit_core::{
     config::{PersistedState, RecoveryPolicy},
     crypto::{P256Signer, Signer, Verifier},
-    params::Wish,
-    seed::Seed,
+    params::NetworkSpec,
+    seed::RngSeed,
     time::{Mono, Now, Wall},
 };
 use ifrit_node::{
@@ -22,29 +20,33 @@ use ifrit_node::{
 use ifrit_sim::world::{CounterRng, Credentials, Crypto, Pki};
 use std::{collections::VecDeque, net::SocketAddr, time::Instant};
 
-/// The certificates of a world are valid from 2026-01-01 on.
+/// Returns the time `ms` after 2026-01-01, when simulated certificates become valid.
 fn now(ms: u64) -> Now {
     Now { mono: Mono(ms * 1_000_000), wall: Wall(1_767_225_600_000 + ms) }
 }
 
-/// Prints how long each of `count` took.
-fn each(what: &str, count: u64, work: impl FnOnce()) {
+/// Runs `work` and prints the average time for each of its `count` iterations.
+fn bench(label: &str, count: u64, work: impl FnOnce()) {
     let start = cpu();
     work();
-    let took = cpu().saturating_sub(start).as_nanos() as u64 / count;
-    println!("{what:44} {took:9} ns");
+    let elapsed = cpu().saturating_sub(start).as_nanos() as u64 / count;
+    println!("{label:44} {elapsed:9} ns");
 }
 
 fn signatures() {
-    let mut signer = P256Signer::from_scalar(&[7; 32]).expect("in range");
+    let mut signer = P256Signer::from_scalar(&[7; 32]).expect("valid scalar");
     let (key, signature) = (signer.public_key(), signer.sign(b"message"));
-    each("a signature check", 1000, || {
+    bench("signature verification", 1000, || {
         assert!((0..1000).all(|_| RingVerifier.verify(&key, b"message", &signature)));
     });
-    each("SIGN", 1000, || (0..1000).for_each(|_| _ = signer.sign(b"message")));
+    bench("SIGN", 1000, || {
+        for _ in 0..1000 {
+            _ = signer.sign(b"message");
+        }
+    });
 }
 
-/// Two members, and the packets between them.
+/// Two members and the packets in flight between them.
 struct Pair {
     nodes: [Node; 2],
     wire: VecDeque<(usize, Vec<u8>)>,
@@ -56,41 +58,41 @@ fn address(index: usize) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, index as u8], 7000))
 }
 
-#[expect(clippy::disallowed_methods, reason = "quinn wants an Instant")]
+#[expect(clippy::disallowed_methods, reason = "quinn requires an Instant")]
 fn node(pki: &Pki, index: usize) -> Node {
     let Credentials { certificate, scalar, .. } = pki.enrol(index);
-    let signer = P256Signer::from_scalar(&scalar).expect("a key");
+    let signer = P256Signer::from_scalar(&scalar).expect("valid scalar");
     let config = NodeConfig {
-        identity: Identity::new(pki.root().der(), &certificate, signer).expect("they belong together"),
+        identity: Identity::new(pki.root().der(), &certificate, signer).expect("certificate matches the key"),
         addrs: vec![address(index)],
         tags: Vec::new(),
         seeds: if index == 0 { Vec::new() } else { vec![address(0).to_string()] },
         contacts: None,
         stored: PersistedState::default(),
-        seed: Seed([index as u8; 32]),
+        seed: RngSeed([index as u8; 32]),
         limits: Limits::default(),
         recovery: RecoveryPolicy::default(),
     };
-    Node::new(config, Instant::now(), now(0)).expect("a good configuration")
+    Node::new(config, Instant::now(), now(0)).expect("valid configuration")
 }
 
 impl Pair {
-    fn turn(&mut self, index: usize, input: Input<'_>) {
+    fn step(&mut self, index: usize, input: Input<'_>) {
         let now = now(self.at);
-        self.nodes[index].handle(now, input).expect("not refused");
+        self.nodes[index].handle(now, input).expect("input is accepted");
         loop {
-            let mut asked = None;
+            let mut to_resolve = None;
             match self.nodes[index].poll(now) {
                 Output::Datagram { segment, bytes, .. } => {
                     for bytes in bytes.chunks(segment.unwrap_or(bytes.len())) {
                         self.wire.push_back((1 - index, bytes.to_vec()));
                     }
                 }
-                Output::Resolve { seed, .. } => asked = Some(seed),
+                Output::Resolve { seed, .. } => to_resolve = Some(seed),
                 Output::Wait { .. } => return,
                 _ => {}
             }
-            if let Some(seed) = asked {
+            if let Some(seed) = to_resolve {
                 self.nodes[index].handle(now, Input::Resolved { seed, addrs: &[address(0)] }).ok();
             }
         }
@@ -99,10 +101,12 @@ impl Pair {
     fn run(&mut self, ms: u64) {
         for _ in 0..ms {
             self.at += 1;
-            (0..2).for_each(|index| self.turn(index, Input::Wake));
+            for index in 0..2 {
+                self.step(index, Input::Wake);
+            }
             while let Some((to, bytes)) = self.wire.pop_front() {
                 self.packets += 1;
-                self.turn(
+                self.step(
                     to,
                     Input::Datagram { from: address(1 - to), local: None, ecn: None, bytes: &bytes },
                 );
@@ -114,24 +118,33 @@ impl Pair {
 fn links(pki: &Pki) {
     const PAIRS: u64 = 50;
     let mut pairs = Vec::new();
-    each("a node is made, of START", 2 * PAIRS, || {
+    bench("node creation (part of START)", 2 * PAIRS, || {
         for _ in 0..PAIRS {
             let nodes = [node(pki, 0), node(pki, 1)];
             pairs.push(Pair { nodes, wire: VecDeque::new(), at: 0, packets: 0 });
         }
     });
-    each("HANDSHAKE, one end, first words too", 2 * PAIRS, || pairs.iter_mut().for_each(|pair| pair.run(20)));
-    assert!(pairs.iter().all(|pair| pair.nodes[0].counters().transport.links == 1), "all are linked");
+    bench("HANDSHAKE (one side, with first frames)", 2 * PAIRS, || {
+        for pair in &mut pairs {
+            pair.run(20);
+        }
+    });
+    assert!(
+        pairs.iter().all(|pair| pair.nodes[0].counters().transport.links == 1),
+        "all pairs should be linked"
+    );
     pairs.truncate(10);
     let before: u64 = pairs.iter().map(|pair| pair.packets).sum();
     let start = cpu();
-    pairs.iter_mut().for_each(|pair| pair.run(60_000));
-    let took = cpu().saturating_sub(start).as_nanos() as u64;
+    for pair in &mut pairs {
+        pair.run(60_000);
+    }
+    let elapsed = cpu().saturating_sub(start).as_nanos() as u64;
     let packets = pairs.iter().map(|pair| pair.packets).sum::<u64>() - before;
-    println!("{:44} {:9} ns", "PACKET_IN + PACKET_OUT + EVENT, of pings", took / packets);
+    println!("{:44} {:9} ns", "PACKET_IN + PACKET_OUT + EVENT (pings)", elapsed / packets);
 }
 
 fn main() {
     signatures();
-    links(&Pki::new(&Wish::default(), Crypto::Real, CounterRng::new(1)));
+    links(&Pki::new(&NetworkSpec::default(), Crypto::Real, CounterRng::new(1)));
 }

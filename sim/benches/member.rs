@@ -1,8 +1,6 @@
-//! Measures what one real member costs: bytes per known member, and the processor time of a join compared
-//! with that of its signature checks.
+//! Measures the cost of a real member: bytes per known member, and the CPU time of a join relative to its signature checks.
 //!
-//! `cargo bench -p ifrit-sim --bench member [N] [memory] [rings=K]`. With `memory` it does not measure the
-//! join, which is useful for large N.
+//! Run with `cargo bench -p ifrit-sim --bench member [N] [memory] [rings=K]`. Passing `memory` skips the join, which is useful for large N.
 
 mod clock;
 #[path = "../../core/benches/counting/mod.rs"]
@@ -14,38 +12,37 @@ use ifrit_core::{
     certificate::Certificate,
     crypto::{PublicKey, Signature, Verifier},
     event::{Event, Lane},
-    member::Member,
+    member::Protocol,
     note::Note,
-    params::Wish,
+    params::NetworkSpec,
 };
 use ifrit_node::pki::RingVerifier;
 use ifrit_sim::{
     wire::{Bundle, records},
     world::{CounterRng, Credentials, Crypto, Pki},
 };
-use known::{drain, fields, held, member, now};
+use known::{drain, fields, footprint, member, now};
 use std::{sync::Arc, time::Duration};
 
-/// Most bytes per known member without tags, with its certificate.
+/// Maximum bytes per known member, including its certificate but without tags.
 const BYTES_BUDGET: usize = 1_200;
-/// The most processor time of a join, as a multiple of its signature checks.
+/// Maximum CPU time of a join, as a multiple of the time spent on its signature checks.
 const JOIN_BUDGET: f64 = 1.5;
-/// How many members are in one page of records.
+/// Number of members per page of records.
 const PAGE: usize = 25;
-/// How many pages come between two readings of the clock, so that other work on the machine slows both sides
-/// equally.
+/// Number of pages between clock readings. Interleaving the two measurements spreads background load evenly across them.
 const PAGES: usize = 20;
 
 fn memory(count: usize) {
-    let held = held(&pki(Crypto::Ideal), count);
-    let each = held.bytes / held.known;
+    let usage = footprint(&pki(Crypto::Ideal), count);
+    let each = usage.bytes / usage.known;
     println!(
         "memory: {} known, {each} bytes each with certificate ({} B) and note ({} B), allocator included; {:.1} MB \
-         in all; {:.2} of the budget of {BYTES_BUDGET}",
-        held.known,
-        held.certificate,
-        held.note,
-        held.bytes as f64 / 1e6,
+         in total; {:.2} of the budget of {BYTES_BUDGET}",
+        usage.known,
+        usage.certificate,
+        usage.note,
+        usage.bytes as f64 / 1e6,
         each as f64 / BYTES_BUDGET as f64,
     );
 }
@@ -54,29 +51,33 @@ fn join(count: usize) {
     let pki = pki(Crypto::Real);
     let members: Vec<Known> = (1..=count).map(|index| Known::new(&pki, index)).collect();
     let mut joiner = member(&pki, Arc::new(RingVerifier), Vec::new(), 1);
-    let contact = &members[0].who;
+    let contact = &members[0].credentials;
     let up = Event::LinkUp { member: contact.id, certificate: &contact.certificate };
-    joiner.handle(now(1), up).expect("a link is never refused here");
+    joiner.handle(now(1), up).expect("link is accepted");
     let before = joiner.counters().verified;
-    let (mut whole, mut alone) = (Duration::ZERO, Duration::ZERO);
-    for some in members.chunks(PAGE * PAGES) {
-        let frames: Vec<Vec<u8>> = some.chunks(PAGE).map(frame).collect();
-        whole += timed(|| frames.iter().for_each(|frame| take(&mut joiner, contact, frame)));
-        let checks: Vec<Check> = some.iter().flat_map(|known| known.checks(&pki)).collect();
-        alone += timed(|| assert!(checks.iter().all(Check::holds)));
+    let (mut total, mut checks_only) = (Duration::ZERO, Duration::ZERO);
+    for batch in members.chunks(PAGE * PAGES) {
+        let frames: Vec<Vec<u8>> = batch.chunks(PAGE).map(frame).collect();
+        total += timed(|| {
+            for frame in &frames {
+                deliver(&mut joiner, contact, frame);
+            }
+        });
+        let checks: Vec<Check> = batch.iter().flat_map(|known| known.checks(&pki)).collect();
+        checks_only += timed(|| assert!(checks.iter().all(Check::verify)));
     }
-    let ratio = whole.as_secs_f64() / alone.as_secs_f64();
+    let ratio = total.as_secs_f64() / checks_only.as_secs_f64();
     println!(
-        "join: {} known, {} signature checks, CPU {whole:.2?}, of the checks alone {alone:.2?}: {ratio:.2} times; budget \
+        "join: {} known, {} signature checks, CPU {total:.2?}, checks alone {checks_only:.2?}: {ratio:.2} times; budget \
          {JOIN_BUDGET}",
         joiner.view().known(),
         joiner.counters().verified - before,
     );
 }
 
-fn take(joiner: &mut Member, contact: &Credentials, frame: &[u8]) {
+fn deliver(joiner: &mut Protocol, contact: &Credentials, frame: &[u8]) {
     let event = Event::Frame { from: contact.id, lane: Lane::Records, bytes: frame };
-    joiner.handle(now(1), event).expect("within the inbox");
+    joiner.handle(now(1), event).expect("frame fits in the inbox");
     drain(joiner);
 }
 
@@ -86,31 +87,31 @@ fn timed(work: impl FnOnce()) -> Duration {
     cpu().saturating_sub(start)
 }
 
-/// A member that others know.
+/// A member known to the joiner.
 struct Known {
-    who: Credentials,
+    credentials: Credentials,
     note: Note,
 }
 
 impl Known {
     fn new(pki: &Pki, index: usize) -> Self {
-        let who = pki.enrol(index);
-        let note = pki.note(&who.scalar, fields(pki, who.id));
-        Self { who, note }
+        let credentials = pki.enrol(index);
+        let note = pki.note(&credentials.scalar, fields(pki, credentials.id));
+        Self { credentials, note }
     }
 
     fn bundle(&self) -> Bundle {
         Bundle {
-            certificate: Some(self.who.certificate.clone()),
+            certificate: Some(self.credentials.certificate.clone()),
             note: Some(self.note.signed().bytes().to_vec()),
-            ..Bundle::of(self.who.id)
+            ..Bundle::of(self.credentials.id)
         }
     }
 
-    /// The signatures of its certificate and of its note.
+    /// Returns the signature checks for the member's certificate and note.
     fn checks(&self, pki: &Pki) -> [Check; 2] {
         let root = pki.root();
-        let certificate = Certificate::parse(&self.who.certificate, root).expect("of this network");
+        let certificate = Certificate::parse(&self.credentials.certificate, root).expect("valid certificate");
         let note = self.note.signed();
         [
             Check { key: root.key, body: certificate.tbs().to_vec(), signature: certificate.signature() },
@@ -130,14 +131,18 @@ struct Check {
 }
 
 impl Check {
-    fn holds(&self) -> bool {
+    fn verify(&self) -> bool {
         RingVerifier.verify(&self.key, &self.body, &self.signature)
     }
 }
 
 fn pki(crypto: Crypto) -> Pki {
-    let told = std::env::args().filter_map(|arg| arg.strip_prefix("rings=")?.parse().ok()).next();
-    Pki::new(&Wish { rings: Some(told.unwrap_or(23)), ..Wish::default() }, crypto, CounterRng::new(1))
+    let rings = std::env::args().filter_map(|arg| arg.strip_prefix("rings=")?.parse().ok()).next();
+    Pki::new(
+        &NetworkSpec { rings: Some(rings.unwrap_or(23)), ..NetworkSpec::default() },
+        crypto,
+        CounterRng::new(1),
+    )
 }
 
 fn main() {

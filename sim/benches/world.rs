@@ -1,18 +1,18 @@
-//! Measures what a world costs: the start, idle time, and a crash of one member in a hundred.
+//! Measures the cost of a simulation: startup, idling, and a crash of 1 % of the members.
 //!
 //! `cargo bench -p ifrit-sim --bench world -- MEMBERS [IDLE_SECONDS [CRASH_SECONDS]]`
 
 use ifrit_sim::{Setup, World};
 use std::time::{Duration, Instant};
 
-/// A figure of this process in MB.
+/// Reads a memory statistic of this process, in MB.
 fn megabytes(key: &str) -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
     line.split_whitespace().next().and_then(|kb| kb.parse::<u64>().ok()).unwrap_or(0) / 1024
 }
 
-/// The processor time of this process in seconds.
+/// Returns the CPU time of this process in seconds.
 fn cpu() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
@@ -20,21 +20,21 @@ fn cpu() -> f64 {
     (ticks(11) + ticks(12)) / 100.0
 }
 
-/// Prints one line about what happened since the last one.
-#[expect(clippy::disallowed_methods, reason = "the clock is the benchmark's")]
-fn measured<T>(what: &str, world: impl FnOnce() -> T, shown: impl FnOnce(&T) -> (Duration, u64)) -> T {
+/// Runs one phase and prints a line with its cost.
+#[expect(clippy::disallowed_methods, reason = "the benchmark measures wall-clock time")]
+fn measured<T>(label: &str, world: impl FnOnce() -> T, stats: impl FnOnce(&T) -> (Duration, u64)) -> T {
     let (start, busy) = (Instant::now(), cpu());
-    let made = world();
-    let (span, events) = shown(&made);
+    let result = world();
+    let (span, events) = stats(&result);
     println!(
-        "{what:8} {:8.1} virtual s {:8.1} s wall {:8.1} s cpu {events:10} events {:6} MB now {:6} MB peak",
+        "{label:8} {:8.1} virtual s {:8.1} s wall {:8.1} s cpu {events:10} events {:6} MB now {:6} MB peak",
         span.as_secs_f64(),
         start.elapsed().as_secs_f64(),
         cpu() - busy,
         megabytes("VmRSS:"),
         megabytes("VmHWM:"),
     );
-    made
+    result
 }
 
 fn main() {
@@ -47,10 +47,10 @@ fn main() {
         || World::converged(Setup::new(members, 1)),
         |world| (Duration::from_nanos(world.now().0), world.events_handled()),
     );
-    let ran = |world: &mut World, what: &str, seconds: u64| {
+    let run_phase = |world: &mut World, label: &str, seconds: u64| {
         let (at, handled) = (world.now(), world.events_handled());
         measured(
-            what,
+            label,
             || world.run_for(Duration::from_secs(seconds)),
             |()| (Duration::from_secs(seconds), 0),
         );
@@ -60,14 +60,19 @@ fn main() {
     let sent = |world: &World| (0..world.len()).map(|node| world.sent(node)).sum::<u64>();
     let before = sent(&world);
     let idle = number(1, 30);
-    ran(&mut world, "idle", idle);
+    run_phase(&mut world, "idle", idle);
     println!("         {} B/s per member", (sent(&world) - before) / idle.max(1) / members as u64);
     let crashed = (members / 100).max(1);
-    (0..crashed).for_each(|at| world.crash(at * 7 + 3));
+    for at in 0..crashed {
+        world.crash(at * 7 + 3);
+    }
     let begun = world.now();
-    ran(&mut world, "crash", number(2, 30));
-    let right =
+    run_phase(&mut world, "crash", number(2, 30));
+    let correct =
         world.running().iter().filter(|node| world.member(**node).view().live() == members - crashed).count();
     let last = world.observations_since(begun).last().map(|seen| seen.at.since(begun));
-    println!("         {right} of {} views are right, last told after {last:?}", members - crashed);
+    println!(
+        "         {correct} of {} views are correct, last notification after {last:?}",
+        members - crashed
+    );
 }

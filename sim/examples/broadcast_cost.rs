@@ -1,8 +1,6 @@
-//! Measures broadcasts of three sizes to 100 members: how soon all have one, and how many more bytes than the
-//! bodies that takes. The headers of UDP, IP and QUIC count; the idle traffic does not.
+//! Measures broadcasts of three sizes to 100 members: the time to reach all members, and the traffic relative to the payload size. UDP, IP and QUIC headers are included; idle traffic is not.
 //!
-//! All packets take the same time. If each took its own, as by default, QUIC would take those that are
-//! overtaken for lost, and send them again.
+//! Latency is fixed. With the default per-packet latency, QUIC would treat reordered packets as lost and retransmit them.
 //!
 //! `cargo run --release -p ifrit-sim --example broadcast_cost`
 
@@ -12,9 +10,9 @@ use ifrit_sim::{Setup, World, world::Latency};
 use std::time::Duration;
 
 const MEMBERS: usize = 100;
-/// How many broadcasts of each size.
+/// Number of broadcasts of each size.
 const COUNT: u32 = 5;
-/// The time for each: longer than a round of pings, with which members remind each other.
+/// Time allowed per broadcast. Longer than a round of pings, which members use to send reminders.
 const SPAN: Duration = Duration::from_secs(12);
 const SIZES: [usize; 3] = [200, 1024, 64 * 1024];
 
@@ -22,22 +20,22 @@ fn sent(world: &World) -> u64 {
     (0..MEMBERS).map(|member| world.sent(member)).sum()
 }
 
-/// How many members have received a broadcast since the last call.
-fn told(world: &mut World) -> usize {
+/// Returns the number of members that have received a broadcast since the last call.
+fn receivers(world: &mut World) -> usize {
     let is_broadcast = |event: &NodeEvent| matches!(event, NodeEvent::Broadcast(Broadcast::Message { .. }));
     (0..MEMBERS).filter(|member| world.take_node_events(*member).iter().any(is_broadcast)).count()
 }
 
-/// Lets `author` send a broadcast, and returns the time until all have it.
+/// Sends a broadcast from `author` and returns the time until all members have received it.
 fn broadcast(world: &mut World, author: usize, body: &[u8]) -> Duration {
     let since = world.now();
-    let said = world.with_node(author, |node, now| node.broadcast(now, body));
-    said.expect("it runs").expect("no more than the others take");
-    let mut have = 0;
-    while have < MEMBERS - 1 {
+    let result = world.with_node(author, |node, now| node.broadcast(now, body));
+    result.expect("author is running").expect("broadcast is within the limits");
+    let mut received = 0;
+    while received < MEMBERS - 1 {
         world.run_for(Duration::from_millis(1));
-        have += told(world);
-        assert!(world.now().since(since) < SPAN, "only {have} members have it");
+        received += receivers(world);
+        assert!(world.now().since(since) < SPAN, "only {received} members received the broadcast");
     }
     world.now().since(since)
 }
@@ -58,14 +56,15 @@ fn main() {
         "bytes", "median, ms", "slowest, ms", "per member", "copies"
     );
     for size in SIZES {
-        let (before, mut took) = (sent(&world), Vec::new());
+        let (before, mut latencies) = (sent(&world), Vec::new());
         for n in 0..COUNT {
-            took.push(broadcast(&mut world, n as usize * 3, &vec![7; size]));
-            world.run_for(SPAN - took[n as usize]);
+            latencies.push(broadcast(&mut world, n as usize * 3, &vec![7; size]));
+            world.run_for(SPAN - latencies[n as usize]);
         }
         let cost = (sent(&world) - before).saturating_sub(idle) / u64::from(COUNT) / (MEMBERS as u64 - 1);
-        took.sort();
-        let (median, slowest) = (took[took.len() / 2].as_millis(), took[took.len() - 1].as_millis());
+        latencies.sort();
+        let (median, slowest) =
+            (latencies[latencies.len() / 2].as_millis(), latencies[latencies.len() - 1].as_millis());
         println!("{size:>8} {median:>14} {slowest:>14} {cost:>12} {:>8.2}", cost as f64 / size as f64);
     }
 }

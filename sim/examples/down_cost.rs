@@ -1,4 +1,4 @@
-//! Measures what members send towards others that are down, and how soon all are live again after a short cut.
+//! Measures the traffic sent to down members, and the time to recover from a short partition.
 //!
 //! `cargo run --release -p ifrit-sim --example down_cost`
 
@@ -6,11 +6,11 @@ use ifrit_sim::{Setup, World};
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// How long members are down before their cost is measured, and for how long it is.
+/// Time for which members are down before the measurement starts. The measurement lasts for `SPAN`.
 const AFTER: Duration = Duration::from_secs(300);
 const SPAN: Duration = Duration::from_secs(120);
 
-/// Bytes per second and live member.
+/// Measures the traffic in bytes per second per live member.
 fn traffic(world: &mut World) -> i64 {
     let live = world.running();
     let sum = |world: &World| live.iter().map(|member| world.sent(*member)).sum::<u64>();
@@ -19,20 +19,22 @@ fn traffic(world: &mut World) -> i64 {
     ((sum(world) - before) / live.len() as u64 / SPAN.as_secs()) as i64
 }
 
-/// `down` members crash. How much more do the others send than as many members without them?
+/// Crashes `down` members and compares the survivors' traffic with that of a healthy cluster of the same size.
 fn down(setup: Setup, down: usize) {
     let (members, stack) = (setup.members, setup.stack);
     let mut world = World::converged(setup.clone());
     let mut control = World::converged(Setup { members: members - down, ..setup });
-    (0..down).for_each(|member| world.crash(members - 1 - member));
+    for member in 0..down {
+        world.crash(members - 1 - member);
+    }
     world.run_for(AFTER);
     control.run_for(SECOND * 10);
     let (with, without) = (traffic(&mut world), traffic(&mut control));
     println!("{down:>4} of {members:<4} down, {stack:?}: {with} B/s per live member, {:+}", with - without);
 }
 
-/// Nobody can reach anybody for 15 s. When are all live again?
-fn cut(setup: Setup) {
+/// Isolates every member for 15 s and measures the time until all are live again.
+fn isolate_all(setup: Setup) {
     let (members, stack) = (setup.members, setup.stack);
     let mut world = World::converged(setup);
     world.run_for(SECOND * 10);
@@ -41,7 +43,7 @@ fn cut(setup: Setup) {
     world.run_for(SECOND * 15);
     world.heal();
     let took = world.converge_within(SECOND * 60);
-    println!("{members:>4} members cut off for 15 s, {stack:?}: all live again after {took:?}");
+    println!("{members:>4} members isolated for 15 s, {stack:?}: all live again after {took:?}");
 }
 
 fn main() {
@@ -50,8 +52,8 @@ fn main() {
     down(Setup::new(100, 1), 60);
     down(Setup::new(100, 1), 5);
     for seed in 1..=3 {
-        cut(Setup::new(15, seed).quic());
-        cut(Setup::new(15, seed));
-        cut(Setup::new(100, seed));
+        isolate_all(Setup::new(15, seed).quic());
+        isolate_all(Setup::new(15, seed));
+        isolate_all(Setup::new(100, seed));
     }
 }

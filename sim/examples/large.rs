@@ -1,8 +1,8 @@
-//! Measures what a crash costs the simulator in a large network: time and memory.
+//! Measures the time and memory needed to simulate crashes in a large network.
 //!
 //! `cargo run --release -p ifrit-sim --example large -- MEMBERS CRASHED [--no-sharing]`
 //!
-//! With `--no-sharing`, each member keeps its own copy of new records. The digest must be the same.
+//! With `--no-sharing`, each member keeps its own copy of new records. This must not change the digest.
 
 use ifrit_core::view::State;
 use ifrit_sim::{Setup, World};
@@ -13,20 +13,16 @@ use std::{
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-fn report(what: &str, begun: Instant) {
+fn report(label: &str, begun: Instant) {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let memory = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap_or("an unknown size");
-    println!(
-        "{what}: after {:.0} s, with at most {} of memory",
-        begun.elapsed().as_secs_f64(),
-        memory.trim()
-    );
+    let memory = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap_or("unknown");
+    println!("{label}: after {:.0} s, peak memory {}", begun.elapsed().as_secs_f64(), memory.trim());
 }
 
-#[expect(clippy::disallowed_methods, reason = "the figure of wall time")]
+#[expect(clippy::disallowed_methods, reason = "reports wall-clock time")]
 fn main() {
     let (flags, numbers): (Vec<_>, Vec<_>) = env::args().skip(1).partition(|arg| arg == "--no-sharing");
-    let mut numbers = numbers.iter().map(|number| number.parse().expect("a number"));
+    let mut numbers = numbers.iter().map(|number| number.parse().expect("arguments must be numbers"));
     let (members, crashed): (usize, usize) =
         (numbers.next().unwrap_or(10_000), numbers.next().unwrap_or(100));
     let begun = Instant::now();
@@ -34,9 +30,11 @@ fn main() {
     report(&format!("{members} members are linked"), begun);
     world.run_for(Duration::from_secs(1));
     report("one virtual second later", begun);
-    (0..crashed).for_each(|member| world.crash(member));
-    let all_know = |world: &World| (0..crashed).all(|member| world.all_see(member, State::Down));
-    let took = world.run_until_condition(LIMIT, all_know).expect("all crashes are noticed");
-    report(&format!("all know of {crashed} crashes {:.1} s later", took.as_secs_f64()), begun);
+    for member in 0..crashed {
+        world.crash(member);
+    }
+    let all_detected = |world: &World| (0..crashed).all(|member| world.all_see(member, State::Down));
+    let took = world.run_until_condition(LIMIT, all_detected).expect("all crashes are detected");
+    report(&format!("all members detected {crashed} crashes in {:.1} s", took.as_secs_f64()), begun);
     println!("digest {:016x}", world.digest());
 }

@@ -1,11 +1,10 @@
-//! A sharded service with a bug that only some timings show, and the seed that shows it.
+//! A sharded service with a timing-dependent bug, and a search for a seed that reproduces it.
 //!
 //! ```text
 //! cargo run -p ifrit-sim --example shards
 //! ```
 //!
-//! Each counter lives at the member that owns its key. When members come, the others hand over the counters that
-//! these own now. The bug: a counter that is handed over replaces what its new owner has counted already.
+//! Each counter is stored on the member that owns its key. When members join, counters are handed over to their new owners. The bug is that a handed-over counter overwrites any increments that the new owner has already applied.
 
 use ifrit_node::{
     client::{Builder, Bytes, Client, Context, Failure, Stopped},
@@ -20,42 +19,42 @@ use std::{
 };
 
 const KEYS: [&str; 8] = ["ant", "bee", "cat", "dog", "eel", "fox", "gnu", "hen"];
-/// How often each member counts each key.
-const COUNTS: u64 = 100;
+/// Number of times each member increments each key.
+const INCREMENTS: u64 = 100;
 
-/// The counters that live at one member.
+/// The counters stored on one member.
 #[derive(Clone, Default)]
 struct Counters(Arc<Mutex<BTreeMap<String, u64>>>);
 
 impl Counters {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, u64>> {
-        self.0.lock().expect("nothing panics with it")
+        self.0.lock().expect("mutex is not poisoned")
     }
 
-    /// Answers `add KEY NUMBER` and `set KEY NUMBER` with the new number.
-    async fn answer(self, context: Context, body: Bytes) -> Result<String, Failure> {
+    /// Handles `add KEY NUMBER` and `set KEY NUMBER`, and responds with the new value.
+    async fn handle(self, context: Context, body: Bytes) -> Result<String, Failure> {
         let text = std::str::from_utf8(&body)?;
-        let [what, key, number] = text.split(' ').collect::<Vec<_>>()[..] else {
-            return Err(Failure::new(400, "add KEY NUMBER, or set KEY NUMBER"));
+        let [op, key, number] = text.split(' ').collect::<Vec<_>>()[..] else {
+            return Err(Failure::new(400, "expected `add KEY NUMBER` or `set KEY NUMBER`"));
         };
         if !context.client()?.owns(key).await? {
-            return Err(Failure::new(421, "another member owns this key: ask again"));
+            return Err(Failure::new(421, "another member owns this key: retry the request"));
         }
         let (number, mut counters) = (number.parse::<u64>()?, self.lock());
         let counter = counters.entry(key.to_owned()).or_default();
-        *counter = if what == "set" { number } else { *counter + number };
+        *counter = if op == "set" { number } else { *counter + number };
         Ok(counter.to_string())
     }
 
-    /// Hands over what others own now, whenever the live members change.
-    async fn hand_over(self, me: Client, has_bug: bool) -> Result<(), Stopped> {
-        let mut watch = me.watch().await?;
+    /// Hands counters over to their new owners whenever the set of live members changes.
+    async fn hand_over(self, client: Client, has_bug: bool) -> Result<(), Stopped> {
+        let mut watch = client.watch().await?;
         while watch.next().await.is_some() {
             let keys: Vec<String> = self.lock().keys().cloned().collect();
             for key in keys {
-                let counter = if me.owns(&key).await? { None } else { self.lock().remove(&key) };
+                let counter = if client.owns(&key).await? { None } else { self.lock().remove(&key) };
                 if let Some(number) = counter {
-                    ask(&me, if has_bug { "set" } else { "add" }, &key, number).await;
+                    request(&client, if has_bug { "set" } else { "add" }, &key, number).await;
                 }
             }
         }
@@ -63,70 +62,73 @@ impl Counters {
     }
 }
 
-/// Sends a request to the owner of a key until it answers.
-async fn ask(me: &Client, what: &str, key: &str, number: u64) -> u64 {
+/// Sends a request to the owner of `key`, retrying until it succeeds.
+async fn request(client: &Client, op: &str, key: &str, number: u64) -> u64 {
     loop {
-        if let Ok(Some(owner)) = me.owner(key).await
-            && let Ok(answer) = me.request(owner.id, format!("{what} {key} {number}")).await
+        if let Ok(Some(owner)) = client.owner(key).await
+            && let Ok(response) = client.request(owner.id, format!("{op} {key} {number}")).await
         {
-            return String::from_utf8_lossy(&answer).parse().expect("a number");
+            return String::from_utf8_lossy(&response).parse().expect("response is a number");
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
-/// Starts a member of the service on any runtime: in production with `ifrit_tokio::builder()`.
+/// Starts a member of the service on any runtime. In production, pass `ifrit_tokio::builder()`.
 async fn serve<R: Runtime>(
     builder: Builder<R>,
     has_bug: bool,
 ) -> Result<Client, Box<dyn Error + Send + Sync>> {
     let counters = Counters::default();
-    let own = counters.clone();
-    let me = builder.on_request(move |context, body| own.clone().answer(context, body)).start().await?;
-    me.joined().await?;
-    tokio::spawn(counters.hand_over(me.clone(), has_bug));
-    Ok(me)
+    let handler = counters.clone();
+    let client =
+        builder.on_request(move |context, body| handler.clone().handle(context, body)).start().await?;
+    client.joined().await?;
+    tokio::spawn(counters.hand_over(client.clone(), has_bug));
+    Ok(client)
 }
 
-/// Three members count while others join. Returns how many counts are lost.
-fn lost(seed: u64, has_bug: bool) -> u64 {
+/// Increments counters from three members while more members join. Returns the number of lost increments.
+fn lost_increments(seed: u64, has_bug: bool) -> u64 {
     let mut net = Network::new(seed);
     net.set_loss(0.02);
     let members = net.start(3, move |builder| serve(builder, has_bug));
-    let count = |me: Client, key| async move {
-        for _ in 0..COUNTS {
-            ask(&me, "add", key, 1).await;
+    let count = |client: Client, key| async move {
+        for _ in 0..INCREMENTS {
+            request(&client, "add", key, 1).await;
         }
     };
-    let each = members.iter().flat_map(|me| KEYS.map(|key| (me.clone(), key)));
-    let counting = net.run(async { each.map(|(me, key)| tokio::spawn(count(me, key))).collect::<Vec<_>>() });
+    let jobs = members.iter().flat_map(|client| KEYS.map(|key| (client.clone(), key)));
+    let tasks =
+        net.run(async { jobs.map(|(client, key)| tokio::spawn(count(client, key))).collect::<Vec<_>>() });
     for _ in 0..3 {
         net.start(1, move |builder| serve(builder, has_bug));
     }
     net.run(async {
-        for counting in counting {
-            counting.await.expect("no panic");
+        for task in tasks {
+            task.await.expect("task does not panic");
         }
     });
     net.run_for(Duration::from_secs(2));
-    let mut left = 3 * COUNTS * KEYS.len() as u64;
+    let mut missing = 3 * INCREMENTS * KEYS.len() as u64;
     for key in KEYS {
-        left = left.saturating_sub(net.run(ask(&members[0], "add", key, 0)));
+        missing = missing.saturating_sub(net.run(request(&members[0], "add", key, 0)));
     }
-    left
+    missing
 }
 
 fn main() {
-    let find =
-        |seeds: u64, has_bug| (0..seeds).map(|seed| (seed, lost(seed, has_bug))).find(|(_, lost)| *lost > 0);
-    let (seed, lost) = find(50, true).expect("a seed shows the bug");
-    println!("seed {seed} shows the bug: {lost} counts are lost");
+    let find = |seeds: u64, has_bug| {
+        (0..seeds).map(|seed| (seed, lost_increments(seed, has_bug))).find(|(_, lost)| *lost > 0)
+    };
+    let (seed, lost) = find(50, true).expect("some seed reproduces the bug");
+    println!("seed {seed} reproduces the bug: {lost} increments were lost");
     assert_eq!(find(5, false), None, "the fixed service loses nothing");
-    println!("without the bug no seed loses any");
+    println!("with the fix, no increments are lost");
 }
 
 #[test]
-#[ignore = "long: .ci/run runs it"]
-fn a_seed_shows_the_bug_and_none_without_it() {
+#[ignore = "slow; run by .ci/run"]
+fn seed_search_finds_bug_only_in_buggy_service() {
     main();
 }

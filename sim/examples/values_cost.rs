@@ -1,12 +1,11 @@
-//! Measures values that members publish: how soon all have a change, how many bytes that costs each member,
-//! and how much memory a set takes. The headers of UDP, IP and QUIC count; the idle traffic does not.
+//! Measures published values: the time for a change to reach all members, the traffic per member, and the memory per set. UDP, IP and QUIC headers are included; idle traffic is not.
 //!
 //! `cargo run --release -p ifrit-sim --example values_cost -- 1000`
 
 use ifrit_sim::{Setup, World};
 use std::time::Duration;
 
-/// Long enough for all that a change causes.
+/// Measurement window, long enough to cover all traffic caused by a change.
 const SPAN: Duration = Duration::from_secs(5);
 const STEP: Duration = Duration::from_millis(5);
 
@@ -14,21 +13,21 @@ fn sent(world: &World) -> u64 {
     (0..world.len()).map(|member| world.sent(member)).sum()
 }
 
-/// Publishes a value, and prints what that costs.
-fn publish(world: &mut World, owner: usize, what: &str, bytes: usize, idle: u64) {
+/// Publishes a value and prints its cost.
+fn publish(world: &mut World, owner: usize, label: &str, bytes: usize, idle: u64) {
     let (before, since) = (sent(world), world.now());
     world.publish(owner, &format!("key/{bytes}"), Some(&vec![7; bytes]));
     while !world.all_have_values_of(owner) {
         world.run_for(STEP);
-        assert!(world.now().since(since) < SPAN, "not all have it");
+        assert!(world.now().since(since) < SPAN, "value did not reach all members in time");
     }
     let took = world.now().since(since);
     world.run_for(SPAN - took);
     let cost = (sent(world) - before).saturating_sub(idle) as f64 / world.len() as f64;
-    println!("{what:28} all have it after {took:?}, {cost:.0} bytes sent per member");
+    println!("{label:28} reached all members after {took:?}, {cost:.0} bytes sent per member");
 }
 
-/// Resident memory of this process, on Linux.
+/// Returns the resident memory of this process. Linux only.
 fn resident() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find(|line| line.starts_with("VmRSS:"))?;
@@ -36,8 +35,9 @@ fn resident() -> Option<u64> {
 }
 
 fn main() {
-    let members = std::env::args().nth(1).map_or(100, |count| count.parse().expect("a number of members"));
-    // First, while no memory is free that an earlier world has left.
+    let members =
+        std::env::args().nth(1).map_or(100, |count| count.parse().expect("member count must be a number"));
+    // Measure memory first, before the allocator has freed pages from an earlier simulation to reuse.
     memory();
     let mut world = World::converged(Setup::new(members, 1));
     world.run_for(Duration::from_secs(10));
@@ -45,21 +45,23 @@ fn main() {
     world.run_for(SPAN);
     let idle = sent(&world) - before;
     println!("{members} members");
-    publish(&mut world, 0, "a first value of 1 KiB", 1024, idle);
-    publish(&mut world, 0, "50 bytes beside 1 KiB", 50, idle);
-    publish(&mut world, 1, "a first value of 15 kB", 15_000, idle);
-    publish(&mut world, 1, "50 bytes beside 15 kB", 50, idle);
+    publish(&mut world, 0, "initial 1 KiB value", 1024, idle);
+    publish(&mut world, 0, "50 bytes added to 1 KiB", 50, idle);
+    publish(&mut world, 1, "initial 15 kB value", 15_000, idle);
+    publish(&mut world, 1, "50 bytes added to 15 kB", 50, idle);
 }
 
-/// 100 members publish 1 KiB each, and store the sets of all.
+/// Measures memory use when 100 members each publish 1 KiB and store all sets.
 fn memory() {
     let mut world = World::converged(Setup::new(100, 1));
     let before = resident();
-    (0..100).for_each(|member| world.publish(member, "a", Some(&[7; 1024])));
-    let have_all = |world: &World| (0..100).all(|member| world.all_have_values_of(member));
-    let took = world.run_until_condition(Duration::from_secs(60), have_all).expect("all have all");
-    println!("100 members publish 1 KiB at once: all have all after {took:?}");
+    for member in 0..100 {
+        world.publish(member, "a", Some(&[7; 1024]));
+    }
+    let has_converged = |world: &World| (0..100).all(|member| world.all_have_values_of(member));
+    let took = world.run_until_condition(Duration::from_secs(60), has_converged).expect("values converge");
+    println!("100 members publish 1 KiB concurrently: converged after {took:?}");
     if let (Some(before), Some(after)) = (before, resident()) {
-        println!("memory for a set of 1 KiB: {} bytes", after.saturating_sub(before) / (100 * 100));
+        println!("memory per 1 KiB set: {} bytes", after.saturating_sub(before) / (100 * 100));
     }
 }

@@ -1,5 +1,4 @@
-//! The simulator runs Ifrit's real core in virtual time, with Byzantine members, packet loss, crashes and
-//! partitions. A run depends only on its scenario and its seed, so every failure can be repeated.
+//! A simulator that runs Ifrit's real core in virtual time, with Byzantine members, packet loss, crashes and partitions. A run depends only on its scenario and seed, so every failure is reproducible.
 //!
 //! ```text
 //!   scenario file ──► run ──► Outcome (one JSON line), Trace ──► report, replay
@@ -10,27 +9,27 @@
 //!                      └── interceptor of a Byzantine member ◄─┘
 //! ```
 //!
-//! A module uses only those above it in this table:
+//! Each module depends only on the modules listed above it:
 //!
-//! | module | content |
+//! | module | contents |
 //! |---|---|
-//! | [`rng`], [`wire`], [`pki`] | random decisions; frames as bytes; the CA, keys and certificates |
+//! | [`rng`], [`wire`], [`pki`] | random decisions; frame encoding; the CA, keys and certificates |
 //! | [`world`] | processes, links, clocks and disks of all members, in virtual time |
-//! | [`snapshot`] | the truth about a run, and the members' views |
-//! | [`adversary`], [`testing`], [`invariant`] | Byzantine strategies; helpers for tests; rules that hold in every run |
+//! | [`snapshot`] | the ground truth of a run and the members' views |
+//! | [`adversary`], [`testing`], [`invariant`] | Byzantine strategies; test helpers; rules that hold in every run |
 //! | [`scenario`] | scenario files |
-//! | [`run`] | one run: timeline, expectations, figures |
-//! | [`trace`], [`report`] | the recording of a run; its page and its summary |
+//! | [`run`] | a single run: timeline, expectations, stats |
+//! | [`trace`], [`report`] | run recordings; HTML reports and summaries |
 //! | [`app`] | your service on real nodes, in virtual time |
-//! | [`search`](mod@search), [`shrink`](mod@shrink) | finds new attacks; makes failing scenarios small |
+//! | [`search`](mod@search), [`shrink`](mod@shrink) | searching for new attacks; minimising failing scenarios |
 //!
-//! [`checks`] explains how the protocol is checked, and against which faults.
+//! [`checks`] explains how the protocol is checked and which flaws the checks cover.
 //!
 //! # Write a scenario
-//! A scenario is a TOML file; [`scenario`] lists all keys. Examples are in `sim/scenarios/`. A small one:
+//! A scenario is a TOML file. [`scenario`] documents all keys, and `sim/scenarios/` contains examples. Here is a minimal scenario:
 //!
 //! ```
-//! # use ifrit_sim::{ scenario::Scenario};
+//! # use ifrit_sim::Scenario;
 //! let text = r#"
 //! format = 1
 //! name = "two-crashes"
@@ -43,40 +42,32 @@
 //! false_removals = 0
 //! detected_by_all = "8s"
 //! "#;
-//! // This does the same as `ifrit-sim run two-crashes.toml --seed 1`.
+//! // Equivalent to `ifrit-sim run two-crashes.toml --seed 1`.
 //! let scenario = Scenario::parse("two-crashes.toml", text, None)?;
 //! let outcome = ifrit_sim::run(&scenario, 1, ifrit_sim::Options::default())?;
 //! assert!(outcome.passed(), "{:?}", outcome.violations);
 //! # Ok::<(), ifrit_sim::scenario::Error>(())
 //! ```
 //!
-//! A run fails if an expectation is not met or an invariant is violated. `ifrit-sim shrink FILE --seed N`
-//! then writes a small scenario that fails in the same way. Keep it in `../tests/regressions/`.
+//! A run fails if an expectation is not met or an invariant is violated. `ifrit-sim shrink FILE --seed N` then writes a minimised scenario that fails in the same way. Add it to `../tests/regressions/`.
 //!
 //! # Add a strategy
-//! Write a file in `src/adversary/strategies/` with a `STRATEGY`, and add it to
-//! [`STRATEGIES`](adversary::STRATEGIES). A strategy makes an
-//! [`Interceptor`](world::interceptor::Interceptor). It sees what its member sends and receives, may change
-//! it, and may send messages of its own, signed with its member's key. Start the file with what an attacker
-//! would gain, and which rule stops it. Test that the strategy really attacks: one that does nothing proves
-//! nothing.
+//! Create a file in `src/adversary/strategies/` that defines a `STRATEGY`, and add it to [`STRATEGIES`](adversary::STRATEGIES). A strategy creates an [`Interceptor`](world::interceptor::Interceptor), which can inspect and modify the messages that its member sends and receives, and can inject messages signed with the member's key. Begin the file with the attacker's goal and the rule that defeats the attack. Test that the strategy actually attacks, because an inert strategy proves nothing.
 //!
 //! # Search for attacks
-//! `ifrit-sim search` tries what a few Byzantine members can say, until a correct member is removed. Run it
-//! after each change of a rule about notes, accusations or their ages:
+//! `ifrit-sim search` explores the messages that a few Byzantine members can send until a correct member is removed. Run it after every change to a rule about notes, accusations or their ages:
 //!
 //! ```text
-//! cargo run --release --bin ifrit-sim -- search --for 1h --seed 7        # stops at the first find
-//! ifrit-sim search --for 1h --finds 100 --json                           # collects finds
-//! ifrit-sim search --without clocks                                      # does it need wrong clocks?
-//! ifrit-sim search --show PLAN                                           # describes a find
+//! cargo run --release --bin ifrit-sim -- search --for 1h --seed 7        # stops at the first counterexample
+//! ifrit-sim search --for 1h --finds 100 --json                           # collects counterexamples
+//! ifrit-sim search --without clocks                                      # excludes clock skew
+//! ifrit-sim search --show PLAN                                           # describes a counterexample
 //! ```
 //!
-//! A new kind of record must be added to [`search`](mod@search).
+//! Any new record type must be added to [`search`](mod@search).
 //!
 //! # Use several machines
-//! `--shard I/N` runs one of N parts of a sweep. `--results` reads what the parts have printed, makes the runs
-//! that are missing there, and prints the summary of all. With ssh:
+//! `--shard I/N` runs one of N shards of a sweep. `--results` reads the shards' output, executes any missing runs, and prints the combined summary. With ssh:
 //!
 //! ```text
 //! for i in 0 1 2 3; do
@@ -85,8 +76,7 @@
 //! ifrit-sim sweep --generated --seeds 10000 --results ?.jsonl
 //! ```
 //!
-//! As a Kubernetes job, with an image that has `ifrit-sim`. A part ends with 1 if a check failed; the job must
-//! not repeat it then.
+//! The same sweep can run as a Kubernetes job, using an image that contains `ifrit-sim`. A shard exits with status 1 if a check fails, and the job must not retry it in that case.
 //!
 //! ```yaml
 //! apiVersion: batch/v1
@@ -114,14 +104,10 @@
 //! ```
 //!
 //! # Add an invariant
-//! Write a file in `src/invariant/` with a type that implements [`Invariant`](invariant::Invariant), and add
-//! it to [`all`](invariant::all). It gets a [`Snapshot`](snapshot::Snapshot) at each notification, at each
-//! virtual second, and at the end. Check only what has changed, because runs have up to 10⁴ members. Plant a
-//! bug that the invariant catches (`core/src/planted.rs`): a check that never fails checks nothing.
+//! Create a file in `src/invariant/` with a type that implements [`Invariant`](invariant::Invariant), and add it to [`all`](invariant::all). The invariant receives a [`Snapshot`](snapshot::Snapshot) on every notification, every virtual second, and at the end of the run. Check incrementally, because runs have up to 10⁴ members. To show that the invariant can fail, plant a bug that it catches (`core/src/planted.rs`).
 //!
 //! # Test your service
-//! [`app`] runs the code of your service in virtual time: handlers, requests, streams, events, as with
-//! `ifrit-tokio`. `examples/shards.rs` uses it to find a bug in a sharded service.
+//! [`app`] runs your service in virtual time. Handlers, requests, streams and events work as they do with `ifrit-tokio`. `examples/shards.rs` uses it to find a bug in a sharded service.
 //!
 //! # Test the protocol
 //! Use a [`World`] directly:

@@ -1,6 +1,6 @@
-//! Numbers as text for people.
+//! Human-readable number formatting.
 
-/// `12`, `1,234`, `1,234,567`.
+/// Formats an integer with thousands separators: `12`, `1,234,567`.
 pub(crate) fn count(value: u64) -> String {
     let digits = value.to_string();
     let mut text = String::new();
@@ -13,7 +13,7 @@ pub(crate) fn count(value: u64) -> String {
     text
 }
 
-/// `0.03 s`, `8.0 s`, `120 s`.
+/// Formats a number of seconds: `0.03 s`, `8.0 s`, `120 s`.
 pub(crate) fn seconds(value: f64) -> String {
     match value {
         v if v < 0.005 => "0 s".into(),
@@ -23,13 +23,13 @@ pub(crate) fn seconds(value: f64) -> String {
     }
 }
 
-/// `60–180 s`, or `60 s` if both look the same.
-pub(crate) fn stretch(from: f64, until: f64) -> String {
+/// Formats a time range as `60–180 s`, or as `60 s` if both ends format identically.
+pub(crate) fn time_range(from: f64, until: f64) -> String {
     let (from, until) = (seconds(from), seconds(until));
     if from == until { from } else { format!("{}–{until}", from.trim_end_matches(" s")) }
 }
 
-/// `812 B`, `1.24 kB`, `3.10 MB`: decimal units, three digits.
+/// Formats a size in decimal units with three significant digits: `812 B`, `1.24 kB`, `3.10 MB`.
 pub(crate) fn bytes(value: f64) -> String {
     let units = [(1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
     let Some((unit, name)) = units.into_iter().find(|(unit, _)| value >= *unit) else {
@@ -40,24 +40,24 @@ pub(crate) fn bytes(value: f64) -> String {
     format!("{value:.digits$} {name}")
 }
 
-/// `99.97`, `100`: two digits after the point, unless they are 0.
+/// Formats a mean with two decimal places, or none if it is an integer: `99.97`, `100`.
 pub(crate) fn mean(value: f64) -> String {
     if value == value.round() { format!("{value:.0}") } else { format!("{value:.2}") }
 }
 
-/// `1 member`, `2 members`.
+/// Formats a member count: `1 member`, `2 members`.
 pub(crate) fn members(count: usize) -> String {
     plural(count, "member")
 }
 
-/// `1 thing`, `2 things`.
+/// Formats a count followed by a pluralised noun: `1 event`, `2 events`.
 pub(crate) fn plural(count: usize, thing: &str) -> String {
     let s = if count == 1 { "" } else { "s" };
     format!("{} {thing}{s}", self::count(count as u64))
 }
 
-/// `member 3`, `members 3 and 7`, `members 1, 2, 3 and 40 more`.
-pub(crate) fn named(listed: &[usize], all: usize) -> String {
+/// Formats a member list: `member 3`, `members 3 and 7`, `members 1, 2, 3 and 40 more`.
+pub(crate) fn member_list(listed: &[usize], all: usize) -> String {
     const SHOWN: usize = 6;
     let shown: Vec<_> = listed.iter().take(SHOWN).map(usize::to_string).collect();
     let more = all.saturating_sub(shown.len());
@@ -74,16 +74,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_short() {
+    fn numbers_are_formatted_compactly() {
         assert_eq!([0, 999, 1000, 1_234_567].map(count), ["0", "999", "1,000", "1,234,567"]);
         assert_eq!([0.0, 0.24, 8.0, 12.34, 120.0].map(seconds), ["0 s", "0.2 s", "8.0 s", "12.3 s", "120 s"]);
-        assert_eq!([stretch(60.0, 180.0), stretch(60.0, 60.0)], ["60–180 s", "60 s"]);
+        assert_eq!([time_range(60.0, 180.0), time_range(60.0, 60.0)], ["60–180 s", "60 s"]);
         assert_eq!(
             [0.0, 812.0, 1240.0, 45_600.0, 3.1e6].map(bytes),
             ["0 B", "812 B", "1.24 kB", "45.6 kB", "3.10 MB"]
         );
-        assert_eq!([named(&[3], 1), named(&[3, 7], 2)], ["member 3", "members 3 and 7"]);
-        assert_eq!(named(&(0..64).collect::<Vec<_>>(), 500), "members 0, 1, 2, 3, 4, 5 and 494 more");
-        assert_eq!(named(&[], 1), "1 member");
+        assert_eq!([member_list(&[3], 1), member_list(&[3, 7], 2)], ["member 3", "members 3 and 7"]);
+        assert_eq!(member_list(&(0..64).collect::<Vec<_>>(), 500), "members 0, 1, 2, 3, 4, 5 and 494 more");
+        assert_eq!(member_list(&[], 1), "1 member");
     }
 }

@@ -1,43 +1,42 @@
-//! Each random decision is a hash of what it is about. So if one thing is removed from a run, all other
-//! decisions stay the same.
+//! Counter-based randomness. Each random decision is a hash of its inputs, so removing one element from a run leaves all other decisions unchanged.
 
-/// What a decision is about.
+/// The kind of a random decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
 pub enum Decision {
     /// Whether a packet is lost.
     Loss = 1,
-    /// How long a packet takes.
+    /// The latency of a packet.
     Latency = 2,
-    /// When a member starts.
+    /// The start time of a member.
     Start = 3,
-    /// The seed of a member's own random numbers.
+    /// The seed of a member's own RNG.
     Run = 4,
-    /// Where the monotonic clock of a member begins.
+    /// The origin of a member's monotonic clock.
     Clock = 5,
-    /// Which members a selector chooses.
+    /// The members that a selector chooses.
     Choice = 6,
     /// Keys and ids of members.
     Identity = 7,
-    /// Whether a packet is delayed so that others overtake it.
+    /// Whether a packet is delayed so that later packets overtake it.
     Reorder = 8,
-    /// When an entry of the timeline repeats.
+    /// The times at which a timeline entry repeats.
     Arrival = 9,
     /// The seed of an adversary.
     Liar = 10,
-    /// The random numbers of TLS.
+    /// The randomness used by TLS.
     Tls = 11,
     /// Whether a packet arrives twice.
     Duplicate = 12,
 }
 
-/// All random decisions of one run.
+/// The source of all random decisions in a run.
 #[derive(Clone, Copy, Debug)]
 pub struct CounterRng {
     seed: u64,
 }
 
-/// One round of SplitMix64's finaliser: every input bit reaches every output bit.
+/// Applies one round of the SplitMix64 finaliser, in which every input bit affects every output bit.
 pub(crate) fn mix(mut z: u64) -> u64 {
     z = z.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -46,24 +45,24 @@ pub(crate) fn mix(mut z: u64) -> u64 {
 }
 
 impl CounterRng {
-    /// The decisions that follow from `seed`.
+    /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
         Self { seed }
     }
 
-    /// 64 bits for the `n`-th decision of `class` from `source` to `destination`.
+    /// Returns 64 bits for the `n`-th decision of `class` from `source` to `destination`.
     pub fn bits(&self, class: Decision, source: usize, destination: usize, n: u64) -> u64 {
         [class as u64, source as u64, destination as u64, n]
             .iter()
             .fold(mix(self.seed), |state, word| mix(state ^ word))
     }
 
-    /// Whether something with a probability of `ppm` / 10⁶ happens.
+    /// Returns `true` with probability `ppm` / 10⁶.
     pub fn chance(&self, ppm: u32, class: Decision, source: usize, destination: usize, n: u64) -> bool {
         ppm > 0 && below(self.bits(class, source, destination, n), 1_000_000) < u64::from(ppm)
     }
 
-    /// 32 random bytes.
+    /// Returns 32 random bytes.
     pub fn bytes(&self, class: Decision, source: usize, n: u64) -> [u8; 32] {
         let mut out = [0; 32];
         for (i, chunk) in out.chunks_exact_mut(8).enumerate() {
@@ -78,10 +77,9 @@ pub(crate) fn below(bits: u64, bound: u64) -> u64 {
     ((u128::from(bits) * u128::from(bound)) >> 64) as u64
 }
 
-/// −ln(u) of a uniform u, in units of 2⁻³², from 64 random bits. It uses integers only, so every machine gets
-/// the same.
+/// Maps 64 random bits to −ln(u) for a uniform u, in units of 2⁻³². Uses only integer arithmetic, so the result is the same on every machine.
 ///
-/// The mantissa's logarithm is linear between powers of two: at most 0.06 too high, 0.04 on average.
+/// The logarithm is interpolated linearly between powers of two, so the result is too high by at most 0.06, and by 0.04 on average.
 pub(crate) fn exponential(bits: u64) -> u64 {
     const LN2: u128 = 2_977_044_472; // ln 2 · 2³²
     let bits = bits | 1;
@@ -105,8 +103,8 @@ impl Rng {
         below(self.bits(), bound as u64) as usize
     }
 
-    /// Whether something with this probability, in ppm, happens.
-    pub(crate) fn hits(&mut self, ppm: u32) -> bool {
+    /// Returns `true` with probability `ppm` / 10⁶.
+    pub(crate) fn chance(&mut self, ppm: u32) -> bool {
         self.below(1_000_000) < ppm as usize
     }
 
@@ -124,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loss_has_its_rate() {
+    fn loss_matches_configured_rate() {
         let rng = CounterRng::new(7);
         let lost = (0..100_000).filter(|n| rng.chance(200_000, Decision::Loss, 1, 2, *n)).count();
         assert!((19_500..20_500).contains(&lost), "{lost}");
@@ -133,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn decisions_depend_on_everything_and_on_nothing_else() {
+    fn decisions_are_pure_function_of_all_inputs() {
         let bits =
             |seed, class, source, destination, n| CounterRng::new(seed).bits(class, source, destination, n);
         let one = bits(1, Decision::Loss, 2, 3, 4);
@@ -145,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn exponential_has_about_mean_one() {
+    fn exponential_mean_is_close_to_one() {
         let rng = CounterRng::new(3);
         let sum: u128 =
             (0..100_000).map(|n| u128::from(exponential(rng.bits(Decision::Latency, 0, 0, n)))).sum();

@@ -1,11 +1,11 @@
-//! What Byzantine members and bad luck must not do to a correct member, by rule.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on should say where")]
+//! Robustness of correct members against Byzantine peers and unlucky timing, organised by rule.
+#![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 use ifrit_core::{
     action::Action,
     event::{Command, Event, Refused},
     limits::SUPPORTS,
-    member::Member,
+    member::Protocol,
     time::{Mono, Now},
 };
 use ifrit_sim::{
@@ -15,14 +15,13 @@ use ifrit_sim::{
 use std::{any::Any, time::Duration};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// More events than any backlog of one event needs at 64 signature checks each: a link holds at most 1,024
-/// records.
+/// Upper bound on the turns needed to drain any backlog at 64 signature checks per turn, given at most 1,024 records per link.
 const TURNS_MAX: u32 = 40;
 
-/// A member that is woken when it asks for it. Then it must do something, or ask for a later time.
+/// Wraps a member and asserts that it does not spin: when woken at its deadline, it must act or request a later wake-up.
 #[derive(Debug)]
-struct Vigil {
-    member: Member,
+struct SpinDetector {
+    member: Protocol,
     now: Mono,
     until: Option<Mono>,
     woken: bool,
@@ -30,13 +29,13 @@ struct Vigil {
     idle: u32,
 }
 
-fn vigil(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
+fn spawn_spin_detector(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
     let now = init.now.mono;
-    let member = Member::new(init.config, init.identity, init.stored, init.seed, init.now).unwrap();
-    Some(Box::new(Vigil { member, now, until: None, woken: false, acted: false, idle: 0 }))
+    let member = Protocol::new(init.config, init.identity, init.stored, init.seed, init.now).unwrap();
+    Some(Box::new(SpinDetector { member, now, until: None, woken: false, acted: false, idle: 0 }))
 }
 
-impl StateMachine for Vigil {
+impl StateMachine for SpinDetector {
     fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
         self.now = now.mono;
         self.woken = event == Event::Wake && self.until.is_some_and(|until| until <= now.mono);
@@ -50,7 +49,7 @@ impl StateMachine for Vigil {
             Action::Wait { until, reason: why } => {
                 let again = self.woken && !self.acted && until.is_some_and(|until| until <= self.now);
                 self.idle = if again { self.idle + 1 } else { 0 };
-                assert!(self.idle < TURNS_MAX, "it spins: {why:?}");
+                assert!(self.idle < TURNS_MAX, "member is spinning: {why:?}");
                 self.until = *until;
             }
             _ => self.acted = true,
@@ -58,48 +57,51 @@ impl StateMachine for Vigil {
         action
     }
 
-    fn any(&self) -> &dyn Any {
+    fn as_any(&self) -> &dyn Any {
         &self.member
     }
 }
 
-fn watched(members: usize, seed: u64, rings: u8) -> Setup {
-    Setup { spawn: vigil, ..Setup::new(members, seed).rings(rings) }
+fn spin_checked(members: usize, seed: u64, rings: u8) -> Setup {
+    Setup { spawn: spawn_spin_detector, ..Setup::new(members, seed).rings(rings) }
 }
 
 #[test]
-fn section3_a_wake_at_the_deadline_makes_progress_alone() {
-    let mut world = World::converged(watched(1, 1, 3));
+fn section3_wake_at_deadline_makes_progress_when_alone() {
+    let mut world = World::converged(spin_checked(1, 1, 3));
     let before = world.events_handled();
     world.run_for(SECOND * 3600);
     assert!(
         world.events_handled() - before < 3600,
-        "alone there is little to do: {}",
+        "too many events for a lone member: {}",
         world.events_handled() - before
     );
     world.leave(0);
 }
 
-/// R6: a single survivor accuses on all 51 rings at once, which is more than one event may sign. It owes the rest only until
-/// three accusations count.
+/// R6: a sole survivor accuses on all 51 rings at once, which exceeds the signing budget of one event. The remaining accusations stay pending only until three are valid.
 #[test]
-fn r6_what_is_owed_beyond_the_signing_budget_is_signed_without_spinning() {
-    let mut world = World::converged(watched(3, 2, 51));
-    [1, 2].into_iter().for_each(|node| world.crash(node));
+fn r6_accusations_over_signing_budget_do_not_spin() {
+    let mut world = World::converged(spin_checked(3, 2, 51));
+    for node in [1, 2] {
+        world.crash(node);
+    }
     world.converge_within(SECOND * 60);
     world.run_for(SECOND * 5);
     for node in [1, 2] {
-        let held = world.member(0).view().explain(&world.id(node)).unwrap();
-        let valid = held.suspicion.accusations.iter().filter(|charge| charge.valid).count();
+        let explanation = world.member(0).view().explain(&world.id(node)).unwrap();
+        let valid = explanation.suspicion.accusations.iter().filter(|charge| charge.valid).count();
         assert!(valid >= SUPPORTS, "{valid}");
     }
-    [1, 2].into_iter().for_each(|node| world.start(node));
+    for node in [1, 2] {
+        world.start(node);
+    }
     world.converge_within(SECOND * 120);
 }
 
 #[test]
-fn section3_a_wake_at_the_deadline_makes_progress_through_crash_leave_and_heal() {
-    let mut world = World::converged(watched(12, 3, 5));
+fn section3_wake_at_deadline_makes_progress_under_churn() {
+    let mut world = World::converged(spin_checked(12, 3, 5));
     world.crash(3);
     world.converge_within(SECOND * 30);
     world.leave(4);
@@ -115,22 +117,23 @@ fn section3_a_wake_at_the_deadline_makes_progress_through_crash_leave_and_heal()
     world.converge_within(SECOND * 60);
 }
 
-/// R16: a contact from an earlier run without an address cannot answer, so nobody waits for it.
-/// R5: a missing link counts as a failed ping, so the member goes Down when it crashes.
+/// R16: a remembered contact without an address cannot respond, so joining does not wait for it. R5: a missing link counts as a failed ping, so that member still goes Down when it crashes.
 #[test]
-fn r16_a_contact_without_an_address_does_not_block_joining() {
-    let mut world = World::converged(watched(4, 5, 3));
+fn r16_contact_without_address_does_not_block_joining() {
+    let mut world = World::converged(spin_checked(4, 5, 3));
     world.command(1, Command::SetAddrs(Vec::new())).unwrap();
     world.run_for(SECOND * 70);
-    [1, 2].into_iter().for_each(|node| world.crash(node));
+    for node in [1, 2] {
+        world.crash(node);
+    }
     world.restart(3);
     world.converge_within(SECOND * 60);
 }
 
-/// R5: a member without an address keeps up the links to its monitors itself.
+/// R5: a member without an address maintains the links to its monitors itself.
 #[test]
-fn r5_a_member_without_an_address_stays_in() {
-    let mut world = World::converged(watched(9, 6, 5));
+fn r5_member_without_address_stays_live() {
+    let mut world = World::converged(spin_checked(9, 6, 5));
     world.command(1, Command::SetAddrs(Vec::new())).unwrap();
     world.converge_within(SECOND * 10);
     let start = world.now();

@@ -1,4 +1,4 @@
-//! Tests of the simulator, and of the protocol in it. They are one binary, so that they are linked once and run side by side.
+//! Tests of the simulator and of the simulated protocol. They form a single binary, so that they are linked once and run in parallel.
 
 mod app;
 mod broadcast;

@@ -1,5 +1,5 @@
-//! Records members in a world, and replays the records.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on should say where")]
+//! Records simulated members and replays their traces.
+#![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 use crate::recorded::{recorded, take_traces};
 use ifrit_core::{
@@ -9,14 +9,14 @@ use ifrit_core::{
     event::{Command, Event},
     limits::TAGS_MAX,
     recorder::{Ended, Mismatch, Recorder, ReplayError, replay},
-    seed::Seed,
+    seed::RngSeed,
 };
 use ifrit_sim::{Setup, World, world::Crypto};
 use sha2::{Digest, Sha256};
 use std::{sync::Arc, time::Duration};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The size of kind, length and checksum.
+/// Size of a record's kind, length and checksum.
 const PREFIX: usize = 1 + 4 + 8;
 const EVENT: u8 = 2;
 const CHECK: u8 = 4;
@@ -24,7 +24,7 @@ const CHECK: u8 = 4;
 /// The traces of all members, and the verifier of their signatures.
 type Run = (Vec<(usize, Vec<u8>)>, Arc<dyn Verifier>);
 
-/// Members find each other, one crashes and comes back, and one leaves.
+/// Records a run in which members join, one crashes and restarts, and one leaves.
 fn eventful<const WAITING_MAX: usize>(members: usize, crypto: Crypto) -> Run {
     let setup = Setup { crypto, spawn: recorded::<WAITING_MAX>, loss_ppm: 50_000, ..Setup::new(members, 7) };
     let mut world = World::bootstrapped(setup.rings(5));
@@ -40,12 +40,12 @@ fn eventful<const WAITING_MAX: usize>(members: usize, crypto: Crypto) -> Run {
     (take_traces(), verifier)
 }
 
-/// The longest trace.
+/// Returns the longest trace.
 fn longest(traces: &[(usize, Vec<u8>)]) -> &Vec<u8> {
     traces.iter().map(|(_, trace)| trace).max_by_key(|trace| trace.len()).unwrap()
 }
 
-/// Where each record begins, with its kind. The header is the first.
+/// Returns the offset and kind of each record, starting with the header.
 fn records(trace: &[u8]) -> Vec<(usize, u8)> {
     let mut at = 9;
     let mut all = Vec::new();
@@ -57,7 +57,7 @@ fn records(trace: &[u8]) -> Vec<(usize, u8)> {
     all
 }
 
-/// Makes the checksum of a changed record valid.
+/// Recomputes the checksum of a modified record.
 fn seal(trace: &mut [u8], at: usize) {
     let len = u32::from_be_bytes(trace[at + 1..at + 5].try_into().unwrap()) as usize;
     let payload = at + PREFIX..at + PREFIX + len;
@@ -67,7 +67,7 @@ fn seal(trace: &mut [u8], at: usize) {
 }
 
 #[test]
-fn every_member_s_run_replays_to_its_end() {
+fn every_trace_replays_to_completion() {
     for (members, crypto) in [(1, Crypto::Ideal), (20, Crypto::Ideal), (5, Crypto::Real)] {
         let (traces, verifier) = match members {
             1 => {
@@ -80,11 +80,15 @@ fn every_member_s_run_replays_to_its_end() {
             }
             _ => eventful::<{ usize::MAX }>(members, crypto),
         };
-        assert_eq!(traces.len(), if members == 1 { 1 } else { members + 1 }, "one crashed and came back");
+        assert_eq!(
+            traces.len(),
+            if members == 1 { 1 } else { members + 1 },
+            "expected an extra trace for the restarted member"
+        );
         for (index, trace) in traces {
             let replayed =
                 replay(&trace, Arc::clone(&verifier)).unwrap_or_else(|error| panic!("{index}: {error}"));
-            assert_eq!(replayed.ended, Ended::Whole);
+            assert_eq!(replayed.ended, Ended::Complete);
             assert_eq!(replayed.records, records(&trace).len() as u64);
             assert_eq!(
                 replayed.events,
@@ -95,11 +99,11 @@ fn every_member_s_run_replays_to_its_end() {
 }
 
 #[test]
-fn a_trace_cut_anywhere_replays_up_to_the_cut() {
+fn truncated_trace_replays_up_to_truncation() {
     let (traces, verifier) = eventful::<{ usize::MAX }>(3, Crypto::Ideal);
     let trace = longest(&traces);
     let all = records(trace);
-    // Cut at the ends of the first records, and then at every k-th byte.
+    // Truncate around the boundaries of the first records, then at every k-th byte.
     let near = all.iter().take(60).flat_map(|(at, _)| [at - 1, *at, at + 1, at + PREFIX]);
     let every = (0..trace.len()).step_by(1 + trace.len() / 100);
     let cuts: Vec<usize> = near.chain(every).filter(|cut| *cut < trace.len()).collect();
@@ -111,38 +115,42 @@ fn a_trace_cut_anywhere_replays_up_to_the_cut() {
             continue;
         }
         let replayed = result.unwrap_or_else(|error| panic!("cut at {cut}: {error}"));
-        let whole = all.iter().take_while(|(at, _)| *at < cut).count() - 1;
+        let preceding = all.iter().take_while(|(at, _)| *at < cut).count() - 1;
         let is_end = all.iter().any(|(at, _)| *at == cut);
-        assert_eq!(replayed.ended, Ended::Cut { half: !is_end }, "cut at {cut}");
-        let whole = whole + usize::from(is_end);
-        assert_eq!(replayed.records, whole as u64, "cut at {cut}");
-        let checks = all[..whole].iter().filter(|(_, kind)| *kind == CHECK).count() as u64;
-        assert_eq!(replayed.events, checks.saturating_sub(1), "cut at {cut}: the first check is the start's");
+        assert_eq!(replayed.ended, Ended::Truncated { mid_record: !is_end }, "cut at {cut}");
+        let complete = preceding + usize::from(is_end);
+        assert_eq!(replayed.records, complete as u64, "cut at {cut}");
+        let checks = all[..complete].iter().filter(|(_, kind)| *kind == CHECK).count() as u64;
+        assert_eq!(
+            replayed.events,
+            checks.saturating_sub(1),
+            "cut at {cut}: the first check belongs to startup"
+        );
     }
 }
 
 #[test]
-fn a_changed_byte_is_found_at_its_record() {
+fn corrupted_byte_is_reported_at_its_record() {
     let (traces, verifier) = eventful::<{ usize::MAX }>(3, Crypto::Ideal);
     let trace = longest(&traces);
     let all = records(trace);
     for number in (1..all.len().min(1200)).step_by(37) {
         let (at, kind) = all[number];
         let end = all.get(number + 1).map_or(trace.len(), |(at, _)| *at);
-        for place in (at + 5..end).step_by(11) {
+        for offset in (at + 5..end).step_by(11) {
             let mut changed = trace.clone();
-            changed[place] ^= 0x10;
+            changed[offset] ^= 0x10;
             let error = replay(&changed, Arc::clone(&verifier)).unwrap_err();
             let ReplayError::Damaged { record, .. } = error else {
-                panic!("byte {place} of record {number} ({kind}): {error}")
+                panic!("byte {offset} of record {number} ({kind}): {error}")
             };
-            assert_eq!(record, number as u64, "byte {place}");
+            assert_eq!(record, number as u64, "byte {offset}");
         }
     }
 }
 
 #[test]
-fn another_event_is_a_difference_at_that_record_in_words() {
+fn modified_event_is_reported_as_readable_difference() {
     let (traces, verifier) = eventful::<{ usize::MAX }>(3, Crypto::Ideal);
     let trace = longest(&traces);
     let all = records(trace);
@@ -150,30 +158,31 @@ fn another_event_is_a_difference_at_that_record_in_words() {
     let mut tried = 0;
     for number in pings.step_by(3) {
         let mut changed = trace.clone();
-        // This changes the last byte of the token, which a pong repeats, and the first of the digest. If that was
-        // equal, no pong was needed before.
+        // Flip the last byte of the token, which the pong echoes, and the first byte of the digest. If the digests matched originally, no pong was sent.
         let token = ping(trace, &all, number).unwrap() + 8;
-        changed[token..token + 2].iter_mut().for_each(|byte| *byte ^= 0x10);
+        for byte in &mut changed[token..token + 2] {
+            *byte ^= 0x10;
+        }
         seal(&mut changed, all[number].0);
         let error = replay(&changed, Arc::clone(&verifier)).unwrap_err();
         let ReplayError::Differs(difference) = &error else { panic!("{error}") };
         assert_eq!((difference.record, difference.mismatch), (number as u64, Mismatch::Actions));
         let events = all[..number].iter().filter(|(_, kind)| *kind == EVENT).count();
-        assert_eq!(difference.events, events as u64, "all before it were equal");
-        for words in
+        assert_eq!(difference.events, events as u64, "all earlier events should match");
+        for expected in
             [format!("at record {number}"), "a ping (26 bytes".to_owned(), "send a pong (".to_owned()]
         {
-            assert!(error.to_string().contains(&words), "{words} is missing: {error}");
+            assert!(error.to_string().contains(&expected), "{expected} is missing: {error}");
         }
         tried += 1;
     }
     assert!(tried > 5, "{tried}");
 }
 
-/// Where the datagram of this record begins, if the record is a ping that arrived.
+/// Returns the offset of the record's datagram if the record is a received ping.
 fn ping(trace: &[u8], all: &[(usize, u8)], number: usize) -> Option<usize> {
     let ((start, kind), (end, _)) = (all[number], *all.get(number + 1)?);
-    // Before it: two varints of time, the kind of event, the sender, and the length.
+    // The datagram is preceded by two time varints, the event kind, the sender and the length.
     let begin = end.checked_sub(26).filter(|begin| *begin > start + PREFIX + 34)?;
     (kind == EVENT && trace[begin - 34] == 0 && trace[begin - 1] == 26 && matches!(trace[begin], 1 | 3))
         .then_some(begin)
@@ -181,16 +190,16 @@ fn ping(trace: &[u8], all: &[(usize, u8)], number: usize) -> Option<usize> {
 
 /// A verifier that accepts only the signatures of the CA and of the member itself.
 #[derive(Debug)]
-struct Distrust(Arc<dyn Verifier>, PublicKey, PublicKey);
+struct RestrictedVerifier(Arc<dyn Verifier>, PublicKey, PublicKey);
 
-impl Verifier for Distrust {
+impl Verifier for RestrictedVerifier {
     fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> bool {
         (*key == self.1 || *key == self.2) && self.0.verify(key, message, signature)
     }
 }
 
 #[test]
-fn a_changed_core_fails_at_the_first_record_that_differs() {
+fn changed_core_fails_at_first_differing_record() {
     let setup = Setup { spawn: recorded::<{ usize::MAX }>, crypto: Crypto::Real, ..Setup::new(3, 1) };
     let mut world = World::bootstrapped(setup.rings(3));
     world.run_for(SECOND);
@@ -202,22 +211,23 @@ fn a_changed_core_fails_at_the_first_record_that_differs() {
     let verifier: Arc<dyn Verifier> = Arc::new(P256Verifier);
     assert!(replay(trace, Arc::clone(&verifier)).is_ok());
     let Err(ReplayError::Differs(difference)) =
-        replay(trace, Arc::new(Distrust(Arc::clone(&verifier), ca, own)))
+        replay(trace, Arc::new(RestrictedVerifier(Arc::clone(&verifier), ca, own)))
     else {
-        panic!("the core is another one")
+        panic!("replay should diverge with a different verifier")
     };
     assert_eq!(difference.mismatch, Mismatch::Actions);
     assert!(difference.event.starts_with("records ("), "{difference}");
     assert!(difference.to_string().contains("BadSignature"), "{difference}");
-    // If it accepts only the CA's signatures, the member cannot even sign as it did.
-    let Err(ReplayError::Differs(difference)) = replay(trace, Arc::new(Distrust(verifier, ca, ca))) else {
-        panic!("the signature is not the member's")
+    // If the verifier accepts only the CA's signatures, even the member's own recorded signature is rejected.
+    let Err(ReplayError::Differs(difference)) = replay(trace, Arc::new(RestrictedVerifier(verifier, ca, ca)))
+    else {
+        panic!("replay should reject the member's signature")
     };
-    assert_eq!((difference.record, difference.mismatch), (0, Mismatch::SignsOther));
+    assert_eq!((difference.record, difference.mismatch), (0, Mismatch::UnexpectedSignature));
 }
 
 #[test]
-fn a_full_queue_ends_the_trace_with_a_gap() {
+fn queue_overflow_ends_trace_with_gap() {
     let (traces, verifier) = eventful::<6_000>(3, Crypto::Ideal);
     for (_, trace) in traces {
         assert!(trace.len() < 9_000, "{} bytes were kept", trace.len());
@@ -228,7 +238,7 @@ fn a_full_queue_ends_the_trace_with_a_gap() {
 }
 
 #[test]
-fn a_refused_event_has_changed_nothing_and_is_not_recorded() {
+fn rejected_event_has_no_effect_and_is_not_recorded() {
     let world = World::new(Setup::new(1, 1));
     let root = world.pki().root().clone();
     let config = Config {
@@ -243,7 +253,7 @@ fn a_refused_event_has_changed_nothing_and_is_not_recorded() {
     let me = LocalIdentity { certificate: world.certificate(0).to_vec(), signer };
     let now = world.clocks(0);
     let (mut member, mut recorder) =
-        Recorder::start(config, me, PersistedState::default(), Seed([1; 32]), now, usize::MAX).unwrap();
+        Recorder::start(config, me, PersistedState::default(), RngSeed([1; 32]), now, usize::MAX).unwrap();
     let mut trace = recorder.take();
     let tags = |len| Event::Command(Command::SetTags(vec![7; len]));
     for len in [TAGS_MAX, TAGS_MAX + 1, 3] {
@@ -254,33 +264,33 @@ fn a_refused_event_has_changed_nothing_and_is_not_recorded() {
     let replayed = replay(&trace, world.pki().verifier()).unwrap();
     assert_eq!(
         (replayed.events, replayed.ended),
-        (1, Ended::Cut { half: false }),
-        "the last one has no check yet"
+        (1, Ended::Truncated { mid_record: false }),
+        "the last event has no check record yet"
     );
     recorder.finish();
     trace.append(&mut recorder.take());
     let replayed = replay(&trace, world.pki().verifier()).unwrap();
-    assert_eq!((replayed.events, replayed.ended), (2, Ended::Whole));
+    assert_eq!((replayed.events, replayed.ended), (2, Ended::Complete));
 }
 
 #[test]
-fn no_bytes_make_a_replay_panic() {
+fn replay_does_not_panic_on_malformed_input() {
     let (traces, verifier) = eventful::<4_000>(3, Crypto::Ideal);
     let trace = longest(&traces);
     assert_eq!(replay(b"", Arc::clone(&verifier)), Err(ReplayError::NoHeader));
-    assert_eq!(replay(b"what is this", Arc::clone(&verifier)), Err(ReplayError::NoTrace));
+    assert_eq!(replay(b"what is this", Arc::clone(&verifier)), Err(ReplayError::NotATrace));
     for format in [1, 99] {
         let mut other = trace.clone();
         other[8] = format;
-        assert_eq!(replay(&other, Arc::clone(&verifier)), Err(ReplayError::OtherFormat(format)));
+        assert_eq!(replay(&other, Arc::clone(&verifier)), Err(ReplayError::UnsupportedFormat(format)));
     }
     let all = records(trace);
     for (number, (at, _)) in all.iter().enumerate().take(40) {
         let end = all.get(number + 1).map_or(trace.len(), |(at, _)| *at);
-        for place in (*at..end).step_by(if number == 0 { 3 } else { 5 }) {
+        for offset in (*at..end).step_by(if number == 0 { 3 } else { 5 }) {
             let mut changed = trace.clone();
-            changed[place] = changed[place].wrapping_add(1);
-            if place > at + 5 {
+            changed[offset] = changed[offset].wrapping_add(1);
+            if offset > at + 5 {
                 seal(&mut changed, *at);
             }
             drop(replay(&changed, Arc::clone(&verifier)));

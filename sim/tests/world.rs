@@ -1,6 +1,5 @@
-//! The world, with a toy state machine instead of the core: time, loss, partitions, and how links start and
-//! end.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on should say where")]
+//! Tests the world with a toy state machine in place of the core: time, loss, partitions, and link setup and teardown.
+#![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 use ifrit_core::{
     action::{Action, DisconnectReason, Persist, WaitReason},
@@ -17,18 +16,18 @@ use std::{any::Any, collections::VecDeque, net::SocketAddr, time::Duration};
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Does what [`Command::SetTags`] says, answers pings, and logs all that it receives.
+/// Executes commands encoded in [`Command::SetTags`], responds to pings, and logs every event.
 #[derive(Debug)]
 struct Toy {
     stored: u64,
-    heard: Vec<(Mono, Heard)>,
-    wants: VecDeque<Want>,
-    doing: Want,
-    refuse: usize,
+    log: Vec<(Mono, Logged)>,
+    pending: VecDeque<ToyAction>,
+    current: ToyAction,
+    frames_to_reject: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Heard {
+enum Logged {
     Datagram(MemberId, Vec<u8>),
     Frame(MemberId, Lane, Vec<u8>),
     Up(MemberId),
@@ -43,7 +42,7 @@ enum Heard {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Want {
+enum ToyAction {
     Datagram(MemberId, Vec<u8>),
     Frame(MemberId, Lane, Vec<u8>),
     Dial(MemberId, SocketAddr),
@@ -53,91 +52,91 @@ enum Want {
     Wait(Option<Mono>),
 }
 
-/// Commands are bytes: a letter and its arguments.
-fn order(letter: u8, who: MemberId, rest: &[u8]) -> Command {
-    Command::SetTags([&[letter][..], &who.0, rest].concat())
+/// Encodes a command as a letter followed by its arguments.
+fn encode_command(letter: u8, peer: MemberId, rest: &[u8]) -> Command {
+    Command::SetTags([&[letter][..], &peer.0, rest].concat())
 }
 
 fn spawn(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
     Some(Box::new(Toy {
         stored: init.stored.epoch_ceiling,
-        heard: Vec::new(),
-        wants: VecDeque::new(),
-        doing: Want::Wait(None),
-        refuse: 0,
+        log: Vec::new(),
+        pending: VecDeque::new(),
+        current: ToyAction::Wait(None),
+        frames_to_reject: 0,
     }))
 }
 
 impl Toy {
-    fn obey(&mut self, now: Now, order: &[u8]) {
-        let who = MemberId(order[1..33].try_into().unwrap());
-        let rest = order[33..].to_vec();
-        self.wants.push_back(match order[0] {
-            b'p' => Want::Datagram(who, vec![DATAGRAM_PING]),
-            b'd' => Want::Datagram(who, rest),
-            b'f' => Want::Frame(who, Lane::Urgent, rest),
-            b'w' => Want::Frame(who, Lane::Sync, rest),
-            b'o' => Want::Dial(who, SocketAddr::from(([10, 0, 0, rest[0]], 7000))),
-            b's' => Want::Seed,
-            b'h' => Want::Disconnect(who),
-            b'k' => Want::Persist,
-            b't' => Want::Wait(Some(now.mono + MS * 50)),
-            b'r' => return self.refuse = rest[0].into(),
-            other => panic!("no order {other}"),
+    fn execute(&mut self, now: Now, command: &[u8]) {
+        let peer = MemberId(command[1..33].try_into().unwrap());
+        let rest = command[33..].to_vec();
+        self.pending.push_back(match command[0] {
+            b'p' => ToyAction::Datagram(peer, vec![DATAGRAM_PING]),
+            b'd' => ToyAction::Datagram(peer, rest),
+            b'f' => ToyAction::Frame(peer, Lane::Urgent, rest),
+            b'w' => ToyAction::Frame(peer, Lane::Sync, rest),
+            b'o' => ToyAction::Dial(peer, SocketAddr::from(([10, 0, 0, rest[0]], 7000))),
+            b's' => ToyAction::Seed,
+            b'h' => ToyAction::Disconnect(peer),
+            b'k' => ToyAction::Persist,
+            b't' => ToyAction::Wait(Some(now.mono + MS * 50)),
+            b'r' => return self.frames_to_reject = rest[0].into(),
+            other => panic!("unknown command {other}"),
         });
     }
 }
 
 impl StateMachine for Toy {
     fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
-        let heard = match event {
-            Event::Command(Command::SetTags(order)) => {
-                self.obey(now, &order);
+        let entry = match event {
+            Event::Command(Command::SetTags(command)) => {
+                self.execute(now, &command);
                 return Ok(());
             }
             Event::Command(_) | Event::Will { .. } => return Ok(()),
-            Event::Frame { .. } if self.refuse > 0 => {
-                self.refuse -= 1;
+            Event::Frame { .. } if self.frames_to_reject > 0 => {
+                self.frames_to_reject -= 1;
                 return Err(Refused::Backpressure);
             }
             Event::Datagram { from, bytes } => {
                 if bytes == [DATAGRAM_PING] {
-                    self.wants.push_back(Want::Datagram(from, vec![DATAGRAM_PONG]));
+                    self.pending.push_back(ToyAction::Datagram(from, vec![DATAGRAM_PONG]));
                 }
-                Heard::Datagram(from, bytes.to_vec())
+                Logged::Datagram(from, bytes.to_vec())
             }
-            Event::Frame { from, lane, bytes } => Heard::Frame(from, lane, bytes.to_vec()),
-            Event::LinkUp { member, .. } => Heard::Up(member),
+            Event::Frame { from, lane, bytes } => Logged::Frame(from, lane, bytes.to_vec()),
+            Event::LinkUp { member, .. } => Logged::Up(member),
             Event::Dialing { .. } => return Ok(()),
-            Event::LinkDown { member } => Heard::Down(member),
-            Event::SeedUp { member, .. } => Heard::SeedUp(member),
-            Event::SeedDown { .. } => Heard::SeedDown,
-            Event::SendFailed { token } => Heard::Unsent(token),
-            Event::PeerAlive { member, .. } => Heard::Acked(member),
-            Event::Written { bytes, .. } => Heard::Written(bytes),
-            Event::Persisted { seq } => Heard::Persisted(seq),
-            Event::Wake => Heard::Wake,
+            Event::LinkDown { member } => Logged::Down(member),
+            Event::SeedUp { member, .. } => Logged::SeedUp(member),
+            Event::SeedDown { .. } => Logged::SeedDown,
+            Event::SendFailed { token } => Logged::Unsent(token),
+            Event::PeerAlive { member, .. } => Logged::Acked(member),
+            Event::Written { bytes, .. } => Logged::Written(bytes),
+            Event::Persisted { seq } => Logged::Persisted(seq),
+            Event::Wake => Logged::Wake,
         };
-        self.heard.push((now.mono, heard));
+        self.log.push((now.mono, entry));
         Ok(())
     }
 
     fn poll_action(&mut self) -> Action<'_> {
-        self.doing = self.wants.pop_front().unwrap_or(Want::Wait(None));
-        match &self.doing {
-            Want::Datagram(to, bytes) => Action::Datagram { to: *to, token: 7, bytes },
-            Want::Frame(to, lane, bytes) => Action::Frame { to: *to, lane: *lane, bytes },
-            Want::Dial(member, addr) => Action::Dial { member: *member, addr: *addr, is_down: false },
-            Want::Seed => Action::DialSeed { seed: 0 },
-            Want::Disconnect(member) => {
+        self.current = self.pending.pop_front().unwrap_or(ToyAction::Wait(None));
+        match &self.current {
+            ToyAction::Datagram(to, bytes) => Action::Datagram { to: *to, token: 7, bytes },
+            ToyAction::Frame(to, lane, bytes) => Action::Frame { to: *to, lane: *lane, bytes },
+            ToyAction::Dial(member, addr) => Action::Dial { member: *member, addr: *addr, is_down: false },
+            ToyAction::Seed => Action::DialSeed { seed: 0 },
+            ToyAction::Disconnect(member) => {
                 Action::Disconnect { member: *member, reason: DisconnectReason::Idle }
             }
-            Want::Persist => Action::Persist { seq: 3, what: Persist::EpochCeiling(99) },
-            Want::Wait(until) => Action::Wait { until: *until, reason: WaitReason::Idle },
+            ToyAction::Persist => Action::Persist { seq: 3, what: Persist::EpochCeiling(99) },
+            ToyAction::Wait(until) => Action::Wait { until: *until, reason: WaitReason::Idle },
         }
     }
 
-    fn any(&self) -> &dyn Any {
+    fn as_any(&self) -> &dyn Any {
         self
     }
 }
@@ -145,248 +144,252 @@ impl StateMachine for Toy {
 fn world(members: usize) -> World {
     let latency = Latency::Fixed(MS * 10);
     let mut world = World::new(Setup { spawn, latency, ..Setup::new(members, 1).rings(3) });
-    (0..members).for_each(|node| world.start(node));
+    for node in 0..members {
+        world.start(node);
+    }
     world
 }
 
-fn tell(world: &mut World, node: usize, letter: u8, whom: usize, rest: &[u8]) {
-    let command = order(letter, world.id(whom), rest);
+fn send_command(world: &mut World, node: usize, letter: u8, peer: usize, rest: &[u8]) {
+    let command = encode_command(letter, world.id(peer), rest);
     world.command(node, command).unwrap();
 }
 
 fn toy(world: &World, node: usize) -> &Toy {
-    world.state_machine(node).unwrap().any().downcast_ref().unwrap()
+    world.state_machine(node).unwrap().as_any().downcast_ref().unwrap()
 }
 
-fn heard(world: &World, node: usize) -> Vec<Heard> {
-    toy(world, node).heard.iter().map(|(_, heard)| heard.clone()).collect()
+fn logged(world: &World, node: usize) -> Vec<Logged> {
+    toy(world, node).log.iter().map(|(_, entry)| entry.clone()).collect()
 }
 
 fn link(world: &mut World, one: usize, other: usize) {
-    tell(world, one, b'o', other, &[other as u8]);
+    send_command(world, one, b'o', other, &[other as u8]);
     world.run_for(MS * 100);
     assert!(world.linked(one).contains(&other) && world.linked(other).contains(&one));
 }
 
 #[test]
-fn a_dial_brings_the_link_up_at_both_ends() {
+fn dial_brings_link_up_at_both_ends() {
     let mut world = world(2);
-    tell(&mut world, 0, b'o', 1, &[1]);
+    send_command(&mut world, 0, b'o', 1, &[1]);
     world.run_for(MS * 35);
-    assert_eq!(heard(&world, 1), [Heard::Up(world.id(0))], "the acceptor first");
-    assert_eq!(heard(&world, 0), []);
+    assert_eq!(logged(&world, 1), [Logged::Up(world.id(0))], "link should come up at the acceptor first");
+    assert_eq!(logged(&world, 0), []);
     world.run_for(MS * 10);
-    assert_eq!(heard(&world, 0), [Heard::Up(world.id(1))]);
+    assert_eq!(logged(&world, 0), [Logged::Up(world.id(1))]);
 }
 
 #[test]
-fn a_dial_to_the_dead_times_out_and_one_to_somebody_else_fails_at_once() {
+fn dial_times_out_on_dead_peer_and_fails_fast_on_wrong_id() {
     let mut world = world(3);
     world.crash(1);
-    tell(&mut world, 0, b'o', 1, &[1]);
-    tell(&mut world, 2, b'o', 1, &[0]);
+    send_command(&mut world, 0, b'o', 1, &[1]);
+    send_command(&mut world, 2, b'o', 1, &[0]);
     world.run_for(MS * 100);
-    assert_eq!(heard(&world, 2), [Heard::Down(world.id(1))]);
-    assert_eq!(heard(&world, 0), []);
+    assert_eq!(logged(&world, 2), [Logged::Down(world.id(1))]);
+    assert_eq!(logged(&world, 0), []);
     world.run_for(Duration::from_secs(10));
-    assert_eq!(heard(&world, 0), [Heard::Down(world.id(1))]);
+    assert_eq!(logged(&world, 0), [Logged::Down(world.id(1))]);
 }
 
 #[test]
-fn simultaneous_dials_make_one_link() {
+fn simultaneous_dials_create_one_link() {
     let mut world = world(2);
-    tell(&mut world, 0, b'o', 1, &[1]);
-    tell(&mut world, 1, b'o', 0, &[0]);
+    send_command(&mut world, 0, b'o', 1, &[1]);
+    send_command(&mut world, 1, b'o', 0, &[0]);
     world.run_for(Duration::from_secs(11));
-    assert_eq!(heard(&world, 0), [Heard::Up(world.id(1))]);
-    assert_eq!(heard(&world, 1), [Heard::Up(world.id(0))]);
+    assert_eq!(logged(&world, 0), [Logged::Up(world.id(1))]);
+    assert_eq!(logged(&world, 1), [Logged::Up(world.id(0))]);
 }
 
 #[test]
-fn a_seed_says_who_it_is_once_the_link_is_up() {
+fn seed_is_identified_once_link_is_up() {
     let mut world = world(2);
-    tell(&mut world, 1, b's', 0, &[]);
-    tell(&mut world, 0, b's', 0, &[]);
+    send_command(&mut world, 1, b's', 0, &[]);
+    send_command(&mut world, 0, b's', 0, &[]);
     world.run_for(Duration::from_secs(1));
-    assert_eq!(heard(&world, 1), [Heard::Up(world.id(0)), Heard::SeedUp(world.id(0))]);
-    assert_eq!(heard(&world, 0), [Heard::Up(world.id(1)), Heard::SeedDown], "it has no seed");
-    tell(&mut world, 1, b's', 0, &[]);
+    assert_eq!(logged(&world, 1), [Logged::Up(world.id(0)), Logged::SeedUp(world.id(0))]);
+    assert_eq!(logged(&world, 0), [Logged::Up(world.id(1)), Logged::SeedDown], "member 0 has no seed");
+    send_command(&mut world, 1, b's', 0, &[]);
     world.run_for(Duration::from_secs(1));
-    assert_eq!(heard(&world, 1)[2..], [Heard::SeedUp(world.id(0))], "the link was there");
+    assert_eq!(logged(&world, 1)[2..], [Logged::SeedUp(world.id(0))], "existing link should be reused");
 }
 
 #[test]
-fn a_ping_is_acknowledged_by_its_pong_once() {
+fn ping_is_acknowledged_once_by_pong() {
     let mut world = world(2);
     link(&mut world, 0, 1);
-    tell(&mut world, 0, b'p', 1, &[]);
+    send_command(&mut world, 0, b'p', 1, &[]);
     world.run_for(MS * 15);
-    assert_eq!(heard(&world, 1)[1..], [Heard::Datagram(world.id(0), vec![DATAGRAM_PING])]);
+    assert_eq!(logged(&world, 1)[1..], [Logged::Datagram(world.id(0), vec![DATAGRAM_PING])]);
     world.run_for(MS * 100);
-    let pong = Heard::Datagram(world.id(1), vec![DATAGRAM_PONG]);
-    assert_eq!(heard(&world, 0)[1..], [pong, Heard::Acked(world.id(1))]);
-    let (sent, answered) = (world.sent(0), world.sent(1));
-    tell(&mut world, 0, b'p', 1, &[]);
+    let pong = Logged::Datagram(world.id(1), vec![DATAGRAM_PONG]);
+    assert_eq!(logged(&world, 0)[1..], [pong, Logged::Acked(world.id(1))]);
+    let (sent, peer_sent) = (world.sent(0), world.sent(1));
+    send_command(&mut world, 0, b'p', 1, &[]);
     world.run_for(MS * 100);
     assert_eq!(
-        (world.sent(0) - sent, world.sent(1) - answered),
+        (world.sent(0) - sent, world.sent(1) - peer_sent),
         (62 + 57, 62),
         "ping, pong, acknowledgement"
     );
 }
 
 #[test]
-fn a_lost_ping_is_probed_for() {
+fn lost_ping_triggers_probe() {
     let mut world = world(2);
     link(&mut world, 0, 1);
     world.net.conditions.cut(0, 1);
-    tell(&mut world, 0, b'p', 1, &[]);
+    send_command(&mut world, 0, b'p', 1, &[]);
     world.run_for(MS * 20);
     world.heal();
     world.run_for(MS * 200);
-    assert_eq!(heard(&world, 0)[1..], [Heard::Acked(world.id(1))]);
-    assert_eq!(heard(&world, 1).len(), 1, "a probe is no datagram");
+    assert_eq!(logged(&world, 0)[1..], [Logged::Acked(world.id(1))]);
+    assert_eq!(logged(&world, 1).len(), 1, "probe should not be delivered as a datagram");
 }
 
 #[test]
-fn no_link_means_unsent() {
+fn send_without_link_fails() {
     let mut world = world(2);
-    tell(&mut world, 0, b'p', 1, &[]);
+    send_command(&mut world, 0, b'p', 1, &[]);
     world.run_for(MS);
-    assert_eq!(heard(&world, 0), [Heard::Unsent(7)]);
+    assert_eq!(logged(&world, 0), [Logged::Unsent(7)]);
 }
 
 #[test]
-fn datagrams_are_lost_at_the_rate_and_frames_come_late_but_in_order() {
+fn loss_drops_datagrams_but_only_delays_frames() {
     let mut world = world(2);
     link(&mut world, 0, 1);
     world.net.conditions.loss_ppm = 200_000;
     for n in 0..1000u16 {
-        tell(&mut world, 0, b'd', 1, &[9]);
-        tell(&mut world, 0, b'f', 1, &n.to_be_bytes());
+        send_command(&mut world, 0, b'd', 1, &[9]);
+        send_command(&mut world, 0, b'f', 1, &n.to_be_bytes());
         world.run_for(MS);
     }
     world.run_for(Duration::from_secs(20));
     let (mut datagrams, mut frames) = (0, Vec::new());
-    for heard in heard(&world, 1) {
-        match heard {
-            Heard::Datagram(..) => datagrams += 1,
-            Heard::Frame(_, _, bytes) => frames.push(u16::from_be_bytes(bytes.try_into().unwrap())),
+    for entry in logged(&world, 1) {
+        match entry {
+            Logged::Datagram(..) => datagrams += 1,
+            Logged::Frame(_, _, bytes) => frames.push(u16::from_be_bytes(bytes.try_into().unwrap())),
             _ => {}
         }
     }
     assert!((750..850).contains(&datagrams), "{datagrams}");
     assert_eq!(frames, (0..1000).collect::<Vec<_>>());
-    let written: u32 =
-        heard(&world, 0).iter().map(|heard| if let Heard::Written(bytes) = heard { *bytes } else { 0 }).sum();
+    let written: u32 = logged(&world, 0)
+        .iter()
+        .map(|entry| if let Logged::Written(bytes) = entry { *bytes } else { 0 })
+        .sum();
     assert_eq!(written, 2000);
 }
 
 #[test]
-fn a_refused_frame_is_offered_again_and_blocks_its_lane_only() {
+fn rejected_frame_is_redelivered_and_blocks_only_its_lane() {
     let mut world = world(2);
     link(&mut world, 0, 1);
-    tell(&mut world, 1, b'r', 0, &[3]);
-    tell(&mut world, 0, b'f', 1, b"a");
-    tell(&mut world, 0, b'f', 1, b"b");
+    send_command(&mut world, 1, b'r', 0, &[3]);
+    send_command(&mut world, 0, b'f', 1, b"a");
+    send_command(&mut world, 0, b'f', 1, b"b");
     world.run_for(MS * 12);
-    tell(&mut world, 1, b'r', 0, &[0]);
-    tell(&mut world, 0, b'w', 1, b"c");
+    send_command(&mut world, 1, b'r', 0, &[0]);
+    send_command(&mut world, 0, b'w', 1, b"c");
     world.run_for(MS * 200);
-    let frame = |lane, text: &str| Heard::Frame(world.id(0), lane, text.into());
-    let heard = heard(&world, 1);
-    assert_eq!(heard[1..], [frame(Lane::Urgent, "a"), frame(Lane::Urgent, "b"), frame(Lane::Sync, "c")]);
+    let frame = |lane, text: &str| Logged::Frame(world.id(0), lane, text.into());
+    let log = logged(&world, 1);
+    assert_eq!(log[1..], [frame(Lane::Urgent, "a"), frame(Lane::Urgent, "b"), frame(Lane::Sync, "c")]);
 }
 
 #[test]
-fn a_link_to_a_crashed_member_dies_of_silence() {
+fn link_to_crashed_member_times_out() {
     let mut world = world(2);
     link(&mut world, 0, 1);
     world.crash(1);
     for _ in 0..58 {
-        tell(&mut world, 0, b'p', 1, &[]);
+        send_command(&mut world, 0, b'p', 1, &[]);
         world.run_for(Duration::from_secs(1));
     }
     assert_eq!(world.linked(0), [1]);
     world.run_for(Duration::from_secs(3));
-    assert_eq!(heard(&world, 0).last(), Some(&Heard::Down(world.id(1))));
+    assert_eq!(logged(&world, 0).last(), Some(&Logged::Down(world.id(1))));
     assert!(world.linked(0).is_empty());
 }
 
 #[test]
-fn a_restarted_member_is_noticed_by_the_next_packet() {
+fn restart_is_detected_on_next_packet() {
     let mut world = world(2);
     link(&mut world, 0, 1);
     world.restart(1);
-    tell(&mut world, 0, b'p', 1, &[]);
+    send_command(&mut world, 0, b'p', 1, &[]);
     world.run_for(MS * 25);
-    assert_eq!(heard(&world, 0)[1..], [Heard::Down(world.id(1))]);
-    assert_eq!(heard(&world, 1), []);
+    assert_eq!(logged(&world, 0)[1..], [Logged::Down(world.id(1))]);
+    assert_eq!(logged(&world, 1), []);
 }
 
 #[test]
-fn a_restarted_member_s_dial_replaces_the_old_link() {
+fn dial_from_restarted_member_replaces_old_link() {
     let mut world = world(2);
     link(&mut world, 0, 1);
     world.restart(1);
     link(&mut world, 1, 0);
-    assert_eq!(heard(&world, 0)[1..], [Heard::Down(world.id(1)), Heard::Up(world.id(1))]);
+    assert_eq!(logged(&world, 0)[1..], [Logged::Down(world.id(1)), Logged::Up(world.id(1))]);
 }
 
 #[test]
-fn hanging_up_is_told_to_the_other() {
+fn disconnect_notifies_peer() {
     let mut world = world(2);
     link(&mut world, 0, 1);
-    tell(&mut world, 0, b'h', 1, &[]);
+    send_command(&mut world, 0, b'h', 1, &[]);
     world.run_for(MS * 50);
-    assert_eq!(heard(&world, 0).len(), 1, "no answer to a HangUp");
-    assert_eq!(heard(&world, 1)[1..], [Heard::Down(world.id(0))]);
+    assert_eq!(logged(&world, 0).len(), 1, "closing side should get no event");
+    assert_eq!(logged(&world, 1)[1..], [Logged::Down(world.id(0))]);
     assert!(world.linked(0).is_empty() && world.linked(1).is_empty());
 }
 
 #[test]
-fn a_partition_stops_everything_and_ends_links_after_a_minute() {
+fn partition_blocks_traffic_and_links_time_out() {
     let mut world = world(3);
     link(&mut world, 0, 1);
     world.partition(&[vec![0]], false);
-    tell(&mut world, 0, b'f', 1, b"late");
-    tell(&mut world, 2, b'o', 0, &[0]);
+    send_command(&mut world, 0, b'f', 1, b"late");
+    send_command(&mut world, 2, b'o', 0, &[0]);
     world.run_for(Duration::from_secs(11));
-    assert_eq!(heard(&world, 2), [Heard::Down(world.id(0))]);
-    assert_eq!(heard(&world, 1).len(), 1);
+    assert_eq!(logged(&world, 2), [Logged::Down(world.id(0))]);
+    assert_eq!(logged(&world, 1).len(), 1);
     world.heal();
     world.run_for(Duration::from_secs(20));
-    assert_eq!(heard(&world, 1)[1..], [Heard::Frame(world.id(0), Lane::Urgent, b"late".to_vec())]);
+    assert_eq!(logged(&world, 1)[1..], [Logged::Frame(world.id(0), Lane::Urgent, b"late".to_vec())]);
     world.partition(&[vec![0]], false);
     world.run_for(Duration::from_secs(61));
-    assert_eq!(heard(&world, 0).last(), Some(&Heard::Down(world.id(1))));
-    assert_eq!(heard(&world, 1).last(), Some(&Heard::Down(world.id(0))));
+    assert_eq!(logged(&world, 0).last(), Some(&Logged::Down(world.id(1))));
+    assert_eq!(logged(&world, 1).last(), Some(&Logged::Down(world.id(0))));
 }
 
 #[test]
-fn a_paused_member_wakes_late_and_then_hears_what_waited() {
+fn paused_member_wakes_late_and_receives_backlog() {
     let mut world = world(2);
     link(&mut world, 0, 1);
-    tell(&mut world, 1, b't', 0, &[]);
-    let before = toy(&world, 1).heard.len();
+    send_command(&mut world, 1, b't', 0, &[]);
+    let before = toy(&world, 1).log.len();
     world.pause(1, Duration::from_secs(5));
-    tell(&mut world, 0, b'd', 1, b"x");
+    send_command(&mut world, 0, b'd', 1, b"x");
     world.run_for(Duration::from_secs(4));
-    assert_eq!(toy(&world, 1).heard.len(), before);
-    let start = toy(&world, 1).heard[0].0;
+    assert_eq!(toy(&world, 1).log.len(), before);
+    let start = toy(&world, 1).log[0].0;
     world.run_for(Duration::from_secs(2));
-    let heard = &toy(&world, 1).heard[before..];
-    assert_eq!(heard[0].1, Heard::Wake);
-    assert!(heard[0].0.since(start) >= Duration::from_secs(5), "the clock has jumped");
-    assert!(heard.iter().any(|(_, heard)| matches!(heard, Heard::Datagram(..))));
+    let log = &toy(&world, 1).log[before..];
+    assert_eq!(log[0].1, Logged::Wake);
+    assert!(log[0].0.since(start) >= Duration::from_secs(5), "clock should have advanced");
+    assert!(log.iter().any(|(_, entry)| matches!(entry, Logged::Datagram(..))));
 }
 
 #[test]
-fn the_disk_outlives_a_crash() {
+fn disk_survives_crash() {
     let mut world = world(1);
-    tell(&mut world, 0, b'k', 0, &[]);
+    send_command(&mut world, 0, b'k', 0, &[]);
     world.run_for(MS * 10);
-    assert_eq!(heard(&world, 0), [Heard::Persisted(3)]);
+    assert_eq!(logged(&world, 0), [Logged::Persisted(3)]);
     let old = world.disk(0);
     world.restart(0);
     assert_eq!(toy(&world, 0).stored, 99);
@@ -396,16 +399,18 @@ fn the_disk_outlives_a_crash() {
 }
 
 #[test]
-fn equal_seeds_give_equal_runs() {
+fn same_seed_gives_identical_run() {
     let run = |seed| {
         let latency = Latency::Uniform(MS, MS * 9);
         let mut world =
             World::new(Setup { spawn, latency, loss_ppm: 300_000, ..Setup::new(2, seed).rings(3) });
-        (0..2).for_each(|node| world.start(node));
-        tell(&mut world, 0, b'o', 1, &[1]);
+        for node in 0..2 {
+            world.start(node);
+        }
+        send_command(&mut world, 0, b'o', 1, &[1]);
         world.run_for(Duration::from_secs(5));
         for _ in 0..50 {
-            tell(&mut world, 0, b'p', 1, &[]);
+            send_command(&mut world, 0, b'p', 1, &[]);
             world.run_for(MS * 10);
         }
         (world.digest(), world.events_handled())
@@ -415,7 +420,7 @@ fn equal_seeds_give_equal_runs() {
 }
 
 #[test]
-fn a_warm_world_idles_like_one_that_bootstrapped() {
+fn warm_world_idle_traffic_matches_bootstrapped_world() {
     let idle = |mut world: World| {
         world.run_for(Duration::from_secs(30));
         let sum = |world: &World| {
@@ -425,17 +430,20 @@ fn a_warm_world_idles_like_one_that_bootstrapped() {
         let (before, since) = (sum(&world), world.now());
         world.run_for(Duration::from_secs(60));
         let after = sum(&world);
-        assert!(world.observations_since(since).is_empty(), "nobody is told anything");
+        assert!(world.observations_since(since).is_empty(), "idle network should produce no notifications");
         (after.0 - before.0, after.1 - before.1)
     };
     let warm = idle(World::converged(Setup::new(30, 5)));
     let grown = idle(World::bootstrapped(Setup::new(30, 5)));
-    let alike = |a: u64, b: u64| a.abs_diff(b) * 20 < a;
-    assert!(alike(warm.0, grown.0) && alike(warm.1, grown.1), "(bytes, pings): {warm:?}, not {grown:?}");
+    let is_close = |a: u64, b: u64| a.abs_diff(b) * 20 < a;
+    assert!(
+        is_close(warm.0, grown.0) && is_close(warm.1, grown.1),
+        "(bytes, pings): {warm:?} differs from {grown:?}"
+    );
 }
 
 #[test]
-fn a_warm_world_is_the_same_every_time() {
+fn warm_world_is_deterministic() {
     let run = || {
         let mut world = World::converged(Setup::new(20, 6));
         world.run_for(Duration::from_secs(5));
@@ -445,11 +453,13 @@ fn a_warm_world_is_the_same_every_time() {
 }
 
 #[test]
-#[ignore = "long: .ci/run runs it"]
-fn members_do_the_same_whether_they_share_records_or_not() {
+#[ignore = "slow; run by .ci/run"]
+fn record_sharing_does_not_change_behaviour() {
     let run = |is_sharing| {
         let mut world = World::converged(Setup { is_sharing, ..Setup::new(300, 7) });
-        (0..3).for_each(|node| world.crash(node));
+        for node in 0..3 {
+            world.crash(node);
+        }
         world.run_for(Duration::from_secs(4));
         (world.digest(), world.events_handled())
     };

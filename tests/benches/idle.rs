@@ -1,16 +1,16 @@
-//! Measures what idle members cost if they share a process: CPU time, and how often a thread is woken. Needs Linux.
+//! Measures the CPU time and thread wake-ups of idle members that share a process. Requires Linux.
 //!
 //! `cargo bench -p ifrit-tests --bench idle [-- MEMBERS [SECONDS] [smol]]`. The preset is `local`: each member
 //! sends four pings a second.
-#![expect(clippy::unwrap_used, reason = "a bench that cannot go on should say where")]
+#![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
 use ifrit_node::{driver::Runtime, testing::network};
 use std::{collections::BTreeMap, env, fs, path::PathBuf, time::Duration};
 
-/// Time for the work that follows a start: links, saves, and the first call of each member at the CA.
+/// Time allowed for startup work to finish: opening links, saving state, and each member's first CA check-in.
 const SETTLE: Duration = Duration::from_secs(50);
 
-/// For each thread of this process: nanoseconds that it has run and waited, and how often it began to run.
+/// Returns each thread's run time and wait time in nanoseconds, and the number of times it was scheduled.
 fn threads() -> BTreeMap<PathBuf, Vec<f64>> {
     let read = |path: PathBuf| {
         let line = fs::read_to_string(path.join("schedstat")).ok()?;
@@ -26,11 +26,15 @@ async fn measure(runtime: impl Runtime, members: u32, seconds: u32) {
     runtime.sleep_until(runtime.now() + Duration::from_secs(seconds.into())).await;
     let after = threads();
     let rate = |column: usize| {
-        let more =
+        let deltas =
             after.iter().map(|(id, now)| now[column] - before.get(id).map_or(0.0, |then| then[column]));
-        more.sum::<f64>() / f64::from(members * seconds)
+        deltas.sum::<f64>() / f64::from(members * seconds)
     };
-    println!("per member: {:.1} ms of CPU a minute, {:.1} wake-ups a second", rate(0) * 60.0 / 1e6, rate(2));
+    println!(
+        "per member: {:.1} ms of CPU per minute, {:.1} wake-ups per second",
+        rate(0) * 60.0 / 1e6,
+        rate(2)
+    );
     network.stop().await;
 }
 

@@ -1,13 +1,12 @@
 //! Measures how long a busy member takes to stop.
 //!
-//! `cargo bench -p ifrit-tests --bench stop [-- ROUNDS]`. Two members send each other bulk data over streams,
-//! and requests, half of which are never answered. Then one of them stops. On both drivers.
-#![expect(clippy::unwrap_used, reason = "a bench that cannot go on should say where")]
+//! `cargo bench -p ifrit-tests --bench stop [-- ROUNDS]`. Two members exchange bulk stream data and requests, half of which never get a response. One member is then stopped. Runs on both drivers.
+#![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
 use ifrit_core::{
     crypto::Signer,
     id::{MemberId, NetworkId},
-    params::{Preset, Wish},
+    params::{NetworkSpec, Preset},
     time::Wall,
 };
 use ifrit_node::{
@@ -21,18 +20,18 @@ use std::{
 };
 
 const ROUNDS: usize = 20;
-/// Streams in each direction. [`REQUESTS`] is per direction and kind.
+/// Number of streams per direction. [`REQUESTS`] is the number of requests per direction and kind.
 const STREAMS: usize = 8;
 const REQUESTS: usize = 64;
-/// Bytes of one stream message.
+/// Size of a stream message in bytes.
 const MESSAGE: usize = 64 * 1024;
-/// Bytes that must have arrived before the stop, so that everything is running by then.
-const WARM: u64 = 32 * 1024 * 1024;
+/// Number of bytes that must be received before stopping, to ensure that the member is under full load.
+const WARM_UP_BYTES: u64 = 32 * 1024 * 1024;
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn identities() -> [Identity; 2] {
     let begin = Wall(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64);
-    let wish = Wish { members: 8, rings: Some(3), preset: Preset::Local, ..Wish::default() };
+    let wish = NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
     let network = NetworkId(generate_key().scalar());
     let ca = Authority::create(generate_key(), network, &wish, begin, begin + HOUR).unwrap();
     [2, 3].map(|serial| {
@@ -43,9 +42,9 @@ fn identities() -> [Identity; 2] {
 }
 
 async fn start<R: Runtime>(runtime: &R, identity: Identity, other: Option<&Client>) -> Client {
-    let builder = Builder::new(runtime.clone()).identity(identity).on_stream(|_, stream| swallow(stream));
+    let builder = Builder::new(runtime.clone()).identity(identity).on_stream(|_, stream| discard(stream));
     let builder = builder.on_request(|_, body| async move {
-        // Requests without a body are never answered.
+        // Empty requests never get a response.
         if body.is_empty() { pending().await } else { Ok(body) }
     });
     other
@@ -56,11 +55,11 @@ async fn start<R: Runtime>(runtime: &R, identity: Identity, other: Option<&Clien
         .unwrap()
 }
 
-async fn swallow(mut stream: MessageStream) {
+async fn discard(mut stream: MessageStream) {
     while let Ok(Some(_)) = stream.recv().await {}
 }
 
-/// Keeps `to` busy until one of them stops.
+/// Generates load from `from` to `to` until either member stops.
 fn load<R: Runtime>(runtime: &R, from: &Client, to: MemberId) {
     for _ in 0..STREAMS {
         let from = from.clone();
@@ -78,30 +77,30 @@ fn load<R: Runtime>(runtime: &R, from: &Client, to: MemberId) {
     }
 }
 
-async fn once<R: Runtime>(runtime: &R) -> Duration {
+async fn measure_stop<R: Runtime>(runtime: &R) -> Duration {
     let [first, second] = identities();
-    let stays = start(runtime, first, None).await;
-    let stops = start(runtime, second, Some(&stays)).await;
-    for member in [&stays, &stops] {
+    let peer = start(runtime, first, None).await;
+    let target = start(runtime, second, Some(&peer)).await;
+    for member in [&peer, &target] {
         member.wait_for(|view| view.joined() && view.live() == 2).await.unwrap();
     }
-    load(runtime, &stays, stops.id());
-    load(runtime, &stops, stays.id());
-    while stops.query(|node| node.counters().app.stream_bytes_in).await.unwrap() < WARM {}
+    load(runtime, &peer, target.id());
+    load(runtime, &target, peer.id());
+    while target.query(|node| node.counters().app.stream_bytes_in).await.unwrap() < WARM_UP_BYTES {}
     let began = Instant::now();
-    stops.stop().await.unwrap();
-    let took = began.elapsed();
-    stays.stop().await.unwrap();
-    took
+    target.stop().await.unwrap();
+    let elapsed = began.elapsed();
+    peer.stop().await.unwrap();
+    elapsed
 }
 
 async fn measure<R: Runtime>(name: &str, runtime: R, rounds: usize) {
-    let mut spans = Vec::new();
+    let mut durations = Vec::new();
     for _ in 0..rounds {
-        spans.push(once(&runtime).await);
+        durations.push(measure_stop(&runtime).await);
     }
-    spans.sort();
-    println!("{name}: {rounds} stops, median {:?}, longest {:?}", spans[rounds / 2], spans[rounds - 1]);
+    durations.sort();
+    println!("{name}: {rounds} stops, median {:?}, max {:?}", durations[rounds / 2], durations[rounds - 1]);
 }
 
 fn main() {

@@ -1,25 +1,21 @@
-//! Tests that need several crates. Nothing links this one.
+//! Cross-crate tests. No other crate depends on this one.
 //!
 //! ```text
-//!   conformance   one body per scenario, over real sockets, on ifrit-tokio and on ifrit-smol
-//!   golden        what happens in one small network per rule: tests/golden/*.txt are worth reading
-//!   vectors       certificates as the CA issues them, byte for byte
-//!   docs          what the pages say: the README's program, links, the tests in the table of rules
-//!   supply        licences, banned crates, sources, and which crate links what (deny.toml)
-//!   tidy          the house rules that no other tool checks (CONTRIBUTING.md)
+//!   conformance   each scenario runs over real sockets on both ifrit-tokio and ifrit-smol
+//!   golden        a transcript of a small network for each rule; see tests/golden/*.txt
+//!   vectors       byte-exact test vectors for CA-issued certificates
+//!   docs          documentation checks: the README example, links, tests named in the rule table
+//!   supply        licences, banned crates, sources, and allowed dependencies per crate (deny.toml)
+//!   tidy          project conventions that no other tool checks (CONTRIBUTING.md)
 //!        │ all of them
 //! ┌──────▼──────────────────────────────────────────────────────────────┐
 //! │ ifrit-tokio, ifrit-smol ──► ifrit-node ──► ifrit-core ◄── ifrit-sim │
 //! └─────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! `nostd/` is a workspace of its own. It links ifrit-core without std, and shows that this check can fail.
-//! `fuzz/` is a crate of its own. It feeds any bytes to all parsers, and keeps the inputs that once broke
-//! something.
-//! `compare/` is another workspace. It compares Ifrit with foca, chitchat and serf, also while one member lies,
-//! and with quinn and gRPC. `BENCHMARKS.md` has the figures.
+//! `nostd/` is a separate workspace that links ifrit-core without std, and verifies that this check can fail. `fuzz/` is a separate crate that feeds arbitrary bytes to all parsers and keeps previously failing inputs. `compare/` is another workspace that compares Ifrit with foca, chitchat and serf (including under attack) and with quinn and gRPC. See `BENCHMARKS.md` for the results.
 
-/// The examples in the READMEs of the crates are tested here, where all crates can be used.
+/// Runs the examples in the crate READMEs as doctests. They are tested here because all crates are available.
 #[cfg(doctest)]
 #[doc = include_str!("../../core/README.md")]
 #[doc = include_str!("../../driver-tokio/README.md")]

@@ -1,23 +1,21 @@
-//! Checks the table of findings (`sim/src/invariant/checks.md`). Each finding of both reviews has a scenario, a golden
-//! file or a planted bug, and everything that the table names exists. `sim/tests/bugs` shows that planted
-//! bugs are caught.
+//! Checks the table of findings in `sim/src/invariant/checks.md`: every review finding is covered by a scenario, a golden file or a planted bug, and everything that the table references exists. `sim/tests/bugs` verifies that the planted bugs are caught.
 
 use ifrit_sim::adversary;
 use std::{fs, path::Path};
 
 fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ is inside the workspace")
 }
 
 fn read(path: impl AsRef<Path>) -> String {
-    fs::read_to_string(root().join(path)).expect("a file of this repository")
+    fs::read_to_string(root().join(path)).expect("repository file is readable")
 }
 
-/// All Rust files below, as one text.
+/// Returns the concatenated contents of all Rust files under `dir`.
 fn sources(dir: impl AsRef<Path>) -> String {
-    let entries = fs::read_dir(root().join(dir)).expect("a folder");
+    let entries = fs::read_dir(root().join(dir)).expect("directory is readable");
     let texts = entries.map(|entry| {
-        let path = entry.expect("an entry").path();
+        let path = entry.expect("directory entry is readable").path();
         if path.is_dir() {
             return sources(path);
         }
@@ -27,27 +25,27 @@ fn sources(dir: impl AsRef<Path>) -> String {
     texts.collect()
 }
 
-/// Each finding, with the kind and name of everything that covers it.
+/// Returns each finding with the kind and name of every item that covers it.
 fn table() -> Vec<(String, Vec<(String, String)>)> {
     let text = read("sim/src/invariant/checks.md");
-    let (_, table) = text.split_once("| finding |").expect("the table of findings");
+    let (_, table) = text.split_once("| finding |").expect("checks.md has a table of findings");
     let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
     rows.map(|row| {
         let cells: Vec<_> = row.trim_matches('|').split('|').map(str::trim).collect();
-        let held = cells[2].split(';').flat_map(|held| {
-            let kind = held.split_whitespace().next().expect("a kind").to_owned();
-            let names = held.split('`').skip(1).step_by(2);
+        let coverage = cells[2].split(';').flat_map(|coverage| {
+            let kind = coverage.split_whitespace().next().expect("entry starts with a kind").to_owned();
+            let names = coverage.split('`').skip(1).step_by(2);
             names
                 .map(move |name| (kind.trim_end_matches('s').to_owned(), name.to_owned()))
                 .collect::<Vec<_>>()
         });
-        (cells[0].to_owned(), held.collect())
+        (cells[0].to_owned(), coverage.collect())
     })
     .collect()
 }
 
 #[test]
-fn every_finding_is_held_by_a_scenario_a_golden_or_a_planted_bug() {
+fn every_finding_has_scenario_golden_or_planted_bug() {
     let findings = (1..=22).map(|n| n.to_string()).chain((1..=15).map(|n| format!("second {n}")));
     let findings = findings.chain(('A'..='F').map(|letter| format!("fourth {letter}")));
     let table = table();
@@ -55,22 +53,23 @@ fn every_finding_is_held_by_a_scenario_a_golden_or_a_planted_bug() {
         table.iter().map(|(finding, _)| finding.clone()).collect::<Vec<_>>(),
         findings.collect::<Vec<_>>()
     );
-    for (finding, held) in table {
-        let shows = |(kind, _): &(String, String)| ["bug", "scenario", "golden"].contains(&kind.as_str());
-        assert!(held.iter().any(shows), "finding {finding}: {held:?}");
+    for (finding, coverage) in table {
+        let is_reproducer =
+            |(kind, _): &(String, String)| ["bug", "scenario", "golden"].contains(&kind.as_str());
+        assert!(coverage.iter().any(is_reproducer), "finding {finding}: {coverage:?}");
     }
 }
 
 #[test]
-fn whatever_the_table_names_exists() {
+fn items_referenced_by_findings_exist() {
     let planted = read("core/src/planted.rs");
-    let (bugs, marks) = planted.split_once("        Mark {").expect("bugs, then marks");
+    let (bugs, marks) = planted.split_once("        Mark {").expect("planted.rs lists bugs before marks");
     let (core, rules, invariants) =
         (sources("core/src"), sources("sim/tests/rules"), sources("sim/src/invariant"));
     let is_listed = |list: &str, name: &str| list.contains(&format!("            {name}: \""));
     let is_test = |text: &str, name: &str| text.contains(&format!("fn {name}("));
-    for (finding, held) in table() {
-        for (kind, name) in held {
+    for (finding, coverage) in table() {
+        for (kind, name) in coverage {
             let exists = match kind.as_str() {
                 "bug" => is_listed(bugs, &name),
                 "mark" => is_listed(marks, &name),
@@ -82,13 +81,13 @@ fn whatever_the_table_names_exists() {
                 "core" => is_test(&core, &name),
                 _ => false,
             };
-            assert!(exists, "finding {finding}: there is no {kind} {name}");
+            assert!(exists, "finding {finding}: {kind} {name} not found");
         }
     }
 }
 
 #[test]
-fn every_invariant_is_in_the_table() {
+fn every_invariant_is_documented() {
     let text = read("sim/src/invariant/checks.md");
     for invariant in ifrit_sim::invariant::all() {
         let name = invariant.name();

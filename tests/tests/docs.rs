@@ -1,4 +1,4 @@
-//! Checks what the documentation says about the repository.
+//! Checks that the documentation matches the repository.
 
 use std::{
     fs,
@@ -8,7 +8,7 @@ use std::{
 };
 
 fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ lies in the workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ is inside the workspace")
 }
 
 fn read(path: impl AsRef<Path>) -> String {
@@ -16,10 +16,10 @@ fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// All text of the Rust files below `dir`.
+/// Returns the concatenated contents of all Rust files under `dir`.
 fn sources(dir: &Path) -> String {
     let entries = fs::read_dir(dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
-    let paths = entries.map(|entry| entry.expect("it can be read").path());
+    let paths = entries.map(|entry| entry.expect("directory entry is readable").path());
     let text = |path: PathBuf| match path.extension() {
         _ if path.is_dir() => sources(&path),
         Some(extension) if extension == "rs" => read(path),
@@ -28,30 +28,30 @@ fn sources(dir: &Path) -> String {
     paths.map(text).collect()
 }
 
-/// The first Rust block of a page.
+/// Returns the first Rust code block in a Markdown document.
 fn rust_block(markdown: &str) -> &str {
-    let (_, rest) = markdown.split_once("```rust\n").expect("it shows a program");
-    rest.split_once("```").expect("the block ends").0
+    let (_, rest) = markdown.split_once("```rust\n").expect("document has a Rust code block");
+    rest.split_once("```").expect("code block is closed").0
 }
 
 #[test]
-fn the_readme_shows_the_program_that_compiles() {
+fn readme_example_matches_first_rs() {
     let first = read("driver-tokio/examples/first.rs");
-    assert_eq!(rust_block(&read("README.md")), first, "driver-tokio/examples/first.rs is the source");
-    assert!(first.lines().count() <= 30, "a first program has at most 30 lines");
+    assert_eq!(rust_block(&read("README.md")), first, "README must match driver-tokio/examples/first.rs");
+    assert!(first.lines().count() <= 30, "the first example must not exceed 30 lines");
 }
 
 #[test]
-fn the_readme_is_short() {
+fn readme_is_short() {
     let lines = read("README.md").lines().count();
     assert!(
         lines <= 120,
-        "{lines} lines: figures belong into tests/BENCHMARKS.md, operations into cli/OPERATING.md"
+        "{lines} lines: move measurements to tests/BENCHMARKS.md and operational details to cli/OPERATING.md"
     );
 }
 
 #[test]
-fn links_between_the_pages_lead_somewhere() {
+fn documentation_links_resolve() {
     let mut seen = 0;
     for page in [
         "README.md",
@@ -69,9 +69,9 @@ fn links_between_the_pages_lead_somewhere() {
         "tests/BENCHMARKS.md",
     ] {
         let text = read(page);
-        let dir = Path::new(page).parent().expect("a file");
+        let dir = Path::new(page).parent().expect("file has a parent directory");
         for target in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            // The pages on crates.io link to files of this repository by URL.
+            // READMEs published on crates.io link to repository files by URL.
             let (dir, target) =
                 match target.split_once("/ifrit-rs/ifrit/").and_then(|(_, at)| at.split_once("/main/")) {
                     Some((_, file)) => (Path::new(""), file),
@@ -81,16 +81,16 @@ fn links_between_the_pages_lead_somewhere() {
             seen += 1;
             let (file, anchor) = target.split_once('#').map_or((target, None), |(file, at)| (file, Some(at)));
             let file = if file.is_empty() { root().join(page) } else { root().join(dir).join(file) };
-            assert!(file.exists(), "{page}: {target} is not there");
+            assert!(file.exists(), "{page}: {target} does not exist");
             if let Some(anchor) = anchor {
                 assert!(read(&file).lines().any(|line| is_heading(line, anchor)), "{page}: #{anchor}");
             }
         }
     }
-    assert!(seen > 10, "the links were not found");
+    assert!(seen > 10, "too few links found");
 }
 
-/// The examples in core/WIRE.md, or in the output of the decoder: name and lines, each as its words.
+/// Parses the examples in core/WIRE.md or in the decoder's output into names and lines of words.
 fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
     let blocks =
         page.split("```vector ").skip(1).filter_map(|block| block.split("\n```").next()?.split_once('\n'));
@@ -100,14 +100,14 @@ fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
 }
 
 #[test]
-fn everything_on_the_wire_has_an_example_that_a_test_checks() {
+fn every_wire_tag_has_tested_example() {
     let page = read("core/WIRE.md");
     let examples = examples(&page);
     let sources = sources(&root().join("core/src")) + &sources(&root().join("node/src"));
     for (name, _) in &examples {
-        assert!(sources.contains(&format!("\"{name}\"")), "no test compares {name} with what is sent");
+        assert!(sources.contains(&format!("\"{name}\"")), "no test compares {name} with the actual encoding");
     }
-    // Where the tags are, how their names begin, the kind of their examples, and which byte of these is the tag.
+    // (source file, constant name prefix, example kind, index of the tag byte in the example)
     let tags = [
         ("core/src/tags.rs", "FRAME_", "frame", 0),
         ("core/src/tags.rs", "DATAGRAM_", "datagram", 0),
@@ -127,39 +127,39 @@ fn everything_on_the_wire_has_an_example_that_a_test_checks() {
             .collect();
         assert!(!numbers.is_empty(), "{file}: no tag begins with {prefix}");
         for (name, number) in numbers {
-            let tag = number.trim_end_matches(';').parse::<u8>().expect("a number");
-            let is_shown = |(of, lines): &(&str, Vec<Vec<&str>>)| {
+            let tag = number.trim_end_matches(';').parse::<u8>().expect("tag is a number");
+            let has_tag = |(of, lines): &(&str, Vec<Vec<&str>>)| {
                 of.starts_with(&format!("{kind} ")) && lines[at][0] == format!("{tag:02x}")
             };
-            assert!(examples.iter().any(is_shown), "core/WIRE.md has no example of {name}");
+            assert!(examples.iter().any(has_tag), "core/WIRE.md has no example of {name}");
         }
     }
 }
 
-/// The decoder shares no code with Ifrit. Whatever it cannot know from the page is missing there.
+/// The decoder shares no code with Ifrit, so anything that it cannot decode is missing from core/WIRE.md.
 #[test]
-fn a_program_in_another_language_reads_the_wire_format() {
+fn independent_decoder_reads_wire_format() {
     let page = root().join("core/WIRE.md");
     let output = match Command::new("python3").arg(root().join("tests/wire/decode.py")).arg(&page).output() {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            return eprintln!("skipped: there is no python3 here");
+            return eprintln!("skipped: python3 not found");
         }
         output => output.expect("python3 starts"),
     };
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let output = String::from_utf8(output.stdout).expect("UTF-8");
+    let output = String::from_utf8(output.stdout).expect("valid UTF-8");
     assert_eq!(examples(&output), examples(&read(page)));
 }
 
-/// Whether the line is the heading with this anchor.
+/// Returns `true` if `line` is a heading with the given anchor.
 fn is_heading(line: &str, anchor: &str) -> bool {
     let words = line.trim_start_matches('#').trim().to_lowercase();
-    let made: String = words.chars().filter(|c| c.is_alphanumeric() || " -".contains(*c)).collect();
-    line.starts_with('#') && made.replace(' ', "-") == anchor
+    let slug: String = words.chars().filter(|c| c.is_alphanumeric() || " -".contains(*c)).collect();
+    line.starts_with('#') && slug.replace(' ', "-") == anchor
 }
 
 #[test]
-fn the_table_of_rules_names_what_is_there() {
+fn rule_table_references_existing_modules_and_tests() {
     let core = read("core/src/lib.rs");
     let tests = sources(&root().join("core/src"))
         + &sources(&root().join("sim/tests"))
@@ -183,7 +183,7 @@ fn the_table_of_rules_names_what_is_there() {
             );
         }
         for test in row[4].split('`').skip(1).step_by(2) {
-            assert!(tests.contains(&format!("fn {test}(")), "{}: there is no test {test}", row[1]);
+            assert!(tests.contains(&format!("fn {test}(")), "{}: test {test} not found", row[1]);
         }
     }
 }

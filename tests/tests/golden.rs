@@ -1,9 +1,8 @@
-//! Golden transcripts: one small network per rule, told in lines.
+//! Golden transcripts: a line-by-line log of one small network per rule.
 //!
-//! R11 and R17 have none: fairness between links shows only under more load than anybody wants to read, and the promise is
-//! about probabilities. `sim/tests/rules` and the scenarios hold them.
+//! R11 and R17 have no transcript: fairness between links only shows under too much load to be readable, and the guarantee is probabilistic. `sim/tests/rules` and the scenarios cover them.
 //!
-//! `UPDATE=1 cargo test -p ifrit-tests golden::` writes them anew; read the difference before you commit it.
+//! `UPDATE=1 cargo test -p ifrit-tests golden::` regenerates the transcripts. Review the diff before committing.
 
 use ifrit_core::{event::Command, id::MemberId, tags::FRAME_ANNOUNCE, time::Mono, view::State};
 use ifrit_sim::{
@@ -13,34 +12,34 @@ use ifrit_sim::{
 };
 use std::{fs, path::Path, time::Duration};
 
-/// Seconds.
+/// Shorthand for `Duration::from_secs`.
 fn s(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Compares with the transcript of this name, or writes it.
+/// Compares `text` with the named transcript, or overwrites the transcript if `UPDATE` is set.
 fn golden(name: &str, text: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden").join(name).with_extension("txt");
     if std::env::var_os("UPDATE").is_some() {
-        return fs::write(&path, text).expect("the folder is there");
+        return fs::write(&path, text).expect("golden directory is writable");
     }
-    let told = fs::read_to_string(&path).unwrap_or_default();
-    let differs = told.lines().zip(text.lines()).position(|(told, now)| told != now);
-    let line = differs.unwrap_or_else(|| told.lines().count().min(text.lines().count()));
+    let expected = fs::read_to_string(&path).unwrap_or_default();
+    let differs = expected.lines().zip(text.lines()).position(|(expected, actual)| expected != actual);
+    let line = differs.unwrap_or_else(|| expected.lines().count().min(text.lines().count()));
     assert!(
-        told == text,
-        "{} differs from line {} on.\nwas: {:?}\nis:  {:?}\n\nUPDATE=1 writes it anew. Now it reads:\n{text}",
+        expected == text,
+        "{} differs at line {}\nexpected: {:?}\nactual:   {:?}\n\nset UPDATE=1 to regenerate it. Actual transcript:\n{text}",
         path.display(),
         line + 1,
-        told.lines().nth(line),
+        expected.lines().nth(line),
         text.lines().nth(line),
     );
 }
 
-/// Five members on three rings, converged.
-fn five(seed: u64) -> World {
+/// Creates a converged network of five members on three rings.
+fn five_members(seed: u64) -> World {
     let mut world = World::bootstrapped(Setup::new(5, seed).rings(3));
-    // Longer than 4Δ: nobody has been unknown or out lately (R3).
+    // Run for longer than 4Δ, so that no member was recently unknown or non-live (R3).
     world.run_for(s(5));
     world
 }
@@ -52,17 +51,19 @@ fn r16_join() {
     let mut transcript = Transcript::new(
         &world,
         "R16: joining",
-        "A is told of no contact: it is joined at once. B and C know A alone: they join with all that answer, say so, and go on
-         trying. D knows three, of whom one is honest but with probability ε: it is joined when it has synchronised with each.
-         E knows A alone again.",
+        "A has no contacts, so it joins immediately. B and C know only A: they join with the contacts that respond, report this,
+         and keep retrying. D has three contacts, at least one of which is correct except with probability ε: it joins once it
+         has synchronised with each of them. E again knows only A.",
     );
-    transcript.say(&world, "A, B and C start");
-    (0..3).for_each(|node| world.start(node));
+    transcript.annotate(&world, "A, B and C start");
+    for node in 0..3 {
+        world.start(node);
+    }
     world.run_for(s(8));
-    transcript.say(&world, "D starts, and knows A, B and C");
+    transcript.annotate(&world, "D starts with contacts A, B and C");
     world.start(3);
     world.run_for(s(8));
-    transcript.say(&world, "E starts, and knows A");
+    transcript.annotate(&world, "E starts with contact A");
     world.start(4);
     world.converge_within(s(20));
     golden("r16-join", &transcript.finish(&world));
@@ -70,14 +71,14 @@ fn r16_join() {
 
 #[test]
 fn r4_silence() {
-    let mut world = five(1);
+    let mut world = five_members(1);
     let mut transcript = Transcript::new(
         &world,
         "R4, R5: silence, accusation, down",
-        "A member that answers no ping is accused by the closest predecessor on each ring. Nobody contradicts: after 2.1 s
-         under one valid accusation it goes down, in every view, and the signed accusation says why.",
+        "A member that stops responding to pings is accused by its closest predecessor on each ring. No rebuttal arrives, so after
+         2.1 s under one valid accusation it is marked down in every view, with the signed accusation as evidence.",
     );
-    transcript.say(&world, "C crashes");
+    transcript.annotate(&world, "C crashes");
     world.crash(2);
     let limit = world.params().detection * 2;
     assert!(world.run_until_condition(limit, |world| world.all_see(2, State::Down)).is_some());
@@ -87,16 +88,16 @@ fn r4_silence() {
 
 #[test]
 fn r3_rebuttal() {
-    let mut world = five(2);
-    let (victim, liar) = (3, world.along(1, 3, -1));
+    let mut world = five_members(2);
+    let (victim, attacker) = (3, world.along(1, 3, -1));
     let mut transcript = Transcript::new(
         &world,
         "R3: false accusation and rebuttal",
-        "A predecessor lies. The accusation is valid by R1, so everybody holds it and waits for an answer; but the accused
-         answers with a newer note, which ends it, and takes itself off the liar's ring.",
+        "A predecessor makes a false accusation. It is valid under R1, so every member stores it and waits for a rebuttal. The
+         accused rebuts it with a newer note, which clears the accusation and disables the attacker's ring.",
     );
-    transcript.say(&world, &format!("{} falsely accuses D on ring 1", letter(liar)));
-    world.accuse_to_all(liar, victim, 1);
+    transcript.annotate(&world, &format!("{} falsely accuses D on ring 1", letter(attacker)));
+    world.accuse_to_all(attacker, victim, 1);
     world.run_for(s(5));
     assert_eq!(world.removals(Mono(0)), []);
     golden("r3-rebuttal", &transcript.finish(&world));
@@ -109,14 +110,14 @@ fn r3_rings() {
     let victim = 0;
     let mut transcript = Transcript::new(
         &world,
-        "R3: a ring is the price of a lie",
-        "Each valid accusation that A answers costs its accuser the ring: at most t of them are off at once, and on the
-         other t + 1 no more than t predecessors can be liars. The same lie on a ring that is off counts nowhere.",
+        "R3: a false accusation costs the accuser its ring",
+        "Each valid accusation that A rebuts disables the accuser's ring. At most t rings are disabled at a time, and at most t
+         predecessors on the other t + 1 can be Byzantine. The same accusation on a disabled ring is invalid in every view.",
     );
     for ring in [0, 1, 0] {
-        let liar = world.along(ring, victim, -1);
-        transcript.say(&world, &format!("{} falsely accuses A on ring {ring}", letter(liar)));
-        world.accuse_to_all(liar, victim, ring);
+        let attacker = world.along(ring, victim, -1);
+        transcript.annotate(&world, &format!("{} falsely accuses A on ring {ring}", letter(attacker)));
+        world.accuse_to_all(attacker, victim, ring);
         world.run_for(s(3));
     }
     assert_eq!(world.removals(Mono(0)), []);
@@ -125,17 +126,20 @@ fn r3_rings() {
 
 #[test]
 fn r1_closest() {
-    let mut world = five(4);
+    let mut world = five_members(4);
     let victim = 1;
-    let liar = world.along(0, victim, -2);
+    let attacker = world.along(0, victim, -2);
     let mut transcript = Transcript::new(
         &world,
-        "R1: only the closest predecessor that is not out may accuse",
-        "A liar accuses B over a live member: nobody holds it. B, who is more credulous (R3), need not answer either: the
-         one between is neither accused nor out.",
+        "R1: only the closest live predecessor may accuse",
+        "An attacker accuses B over a live member, so no member stores the accusation. B applies a more lenient check (R3), but
+         need not rebut it either: the member in between is live and not accused.",
     );
-    transcript.say(&world, &format!("{} falsely accuses B on ring 0 from two places away", letter(liar)));
-    world.accuse_to_all(liar, victim, 0);
+    transcript.annotate(
+        &world,
+        &format!("{} falsely accuses B on ring 0 from two positions away", letter(attacker)),
+    );
+    world.accuse_to_all(attacker, victim, 0);
     world.run_for(s(5));
     golden("r1-closest", &transcript.finish(&world));
 }
@@ -144,25 +148,25 @@ fn r1_closest() {
 fn r2_parked() {
     let mut world = World::converged(Setup::new(5, 11).rings(1));
     let (a, b) = (0, world.along(0, 0, 1));
-    let liar = world.along(0, 0, -1);
-    let (x, y, l) = (letter(a), letter(b), letter(liar));
+    let attacker = world.along(0, 0, -1);
+    let (x, y, l) = (letter(a), letter(b), letter(attacker));
     let mut transcript = Transcript::new(
         &world,
         "R2: a parked accusation",
-        "An accusation over members who are accused, but not out yet, is parked: nothing rests on it, and no time runs. It becomes
-         valid when they go down, and only from then on its time to answer counts. Over one whom nobody accuses it is refused: so two that rest on
-         each other never begin.",
+        "An accusation over members that are accused but still live is parked: nothing depends on it, and it does not age. It
+         becomes valid when they go down, and only then does its rebuttal timeout start. An accusation over a member that is not
+         accused is rejected, so two accusations can never come to depend on each other.",
     );
-    transcript.say(&world, &format!("{l} accuses {y} over {x}, whom nobody accuses: refused"));
-    world.accuse_to_all(liar, b, 0);
+    transcript.annotate(&world, &format!("{l} accuses {y} over {x}, which is not accused: rejected"));
+    world.accuse_to_all(attacker, b, 0);
     world.run_for(s(1));
     transcript.add_accusations(&world, b);
-    transcript.say(&world, &format!("{x} and {y} crash"));
+    transcript.annotate(&world, &format!("{x} and {y} crash"));
     world.crash(a);
     world.crash(b);
     assert!(world.run_until_condition(s(10), |world| world.all_see(0, State::Accused)).is_some());
-    transcript.say(&world, &format!("{l} accuses {y} over {x}, who is accused: parked"));
-    world.accuse_to_all(liar, b, 0);
+    transcript.annotate(&world, &format!("{l} accuses {y} over {x}, which is accused: parked"));
+    world.accuse_to_all(attacker, b, 0);
     world.run_for(s(1) / 10);
     transcript.add_accusations(&world, b);
     assert!(world.run_until_condition(s(10), |world| world.all_see(b, State::Down)).is_some());
@@ -173,17 +177,17 @@ fn r2_parked() {
 
 #[test]
 fn r5_misses() {
-    let mut world = five(9);
+    let mut world = five_members(9);
     let mut transcript = Transcript::new(
         &world,
         "R5: misses escalate to an accusation",
-        "Those who watch C ping it in turns. The first ping without an answer is a miss, and fast pings follow it; as many misses
-         in a row as the usual loss makes incredible, and C is accused.",
+        "C's monitors take turns pinging it. The first unanswered ping counts as a miss and triggers fast pings. C is accused
+         once there are more consecutive misses than normal packet loss can plausibly explain.",
     );
-    transcript.say(&world, "all is well");
-    transcript.include_messages(&mut world, |said, words| said.to == 2 && words.starts_with("ping"));
+    transcript.annotate(&world, "steady state");
+    transcript.include_messages(&mut world, |message, words| message.to == 2 && words.starts_with("ping"));
     world.run_for(s(2));
-    transcript.say(&world, "C crashes");
+    transcript.annotate(&world, "C crashes");
     world.crash(2);
     assert!(world.run_until_condition(s(10), |world| world.all_see(2, State::Accused)).is_some());
     golden("r5-misses", &transcript.finish(&world));
@@ -192,24 +196,24 @@ fn r5_misses() {
 #[test]
 fn r6_duty() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(5, 2).rings(3) });
-    // A newcomer that comes right before C on a ring.
+    // A new member that directly precedes C on some ring.
     let newcomer = 5;
     assert!((0..3).any(|ring| world.along(ring, 2, -1) == newcomer));
     let mut transcript = Transcript::new(
         &world,
         "R6: duty",
-        "One accusation puts C out. At once, on two more rings, whoever is closest before C and not out signs its own: that C is
-         down in its view is reason enough, whatever its own pings say. So when F joins right before C, and nobody's
-         word but F's counts on that ring any more, C does not come back.",
+        "One accusation marks C down. On two more rings, C's closest live predecessor immediately signs its own accusation: C
+         being down in its view is sufficient, regardless of its own pings. When F joins directly before C and becomes the only
+         valid accuser on that ring, C therefore stays down.",
     );
-    transcript.say(&world, "C crashes");
+    transcript.annotate(&world, "C crashes");
     world.crash(2);
     assert!(world.run_until_condition(s(10), |world| world.all_see(2, State::Accused)).is_some());
     transcript.add_accusations(&world, 2);
     assert!(world.run_until_condition(s(10), |world| world.all_see(2, State::Down)).is_some());
     world.run_for(s(1));
     transcript.add_accusations(&world, 2);
-    transcript.say(&world, "F joins");
+    transcript.annotate(&world, "F joins");
     world.start(newcomer);
     world.run_for(s(1));
     transcript.add_accusations(&world, 2);
@@ -221,33 +225,33 @@ fn r6_duty() {
 #[test]
 fn r6_hold() {
     let mut world = World::converged(Setup::new(5, 13).rings(1));
-    let gone = 0;
-    let between = world.along(0, gone, -1);
-    let (x, y) = (letter(gone), letter(between));
+    let crashed = 0;
+    let between = world.along(0, crashed, -1);
+    let (x, y) = (letter(crashed), letter(between));
     let mut transcript = Transcript::new(
         &world,
-        "R6: hold",
-        "A member that comes back between the accuser and the accused makes the accusation invalid. The accused does not come
-         back for that: it is held, out, while its new monitor pings it and, if it is still silent, accuses it anew.",
+        "R6: quarantine",
+        "A member that recovers between the accuser and the accused invalidates the accusation. This does not revive the accused:
+         it is quarantined while its new monitor pings it and, if it is still silent, accuses it again.",
     );
-    transcript.say(&world, &format!("{y} stands still for 12 s; {x}, who follows it, crashes"));
+    transcript.annotate(&world, &format!("{y} pauses for 12 s; its successor {x} crashes"));
     world.pause(between, s(12));
     assert!(world.run_until_condition(s(10), |world| world.all_see(between, State::Down)).is_some());
-    world.crash(gone);
+    world.crash(crashed);
     let others: Vec<usize> = (1..5).filter(|node| *node != between).collect();
     let is_down = |world: &World| {
         others.iter().all(|node| world.sees(*node, 0).is_some_and(|view| view.state == State::Down))
     };
     assert!(world.run_until_condition(s(8), is_down).is_some());
-    transcript.add_accusations(&world, gone);
-    let held = |world: &World| {
+    transcript.add_accusations(&world, crashed);
+    let is_quarantined = |world: &World| {
         let case = |node| world.member(node).view().explain(&world.id(0));
         others.iter().all(|node| case(*node).is_some_and(|case| case.suspicion.quarantined_until.is_some()))
     };
-    assert!(world.run_until_condition(s(12), held).is_some());
-    transcript.add_accusations(&world, gone);
+    assert!(world.run_until_condition(s(12), is_quarantined).is_some());
+    transcript.add_accusations(&world, crashed);
     world.run_for(s(15));
-    transcript.add_accusations(&world, gone);
+    transcript.add_accusations(&world, crashed);
     golden("r6-hold", &transcript.finish(&world));
 }
 
@@ -259,22 +263,22 @@ fn r7_order() {
     let mut transcript = Transcript::new(
         &world,
         "R7: what is pushed, and in which order",
-        "An accusation is pushed whole, behind the records on which it rests, unless everybody has had time to get them.
-         All else is announced, and asked for by whoever lacks it.",
+        "An accusation is pushed in full, after the records it depends on unless all members have had time to receive them.
+         Everything else is announced, and requested by the members that lack it.",
     );
     transcript
-        .include_messages(&mut world, |_, words| words.contains("accuses") && !words.starts_with("asks"));
-    transcript.say(&world, &format!("{x} crashes"));
+        .include_messages(&mut world, |_, words| words.contains("accuses") && !words.starts_with("requests"));
+    transcript.annotate(&world, &format!("{x} crashes"));
     world.crash(first);
     assert!(world.run_until_condition(s(10), |world| world.all_see(1, State::Down)).is_some());
     world.run_for(s(5));
-    transcript.say(&world, &format!("{y} crashes, who follows it"));
+    transcript.annotate(&world, &format!("its successor {y} crashes"));
     world.crash(second);
     assert!(world.run_until_condition(s(10), |world| world.all_see(second, State::Down)).is_some());
     world.run_for(s(5));
-    transcript.say(&world, "A has other tags");
+    transcript.annotate(&world, "A changes its tags");
     transcript.include_messages(&mut world, |_, words| !words.contains("ping") && !words.contains("pong"));
-    world.command(0, Command::SetTags(b"new".to_vec())).expect("a short tag");
+    world.command(0, Command::SetTags(b"new".to_vec())).expect("tags are within the size limit");
     world.run_for(s(1) / 4);
     golden("r7-order", &transcript.finish(&world));
 }
@@ -282,17 +286,17 @@ fn r7_order() {
 #[test]
 fn r9_lease() {
     let mut setup = Setup::new(4, 15).rings(3);
-    setup.wish.lease = Some(s(120));
+    setup.spec.lease = Some(s(120));
     let mut world = World::converged(setup);
     let mut transcript = Transcript::new(
         &world,
         "R9: a lease",
-        "A note holds for the lease, here 120 s; who lives says a new one at some moment after half of it. Who does not, is
-         forgotten with all that was said about it: there are no tombstones.",
+        "A note is valid for the lease, here 120 s. A running member issues a new note some time after half of the lease. A member
+         that does not is removed along with all records about it: there are no tombstones.",
     );
     world.run_for(s(110));
     transcript.add_views(&world, "after most of the first lease");
-    transcript.say(&world, "D crashes");
+    transcript.annotate(&world, "D crashes");
     world.crash(3);
     world.run_for(s(130));
     golden("r9-lease", &transcript.finish(&world));
@@ -300,42 +304,45 @@ fn r9_lease() {
 
 #[test]
 fn r10_garbage() {
-    let mut world = five(16);
-    let (victim, liar) = (3, world.along(1, 3, -1));
-    let l = letter(liar);
+    let mut world = five_members(16);
+    let (victim, attacker) = (3, world.along(1, 3, -1));
+    let l = letter(attacker);
     let mut transcript = Transcript::new(
         &world,
         "R10: garbage ahead of the genuine rebuttal",
-        "A liar accuses D and is the first to spread D's answer, with a signature that does not hold. What failed is remembered as
-         this body with this signature only: the answer itself counts as soon as it comes. Who brought the garbage is named.",
+        "An attacker accuses D and is the first to spread D's rebuttal, but with an invalid signature. The failure is cached only
+         for this body and signature, so the genuine rebuttal is accepted as soon as it arrives. The sender of the garbage is reported.",
     );
-    transcript.say(&world, &format!("{l} falsely accuses D on ring 1; nobody hears D"));
+    transcript
+        .annotate(&world, &format!("{l} falsely accuses D on ring 1; D's outbound packets are dropped"));
     let others: Vec<usize> = (0..5).filter(|node| *node != victim).collect();
-    world.accuse_to_all(liar, victim, 1);
-    others.iter().for_each(|node| world.net.conditions.cut(victim, *node));
+    world.accuse_to_all(attacker, victim, 1);
+    for node in &others {
+        world.net.conditions.cut(victim, *node);
+    }
     world.run_for(s(1) / 20);
-    transcript.say(&world, &format!("{l} spreads D's answer with another signature"));
-    let mut answer = world.member(victim).view().note(&world.id(victim)).expect("its own note").to_vec();
-    let end = answer.len() - 10;
-    answer[end] ^= 1;
-    let garbage = Bundle { note: Some(answer), ..Bundle::of(world.id(victim)) };
-    others
-        .iter()
-        .filter(|node| **node != liar)
-        .for_each(|node| world.send_records(liar, *node, std::slice::from_ref(&garbage)));
+    transcript.annotate(&world, &format!("{l} spreads D's rebuttal with an invalid signature"));
+    let mut rebuttal =
+        world.member(victim).view().note(&world.id(victim)).expect("view contains the local note").to_vec();
+    let end = rebuttal.len() - 10;
+    rebuttal[end] ^= 1;
+    let garbage = Bundle { note: Some(rebuttal), ..Bundle::of(world.id(victim)) };
+    for node in others.iter().filter(|node| **node != attacker) {
+        world.send_records(attacker, *node, std::slice::from_ref(&garbage));
+    }
     world.run_for(s(1) / 2);
-    transcript.say(&world, "D is heard again");
+    transcript.annotate(&world, "D's packets are delivered again");
     world.heal();
     world.run_for(s(5));
     assert_eq!(world.removals(Mono(0)), []);
     golden("r10-garbage", &transcript.finish(&world));
 }
 
-/// Hears no announcement.
+/// Interceptor that drops all incoming announcements.
 #[derive(Debug)]
-struct Inattentive;
+struct DropAnnouncements;
 
-impl Interceptor for Inattentive {
+impl Interceptor for DropAnnouncements {
     fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
         !matches!(message, Message::Frame(_, [FRAME_ANNOUNCE, ..]))
     }
@@ -344,20 +351,20 @@ impl Interceptor for Inattentive {
 #[test]
 fn r13_walk() {
     let mut world = World::converged(Setup::new(5, 17).rings(3));
-    world.corrupt(4, Box::new(Inattentive));
+    world.corrupt(4, Box::new(DropAnnouncements));
     let mut transcript = Transcript::new(
         &world,
         "R13: a walk finds what a push missed",
-        "E misses all announcements. Pings and pongs carry the digest of the view: the first pong that differs begins a walk down the
-         trie of hashes, which ends at the one member whose records differ; these are asked for, and nothing else is.",
+        "E misses all announcements. Pings and pongs carry the view digest, and the first mismatching pong starts a walk down the
+         hash trie. The walk ends at the one member whose records differ, and only those records are requested.",
     );
-    transcript.include_messages(&mut world, |said, words| {
-        said.frame && (said.from == 4 || said.to == 4) && !words.starts_with("news")
+    transcript.include_messages(&mut world, |message, words| {
+        message.frame && (message.from == 4 || message.to == 4) && !words.starts_with("announces")
     });
-    transcript.say(&world, "A has other tags; all others are told that there is news of A");
-    world.command(0, Command::SetTags(b"new".to_vec())).expect("a short tag");
+    transcript.annotate(&world, "A changes its tags; the update is announced to all other members");
+    world.command(0, Command::SetTags(b"new".to_vec())).expect("tags are within the size limit");
     world.run_for(s(3));
-    assert_eq!(world.sees(4, 0).expect("it knows A").tags, b"new");
+    assert_eq!(world.sees(4, 0).expect("E knows A").tags, b"new");
     golden("r13-walk", &transcript.finish(&world));
 }
 
@@ -367,21 +374,22 @@ fn r14_certificate() {
     let mut transcript = Transcript::new(
         &world,
         "R14: a renewed certificate",
-        "Of two certificates of one member the later counts, whichever comes last. It must have the same key: another key is
-         another member, whatever its certificate says.",
+        "Of two certificates for the same member, the newer one wins regardless of arrival order. It must have the same key: a
+         different key means a different member, whatever the certificate claims.",
     );
     let old = Bundle::of(world.id(0)).certificate(world.certificate(0));
-    transcript
-        .include_messages(&mut world, |_, words| words.contains("certificate") || words.contains("news"));
-    transcript.say(&world, "A has a renewed certificate");
+    transcript.include_messages(&mut world, |_, words| {
+        words.contains("certificate") || words.contains("announces")
+    });
+    transcript.annotate(&world, "A renews its certificate");
     world.renew_certificate(0, s(30 * 24 * 3600));
     world.run_for(s(3));
-    transcript.add_views(&world, "then");
-    transcript.say(&world, "B shows A's old certificate to all");
+    transcript.add_views(&world, "afterwards");
+    transcript.annotate(&world, "B sends A's old certificate to all members");
     world.send_records_to_all(1, &[old]);
     world.run_for(s(2));
-    transcript.add_views(&world, "then");
-    transcript.say(&world, "B shows a later one of A's id with B's key");
+    transcript.add_views(&world, "afterwards");
+    transcript.annotate(&world, "B sends a newer certificate with A's ID and B's key");
     world.mark_byzantine(1);
     let wall = world.clocks(0).wall;
     let forged = world.pki().renew(&world.scalar(1), world.id(0), wall, wall + s(3600));
@@ -398,32 +406,34 @@ fn r14_revoked() {
     let mut transcript = Transcript::new(
         &world,
         "R14: a revocation list",
-        "The CA's list goes from whoever gets it first to all, whole to some, by its number to the others, who ask. E is in it: it
-         is out everywhere at once, its links are cut, and what it says is not looked at. D was away, and is given the list
-         by the first that it calls.",
+        "The first member to receive the CA's list pushes it in full to some peers and announces its number to the rest, which
+         request it. E is on the list: it is removed everywhere immediately, its links are closed, and its messages are ignored.
+         D was offline, and receives the list from the first member it dials.",
     );
     transcript.include_messages(&mut world, |_, words| words.contains("revocation list"));
-    transcript.say(&world, "an operator gives A the list");
+    transcript.annotate(&world, "an operator gives A the list");
     let list = world.pki().revoke(7, &[world.id(4)]);
-    world.command(0, Command::SetRevocations(list.signed().bytes().to_vec())).expect("the CA's");
+    world
+        .command(0, Command::SetRevocations(list.signed().bytes().to_vec()))
+        .expect("list is signed by the CA");
     world.run_for(s(3));
-    transcript.add_views(&world, "then");
-    transcript.say(&world, "D starts again");
+    transcript.add_views(&world, "afterwards");
+    transcript.annotate(&world, "D restarts");
     world.start(3);
     world.run_for(s(5));
-    transcript.add_views(&world, "then");
+    transcript.add_views(&world, "afterwards");
     golden("r14-revoked", &transcript.finish(&world));
 }
 
 #[test]
 fn leaving() {
-    let mut world = five(5);
+    let mut world = five_members(5);
     let mut transcript = Transcript::new(
         &world,
         "Leave",
-        "A member says goodbye in its last note: it is out at once, and nobody accuses it.",
+        "A member announces its departure in its last note. It is removed immediately, without being accused.",
     );
-    transcript.say(&world, "E leaves");
+    transcript.annotate(&world, "E leaves");
     world.leave(4);
     world.run_for(s(5));
     golden("leave", &transcript.finish(&world));
@@ -431,16 +441,16 @@ fn leaving() {
 
 #[test]
 fn r15_restart() {
-    let mut world = five(6);
+    let mut world = five_members(6);
     let mut transcript = Transcript::new(
         &world,
         "R15: restart",
-        "The same identity comes back from its disk with the next epoch, which outdates every accusation of the old one.",
+        "A member restarts from disk with the same identity and the next epoch, which supersedes all accusations for the old epoch.",
     );
-    transcript.say(&world, "B crashes");
+    transcript.annotate(&world, "B crashes");
     world.crash(1);
     world.run_for(s(10));
-    transcript.say(&world, "B starts again");
+    transcript.annotate(&world, "B restarts");
     world.restart(1);
     world.converge_within(s(20));
     golden("r15-restart", &transcript.finish(&world));
@@ -448,15 +458,15 @@ fn r15_restart() {
 
 #[test]
 fn r12_two_notes() {
-    let mut world = five(7);
+    let mut world = five_members(7);
     let mut transcript = Transcript::new(
         &world,
         "R12, R15: two notes with one epoch",
-        "In A's name some are told that its tag is x, others that it is y, in one epoch. The note with the lower hash stays
-         everywhere: an event, not a verdict, for a restored backup does the same. The process of A itself sees a note
-         of its own that it did not issue, says so, and jumps above it (R15).",
+        "Two notes signed by A have the same epoch, one with tag x and one with tag y. The note with the lower hash wins in every
+         view. This raises an event but no penalty, because restoring a backup has the same effect. A's own process sees a note
+         that it did not issue, reports it, and moves to a higher epoch (R15).",
     );
-    transcript.say(&world, "A says x to some and y to others");
+    transcript.annotate(&world, "A sends tag x to some peers and tag y to the rest");
     world.mark_byzantine(0);
     let notes = [b"x", b"y"].map(|tags| world.note(0, 1, |note| note.tags = tags.to_vec()));
     let id = world.id(0);
@@ -474,15 +484,15 @@ fn r8_degraded() {
     let mut transcript = Transcript::new(
         &world,
         "R8: a degraded member",
-        "C's links lose eight of ten packets, both ways: it reaches nobody, is accused, and answers. When that happens a second time,
-         and its neighbours say that their links are good, it says itself that it is degraded: out, and no longer accused. It is
-         back when its pings have been good for 30 s.",
+        "C's links lose 80 % of packets in both directions: it cannot reach its peers, is accused, and rebuts. When this happens a
+         second time while its neighbours report healthy links, it declares itself degraded: it is no longer live and no longer
+         accused. It recovers once its pings have succeeded for 30 s.",
     );
-    transcript.say(&world, "C's links go bad");
+    transcript.annotate(&world, "C's links become lossy");
     world.net.conditions.member_loss_ppm[2] = 800_000;
     assert!(world.run_until_condition(s(120), |world| world.all_see(2, State::Degraded)).is_some());
     world.run_for(s(20));
-    transcript.say(&world, "C's links are good again");
+    transcript.annotate(&world, "C's links recover");
     world.net.conditions.member_loss_ppm[2] = 0;
     assert!(world.run_until_condition(s(60), |world| world.all_see(2, State::Live)).is_some());
     world.run_for(s(5));
@@ -496,14 +506,14 @@ fn heal() {
     let mut transcript = Transcript::new(
         &world,
         "Heal",
-        "Halves that hear nothing of each other hold each other down. When they meet again, each member is shown that
-         the other half holds it out at its present epoch, or is told what it is accused of there: it renews its note,
-         or answers, and is live.",
+        "The two halves of a partition mark each other down. When the partition heals, each member learns that the other half
+         considers it down at its current epoch, or receives the accusations against it. It renews its note or rebuts them,
+         and is live again.",
     );
-    transcript.say(&world, "A B C and D E F are cut apart");
+    transcript.annotate(&world, "A B C and D E F are partitioned");
     world.partition(&[vec![0, 1, 2], vec![3, 4, 5]], false);
     world.run_for(s(20));
-    transcript.say(&world, "the network is whole again");
+    transcript.annotate(&world, "the partition heals");
     world.heal();
     world.converge_within(s(20));
     golden("heal", &transcript.finish(&world));

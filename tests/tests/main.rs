@@ -1,4 +1,4 @@
-//! Tests that cross crates or check the repository. They are one binary, so that they are linked once and run side by side.
+//! Cross-crate tests and repository checks. They form a single binary, so that they are linked once and run in parallel.
 
 mod attacks;
 mod checks;

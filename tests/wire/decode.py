@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Reads the examples in core/WIRE.md and prints them field by field. It follows that page, and shares no code with Ifrit.
+"""Decodes the examples in core/WIRE.md and prints them field by field. Written from that document; shares no code with Ifrit.
 
-    python3 tests/wire/decode.py core/WIRE.md                  all examples, as they stand there
-    python3 tests/wire/decode.py core/WIRE.md 'frame x' 09     any other bytes, to add an example
+    python3 tests/wire/decode.py core/WIRE.md                  decode all examples in the document
+    python3 tests/wire/decode.py core/WIRE.md 'frame x' 09     decode the given bytes, to add an example
 """
 
 import re
@@ -31,7 +31,7 @@ NODES = {0: "same", 1: "members", 2: "children"}
 
 
 class Reader:
-    """Takes fields from the front of some bytes, and keeps a line about each."""
+    """Reads fields from a byte string and records a line of output for each."""
 
     def __init__(self, data):
         self.data, self.at, self.lines = data, 0, []
@@ -241,7 +241,7 @@ def node(r):
 
 
 def unpack(block):
-    """One block of LZ4."""
+    """Decompresses one LZ4 block."""
     at, out = 0, bytearray()
 
     def length(nibble):
@@ -391,7 +391,7 @@ def is_signed(body, signature, key):
     return point is not None and point[0] % ORDER == r
 
 
-# ---- the page ---------------------------------------------------------------------------------------------------------
+# ---- document ---------------------------------------------------------------------------------------------------------
 
 
 def decode(name, data, key):

@@ -1,4 +1,4 @@
-# A CA and five agents on one machine. From the root of the repository, with F=cli/deploy/docker/compose.yaml:
+# A CA and five agents on one machine. Run from the repository root, with F=cli/deploy/docker/compose.yaml:
 #
 #   docker compose -f $F build
 #   docker compose -f $F run --rm ca ca init --dir /var/lib/ifrit --members 50
@@ -7,7 +7,7 @@
 #   docker compose -f $F up -d
 #   docker compose -f $F exec node1 ifrit members --dir /var/lib/ifrit      # a moment later: 5 members, 5 live
 #
-# Later, `docker compose -f $F up -d` starts the same members again, without an invite.
+# Afterwards, `docker compose -f $F up -d` restarts the same members without an invite.
 name: ifrit
 
 x-any: &any
@@ -20,7 +20,7 @@ x-any: &any
 x-agent: &agent
   <<: *any
   environment:
-    # Names, because containers get new addresses.
+    # Use host names, because container addresses change.
     IFRIT_SEED_ADDR: node1:8301,node2:8301,node3:8301
     IFRIT_JOIN: ${IFRIT_JOIN:-}
     IFRIT_METRICS: 0.0.0.0:8390

@@ -1,5 +1,4 @@
-# Five agents as a StatefulSet. Each pod keeps its identity on its volume. The CA runs elsewhere, for example on a host with
-# systemd, because anybody who controls it controls the network. Members need it only to enrol and to renew.
+# Five agents as a StatefulSet. Each pod stores its identity on its volume. Run the CA elsewhere, for example under systemd on a separate host, because anyone who controls it controls the network. Members need it only for enrolment and renewal.
 #
 #   ifrit ca invite --dir ca --uses 5 | kubectl create secret generic ifrit-invite --from-file=invite=/dev/stdin
 #   kubectl apply -f ifrit.yaml
@@ -12,7 +11,7 @@ metadata:
   name: ifrit
   labels: { app.kubernetes.io/name: ifrit }
 spec:
-  # Headless, so that each pod has a name, which the others use as seed, also before it has joined.
+  # Headless, so that each pod has a DNS name that other pods can use as a seed even before it has joined.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: ifrit }
@@ -37,7 +36,7 @@ metadata:
 spec:
   serviceName: ifrit
   replicas: 5
-  # All pods start at once. An update still goes one by one, and waits until each has joined.
+  # Start all pods in parallel. Updates still roll one pod at a time and wait for each to join.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
@@ -50,7 +49,7 @@ spec:
         prometheus.io/port: "8390"
     spec:
       automountServiceAccountToken: false
-      # Otherwise Kubernetes sets variables that begin with IFRIT_.
+      # Prevents Kubernetes from injecting variables that start with IFRIT_.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
       securityContext:
@@ -58,7 +57,7 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
-        # A new mount must not make the key readable for a group.
+        # Prevents a remount from making the key group-readable.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:
@@ -81,12 +80,12 @@ spec:
                 fieldRef: { fieldPath: metadata.name }
             - name: IFRIT_JOIN
               valueFrom:
-                # You may delete the secret when all pods have enrolled.
+                # The secret can be deleted once all pods have enrolled.
                 secretKeyRef: { name: ifrit-invite, key: invite, optional: true }
           ports:
             - { name: members, containerPort: 8301, protocol: UDP }
             - { name: metrics, containerPort: 8390, protocol: TCP }
-          # An agent that enrols waits for the CA.
+          # Allows time for an enrolling agent to wait for the CA.
           startupProbe:
             httpGet: { path: /healthz, port: metrics }
             periodSeconds: 5

@@ -1,4 +1,4 @@
-//! Ctrl-C, SIGTERM and SIGHUP.
+//! Handling of Ctrl-C, SIGTERM and SIGHUP.
 
 use anyhow::Context;
 use std::time::Duration;
@@ -7,11 +7,10 @@ use tokio::{
     time::Instant,
 };
 
-/// A signal so soon after another one means the same: a terminal or systemd signals all processes of the agent, and its
-/// [keeper](super::supervisor) passes its own on.
-const ECHO: Duration = Duration::from_millis(300);
+/// Window in which a repeated signal is treated as a duplicate. A terminal or systemd signals all of the agent's processes, and the [supervisor](super::supervisor) also forwards its own copy.
+const DEBOUNCE: Duration = Duration::from_millis(300);
 
-/// Ctrl-C and SIGTERM. While it exists, they do not end the process.
+/// Listener for Ctrl-C and SIGTERM. While it exists, these signals do not terminate the process.
 #[derive(Debug)]
 pub(crate) struct Signals {
     interrupt: Signal,
@@ -21,19 +20,19 @@ pub(crate) struct Signals {
 
 impl Signals {
     pub(crate) fn new() -> anyhow::Result<Self> {
-        let interrupt = signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?;
-        let terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
+        let interrupt = signal(SignalKind::interrupt()).context("failed to listen for Ctrl-C")?;
+        let terminate = signal(SignalKind::terminate()).context("failed to listen for SIGTERM")?;
         Ok(Self { interrupt, terminate, last: None })
     }
 
-    /// Waits for either.
+    /// Waits for the next Ctrl-C or SIGTERM.
     pub(crate) async fn next(&mut self) {
         loop {
             tokio::select! {
                 _ = self.interrupt.recv() => {}
                 _ = self.terminate.recv() => {}
             }
-            if self.last.is_none_or(|last| last.elapsed() > ECHO) {
+            if self.last.is_none_or(|last| last.elapsed() > DEBOUNCE) {
                 self.last = Some(Instant::now());
                 return;
             }
@@ -41,16 +40,16 @@ impl Signals {
     }
 }
 
-/// SIGHUP. While it exists, SIGHUP does not end the process.
+/// Listener for SIGHUP. While it exists, SIGHUP does not terminate the process.
 #[derive(Debug)]
 pub(crate) struct Hangups(Signal);
 
 impl Hangups {
     pub(crate) fn new() -> anyhow::Result<Self> {
-        Ok(Self(signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?))
+        Ok(Self(signal(SignalKind::hangup()).context("failed to listen for SIGHUP")?))
     }
 
-    /// Waits for the next one. `false` if there will be none.
+    /// Waits for the next SIGHUP. Returns `false` if no more signals can be received.
     pub(crate) async fn next(&mut self) -> bool {
         self.0.recv().await.is_some()
     }

@@ -1,8 +1,6 @@
-//! The keeper: a small parent process of the agent. When the agent ends without a goodbye, the keeper tells the other
-//! members at once, and why (R25). It has no key, only the wills that the agent has signed in advance.
+//! The supervisor: a small parent process of the agent. If the agent exits abnormally, the supervisor immediately notifies its peers of the cause (R25). It holds no key, only the wills that the agent signed in advance.
 //!
-//! It passes on signals and what systemd must know, and ends with the agent's exit code, so that scripts and service
-//! managers see one process. If the keeper itself is killed, the agent reports that and ends: nobody could stop it any more.
+//! The supervisor forwards signals and systemd notifications and exits with the agent's exit code, so scripts and service managers see a single process. If the supervisor itself is killed, the agent reports this and exits, because it could no longer be stopped through its parent.
 
 use crate::settings::{Settings, agent::AgentSettings};
 use anyhow::Context;
@@ -27,67 +25,67 @@ use tokio::{
     task::spawn_blocking,
 };
 
-/// In the agent's environment: the process id of its keeper.
-const KEEPER: &str = "_IFRIT_KEEPER";
-/// What the system sends the agent when its keeper ends.
-const KEEPER_ENDED: (Signal, SignalKind) = (Signal::USR1, SignalKind::user_defined1());
-/// Signals that others send to the keeper but mean for the agent. systemd's watchdog sends `ABORT`.
-const PASSED_ON: [Signal; 6] =
+/// Environment variable that passes the supervisor's PID to the agent.
+const SUPERVISOR_PID_VAR: &str = "_IFRIT_KEEPER";
+/// Signal that the kernel sends to the agent when its supervisor exits.
+const PARENT_DEATH_SIGNAL: (Signal, SignalKind) = (Signal::USR1, SignalKind::user_defined1());
+/// Signals that the supervisor forwards to the agent. systemd's watchdog sends `ABORT`.
+const FORWARDED_SIGNALS: [Signal; 6] =
     [Signal::HUP, Signal::INT, Signal::QUIT, Signal::ABORT, Signal::TERM, Signal::USR2];
-/// systemd's messages are lines of this length at most.
+/// Maximum length of a systemd notification.
 const NOTIFICATION_MAX: usize = 4096;
 
-/// Whether this process has a keeper.
-pub(crate) fn is_kept() -> bool {
-    env::var_os(KEEPER).is_some()
+/// Returns `true` if this process runs under a supervisor.
+pub(crate) fn is_supervised() -> bool {
+    env::var_os(SUPERVISOR_PID_VAR).is_some()
 }
 
-/// Runs this command again as a child, and waits for its end. Returns the exit code, or `None` if no child can be started.
-pub(crate) fn keep(settings: &AgentSettings) -> Option<u8> {
-    let out_of_memory = oom_kills();
+/// Re-executes the current command as a child process and waits for it to exit. Returns the exit code, or `None` if the child could not be started.
+pub(crate) fn supervise(settings: &AgentSettings) -> Option<u8> {
+    let oom_kills_before = oom_kills();
     let (pid, status) = match run_child() {
         Ok(ended) => ended,
         Err(error) => {
-            tracing::warn!("if the agent crashes, the others find out later: it has no keeper: {error:#}");
+            tracing::warn!("running without a supervisor, so crash detection will be slower: {error:#}");
             return None;
         }
     };
     let cause = match exit_cause(status) {
-        Some(Cause::Signal(9)) if oom_kills() > out_of_memory => Some(Cause::OutOfMemory),
+        Some(Cause::Signal(9)) if oom_kills() > oom_kills_before => Some(Cause::OutOfMemory),
         cause => cause,
     };
     if let Some(cause) = cause {
         match publish_will(settings.dir(), pid, cause) {
-            Ok(()) => tracing::warn!(%cause, "the agent has ended, and the others know why"),
-            // An agent that did not start has left nothing, and has said why.
+            Ok(()) => tracing::warn!(%cause, "agent exited; notified peers of the cause"),
+            // An agent that failed to start has left no wills and has already logged the reason.
             Err(error) => {
-                tracing::debug!(%cause, %error, "the agent has ended, and the others find out by themselves")
+                tracing::debug!(%cause, %error, "agent exited; failed to notify peers")
             }
         }
     }
     Some(exit_code(status))
 }
 
-/// Like a shell, because a process cannot end by every signal, and as process 1 by none.
+/// Maps an exit status to an exit code as a shell does. Re-raising does not work for every signal, and never works as PID 1.
 fn exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or_else(|| Some(128 + status.signal()?));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)
 }
 
-/// Returns the child's process id, and how it ended.
+/// Runs the agent to completion and returns its PID and exit status.
 fn run_child() -> anyhow::Result<(u32, ExitStatus)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let mut signals = passed_on()?;
+        let mut signals = listen_for_signals()?;
         let systemd = Relay::new()?;
         let mut child = start(systemd.as_ref())?;
         let pid = child.id();
-        let mut end = spawn_blocking(move || child.wait());
+        let mut exit = spawn_blocking(move || child.wait());
         loop {
             select! {
-                status = &mut end => return Ok((pid, status.context("cannot wait for the agent")??)),
-                Some(signal) = signals.recv() => pass_on(pid, signal),
-                () = Relay::pass_on(systemd.as_ref()) => {}
+                status = &mut exit => return Ok((pid, status.context("failed to wait for the agent")??)),
+                Some(signal) = signals.recv() => forward_signal(pid, signal),
+                () = Relay::forward(systemd.as_ref()) => {}
             }
         }
     })
@@ -96,17 +94,20 @@ fn run_child() -> anyhow::Result<(u32, ExitStatus)> {
 fn start(systemd: Option<&Relay>) -> io::Result<Child> {
     let mut args = env::args_os();
     let mut command = Command::new(env::current_exe()?);
-    command.arg0(args.next().unwrap_or_default()).args(args).env(KEEPER, std::process::id().to_string());
+    command
+        .arg0(args.next().unwrap_or_default())
+        .args(args)
+        .env(SUPERVISOR_PID_VAR, std::process::id().to_string());
     if let Some(systemd) = systemd {
-        // WATCHDOG_PID names the keeper.
+        // WATCHDOG_PID refers to the supervisor, not to the agent.
         command.env("NOTIFY_SOCKET", systemd.path()).env_remove("WATCHDOG_PID");
     }
     command.spawn()
 }
 
-fn passed_on() -> io::Result<mpsc::Receiver<Signal>> {
-    let (sender, received) = mpsc::channel(PASSED_ON.len());
-    for number in PASSED_ON {
+fn listen_for_signals() -> io::Result<mpsc::Receiver<Signal>> {
+    let (sender, received) = mpsc::channel(FORWARDED_SIGNALS.len());
+    for number in FORWARDED_SIGNALS {
         let (mut signals, sender) = (signal(SignalKind::from_raw(number.as_raw()))?, sender.clone());
         tokio::spawn(
             async move { while signals.recv().await.is_some() && sender.send(number).await.is_ok() {} },
@@ -115,21 +116,21 @@ fn passed_on() -> io::Result<mpsc::Receiver<Signal>> {
     Ok(received)
 }
 
-fn pass_on(pid: u32, signal: Signal) {
+fn forward_signal(pid: u32, signal: Signal) {
     if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
-        // It may have ended just now.
+        // The agent may have just exited.
         let _ = kill_process(pid, signal);
     }
 }
 
-/// The socket for the agent's notifications: systemd accepts them only from the process that it has started.
+/// Relays the agent's notifications to systemd, which accepts them only from the process that it started.
 struct Relay {
     socket: UnixDatagram,
     dir: TempDir,
 }
 
 impl Relay {
-    /// `None` if systemd expects no notifications.
+    /// Creates the relay, or returns `None` if systemd does not expect notifications.
     fn new() -> anyhow::Result<Option<Self>> {
         if env::var_os("NOTIFY_SOCKET").is_none() {
             return Ok(None);
@@ -147,25 +148,26 @@ impl Relay {
         Self::path_in(self.dir.path())
     }
 
-    /// Passes on one notification.
-    async fn pass_on(relay: Option<&Self>) {
+    /// Forwards a single notification.
+    async fn forward(relay: Option<&Self>) {
         let Some(Self { socket, .. }) = relay else { return pending().await };
         let mut buffer = [0; NOTIFICATION_MAX];
         let received = socket.recv(&mut buffer).await;
         let text = received.ok().and_then(|len| std::str::from_utf8(&buffer[..len]).ok());
         if let Some(text) = text {
-            let passed = sd_notify::notify(&[NotifyState::Custom(text.trim_end())]);
-            passed.unwrap_or_else(|error| tracing::debug!("cannot notify systemd: {error}"));
+            if let Err(error) = sd_notify::notify(&[NotifyState::Custom(text.trim_end())]) {
+                tracing::debug!("failed to notify systemd: {error}");
+            }
         }
     }
 }
 
-/// How many processes the kernel has killed because this service or container had no memory left.
+/// Returns the number of OOM kills in this process's cgroup (service or container).
 fn oom_kills() -> Option<u64> {
     let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
     groups.lines().find_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        // The files of cgroups 2 and 1.
+        // cgroup v2 and v1, respectively.
         let file = match controllers {
             "" => format!("/sys/fs/cgroup{path}/memory.events"),
             "memory" => format!("/sys/fs/cgroup/memory{path}/memory.oom_control"),
@@ -176,21 +178,22 @@ fn oom_kills() -> Option<u64> {
     })
 }
 
-/// What the agent knows of its keeper.
+/// Lets the agent detect the death of its supervisor.
 pub(crate) struct Watch(Option<Signals>);
 
 impl Watch {
     pub(crate) fn new() -> anyhow::Result<Self> {
-        let Some(keeper) = env::var(KEEPER).ok() else { return Ok(Self(None)) };
-        let signals = signal(KEEPER_ENDED.1).context("cannot listen for the keeper's end")?;
-        // Elsewhere, an agent whose keeper was killed runs on.
+        let Some(supervisor_pid) = env::var(SUPERVISOR_PID_VAR).ok() else { return Ok(Self(None)) };
+        let signals =
+            signal(PARENT_DEATH_SIGNAL.1).context("failed to listen for the parent death signal")?;
+        // On other platforms, the agent keeps running if its supervisor is killed.
         #[cfg(any(target_os = "linux", target_os = "freebsd"))]
-        rustix::process::set_parent_process_death_signal(Some(KEEPER_ENDED.0))?;
-        anyhow::ensure!(keeper == parent_id().to_string(), "the keeper has ended");
+        rustix::process::set_parent_process_death_signal(Some(PARENT_DEATH_SIGNAL.0))?;
+        anyhow::ensure!(supervisor_pid == parent_id().to_string(), "the supervisor has exited");
         Ok(Self(Some(signals)))
     }
 
-    /// Returns when the keeper was killed: it ends by itself only after the agent.
+    /// Completes when the supervisor is killed. It never exits before the agent otherwise.
     pub(crate) async fn killed(&mut self) {
         match &mut self.0 {
             Some(signals) => _ = signals.recv().await,
@@ -199,8 +202,9 @@ impl Watch {
     }
 }
 
-/// The agent does the keeper's work for the last time. The member must have stopped, or it would answer its own will.
-pub(crate) fn report_killed_keeper(dir: &Path) {
-    let reported = publish_will(dir, std::process::id(), Cause::Signal(9));
-    reported.unwrap_or_else(|error| tracing::debug!(%error, "the others find out by themselves"));
+/// Publishes the will on behalf of a killed supervisor. The member must already be stopped, or it would rebut its own will.
+pub(crate) fn report_supervisor_killed(dir: &Path) {
+    if let Err(error) = publish_will(dir, std::process::id(), Cause::Signal(9)) {
+        tracing::debug!(%error, "failed to notify peers");
+    }
 }

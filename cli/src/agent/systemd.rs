@@ -1,5 +1,4 @@
-//! Notifies systemd of readiness, status and life (sd_notify(3)), if it has started the command with
-//! `Type=notify`.
+//! Reports readiness, status and liveness to systemd (sd_notify(3)) when running as a `Type=notify` service.
 
 use ifrit_tokio::Client;
 use sd_notify::NotifyState;
@@ -9,20 +8,19 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
-/// Time between two status updates, unless the watchdog needs them more often.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// A member whose contacts do not answer counts as started after this time. Otherwise `systemctl restart`
-/// would wait for ever while the others are down.
-const JOIN_PATIENCE: Duration = Duration::from_secs(60);
+/// Interval between status updates, unless the watchdog requires a shorter one.
+const STATUS_INTERVAL: Duration = Duration::from_secs(5);
+/// Time after which a member is reported ready even though its contacts have not responded. Without it, `systemctl restart` would hang while the peers are down.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What systemd knows of this process. Locked while a notification is sent, so that the last one is true.
+/// Stage last reported to systemd. Locked while sending, so that the last notification matches the current stage.
 static STAGE: Mutex<Stage> = Mutex::new(Stage::Starting);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Starting,
     Ready,
-    /// Nothing that follows changes it.
+    /// Terminal stage.
     Stopping,
 }
 
@@ -34,78 +32,79 @@ fn is_listening() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
-/// The process has started.
+/// Notifies systemd that the process is ready.
 pub(crate) fn ready(status: &str) {
     let mut stage = stage();
     *stage = Stage::Ready;
     send(&[NotifyState::Ready, NotifyState::Status(status)]);
 }
 
-/// The process cannot start yet, for a reason that may pass. systemd gives it more time.
+/// Extends systemd's startup timeout while a transient error delays startup.
 pub(crate) fn waiting(status: &str) {
-    let more = u32::try_from(JOIN_PATIENCE.as_micros()).unwrap_or(u32::MAX);
-    send(&[NotifyState::ExtendTimeoutUsec(more), NotifyState::Status(status)]);
+    let extension = u32::try_from(JOIN_TIMEOUT.as_micros()).unwrap_or(u32::MAX);
+    send(&[NotifyState::ExtendTimeoutUsec(extension), NotifyState::Status(status)]);
 }
 
-/// The process is stopping.
+/// Notifies systemd that the process is stopping.
 pub(crate) fn stopping() {
     let mut stage = stage();
     *stage = Stage::Stopping;
     send(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }
 
-/// Runs `reload`, which reads the settings again, and notifies systemd before and after it.
+/// Runs `reload`, notifying systemd before and after.
 pub(crate) async fn reloading<T>(reload: impl Future<Output = T>) -> T {
-    // Before READY systemd expects no reload.
-    let notifies = *stage() == Stage::Ready && is_listening();
-    if notifies {
+    // systemd does not expect a reload before READY.
+    let should_notify = *stage() == Stage::Ready && is_listening();
+    if should_notify {
         let now = NotifyState::monotonic_usec_now().ok();
         let states: Vec<_> = [NotifyState::Reloading].into_iter().chain(now).collect();
         send(&states);
     }
-    let done = reload.await;
+    let result = reload.await;
     let stage = stage();
-    if notifies && *stage == Stage::Ready {
+    if should_notify && *stage == Stage::Ready {
         send(&[NotifyState::Ready]);
     }
-    done
+    result
 }
 
-/// Sends one datagram to a socket of this machine.
+/// Sends the notifications as a single datagram on a local socket.
 fn send(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
-        tracing::debug!("cannot notify systemd: {error}");
+        tracing::debug!("failed to notify systemd: {error}");
     }
 }
 
-/// Notifies systemd until the member stops: when it has joined, of its status, and that its loop runs.
-pub(crate) async fn follow(client: Client) {
+/// Sends readiness, status and watchdog notifications to systemd until the member stops.
+pub(crate) async fn report_status(client: Client) {
     if !is_listening() {
         return;
     }
-    let every = sd_notify::watchdog_enabled().map_or(LOOK_EVERY, |limit| LOOK_EVERY.min(limit / 3));
+    let interval =
+        sd_notify::watchdog_enabled().map_or(STATUS_INTERVAL, |limit| STATUS_INTERVAL.min(limit / 3));
     let (started, mut last) = (Instant::now(), String::new());
-    // The query runs inside the member's loop, so the watchdog notices a loop that hangs.
-    while let Ok(look) = client.query(|node| Look::at(&node.view())).await {
-        let status = look.status();
-        let is_ready = look.is_ready(started.elapsed());
+    // The query runs on the member's event loop, so the watchdog detects a hung loop.
+    while let Ok(snapshot) = client.query(|node| Snapshot::new(&node.view())).await {
+        let status = snapshot.status();
+        let is_ready = snapshot.is_ready(started.elapsed());
         {
             let mut stage = stage();
             send(&notifications(&mut stage, is_ready, &status, status != last));
         }
         last = status;
-        if look.joined {
-            sleep(every).await;
+        if snapshot.joined {
+            sleep(interval).await;
         } else {
             tokio::select! {
                 _ = client.joined() => {}
-                () = sleep(every) => {}
+                () = sleep(interval) => {}
             }
         }
     }
 }
 
-/// The notifications for the member's present status.
+/// Returns the notifications to send for the member's current status.
 fn notifications<'a>(
     stage: &mut Stage,
     is_ready: bool,
@@ -122,27 +121,31 @@ fn notifications<'a>(
     }
 }
 
-/// The member's status.
+/// Snapshot of the member's status.
 #[derive(Clone, Copy, Debug)]
-struct Look {
+struct Snapshot {
     joined: bool,
     live: usize,
     known: usize,
 }
 
-impl Look {
-    fn at(view: &ifrit_core::view::View<'_>) -> Self {
+impl Snapshot {
+    fn new(view: &ifrit_core::view::View<'_>) -> Self {
         Self { joined: view.joined(), live: view.live(), known: view.known() }
     }
 
     fn is_ready(&self, waited: Duration) -> bool {
-        self.joined || waited >= JOIN_PATIENCE
+        self.joined || waited >= JOIN_TIMEOUT
     }
 
     fn status(&self) -> String {
         let Self { live, known, .. } = self;
         let counts = format!("{live} of {known} members live");
-        if self.joined { counts } else { format!("joining: not enough contacts have answered yet; {counts}") }
+        if self.joined {
+            counts
+        } else {
+            format!("joining: not enough contacts have responded yet; {counts}")
+        }
     }
 }
 
@@ -154,8 +157,8 @@ mod tests {
     fn ready_is_sent_once_and_never_while_stopping() {
         let mut stage = Stage::Starting;
         let sent = |stage: &mut Stage, is_ready, is_new| {
-            let words = notifications(stage, is_ready, "a status", is_new);
-            words.iter().map(ToString::to_string).collect::<Vec<_>>().concat()
+            let states = notifications(stage, is_ready, "a status", is_new);
+            states.iter().map(ToString::to_string).collect::<Vec<_>>().concat()
         };
         assert_eq!(sent(&mut stage, false, true), "WATCHDOG=1STATUS=a status");
         assert_eq!(sent(&mut stage, true, false), "READY=1STATUS=a status");
@@ -165,11 +168,11 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_is_ready_when_joined_or_after_a_time() {
-        let alone = Look { joined: false, live: 1, known: 1 };
-        let joined = Look { joined: true, live: 4, known: 5 };
+    fn agent_is_ready_once_joined_or_after_timeout() {
+        let alone = Snapshot { joined: false, live: 1, known: 1 };
+        let joined = Snapshot { joined: true, live: 4, known: 5 };
         assert!(joined.is_ready(Duration::ZERO));
-        assert!(!alone.is_ready(JOIN_PATIENCE - Duration::from_millis(1)) && alone.is_ready(JOIN_PATIENCE));
+        assert!(!alone.is_ready(JOIN_TIMEOUT - Duration::from_millis(1)) && alone.is_ready(JOIN_TIMEOUT));
         assert_eq!(joined.status(), "4 of 5 members live");
         assert!(alone.status().starts_with("joining"), "{}", alone.status());
     }

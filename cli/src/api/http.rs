@@ -13,7 +13,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
-use ifrit_node::limits::{Place, Places};
+use ifrit_node::limits::{ConnectionLimiter, ConnectionPermit};
 use std::{
     convert::Infallible,
     net::{IpAddr, SocketAddr},
@@ -80,7 +80,7 @@ where
 {
     let is_local = listener.local_addr().is_ok_and(|addr| addr.ip().to_canonical().is_loopback());
     let hosts = Arc::new(Hosts { is_local, names });
-    let places = Places::new(CONNECTIONS_MAX);
+    let places = ConnectionLimiter::new(CONNECTIONS_MAX);
     loop {
         let Ok((stream, from)) = listener.accept().await else {
             sleep(ACCEPT_RETRY).await;
@@ -102,7 +102,12 @@ where
     }
 }
 
-async fn converse<F, A>(stream: TcpStream, place: Place, hosts: Arc<Hosts>, answer: F) -> anyhow::Result<()>
+async fn converse<F, A>(
+    stream: TcpStream,
+    place: ConnectionPermit,
+    hosts: Arc<Hosts>,
+    answer: F,
+) -> anyhow::Result<()>
 where
     F: Fn(Request) -> A,
     A: Future<Output = Response>,

@@ -3,28 +3,28 @@
 use super::http::{self, Request, Response};
 use hyper::StatusCode;
 use ifrit_node::{
-    Sample,
+    MetricsSample,
     prometheus_client::{encoding::text, registry::Registry},
 };
 use ifrit_tokio::Client;
 use std::{fmt, time::Duration};
 use tokio::{net::TcpListener, sync::watch, time::timeout};
 
-/// A member that does not answer in this time hangs, and should be restarted.
-const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+/// A member that does not respond within this timeout is considered hung and should be restarted.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The `Content-Type` of the metrics.
+/// `Content-Type` of the `/metrics` response.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The member, once it has started.
+/// Receives the member's client once the member has started.
 pub(crate) type Started = watch::Receiver<Option<Client>>;
 
-/// Serves until dropped. Before the member has started, the agent is healthy but not ready.
+/// Serves requests until dropped. Until the member has started, the agent is healthy but not ready.
 pub(crate) async fn serve(listener: TcpListener, names: Vec<String>, started: Started) {
-    http::serve(listener, names, move |request| answer(request, started.clone())).await;
+    http::serve(listener, names, move |request| handle(request, started.clone())).await;
 }
 
-async fn answer(request: Request, started: Started) -> Response {
+async fn handle(request: Request, started: Started) -> Response {
     let client = started.borrow().clone();
     match (request.path.as_str(), client) {
         ("/metrics" | "/healthz" | "/readyz", None) => match request.path.as_str() {
@@ -34,21 +34,21 @@ async fn answer(request: Request, started: Started) -> Response {
         ("/metrics", Some(client)) => metrics(&client).await,
         ("/healthz", Some(client)) => health(&client).await,
         ("/readyz", Some(client)) => ready(&client).await,
-        _ => Response::text(StatusCode::NOT_FOUND, "there are /metrics, /healthz and /readyz"),
+        _ => Response::text(StatusCode::NOT_FOUND, "not found; try /metrics, /healthz or /readyz"),
     }
 }
 
 async fn metrics(client: &Client) -> Response {
-    match timeout(ANSWER_LIMIT, client.sample()).await {
+    match timeout(RESPONSE_TIMEOUT, client.sample()).await {
         Ok(Ok(sample)) => match open_metrics(sample) {
             Ok(text) => Response::new(StatusCode::OK, OPEN_METRICS, text),
             Err(error) => Response::text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
         },
-        _ => no_answer(),
+        _ => unavailable(),
     }
 }
 
-fn open_metrics(sample: Sample) -> Result<String, fmt::Error> {
+fn open_metrics(sample: MetricsSample) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(sample));
     let mut out = String::new();
@@ -57,20 +57,20 @@ fn open_metrics(sample: Sample) -> Result<String, fmt::Error> {
 }
 
 async fn health(client: &Client) -> Response {
-    match timeout(ANSWER_LIMIT, client.query(|_| ())).await {
+    match timeout(RESPONSE_TIMEOUT, client.query(|_| ())).await {
         Ok(Ok(())) => Response::text(StatusCode::OK, "ok"),
-        _ => no_answer(),
+        _ => unavailable(),
     }
 }
 
 async fn ready(client: &Client) -> Response {
-    match timeout(ANSWER_LIMIT, client.query(|node| node.view().joined())).await {
+    match timeout(RESPONSE_TIMEOUT, client.query(|node| node.view().joined())).await {
         Ok(Ok(true)) => Response::text(StatusCode::OK, "joined"),
         Ok(Ok(false)) => Response::text(StatusCode::SERVICE_UNAVAILABLE, "not joined yet"),
-        _ => no_answer(),
+        _ => unavailable(),
     }
 }
 
-fn no_answer() -> Response {
-    Response::text(StatusCode::SERVICE_UNAVAILABLE, "the member has stopped, or does not answer")
+fn unavailable() -> Response {
+    Response::text(StatusCode::SERVICE_UNAVAILABLE, "the member has stopped or is not responding")
 }

@@ -1,9 +1,9 @@
-//! Arguments that several commands share.
+//! Arguments shared by several commands.
 
 use clap::{Args, ValueEnum};
 use std::path::{Path, PathBuf};
 
-/// Which running agent to ask.
+/// Selects the running agent to query.
 #[derive(Debug, Args)]
 pub(crate) struct RunningAgent {
     /// The directory of the running agent, or its control socket.
@@ -17,14 +17,14 @@ impl RunningAgent {
     }
 }
 
-/// Where a network runs.
+/// Deployment environment of a network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Preset {
-    /// One data centre: round trips of a few ms
+    /// Single data centre: round trips of a few ms
     Lan,
-    /// Several continents: round trips up to 400 ms
+    /// Multiple continents: round trips of up to 400 ms
     Wan,
-    /// One machine
+    /// Single machine
     Local,
 }
 
@@ -38,17 +38,17 @@ impl From<Preset> for ifrit_core::params::Preset {
     }
 }
 
-/// A share in parts per million.
+/// A fraction in parts per million.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ppm(pub(crate) u32);
 
-/// Reads a share such as `0.10` or `1e-3`.
-pub(crate) fn share(text: &str) -> Result<Ppm, String> {
-    let share: f64 = text.parse().map_err(|_| "expected a number such as 0.10 or 1e-3".to_owned())?;
-    if !(0.0..=1.0).contains(&share) {
-        return Err("expected a share between 0 and 1".to_owned());
+/// Parses a fraction such as `0.10` or `1e-3`.
+pub(crate) fn parse_fraction(text: &str) -> Result<Ppm, String> {
+    let fraction: f64 = text.parse().map_err(|_| "expected a number such as 0.10 or 1e-3".to_owned())?;
+    if !(0.0..=1.0).contains(&fraction) {
+        return Err("expected a fraction between 0 and 1".to_owned());
     }
-    Ok(Ppm((share * 1e6).round() as u32))
+    Ok(Ppm((fraction * 1e6).round() as u32))
 }
 
 #[cfg(test)]
@@ -56,9 +56,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_are_read_as_ppm() {
-        assert_eq!(share("0.10"), Ok(Ppm(100_000)));
-        assert_eq!(share("1e-3"), Ok(Ppm(1_000)));
-        ["-0.1", "1.1", "NaN", "ten"].into_iter().for_each(|bad| assert!(share(bad).is_err(), "{bad}"));
+    fn fractions_are_parsed_as_ppm() {
+        assert_eq!(parse_fraction("0.10"), Ok(Ppm(100_000)));
+        assert_eq!(parse_fraction("1e-3"), Ok(Ppm(1_000)));
+        for bad in ["-0.1", "1.1", "NaN", "ten"] {
+            assert!(parse_fraction(bad).is_err(), "{bad}");
+        }
     }
 }

@@ -10,7 +10,7 @@ Examples:
   ifrit completions zsh > \"${fpath[1]}/_ifrit\"
   ifrit completions fish > ~/.config/fish/completions/ifrit.fish")]
 pub(crate) struct CompletionsArgs {
-    /// The shell.
+    /// Shell to generate completions for.
     pub(crate) shell: clap_complete::Shell,
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Print all settings, and where each comes from.
+    /// Print all settings and their sources.
     Show(ConfigShowArgs),
 }
 
@@ -19,20 +19,20 @@ pub(crate) enum ConfigCommand {
 #[command(after_help = "\
 Examples:
   ifrit config show --dir node1
-  ifrit config show --dir node1 --effective        also the network's parameters
+  ifrit config show --dir node1 --effective        include the network parameters
   ifrit config show --config ifrit.toml --json | jq .settings.listen
 
-These are the settings of an agent that would start now with the same flags and variables. Those of a \
-running agent are in `ifrit debug bundle`.")]
+Shows the settings that an agent would use if started now with the same flags and environment. For the \
+settings of a running agent, use `ifrit debug bundle`.")]
 pub(crate) struct ConfigShowArgs {
-    /// Also print the network's parameters and what follows from them. Needs an enrolled directory.
+    /// Also print the network parameters and derived values. Requires an enrolled directory.
     #[arg(long)]
     pub(crate) effective: bool,
     #[command(flatten)]
     pub(crate) settings: Flags<AgentSettings>,
 }
 
-/// Prints the settings of an agent that would start now.
+/// Prints the settings that an agent would use if started now.
 pub(crate) fn show(args: &ConfigShowArgs, out: Out) -> anyhow::Result<()> {
     let loaded = Loaded::load(&args.settings)?;
     loaded.warn();
@@ -40,14 +40,15 @@ pub(crate) fn show(args: &ConfigShowArgs, out: Out) -> anyhow::Result<()> {
     out.print(&as_json(&loaded, network.as_ref()), text(&loaded, network.as_ref()))
 }
 
-/// The parameters of the network to which the directory's member belongs.
+/// Loads the network parameters from the identity in the agent's directory.
 fn network(settings: &AgentSettings) -> anyhow::Result<NetworkParams> {
     let dir = settings.dir.as_ref();
-    let dir =
-        dir.ok_or_else(|| bad_input("--effective needs a directory: use --dir DIR, or `dir` in the file"))?;
+    let dir = dir.ok_or_else(|| {
+        bad_input("--effective requires a directory: pass --dir DIR or set `dir` in the config file")
+    })?;
     let identity = Identity::load(dir);
     let identity =
-        identity.map_err(|error| bad_input(format!("cannot read the network's parameters: {error}")))?;
+        identity.map_err(|error| bad_input(format!("failed to read the network parameters: {error}")))?;
     Ok(identity.root.params)
 }
 
@@ -73,12 +74,12 @@ fn text(loaded: &Loaded<AgentSettings>, network: Option<&NetworkParams>) -> Stri
         let value = values.get(key).map_or_else(|| "not set".to_owned(), ToString::to_string);
         [format!("{key}{live}"), value, if origin == DEFAULT { String::new() } else { origin.clone() }]
     };
-    let note = paint(DIM, "* changes on SIGHUP; all others need a restart");
+    let note = paint(DIM, "* reloaded on SIGHUP; other settings require a restart");
     let mut parts = vec![columns(loaded.origins.iter().map(row)), note];
     if let Some(network) = network {
-        parts.push(paint(BOLD, "The network, as `ifrit ca init` created it"));
+        parts.push(paint(BOLD, "Network parameters, set by `ifrit ca init`"));
         parts.push(columns(parameters::rows(&parameters::fixed(network))));
-        parts.push(paint(BOLD, "What follows from that, for every member"));
+        parts.push(paint(BOLD, "Derived values, identical for all members"));
         parts.push(columns(parameters::rows(&parameters::all(network))));
     }
     parts.join("\n\n")

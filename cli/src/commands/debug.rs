@@ -1,7 +1,6 @@
-//! `ifrit debug bundle`: one file with everything that helps to find a fault, and no secrets.
+//! `ifrit debug bundle`: collects diagnostics into a single archive that contains no secrets.
 //!
-//! It copies only the two public certificates from the agent's directory, so a file with another name cannot
-//! add a secret.
+//! Only the two public certificates are copied from the agent's directory, so no other file can leak a secret into the archive.
 
 use super::args::RunningAgent;
 use crate::{
@@ -31,10 +30,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What to collect for a bug report.
+/// Subcommands that collect diagnostics for a bug report.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DebugCommand {
-    /// Write everything that helps to find a fault to one file, without secrets.
+    /// Write all diagnostics to a single archive, excluding secrets.
     Bundle(BundleArgs),
 }
 
@@ -42,64 +41,64 @@ pub(crate) enum DebugCommand {
 #[command(after_help = "\
 Examples:
   ifrit debug bundle --dir node1 bundle.tar.gz
-  tar xzf bundle.tar.gz                   to look through it
+  tar xzf bundle.tar.gz                   inspect the contents
 
-The file contains settings, members and their state with the signed evidence, metrics, round trips, recent \
-events and log lines, versions, public certificates and the names of the files in the directory. Check it \
-before you share it, because it contains addresses and member ids.")]
+The archive contains the settings, member states with their signed evidence, metrics, round-trip times, \
+recent events and log lines, versions, public certificates and a listing of the agent's directory. Review \
+it before sharing, because it includes addresses and member ids.")]
 pub(crate) struct BundleArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// The new file, such as bundle.tar.gz.
+    /// Archive to create, such as bundle.tar.gz.
     #[arg(value_name = "FILE")]
     pub(crate) out: PathBuf,
 }
 
-/// Files with the agent's answers, one JSON object per line.
-const ANSWERS: [(&str, Request); 4] = [
+/// Output files and the requests whose responses they store, one JSON object per line.
+const QUERIES: [(&str, Request); 4] = [
     ("members.jsonl", Request::Members),
     ("metrics.jsonl", Request::Metrics),
     ("round-trips.jsonl", Request::RoundTrips),
     ("events.jsonl", Request::History),
 ];
-/// Members whose state is explained: the agent itself, and those that are not live.
+/// Maximum number of members to explain. Only the agent itself and non-live members are included.
 const EXPLAINED_MAX: usize = 100;
 
 pub(crate) fn bundle(args: &BundleArgs, out: Out) -> anyhow::Result<()> {
     let (dir, to) = (args.agent.dir(), &args.out);
-    // Asked first: without an agent no file is created.
+    // Query the agent first, so that no file is created if it is not running.
     let Some(Response::About(about)) = ask(dir, &Request::About, Some(ANSWER_TIMEOUT))?.next()? else {
         return unexpected();
     };
     let files = create(dir, &about, to)?;
-    let at = to.display().to_string();
+    let path = to.display().to_string();
     out.print(
-        &json!({ "bundle": at, "files": files }),
-        format!("{} contains {} files. Check them before you share it", paint(BOLD, &at), files.len()),
+        &json!({ "bundle": path, "files": files }),
+        format!("{} contains {} files. Review them before sharing it", paint(BOLD, &path), files.len()),
     )
 }
 
-/// Creates the file, which only its owner can read. It appears when it is complete.
+/// Creates the archive atomically, readable only by its owner.
 fn create(dir: &Path, about: &AboutRow, to: &Path) -> anyhow::Result<Vec<&'static str>> {
     let failed = |error: io::Error| match error.kind() {
         ErrorKind::AlreadyExists => {
-            bad_input(format!("{} exists already: choose another name", to.display()))
+            bad_input(format!("{} already exists: choose a different name", to.display()))
         }
-        _ => anyhow::Error::new(error).context(format!("cannot create {}", to.display())),
+        _ => anyhow::Error::new(error).context(format!("failed to create {}", to.display())),
     };
     if to.symlink_metadata().is_ok() {
         return Err(failed(ErrorKind::AlreadyExists.into()));
     }
-    let beside = to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
+    let parent = to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
     let temporary = |mode| {
         let mut builder = tempfile::Builder::new();
         builder.prefix(".ifrit-bundle-").permissions(fs::Permissions::from_mode(mode));
         builder
     };
-    let place = temporary(0o700).tempdir_in(beside).map_err(failed)?;
-    let files = gather(dir, about, place.path())?;
-    let file = temporary(0o600).tempfile_in(beside).map_err(failed)?;
-    pack(place.path(), &unpacks_to(to), file.as_file()).map_err(failed)?;
+    let staging = temporary(0o700).tempdir_in(parent).map_err(failed)?;
+    let files = gather(dir, about, staging.path())?;
+    let file = temporary(0o600).tempfile_in(parent).map_err(failed)?;
+    pack(staging.path(), &archive_root(to), file.as_file()).map_err(failed)?;
     file.persist_noclobber(to).map_err(|error| failed(error.error))?;
     Ok(files)
 }
@@ -110,26 +109,26 @@ fn pack(from: &Path, as_name: &str, to: &File) -> io::Result<()> {
     archive.into_inner()?.finish()?.flush()
 }
 
-/// The directory in the archive: the name of the file without its ending.
-fn unpacks_to(file: &Path) -> String {
+/// Returns the name of the archive's top-level directory: the file name without its extension.
+fn archive_root(file: &Path) -> String {
     let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let short = [".tar.gz", ".tgz"].iter().find_map(|end| name.strip_suffix(end));
     short.filter(|short| !short.is_empty()).unwrap_or(&name).to_owned()
 }
 
-/// Writes all files. Returns their names.
+/// Writes all bundle files to `to` and returns their names.
 fn gather(dir: &Path, about: &AboutRow, to: &Path) -> anyhow::Result<Vec<&'static str>> {
     let mut files = write_about(about, to)?;
-    for (name, question) in ANSWERS {
-        write_answers(dir, &question, &to.join(name))?;
+    for (name, request) in QUERIES {
+        write_responses(dir, &request, &to.join(name))?;
         files.push(name);
     }
     write_explanations(dir, &to.join("explain.jsonl"))?;
     files.push("explain.jsonl");
     // `dir` may be the control socket.
     let home = if dir.is_dir() { dir } else { Path::new(&about.dir) };
-    for name in public(home) {
-        fs::copy(home.join(name), to.join(name)).with_context(|| format!("cannot copy {name}"))?;
+    for name in public_certificates(home) {
+        fs::copy(home.join(name), to.join(name)).with_context(|| format!("failed to copy {name}"))?;
         files.push(name);
     }
     write_lines(&to.join("directory.jsonl"), listing(home)?)?;
@@ -137,15 +136,15 @@ fn gather(dir: &Path, about: &AboutRow, to: &Path) -> anyhow::Result<Vec<&'stati
     Ok(files)
 }
 
-/// The public certificates. The root of an open network is none: anybody who has it can add members.
-fn public(dir: &Path) -> Vec<&'static str> {
+/// Returns the certificate files that are safe to share. The root of an open network is excluded, because it allows anyone to add members.
+fn public_certificates(dir: &Path) -> Vec<&'static str> {
     match ifrit_node::store::load_root(&dir.join(ROOT_FILE)) {
         Ok(root) if !root.is_open() => vec![ROOT_FILE, CERTIFICATE_FILE],
         _ => vec![CERTIFICATE_FILE],
     }
 }
 
-/// Writes versions, settings and log.
+/// Writes the versions, settings and log.
 fn write_about(about: &AboutRow, to: &Path) -> anyhow::Result<Vec<&'static str>> {
     fs::write(to.join("settings.toml"), about.settings.join("\n") + "\n")?;
     fs::write(to.join("log.txt"), about.log.join("\n") + "\n")?;
@@ -161,11 +160,11 @@ fn write_about(about: &AboutRow, to: &Path) -> anyhow::Result<Vec<&'static str>>
     Ok(vec!["settings.toml", "log.txt", "about.json"])
 }
 
-fn write_answers(dir: &Path, question: &Request, file: &Path) -> anyhow::Result<()> {
-    let mut answers = ask(dir, question, Some(ANSWER_TIMEOUT))?;
+fn write_responses(dir: &Path, request: &Request, file: &Path) -> anyhow::Result<()> {
+    let mut responses = ask(dir, request, Some(ANSWER_TIMEOUT))?;
     let mut to = BufWriter::new(File::create(file)?);
-    while let Some(tell) = answers.next()? {
-        let line = match tell {
+    while let Some(response) = responses.next()? {
+        let line = match response {
             Response::Member(row) => serde_json::to_string(&row)?,
             Response::Figure(row) => serde_json::to_string(&row)?,
             Response::Watched(row) => serde_json::to_string(&row)?,
@@ -177,12 +176,12 @@ fn write_answers(dir: &Path, question: &Request, file: &Path) -> anyhow::Result<
     Ok(to.flush()?)
 }
 
-/// Writes why members have their state, with the signed evidence.
+/// Writes explanations of member states, including the signed evidence.
 fn write_explanations(dir: &Path, file: &Path) -> anyhow::Result<()> {
     let mut rows = Vec::new();
-    let mut answers = ask(dir, &Request::Members, Some(ANSWER_TIMEOUT))?;
-    while let Some(tell) = answers.next()? {
-        match tell {
+    let mut responses = ask(dir, &Request::Members, Some(ANSWER_TIMEOUT))?;
+    while let Some(response) = responses.next()? {
+        match response {
             Response::Member(row) => rows.extend((row.me || row.state != "live").then_some(row)),
             _ => return unexpected(),
         }
@@ -193,7 +192,7 @@ fn write_explanations(dir: &Path, file: &Path) -> anyhow::Result<()> {
         match ask(dir, &Request::Explain { member: id }, Some(ANSWER_TIMEOUT))?.next() {
             Ok(Some(Response::Explained(row))) => writeln!(to, "{}", serde_json::to_string(&row)?)?,
             Ok(_) => return unexpected(),
-            // The agent has forgotten the member meanwhile.
+            // The member has since been removed from the agent's view.
             Err(error) if exit_code(&error) == 2 => {}
             Err(error) => return Err(error),
         }
@@ -201,9 +200,9 @@ fn write_explanations(dir: &Path, file: &Path) -> anyhow::Result<()> {
     Ok(to.flush()?)
 }
 
-/// A file in the agent's directory, without its content.
+/// Metadata of a file in the agent's directory.
 #[derive(Debug, Serialize)]
-struct Listed {
+struct FileInfo {
     name: String,
     bytes: u64,
     mode: String,
@@ -211,13 +210,13 @@ struct Listed {
     modified_s: i64,
 }
 
-fn listing(dir: &Path) -> anyhow::Result<Vec<Listed>> {
+fn listing(dir: &Path) -> anyhow::Result<Vec<FileInfo>> {
     let mut all = Vec::new();
-    for entry in fs::read_dir(dir).with_context(|| format!("cannot list {}", dir.display()))? {
+    for entry in fs::read_dir(dir).with_context(|| format!("failed to list {}", dir.display()))? {
         let entry = entry?;
-        // Somebody may delete a file meanwhile.
+        // The file may have been deleted concurrently.
         let Ok(meta) = entry.metadata() else { continue };
-        all.push(Listed {
+        all.push(FileInfo {
             name: entry.file_name().to_string_lossy().into_owned(),
             bytes: meta.len(),
             mode: format!("{:o}", meta.mode() & 0o7777),

@@ -1,4 +1,4 @@
-//! `ifrit explain`: why a member is live, accused or down.
+//! `ifrit explain`: explains why a member is live, accused or down.
 
 use super::args::RunningAgent;
 use crate::{
@@ -8,11 +8,11 @@ use crate::{
             client::{ANSWER_TIMEOUT, ask, unexpected},
         },
         model::{
-            AccusationRow, ExplainRow, PastRow, WatcherRow,
-            text::{numbers, short, style_of, tags, what},
+            AccusationRow, ExplainRow, MonitorRow, PastRow,
+            text::{event_summary, ring_list, short, style_of, tags},
         },
     },
-    output::{BAD, BOLD, DIM, Out, paint, span_ms},
+    output::{BAD, BOLD, DIM, Out, format_ms, paint},
 };
 use clap::Args;
 use std::{collections::BTreeMap, net::SocketAddr};
@@ -25,13 +25,13 @@ Examples:
 pub(crate) struct ExplainArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// The member's name or id. The first characters of an id are enough.
+    /// The member's name, id or id prefix.
     pub(crate) member: String,
 }
 
 pub(crate) fn run(args: &ExplainArgs, out: Out) -> anyhow::Result<()> {
-    let question = Request::Explain { member: args.member.clone() };
-    match ask(args.agent.dir(), &question, Some(ANSWER_TIMEOUT))?.next()? {
+    let request = Request::Explain { member: args.member.clone() };
+    match ask(args.agent.dir(), &request, Some(ANSWER_TIMEOUT))?.next()? {
         Some(Response::Explained(row)) => out.print(&row, describe(&row)),
         _ => unexpected(),
     }
@@ -43,9 +43,9 @@ fn describe(row: &ExplainRow) -> String {
     if ["forgotten", "revoked"].contains(&&*member.state) {
         lines.push(match &*member.state {
             "revoked" => format!("  {} by the CA", paint(BAD, "revoked")),
-            _ => "  expired: only its last events are left".to_owned(),
+            _ => "  expired: only its recent events are available".to_owned(),
         });
-        section(&mut lines, "last events", row.history.iter().map(past), "none");
+        section(&mut lines, "recent events", row.history.iter().map(past_event), "none");
         return lines.join("\n");
     }
     let mut field = |name: &str, value: String| lines.push(format!("  {name:<10} {value}"));
@@ -54,7 +54,7 @@ fn describe(row: &ExplainRow) -> String {
         format!(
             "{}, for {}",
             paint(style_of(&member.state), member.state_and_cause()),
-            span_ms(member.state_age_ms)
+            format_ms(member.state_age_ms)
         ),
     );
     field("epoch", member.epoch.to_string());
@@ -70,14 +70,19 @@ fn describe(row: &ExplainRow) -> String {
         field("protocol", format!("minor version {minor}"));
     }
     if let Some(ms) = row.down_in_ms {
-        field("timer", format!("goes down in {} unless it answers", span_ms(ms)));
+        field("timer", format!("goes down in {} unless it sends a rebuttal", format_ms(ms)));
     }
     if let Some(ms) = row.stays_down_ms {
-        field("timer", format!("stays down for {} more while a new monitor pings it", span_ms(ms)));
+        field("timer", format!("stays down for another {} while a new monitor pings it", format_ms(ms)));
     }
-    section(&mut lines, "watched by", watchers(&row.watchers), "nobody: it is not live, or alone");
-    section(&mut lines, "accusations of this epoch", row.accusations.iter().map(accusation), "none");
-    section(&mut lines, "last events", row.history.iter().map(past), "none since this agent started");
+    section(
+        &mut lines,
+        "monitored by",
+        watchers(&row.watchers),
+        "none: the member is not live or has no peers",
+    );
+    section(&mut lines, "accusations in this epoch", row.accusations.iter().map(accusation), "none");
+    section(&mut lines, "recent events", row.history.iter().map(past_event), "none since this agent started");
     lines.join("\n")
 }
 
@@ -86,13 +91,13 @@ fn addrs(addrs: &[SocketAddr]) -> String {
     addrs.join(" ")
 }
 
-fn section(lines: &mut Vec<String>, title: &str, items: impl IntoIterator<Item = String>, none: &str) {
+fn section(lines: &mut Vec<String>, title: &str, items: impl IntoIterator<Item = String>, placeholder: &str) {
     lines.push(String::new());
     lines.push(format!("  {}", paint(BOLD, title)));
     let before = lines.len();
     lines.extend(items.into_iter().map(|item| format!("    {item}")));
     if lines.len() == before {
-        lines.push(format!("    {}", paint(DIM, none)));
+        lines.push(format!("    {}", paint(DIM, placeholder)));
     }
 }
 
@@ -102,34 +107,36 @@ fn rings(row: &ExplainRow) -> String {
         return format!("all {} enabled", row.rings);
     }
     let enabled = usize::from(row.rings) - disabled.len();
-    format!("{enabled} of {} enabled; disabled: {}", row.rings, numbers(disabled))
+    format!("{enabled} of {} enabled; disabled: {}", row.rings, ring_list(disabled))
 }
 
-fn watchers(watchers: &[WatcherRow]) -> Vec<String> {
+fn watchers(watchers: &[MonitorRow]) -> Vec<String> {
     let mut by_id = BTreeMap::<&str, Vec<u8>>::new();
-    watchers.iter().for_each(|watcher| by_id.entry(&watcher.id).or_default().push(watcher.ring));
+    for watcher in watchers {
+        by_id.entry(&watcher.id).or_default().push(watcher.ring);
+    }
     let line = |(id, on): (&&str, &Vec<u8>)| {
-        format!("{} on ring{} {}", short(id), if on.len() == 1 { "" } else { "s" }, numbers(on))
+        format!("{} on ring{} {}", short(id), if on.len() == 1 { "" } else { "s" }, ring_list(on))
     };
     by_id.iter().map(line).collect()
 }
 
 fn accusation(row: &AccusationRow) -> String {
-    let how = match (row.valid, row.valid_for_ms) {
-        (true, Some(ms)) => paint(BAD, format!("became valid {} ago", span_ms(ms))),
+    let validity = match (row.valid, row.valid_for_ms) {
+        (true, Some(ms)) => paint(BAD, format!("became valid {} ago", format_ms(ms))),
         (true, None) => paint(BAD, "valid"),
-        (false, _) => paint(DIM, "not valid: a member between the two is live"),
+        (false, _) => paint(DIM, "not valid: there is a live member between accuser and accused"),
     };
     format!(
-        "by {} on ring {}, epoch {}, {how}",
+        "by {} on ring {}, epoch {}, {validity}",
         row.evidence.accuser.short(),
         row.evidence.ring,
         row.evidence.epoch
     )
 }
 
-fn past(row: &PastRow) -> String {
-    format!("{} {}", paint(DIM, format!("{:>12} ago", span_ms(row.ago_ms))), what(&row.event))
+fn past_event(row: &PastRow) -> String {
+    format!("{} {}", paint(DIM, format!("{:>12} ago", format_ms(row.ago_ms))), event_summary(&row.event))
 }
 
 #[cfg(test)]
@@ -138,8 +145,8 @@ mod tests {
     use crate::api::model::MemberRow;
 
     #[test]
-    fn an_explanation_names_watchers_rings_and_timers() {
-        let watcher = |ring| WatcherRow { ring, id: "m-abcdefghij".to_owned() };
+    fn explanation_includes_monitors_rings_and_timers() {
+        let watcher = |ring| MonitorRow { ring, id: "m-abcdefghij".to_owned() };
         let row = ExplainRow {
             member: MemberRow { state: "live".to_owned(), disabled_rings: vec![3], ..MemberRow::default() },
             rings: 5,
@@ -149,10 +156,10 @@ mod tests {
             ..ExplainRow::default()
         };
         let text = anstream::adapter::strip_str(&describe(&row)).to_string();
-        let said =
+        let expected =
             ["4 of 5 enabled; disabled: 3", "goes down in 400 ms", "m-abcdefgh on rings 0, 2", "version 7"];
-        for part in said {
-            assert!(text.contains(part), "{part} is missing in:\n{text}");
+        for part in expected {
+            assert!(text.contains(part), "{part} not found in:\n{text}");
         }
     }
 }

@@ -6,13 +6,13 @@ use crate::{
         Request,
         client::{ask, unexpected},
     },
-    output::{GOOD, Out, paint, span},
+    output::{GOOD, Out, format_duration, paint},
 };
 use clap::Args;
 use serde_json::json;
 use std::time::{Duration, Instant};
 
-/// Much more than an agent needs to leave.
+/// Timeout for the leave request, far longer than an agent needs.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
@@ -20,7 +20,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
 Examples:
   ifrit leave --dir node1
 
-The member returns when its agent starts again.")]
+The member rejoins when its agent is restarted.")]
 pub(crate) struct LeaveArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
@@ -28,13 +28,13 @@ pub(crate) struct LeaveArgs {
 
 pub(crate) fn run(args: &LeaveArgs, out: Out) -> anyhow::Result<()> {
     let started = Instant::now();
-    let mut answers = ask(args.agent.dir(), &Request::Leave, Some(LEAVE_TIMEOUT))?;
-    if answers.next()?.is_some() {
+    let mut responses = ask(args.agent.dir(), &Request::Leave, Some(LEAVE_TIMEOUT))?;
+    if responses.next()?.is_some() {
         return unexpected();
     }
-    let took = started.elapsed();
+    let elapsed = started.elapsed();
     out.print(
-        &json!({ "left": true, "ms": took.as_millis() as u64 }),
-        format!("{} the network in {}; the agent has stopped", paint(GOOD, "left"), span(took)),
+        &json!({ "left": true, "ms": elapsed.as_millis() as u64 }),
+        format!("{} the network in {}; the agent has stopped", paint(GOOD, "left"), format_duration(elapsed)),
     )
 }

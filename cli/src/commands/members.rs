@@ -1,4 +1,4 @@
-//! `ifrit members`: who is alive, as a running agent sees it.
+//! `ifrit members`: lists the members in a running agent's view.
 
 use super::args::RunningAgent;
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
             text::{self, short, style_of},
         },
     },
-    output::{Out, span_ms, table},
+    output::{Out, format_ms, table},
     settings::tags,
 };
 use anstyle::Style;
@@ -28,34 +28,34 @@ Examples:
   ifrit members --dir node1 --tag role=db --tag zone
   ifrit members --dir node1 --json | jq -r 'select(.state == \"down\").id'
 
-States: `live`; `accused`, which is still live but must answer an accusation; `down`; `degraded`, which \
-reports that its own links are bad; `left`; `expired`; `revoked`; `remembered`, which is known only from \
-this agent's disk.
+States: `live`; `accused` (still live, but must rebut an accusation); `down`; `degraded` (reports poor \
+connectivity of its own); `left`; `expired`; `revoked`; `remembered` (known only from this agent's saved \
+state).
 
-RTT is known only for members that this agent watches. `ifrit ping` measures it for any member.")]
+RTT is shown only for members that this agent monitors. Use `ifrit ping` for any other member.")]
 pub(crate) struct MembersArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// Print whole member ids.
+    /// Print full member ids.
     #[arg(long)]
     pub(crate) full: bool,
-    /// Print only members in these states, separated by commas.
+    /// Print only members in these states (comma-separated).
     #[arg(long, value_delimiter = ',', value_parser = State::ALL.map(State::as_str))]
     pub(crate) state: Vec<String>,
-    /// Print only members with this tag. Repeat it for more tags, which must all match.
+    /// Print only members with this tag. If repeated, all tags must match.
     #[arg(long, value_name = "KEY[=VALUE]")]
     pub(crate) tag: Vec<String>,
 }
 
 pub(crate) fn run(args: &MembersArgs, out: Out) -> anyhow::Result<()> {
-    let mut answers = ask(args.agent.dir(), &Request::Members, Some(ANSWER_TIMEOUT))?;
+    let mut responses = ask(args.agent.dir(), &Request::Members, Some(ANSWER_TIMEOUT))?;
     let mut rows = Vec::new();
     let wanted = |row: &MemberRow| {
         let is_in_state = args.state.is_empty() || args.state.contains(&row.state);
         is_in_state && args.tag.iter().all(|tag| tags::matches(&row.tags, tag))
     };
-    while let Some(tell) = answers.next()? {
-        match tell {
+    while let Some(response) = responses.next()? {
+        match response {
             Response::Member(row) if !wanted(&row) => {}
             Response::Member(row) if out.json() => out.json_line(&row)?,
             Response::Member(row) => rows.push(row),
@@ -72,7 +72,7 @@ fn describe(rows: &[MemberRow], full: bool) -> String {
             format!("{id}{}", if row.me { " (this agent)" } else { "" }),
             row.name.clone().unwrap_or_default(),
             row.state_and_cause(),
-            span_ms(row.state_age_ms),
+            format_ms(row.state_age_ms),
             row.rtt_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.2} ms")),
             row.epoch.to_string(),
             row.addrs.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(" "),
@@ -86,7 +86,9 @@ fn describe(rows: &[MemberRow], full: bool) -> String {
 
 fn tally(rows: &[MemberRow]) -> String {
     let mut states = BTreeMap::<&str, usize>::new();
-    rows.iter().for_each(|row| *states.entry(&row.state).or_default() += 1);
+    for row in rows {
+        *states.entry(&row.state).or_default() += 1;
+    }
     let states: Vec<_> = states.iter().map(|(state, n)| format!("{n} {state}")).collect();
     let s = if rows.len() == 1 { "" } else { "s" };
     format!("{} member{s}: {}", rows.len(), states.join(", "))
@@ -97,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_a_table_with_counts() {
+    fn members_are_printed_as_table_with_totals() {
         let row = MemberRow {
             id: "m-".to_owned() + &"k".repeat(52),
             me: true,

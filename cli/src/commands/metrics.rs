@@ -8,7 +8,7 @@ use crate::{
     output::{BOLD, DIM, Out, paint},
 };
 use clap::Args;
-use ifrit_node::{Figure, METRICS, Metric};
+use ifrit_node::{METRICS, Metric, MetricValue};
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -17,22 +17,22 @@ use std::path::PathBuf;
 Examples:
   ifrit metrics --dir node1
   ifrit metrics --dir node1 --json | jq 'select(.name == \"ifrit_members\")'
-  ifrit metrics --list                    the meaning of each metric")]
+  ifrit metrics --list                    describe each metric")]
 pub(crate) struct MetricsArgs {
     /// The directory of the running agent, or its control socket.
     #[arg(long, env = "IFRIT_DIR", hide_env_values = true, required_unless_present = "list")]
     pub(crate) dir: Option<PathBuf>,
-    /// Print the list of all metrics with their meaning. Needs no agent.
+    /// List all metrics with their descriptions. Does not require a running agent.
     #[arg(long, conflicts_with = "dir")]
     pub(crate) list: bool,
 }
 
 pub(crate) fn run(args: &MetricsArgs, out: Out) -> anyhow::Result<()> {
     let Some(dir) = &args.dir else { return list(out) };
-    let mut answers = ask(dir, &Request::Metrics, Some(ANSWER_TIMEOUT))?;
-    while let Some(tell) = answers.next()? {
-        match tell {
-            Response::Figure(row) => out.print(&row, figure(&row))?,
+    let mut responses = ask(dir, &Request::Metrics, Some(ANSWER_TIMEOUT))?;
+    while let Some(response) = responses.next()? {
+        match response {
+            Response::Figure(row) => out.print(&row, format_value(&row))?,
             _ => return unexpected(),
         }
     }
@@ -49,7 +49,7 @@ fn list(out: Out) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn figure(row: &Figure) -> String {
+fn format_value(row: &MetricValue) -> String {
     let labels: Vec<_> = row.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
     format!("{} {} {}", row.name, paint(DIM, labels.join(" ")), row.value)
 }
@@ -66,16 +66,16 @@ mod tests {
     use super::*;
     use std::fmt::Write;
 
-    /// The page METRICS.md.
+    /// Renders the contents of METRICS.md.
     fn page() -> String {
         let mut page = "\
 # Metrics of `ifrit agent`
 
-`ifrit agent --metrics 8390` serves them as OpenMetrics text at `/metrics`, on loopback. `ifrit metrics` prints them without
-a port. `/healthz` tells whether the agent answers, `/readyz` whether it has joined. A program with a member inside has the same metrics: see
-`Client::metrics`.
+`ifrit agent --metrics 8390` serves these metrics in OpenMetrics text format at `/metrics` on loopback. `ifrit metrics` prints them without
+opening a port. `/healthz` reports whether the agent is responsive, and `/readyz` whether it has joined. Programs that embed a member export
+the same metrics: see `Client::metrics`.
 
-A test compares this page with a running agent. `UPDATE=1 cargo test -p ifrit page_of_metrics` writes it anew.
+A test checks this page against a running agent. Regenerate it with `UPDATE=1 cargo test -p ifrit metrics_page`.
 
 | name | type | unit | labels | |
 |---|---|---|---|---|
@@ -92,12 +92,12 @@ A test compares this page with a running agent. `UPDATE=1 cargo test -p ifrit pa
     }
 
     #[test]
-    fn the_page_of_metrics_is_made_from_the_list() {
+    fn metrics_page_is_up_to_date() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/METRICS.md");
         if std::env::var_os("UPDATE").is_some() {
-            std::fs::write(path, page()).expect("room on the disk");
+            std::fs::write(path, page()).expect("failed to write METRICS.md");
         }
         let file = std::fs::read_to_string(path).unwrap_or_default();
-        assert!(file == page(), "METRICS.md differs from the list: run this test with UPDATE=1");
+        assert!(file == page(), "METRICS.md is out of date: rerun this test with UPDATE=1");
     }
 }

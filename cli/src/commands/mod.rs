@@ -1,4 +1,4 @@
-//! The command line: one module for each subcommand.
+//! Command-line interface, with one module per subcommand.
 
 mod agent;
 mod args;
@@ -26,12 +26,11 @@ use clap::{
     error::{ContextKind, ContextValue},
 };
 
-/// Ifrit: who is alive in a cluster, even when some members lie.
+/// Ifrit: Byzantine fault-tolerant cluster membership.
 ///
-/// Exit codes: 0 success; 1 a failure that may pass, such as a CA that does not answer; 2 wrong input, such
-/// as an unknown member or an expired invite.
+/// Exit codes: 0 success; 1 possibly transient failure, such as an unreachable CA; 2 invalid input, such as an unknown member or an expired invite.
 ///
-/// RUST_LOG sets the log level. NO_COLOR turns colours off.
+/// RUST_LOG sets the log level. NO_COLOR disables coloured output.
 #[derive(Debug, Parser)]
 #[command(name = "ifrit", version, propagate_version = true, max_term_width = 110, after_help = EXAMPLES)]
 pub(crate) struct Cli {
@@ -43,10 +42,10 @@ pub(crate) struct Cli {
 }
 
 impl Cli {
-    /// Reads the command line and the variables, or ends the process with an error.
+    /// Parses the command line and environment, exiting the process on error.
     pub(crate) fn read() -> Self {
         Self::try_parse().unwrap_or_else(|mut error| {
-            if let Some(name) = variable_of(&error) {
+            if let Some(name) = offending_variable(&error) {
                 error.insert(ContextKind::InvalidArg, ContextValue::String(format!("variable {name}")));
             }
             error.exit()
@@ -54,8 +53,8 @@ impl Cli {
     }
 }
 
-/// The variable that has the wrong value. clap itself names the flag, even if nobody used it.
-fn variable_of(error: &clap::Error) -> Option<String> {
+/// Returns the environment variable that supplied the invalid value. clap names the flag even if it was not passed.
+fn offending_variable(error: &clap::Error) -> Option<String> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text),
         _ => None,
@@ -65,16 +64,16 @@ fn variable_of(error: &clap::Error) -> Option<String> {
     if std::env::args_os().any(|arg| arg.to_string_lossy().split('=').next() == Some(flag)) {
         return None;
     }
-    let end = flag.trim_start_matches('-').replace('-', "_").to_uppercase();
+    let suffix = flag.trim_start_matches('-').replace('-', "_").to_uppercase();
     let variables = std::env::vars_os().filter_map(|(name, found)| Some((name.into_string().ok()?, found)));
-    let mut wrong =
-        variables.filter(|(name, found)| name.ends_with(&end) && found.to_string_lossy().contains(value));
-    wrong.next().map(|(name, _)| name)
+    let mut offending =
+        variables.filter(|(name, found)| name.ends_with(&suffix) && found.to_string_lossy().contains(value));
+    offending.next().map(|(name, _)| name)
 }
 
 const EXAMPLES: &str = "\
 Examples:
-  ifrit demo                               see it work, in seconds
+  ifrit demo                               run a short local demo
 
   ifrit ca init --dir ca                   create a network
   ifrit ca serve --dir ca &                admit members (leave it running)
@@ -84,14 +83,14 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a whole network on this machine for some seconds, with a crash and a liar.
+    /// Run a short demo of a local network, including a crash and a Byzantine member.
     Demo(demo::DemoArgs),
     /// Create a network and admit members.
     #[command(subcommand)]
     Ca(ca::CaCommand),
     /// Run a member.
     Agent(agent::AgentArgs),
-    /// List the members as a running agent sees them.
+    /// List the members in a running agent's view.
     Members(members::MembersArgs),
     /// Explain why a member is live, accused or down, with the signed evidence.
     Explain(explain::ExplainArgs),
@@ -99,29 +98,29 @@ pub(crate) enum Command {
     Monitor(monitor::MonitorArgs),
     /// Watch members, events and traffic in the terminal.
     Top(top::TopArgs),
-    /// Print the address of an agent's web page.
+    /// Print the URL of an agent's web page.
     Web(web::WebArgs),
     /// Print an agent's metrics.
     Metrics(metrics::MetricsArgs),
     /// Measure round-trip times.
     Ping(ping::PingArgs),
-    /// Send a text to a member and print its reply.
+    /// Send a message to a member and print its reply.
     Send(send::SendArgs),
-    /// List the revoked members, or import the CA's list.
+    /// List revoked members, or import the CA's revocation list.
     Revocations(revocations::RevocationsArgs),
     /// Make a running agent leave the network and stop.
     Leave(leave::LeaveArgs),
-    /// Calculate the cost of a network, and how many liars it tolerates.
+    /// Estimate a network's resource usage and Byzantine fault tolerance.
     Plan(plan::PlanArgs),
     /// Show an agent's settings.
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Collect what a bug report needs.
+    /// Collect diagnostics for a bug report.
     #[command(subcommand)]
     Debug(debug::DebugCommand),
     /// Print a completion script for your shell.
     Completions(completions::CompletionsArgs),
-    /// Write the manual pages.
+    /// Generate man pages.
     Man(man::ManArgs),
 }
 
@@ -149,7 +148,7 @@ impl Command {
         }
     }
 
-    /// The default log level. `None` if the command has a setting for it.
+    /// Returns the default log level, or `None` if the command has its own log setting.
     pub(crate) fn log_level(&self) -> Option<&'static str> {
         match self {
             Self::Agent(_) | Self::Ca(ca::CaCommand::Serve(_)) => None,
@@ -168,9 +167,13 @@ mod tests {
         fn check(command: &clap::Command) {
             let leaf = command.get_subcommands().next().is_none();
             assert!(!leaf || command.get_after_help().is_some(), "{} has no examples", command.get_name());
-            command.get_subcommands().for_each(check);
+            for subcommand in command.get_subcommands() {
+                check(subcommand);
+            }
         }
         Cli::command().debug_assert();
-        Cli::command().get_subcommands().for_each(check);
+        for subcommand in Cli::command().get_subcommands() {
+            check(subcommand);
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! `ifrit monitor`: events as they happen.
+//! `ifrit monitor`: streams an agent's events.
 
 use super::args::RunningAgent;
 use crate::{
@@ -23,20 +23,20 @@ Examples:
 pub(crate) struct MonitorArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// Print only these events, separated by commas.
+    /// Print only these events (comma-separated).
     #[arg(long, value_delimiter = ',', value_parser = EVENTS)]
     pub(crate) event: Vec<String>,
 }
 
 pub(crate) fn run(args: &MonitorArgs, out: Out) -> anyhow::Result<()> {
-    let mut answers = ask(args.agent.dir(), &Request::Monitor, None)?;
-    // The first event, and the one that reports a gap, are always printed.
+    let mut responses = ask(args.agent.dir(), &Request::Monitor, None)?;
+    // Always print the initial event and any event that reports a gap.
     let always = ["watching", "lagged"];
     let is_wanted = |row: &EventRow| {
         args.event.is_empty() || always.contains(&row.event.as_str()) || args.event.contains(&row.event)
     };
     loop {
-        match answers.next()? {
+        match responses.next()? {
             Some(Response::Event(row)) if !is_wanted(&row) => {}
             Some(Response::Event(row)) => out.print(&row, text::event(&row))?,
             None => bail!("the agent has stopped"),

@@ -1,4 +1,4 @@
-//! `ifrit ping`: round-trip times.
+//! `ifrit ping`: measures round-trip times.
 
 use super::args::RunningAgent;
 use crate::{
@@ -8,8 +8,8 @@ use crate::{
             client::{ANSWER_TIMEOUT, ask, unexpected},
         },
         model::{
-            PongRow, WatchedRow,
-            text::{numbers, short},
+            MonitoredRow, PongRow,
+            text::{ring_list, short},
         },
     },
     output::{BAD, Out, WARN, paint, table},
@@ -26,24 +26,24 @@ use std::{
 #[command(after_help = "\
 Examples:
   ifrit ping --dir node1 m-kq5hzg3x       ping a member
-  ifrit ping --dir node1                  list round trips to the members that node1 watches
+  ifrit ping --dir node1                  list round-trip times to the members that node1 monitors
 
-The second form sends nothing: an agent pings the members that it watches anyway. The exit code is 1 if no \
-answer arrives.")]
+The second form sends no extra pings, because an agent already pings the members it monitors. The exit code \
+is 1 if no reply is received.")]
 pub(crate) struct PingArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// The member's name or id. The first characters of an id are enough.
+    /// The member's name, id or id prefix.
     pub(crate) member: Option<String>,
-    /// How many pings to send.
+    /// Number of pings to send.
     #[arg(long, value_name = "COUNT", requires = "member", default_value_t = 4,
         value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) count: u32,
-    /// Time between two pings.
+    /// Interval between pings.
     #[arg(long, value_name = "TIME", requires = "member", default_value = "1s",
         value_parser = humantime::parse_duration)]
     pub(crate) interval: Duration,
-    /// How long to wait for an answer.
+    /// Timeout for each reply.
     #[arg(long, value_name = "TIME", requires = "member", default_value = "5s",
         value_parser = humantime::parse_duration)]
     pub(crate) timeout: Duration,
@@ -57,10 +57,10 @@ pub(crate) fn run(args: &PingArgs, out: Out) -> anyhow::Result<()> {
 }
 
 fn list_round_trips(args: &PingArgs, out: Out) -> anyhow::Result<()> {
-    let mut answers = ask(args.agent.dir(), &Request::RoundTrips, Some(ANSWER_TIMEOUT))?;
+    let mut responses = ask(args.agent.dir(), &Request::RoundTrips, Some(ANSWER_TIMEOUT))?;
     let mut rows = Vec::new();
-    while let Some(tell) = answers.next()? {
-        match tell {
+    while let Some(response) = responses.next()? {
+        match response {
             Response::Watched(row) if out.json() => out.json_line(&row)?,
             Response::Watched(row) => rows.push(row),
             _ => return unexpected(),
@@ -69,9 +69,9 @@ fn list_round_trips(args: &PingArgs, out: Out) -> anyhow::Result<()> {
     if out.json() { Ok(()) } else { out.text(round_trips(&rows)) }
 }
 
-fn round_trips(rows: &[WatchedRow]) -> String {
+fn round_trips(rows: &[MonitoredRow]) -> String {
     let ms = |ms: Option<f64>| ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.2} ms"));
-    let line = |row: &WatchedRow| {
+    let line = |row: &MonitoredRow| {
         let cells = [
             short(&row.id).to_owned(),
             ms(row.last_ms),
@@ -80,26 +80,26 @@ fn round_trips(rows: &[WatchedRow]) -> String {
             ms(row.max_ms),
             row.pongs.to_string(),
             format!("{:.1} %", row.loss_percent),
-            numbers(&row.rings),
+            ring_list(&row.rings),
         ];
         (cells, if row.misses > 0 { WARN } else { Style::new() })
     };
-    let header = ["MEMBER", "LAST", "MEAN", "MIN", "MAX", "ANSWERS", "LOSS", "RINGS"];
+    let header = ["MEMBER", "LAST", "MEAN", "MIN", "MAX", "REPLIES", "LOSS", "RINGS"];
     let s = if rows.len() == 1 { "" } else { "s" };
-    format!("{}\n\nwatches {} member{s}", table(header, rows.iter().map(line)), rows.len())
+    format!("{}\n\nmonitoring {} member{s}", table(header, rows.iter().map(line)), rows.len())
 }
 
 fn ping_member(args: &PingArgs, member: &str, out: Out) -> anyhow::Result<()> {
     let timeout_ms = args.timeout.as_millis().try_into().unwrap_or(u64::MAX);
-    let question = Request::Ping { member: member.to_owned(), timeout_ms };
-    let mut came = Vec::new();
+    let request = Request::Ping { member: member.to_owned(), timeout_ms };
+    let mut rtts = Vec::new();
     for sequence in 0..args.count {
         let started = Instant::now();
-        match ask(args.agent.dir(), &question, Some(args.timeout.saturating_add(ANSWER_TIMEOUT)))?.next()? {
+        match ask(args.agent.dir(), &request, Some(args.timeout.saturating_add(ANSWER_TIMEOUT)))?.next()? {
             Some(Response::Pong(row)) => {
                 let row = PongRow { sequence, ..row };
                 out.print(&row, pong(&row))?;
-                came.extend(row.rtt_ms);
+                rtts.extend(row.rtt_ms);
             }
             _ => return unexpected(),
         }
@@ -108,15 +108,15 @@ fn ping_member(args: &PingArgs, member: &str, out: Out) -> anyhow::Result<()> {
         }
     }
     if !out.json() {
-        out.text(summary(&came, args.count))?;
+        out.text(summary(&rtts, args.count))?;
     }
-    if came.is_empty() {
-        bail!("no answer came from {member}: `ifrit explain` shows its state");
+    if rtts.is_empty() {
+        bail!("no reply from {member}: check its state with `ifrit explain`");
     }
     Ok(())
 }
 
-/// Ctrl-C still ends the process.
+/// Blocks until `at`. Ctrl-C still terminates the process.
 fn wait_until(at: Instant) {
     while let Some(left) = at.checked_duration_since(Instant::now()).filter(|left| !left.is_zero()) {
         park_timeout(left);
@@ -125,21 +125,25 @@ fn wait_until(at: Instant) {
 
 fn pong(row: &PongRow) -> String {
     match (row.rtt_ms, &row.error) {
-        (Some(ms), _) => format!("{} answers: {ms:.2} ms", short(&row.from)),
-        (None, error) => paint(BAD, error.as_deref().unwrap_or("no answer")),
+        (Some(ms), _) => format!("reply from {}: {ms:.2} ms", short(&row.from)),
+        (None, error) => paint(BAD, error.as_deref().unwrap_or("no reply")),
     }
 }
 
-fn summary(came: &[f64], sent: u32) -> String {
-    let lost = f64::from(sent) - came.len() as f64;
-    let head = format!("{} of {sent} answered, {:.0} % lost", came.len(), lost / f64::from(sent) * 100.0);
-    let (mut least, mut most) = (f64::INFINITY, 0f64);
-    came.iter().for_each(|ms| (least, most) = (least.min(*ms), most.max(*ms)));
-    match came.len() {
+fn summary(rtts: &[f64], sent: u32) -> String {
+    let lost = f64::from(sent) - rtts.len() as f64;
+    let head =
+        format!("{} of {sent} replies received, {:.0} % lost", rtts.len(), lost / f64::from(sent) * 100.0);
+    let (mut min, mut max) = (f64::INFINITY, 0f64);
+    for ms in rtts {
+        min = min.min(*ms);
+        max = max.max(*ms);
+    }
+    match rtts.len() {
         0 => head,
         count => format!(
-            "{head}; min {least:.2} ms, mean {:.2} ms, max {most:.2} ms",
-            came.iter().sum::<f64>() / count as f64
+            "{head}; min {min:.2} ms, mean {:.2} ms, max {max:.2} ms",
+            rtts.iter().sum::<f64>() / count as f64
         ),
     }
 }

@@ -1,14 +1,13 @@
-//! `ifrit plan`: the cost of a network, and how many liars it tolerates.
+//! `ifrit plan`: estimates a network's resource usage and Byzantine fault tolerance.
 //!
-//! Most numbers come from the core ([`ifrit_core::params`]). The comments of the constants say how the others
-//! were measured.
+//! Most values come from [`ifrit_core::params`]. The rest are measurements, documented on the constants below.
 
-use super::args::{Ppm, Preset, share};
-use crate::output::{BOLD, DIM, Out, columns, error::bad_input, paint, parameters, span};
+use super::args::{Ppm, Preset, parse_fraction};
+use crate::output::{BOLD, DIM, Out, columns, error::bad_input, format_duration, paint, parameters};
 use clap::Args;
 use ifrit_core::{
     id::NetworkId,
-    params::{NetworkParams, Params, Wish},
+    params::{NetworkParams, NetworkSpec, Params},
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -19,52 +18,49 @@ Examples:
   ifrit plan --members 100 --byzantine 0.1 --loss 0.01
   ifrit plan --members 1000 --byzantine 0.2 --preset wan --json | jq .detection_bound_ms
 
-`ifrit ca init` with the same flags, except --loss, creates that network.")]
+To create the planned network, run `ifrit ca init` with the same flags, except --loss.")]
 pub(crate) struct PlanArgs {
-    /// How many members you expect.
+    /// Expected number of members.
     #[arg(long, value_name = "COUNT", default_value_t = 1000,
         value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) members: u32,
-    /// Share of members that may lie, below 0.5.
-    #[arg(long, value_name = "SHARE", default_value = "0.10", value_parser = share)]
+    /// Fraction of members that may be Byzantine, below 0.5.
+    #[arg(long, value_name = "SHARE", default_value = "0.10", value_parser = parse_fraction)]
     pub(crate) byzantine: Ppm,
-    /// Accepted probability that too many liars watch one member.
-    #[arg(long, value_name = "SHARE", default_value = "1e-3", value_parser = share)]
+    /// Acceptable probability that a member has too many Byzantine monitors.
+    #[arg(long, value_name = "SHARE", default_value = "1e-3", value_parser = parse_fraction)]
     pub(crate) epsilon: Ppm,
-    /// Share of pings without an answer, below 1 [default: 0.01 to 0.04, by preset]
-    #[arg(long, value_name = "SHARE", value_parser = share)]
+    /// Fraction of pings that are lost, below 1 [default: 0.01 to 0.04, depending on the preset]
+    #[arg(long, value_name = "SHARE", value_parser = parse_fraction)]
     pub(crate) loss: Option<Ppm>,
-    /// Where the network runs.
+    /// Deployment environment.
     #[arg(long, value_enum, default_value_t = Preset::Lan)]
     pub(crate) preset: Preset,
-    /// How long a healthy member may pause without being reported down [default: by preset, 2s for lan]
+    /// Maximum time a healthy member can pause without being reported down [default: depends on the preset, 2s for lan]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(crate) patience: Option<Duration>,
 }
 
-/// Bytes of a ping and its acknowledgement, with the headers of IPv4 and UDP. `cargo run --release -p ifrit-sim
-/// --example broadcast_cost`, preset lan, 2.3 pings per second: 345 B/s.
+/// Combined size of a ping and its acknowledgement, including IPv4 and UDP headers. Measured with `cargo run --release -p ifrit-sim --example broadcast_cost`: 345 B/s at 2.3 pings per second (preset lan).
 const PING_BYTES: f64 = 150.0;
-/// Memory for each known member, with any number of rings. `cargo bench -p ifrit-sim --bench member 10000
-/// memory rings=K`: 1019, 1184, 1431 and 1844 B with 3, 23, 51 and 101 rings.
+/// Memory per known member, excluding the per-ring cost. Measured with `cargo bench -p ifrit-sim --bench member 10000 memory rings=K`: 1019, 1184, 1431 and 1844 B for 3, 23, 51 and 101 rings.
 const MEMBER_BYTES: f64 = 990.0;
-/// Memory for each known member and ring, measured in the same way.
+/// Additional memory per known member and ring, measured like [`MEMBER_BYTES`].
 const RING_BYTES: f64 = 8.4;
-/// Memory of an agent that knows no other member: `cargo bench -p ifrit-tests --bench restarts` (9.5 MB on
-/// tokio).
+/// Baseline memory of an agent without peers. Measured with `cargo bench -p ifrit-tests --bench restarts` (9.5 MB on tokio).
 const PROCESS_BYTES: u64 = 10_000_000;
-/// Memory for each link, as for [`LINKS_MAX`](ifrit_node::limits::LINKS_MAX).
+/// Memory per link, as assumed by [`LINKS_MAX`](ifrit_node::limits::LINKS_MAX).
 const LINK_BYTES: u64 = 20_000;
 
-/// Memory for each known member.
+/// Returns the memory per known member, in bytes.
 fn member_bytes(rings: u8) -> u64 {
     (MEMBER_BYTES + RING_BYTES * f64::from(rings)).round() as u64
 }
 
-/// How many different members `draws` random draws give on average.
-fn different(others: u32, draws: u32) -> f64 {
-    let others = f64::from(others);
-    others * (1.0 - (1.0 - 1.0 / others).powf(f64::from(draws)))
+/// Returns the expected number of distinct members among `samples` random picks from `peers` members.
+fn expected_distinct(peers: u32, samples: u32) -> f64 {
+    let peers = f64::from(peers);
+    peers * (1.0 - (1.0 - 1.0 / peers).powf(f64::from(samples)))
 }
 
 /// A planned network.
@@ -83,16 +79,16 @@ pub(crate) fn run(args: &PlanArgs, out: Out) -> anyhow::Result<()> {
 
 impl Plan {
     fn new(args: &PlanArgs) -> anyhow::Result<Self> {
-        let wish = Wish {
+        let spec = NetworkSpec {
             members: args.members,
             byzantine_ppm: args.byzantine.0,
             epsilon_ppm: args.epsilon.0,
             preset: args.preset.into(),
             patience: args.patience,
-            ..Wish::default()
+            ..NetworkSpec::default()
         };
         let network =
-            NetworkParams::new(NetworkId([0; 32]), &wish).map_err(|error| bad_input(error.to_string()))?;
+            NetworkParams::new(NetworkId([0; 32]), &spec).map_err(|error| bad_input(error.to_string()))?;
         let params = Params::derive(&network);
         let loss_ppm = args.loss.map_or(params.loss_ppm, |loss| loss.0);
         if loss_ppm >= 1_000_000 {
@@ -101,18 +97,17 @@ impl Plan {
         Ok(Self { members: args.members, loss_ppm, network, params })
     }
 
-    /// Different members that watch a member.
+    /// Returns the expected number of distinct monitors per member.
     fn monitors(&self) -> f64 {
-        different(self.members - 1, self.params.rings.into())
+        expected_distinct(self.members - 1, self.params.rings.into())
     }
 
-    /// Members to which a member has a link: its neighbours in both directions on all rings.
+    /// Returns the expected number of links per member: one to each distinct predecessor or successor.
     fn links(&self) -> f64 {
-        different(self.members - 1, 2 * u32::from(self.params.rings))
+        expected_distinct(self.members - 1, 2 * u32::from(self.params.rings))
     }
 
-    /// Bytes per second that an idle member sends. In each period it sends one ping and acknowledges one on
-    /// average.
+    /// Returns the bytes per second sent by an idle member. On average, a member sends one ping and one acknowledgement per period.
     fn idle_bytes(&self) -> f64 {
         1.0 / self.params.ping_period.as_secs_f64() * PING_BYTES
     }
@@ -122,17 +117,17 @@ impl Plan {
         PROCESS_BYTES + view + self.links().round() as u64 * LINK_BYTES
     }
 
-    /// How many liars the same rings tolerate among fewer members.
-    fn while_fewer_are_alive(&self) -> Vec<(u32, u32)> {
+    /// Returns `(size, tolerated Byzantine members)` for smaller networks with the same number of rings.
+    fn tolerance_at_smaller_sizes(&self) -> Vec<(u32, u32)> {
         let mut sizes: Vec<u32> = [2, 5, 10, 20, 50, 100].iter().map(|part| self.members / part).collect();
         sizes.extend([10, 5, 4, 3]);
         sizes.retain(|size| (3..self.members).contains(size));
         sizes.sort_unstable_by(|a, b| b.cmp(a));
         sizes.dedup();
-        sizes.into_iter().map(|size| (size, self.network.tolerated_liars(size))).collect()
+        sizes.into_iter().map(|size| (size, self.network.tolerated_byzantine(size))).collect()
     }
 
-    /// The same network with a shorter or longer patience.
+    /// Returns plans for the same network with a range of patience values.
     fn with_other_patience(&self) -> Vec<Self> {
         let with = |patience_ms| {
             let network = NetworkParams { patience_ms, ..self.network };
@@ -142,8 +137,8 @@ impl Plan {
         [500, 1_000, 2_000, 5_000, 10_000, 20_000].into_iter().filter_map(with).collect()
     }
 
-    /// The probability that a ping begins a series of misses for which a correct member is accused.
-    fn mistake(&self) -> f64 {
+    /// Returns the probability that a ping starts a run of misses long enough to get a correct member accused.
+    fn false_positive_rate(&self) -> f64 {
         (f64::from(self.loss_ppm) / 1e6).powf(f64::from(self.misses()))
     }
 
@@ -158,7 +153,7 @@ impl Plan {
             "epsilon": f64::from(self.network.epsilon_ppm) / 1e6,
             "preset": parameters::preset(self.network.preset),
             "loss": f64::from(self.loss_ppm) / 1e6,
-            "liars": self.network.liars(),
+            "liars": self.network.byzantine_max(),
             "rings": self.params.rings,
             "risk": self.network.risk(0),
             "risk_until_all_are_replaced": self.network.risk(self.members),
@@ -166,117 +161,114 @@ impl Plan {
             "lease_ms": self.params.lease.as_millis() as u64,
             "monitors": round(self.monitors()),
             "links": round(self.links()),
-            "accused_by_mistake": self.mistake(),
+            "accused_by_mistake": self.false_positive_rate(),
             "idle_bytes_per_s": self.idle_bytes().round() as u64,
             "bytes_per_member": member_bytes(self.params.rings),
             "memory_bytes": self.memory(),
-            "with_other_patience": self.with_other_patience().iter().map(|other| json!({ "patience_ms": other.network.patience_ms, "expected_detection_ms": other.expected().as_millis() as u64, "idle_bytes_per_s": other.idle_bytes().round() as u64 })).collect::<Vec<_>>(),
-            "while_fewer_are_alive": self.while_fewer_are_alive().iter().map(|(members, liars)| json!({ "members": members, "liars": liars, "risk": self.network.risk_with(*members, *liars) })).collect::<Vec<_>>(),
+            "with_other_patience": self.with_other_patience().iter().map(|other| json!({ "patience_ms": other.network.patience_ms, "expected_detection_ms": other.expected_detection().as_millis() as u64, "idle_bytes_per_s": other.idle_bytes().round() as u64 })).collect::<Vec<_>>(),
+            "tolerance_at_smaller_sizes": self.tolerance_at_smaller_sizes().iter().map(|(members, liars)| json!({ "members": members, "liars": liars, "risk": self.network.risk_with(*members, *liars) })).collect::<Vec<_>>(),
         });
-        for it in parameters::all(&self.network) {
-            plan[it.key] = it.value;
+        for parameter in parameters::all(&self.network) {
+            plan[parameter.key] = parameter.value;
         }
         plan["misses"] = json!(self.misses());
-        plan["expected_detection_ms"] = json!(self.expected().as_millis() as u64);
+        plan["expected_detection_ms"] = json!(self.expected_detection().as_millis() as u64);
         plan
     }
 
-    fn expected(&self) -> std::time::Duration {
+    fn expected_detection(&self) -> std::time::Duration {
         self.params.expected_detection(self.loss_ppm)
     }
 
     fn text(&self) -> String {
         let (network, params) = (&self.network, &self.params);
-        let row = |name: &str, value: String, what: String| [name.to_owned(), value, what];
-        let wish = paint(
+        let row = |name: &str, value: String, description: String| [name.to_owned(), value, description];
+        let heading = paint(
             BOLD,
             format!(
-                "{} members, at most {} of them liars, preset {}, {} % of pings lost",
+                "{} members, at most {} of them Byzantine, preset {}, {} % of pings lost",
                 self.members,
-                network.liars(),
+                network.byzantine_max(),
                 parameters::preset(network.preset),
                 f64::from(self.loss_ppm) / 1e4,
             ),
         );
-        let mistake = match self.mistake() {
-            never if never <= 0.0 => "never by mistake".to_owned(),
-            mistake => format!("by mistake once in {:.0e} pings, which the member rebuts", 1.0 / mistake),
+        let false_positives = match self.false_positive_rate() {
+            never if never <= 0.0 => "no false positives".to_owned(),
+            mistake => format!("one false positive per {:.0e} pings, which the member rebuts", 1.0 / mistake),
         };
         let rows = [
-            row("rings", params.rings.to_string(), parameters::tolerates(network)),
+            row("rings", params.rings.to_string(), parameters::describe_tolerance(network)),
             row(
                 "risk",
-                parameters::chance(network.risk(0)),
-                "that they could hide a crash, at any one time".to_owned(),
+                parameters::odds(network.risk(0)),
+                "that Byzantine members could hide a crash at any given time".to_owned(),
             ),
             row(
                 "",
-                parameters::chance(network.risk(self.members)),
-                "until every member has been replaced once; --epsilon lowers both".to_owned(),
+                parameters::odds(network.risk(self.members)),
+                "over a full turnover of the membership; --epsilon lowers both".to_owned(),
             ),
-            row(
-                "monitors",
-                format!("{:.1}", self.monitors()),
-                "different members watch each member".to_owned(),
-            ),
+            row("monitors", format!("{:.1}", self.monitors()), "distinct monitors per member".to_owned()),
             row(
                 "patience",
-                span(params.patience),
-                "how long a member may pause without being reported down".to_owned(),
+                format_duration(params.patience),
+                "maximum time a member can pause without being reported down".to_owned(),
             ),
             row(
                 "pinged every",
-                span(params.ping_period),
+                format_duration(params.ping_period),
                 format!(
-                    "by its monitors in turn; each ring has its turn every {}",
-                    span(params.ping_interval())
+                    "by its monitors in turn; once per ring every {}",
+                    format_duration(params.ping_interval())
                 ),
             ),
             row(
                 "misses",
                 self.misses().to_string(),
-                format!("missed pings in a row lead to an accusation; {mistake}"),
+                format!("consecutive missed pings trigger an accusation; {false_positives}"),
             ),
             row(
-                "crash known",
-                span(self.expected()),
-                "until all members know of a crash, usually".to_owned(),
+                "detection time",
+                format_duration(self.expected_detection()),
+                "typical time until all members detect a crash".to_owned(),
             ),
-            row("", span(params.detection), "the same, at the latest".to_owned()),
+            row("", format_duration(params.detection), "worst case".to_owned()),
             row(
                 "idle traffic",
                 format!("{:.0} B/s", self.idle_bytes()),
-                "sent by each member, in a network of any size".to_owned(),
+                "sent by each member, regardless of network size".to_owned(),
             ),
             row(
                 "memory",
                 megabytes(self.memory()),
                 format!(
-                    "for each agent, with {} B for each known member and {:.0} links",
+                    "per agent, with {} B per known member and {:.0} links",
                     member_bytes(params.rings),
                     self.links()
                 ),
             ),
         ];
-        let fewer = self.while_fewer_are_alive().into_iter().map(|(members, liars)| {
+        let fewer = self.tolerance_at_smaller_sizes().into_iter().map(|(members, liars)| {
             let share = f64::from(liars) * 100.0 / f64::from(members);
             [
                 members.to_string(),
                 "members tolerate".to_owned(),
                 liars.to_string(),
                 format!("Byzantine ({share:.1} %)"),
-                format!("risk {}", parameters::chance(self.network.risk_with(members, liars))),
+                format!("risk {}", parameters::odds(self.network.risk_with(members, liars))),
             ]
         });
         let patience = self.with_other_patience().into_iter().map(|other| {
-            let known = format!("a crash is known after {}", span(other.expected()));
-            [span(other.params.patience), known, format!("{:.0} B/s idle", other.idle_bytes())]
+            let known = format!("a crash is detected after {}", format_duration(other.expected_detection()));
+            [format_duration(other.params.patience), known, format!("{:.0} B/s idle", other.idle_bytes())]
         });
-        let accuracy = "Byzantine members cannot remove a correct member (accuracy), at any size. The numbers \
-                        above limit how many cannot hide a crash (completeness).";
-        let fewer = Some(columns(fewer)).filter(|_| !self.while_fewer_are_alive().is_empty());
-        let fewer = fewer.map(|table| [paint(BOLD, "While fewer members are live"), table]);
-        [wish, columns(rows.into_iter()), paint(BOLD, "With another --patience"), columns(patience)]
+        let accuracy = "Byzantine members cannot remove a correct member (accuracy) at any network size. The \
+                        limits above apply only to hiding a crash (completeness).";
+        let table = columns(fewer);
+        let fewer = (!self.tolerance_at_smaller_sizes().is_empty())
+            .then(|| [paint(BOLD, "With fewer live members"), table]);
+        [heading, columns(rows.into_iter()), paint(BOLD, "With a different --patience"), columns(patience)]
             .into_iter()
             .chain(fewer.into_iter().flatten())
             .chain([
@@ -313,56 +305,57 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_equals_what_the_ca_creates() {
-        let plan = plan(1000, 100_000, None, Preset::Lan).expect("possible");
+    fn plan_matches_network_created_by_ca() {
+        let plan = plan(1000, 100_000, None, Preset::Lan).expect("valid plan");
         let json = plan.json();
         assert_eq!((&json["rings"], &json["tolerance"]), (&json!(23), &json!(11)));
         assert_eq!(json["liars"], json!(100));
-        let half = &json["while_fewer_are_alive"][0];
+        let half = &json["tolerance_at_smaller_sizes"][0];
         assert_eq!((&half["members"], &half["liars"]), (&json!(500), &json!(57)));
         assert_eq!(json["detection_bound_ms"], json!(plan.params.detection.as_millis() as u64));
         assert!(json["expected_detection_ms"].as_u64() < json["detection_bound_ms"].as_u64());
-        // What the table in `tests/BENCHMARKS.md` has: measured, not computed.
+        // Must match the measured value in `tests/BENCHMARKS.md`.
         assert!((1_150..1_200).contains(&member_bytes(23)), "{}", member_bytes(23));
     }
 
     #[test]
-    fn more_loss_takes_more_misses_and_longer() {
-        let calm = plan(100, 100_000, Some(0), Preset::Lan).expect("possible");
-        let lossy = plan(100, 100_000, Some(300_000), Preset::Lan).expect("possible");
-        assert_eq!((calm.misses(), lossy.misses()), (3, 12));
-        assert!(lossy.expected() > calm.expected());
-        assert!(lossy.mistake() <= 1e-6);
-        let known: Vec<_> = calm.with_other_patience().iter().map(Plan::expected).collect();
-        assert!(known.len() == 6 && known.is_sorted(), "{known:?}");
+    fn higher_loss_increases_misses_and_detection_time() {
+        let lossless = plan(100, 100_000, Some(0), Preset::Lan).expect("valid plan");
+        let lossy = plan(100, 100_000, Some(300_000), Preset::Lan).expect("valid plan");
+        assert_eq!((lossless.misses(), lossy.misses()), (3, 12));
+        assert!(lossy.expected_detection() > lossless.expected_detection());
+        assert!(lossy.false_positive_rate() <= 1e-6);
+        let detection_times: Vec<_> =
+            lossless.with_other_patience().iter().map(Plan::expected_detection).collect();
+        assert!(detection_times.len() == 6 && detection_times.is_sorted(), "{detection_times:?}");
         assert!(plan(100, 100_000, Some(1_000_000), Preset::Lan).is_err());
     }
 
     #[test]
     fn small_networks_have_fewer_monitors_than_rings() {
-        let monitors = |members| plan(members, 100_000, None, Preset::Lan).expect("possible").monitors();
+        let monitors = |members| plan(members, 100_000, None, Preset::Lan).expect("valid plan").monitors();
         assert!(monitors(5) > 3.0 && monitors(5) <= 4.0);
         assert!(monitors(100_000) > 30.9 && monitors(100_000) <= 31.0);
-        // Links go both ways round the rings.
-        let links = |members| plan(members, 100_000, None, Preset::Lan).expect("possible").links();
+        // A member has links to both its predecessors and its successors.
+        let links = |members| plan(members, 100_000, None, Preset::Lan).expect("valid plan").links();
         assert!(links(5) > monitors(5) && links(5) <= 4.0);
         assert!(links(100_000) > 61.9 && links(100_000) <= 62.0);
     }
 
     #[test]
-    fn a_small_network_tolerates_the_requested_liars() {
+    fn small_network_tolerates_requested_byzantine_members() {
         for (members, byzantine, liars) in
             [(10, 100_000, 2), (20, 200_000, 4), (5, 100_000, 2), (4, 10_000, 1), (3, 100_000, 1)]
         {
-            let plan = plan(members, byzantine, None, Preset::Lan).expect("possible");
+            let plan = plan(members, byzantine, None, Preset::Lan).expect("valid plan");
             assert_eq!(plan.json()["liars"], json!(liars), "{members}");
         }
-        let text = |members| plan(members, 100_000, None, Preset::Lan).expect("possible").text();
-        assert!(text(5).contains("members tolerate") && !text(3).contains("While fewer"));
+        let text = |members| plan(members, 100_000, None, Preset::Lan).expect("valid plan").text();
+        assert!(text(5).contains("members tolerate") && !text(3).contains("With fewer"));
     }
 
     #[test]
-    fn impossible_plans_are_refused() {
+    fn infeasible_plans_are_rejected() {
         assert!(plan(100, 500_000, None, Preset::Lan).is_err());
         assert!(plan(100, 0, None, Preset::Lan).is_err());
     }

@@ -1,4 +1,4 @@
-//! `ifrit revocations`: the revoked members.
+//! `ifrit revocations`: prints or imports the revocation list.
 
 use super::args::RunningAgent;
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
         },
         model::{RevocationsRow, RevokedRow},
     },
-    output::{BAD, DIM, Out, error::bad_input, paint, when},
+    output::{BAD, DIM, Out, error::bad_input, paint, timestamp},
 };
 use clap::Args;
 use ifrit_node::ca::list_from_pem;
@@ -24,13 +24,13 @@ Examples:
   ifrit revocations --dir node1
   ifrit revocations --dir node1 --import revoked.pem
 
-Agents fetch the list from `ifrit ca serve` by themselves. Use --import if the CA's service does not run. \
-The agent checks the CA's signature, removes the listed members at once, and forwards the list to all \
-others.")]
+Agents fetch the list from `ifrit ca serve` automatically. Use --import if the CA service is not running. \
+The agent verifies the CA's signature, removes the listed members immediately, and forwards the list to its \
+peers.")]
 pub(crate) struct RevocationsArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// Import this file, which `ifrit ca revocations --out` has written.
+    /// Import a list written by `ifrit ca revocations --out`.
     #[arg(long, value_name = "FILE")]
     pub(crate) import: Option<PathBuf>,
 }
@@ -38,11 +38,11 @@ pub(crate) struct RevocationsArgs {
 pub(crate) fn run(args: &RevocationsArgs, out: Out) -> anyhow::Result<()> {
     let list = args.import.as_ref().map(|file| {
         fs::read_to_string(file)
-            .map_err(|error| bad_input(format!("cannot read {}: {error}", file.display())))
+            .map_err(|error| bad_input(format!("failed to read {}: {error}", file.display())))
     });
     let row = match list.transpose()? {
         Some(list) => import(args.agent.dir(), list)?,
-        None => question(args.agent.dir(), None)?,
+        None => query_agent(args.agent.dir(), None)?,
     };
     print(&row, out)
 }
@@ -50,13 +50,13 @@ pub(crate) fn run(args: &RevocationsArgs, out: Out) -> anyhow::Result<()> {
 pub(crate) fn import(dir: &Path, list: String) -> anyhow::Result<RevocationsRow> {
     if list_from_pem(&list).is_none() {
         return Err(bad_input(
-            "the file contains no revocation list: `ifrit ca revocations --out FILE` writes one",
+            "the file contains no revocation list: export one with `ifrit ca revocations --out FILE`",
         ));
     }
-    question(dir, Some(list))
+    query_agent(dir, Some(list))
 }
 
-fn question(dir: &Path, import: Option<String>) -> anyhow::Result<RevocationsRow> {
+fn query_agent(dir: &Path, import: Option<String>) -> anyhow::Result<RevocationsRow> {
     match ask(dir, &Request::Revocations { import }, Some(ANSWER_TIMEOUT))?.next()? {
         Some(Response::Revocations(row)) => Ok(row),
         _ => unexpected(),
@@ -65,10 +65,10 @@ fn question(dir: &Path, import: Option<String>) -> anyhow::Result<RevocationsRow
 
 pub(crate) fn print(row: &RevocationsRow, out: Out) -> anyhow::Result<()> {
     if row.sequence == 0 {
-        return out.print(row, "no member is revoked");
+        return out.print(row, "no revoked members");
     }
     let line = |entry: &RevokedRow| {
-        let until = paint(DIM, format!("listed until {}", when(entry.until_ms)));
+        let until = paint(DIM, format!("listed until {}", timestamp(entry.until_ms)));
         format!("{}  {until}", paint(BAD, &entry.id))
     };
     let lines: Vec<String> = row.members.iter().map(line).collect();

@@ -1,4 +1,4 @@
-//! `ifrit send`: sends a text to a member.
+//! `ifrit send`: sends a message to a member.
 
 use super::args::RunningAgent;
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
         Request, Response,
         client::{ANSWER_TIMEOUT, ask, unexpected},
     },
-    output::{Out, harmless},
+    output::{Out, sanitise},
 };
 use clap::Args;
 use std::time::Duration;
@@ -16,28 +16,28 @@ use std::time::Duration;
 Examples:
   ifrit send --dir node1 m-kq5hzg3x hello
 
-An agent replies with the same text. A program that uses the library may reply differently.")]
+An agent echoes the message. A program built on the library may reply differently.")]
 pub(crate) struct SendArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// The member's name or id. The first characters of an id are enough.
+    /// The member's name, id or id prefix.
     pub(crate) member: String,
-    /// The text.
+    /// Message to send.
     pub(crate) text: String,
-    /// How long to wait for the reply.
+    /// Timeout for the reply.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = humantime::parse_duration)]
     pub(crate) timeout: Duration,
 }
 
 pub(crate) fn run(args: &SendArgs, out: Out) -> anyhow::Result<()> {
-    let question = Request::Send {
+    let request = Request::Send {
         member: args.member.clone(),
         text: args.text.clone(),
         timeout_ms: args.timeout.as_millis().try_into().unwrap_or(u64::MAX),
     };
-    let patience = args.timeout.saturating_add(ANSWER_TIMEOUT);
-    match ask(args.agent.dir(), &question, Some(patience))?.next()? {
-        Some(Response::Reply(reply)) => out.print(&reply, harmless(&reply.text)),
+    let timeout = args.timeout.saturating_add(ANSWER_TIMEOUT);
+    match ask(args.agent.dir(), &request, Some(timeout))?.next()? {
+        Some(Response::Reply(reply)) => out.print(&reply, sanitise(&reply.text)),
         _ => unexpected(),
     }
 }

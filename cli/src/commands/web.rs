@@ -14,11 +14,11 @@ use serde_json::json;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ifrit agent --dir node1 --web 8391 &     run an agent with a page
+  ifrit agent --dir node1 --web 8391 &     run an agent with the web page enabled
   xdg-open \"$(ifrit web --dir node1)\"      open the page
 
-Anybody who has the address can read the page. The agent has a new address after each start. To see the \
-page from another machine, run `ssh -L 8391:localhost:8391 HOST` there and open the same address.")]
+Anyone with the URL can view the page. The URL changes whenever the agent restarts. To view the page from \
+another machine, run `ssh -L 8391:localhost:8391 HOST` there and open the same URL.")]
 pub(crate) struct WebArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,

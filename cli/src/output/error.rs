@@ -1,8 +1,8 @@
-//! Errors, and their exit codes.
+//! Errors and exit codes.
 
 use std::fmt;
 
-/// Wrong input: a retry does not help. Exit code 2. All other errors have exit code 1.
+/// Invalid input, which a retry cannot fix. Maps to exit code 2; all other errors map to exit code 1.
 #[derive(Debug)]
 pub(crate) struct BadInput(String);
 
@@ -14,7 +14,7 @@ impl fmt::Display for BadInput {
 
 impl std::error::Error for BadInput {}
 
-/// A [`BadInput`] with a message that says what is wrong, and what to do.
+/// Creates a [`BadInput`] error. The message should state the problem and how to fix it.
 pub(crate) fn bad_input(message: impl Into<String>) -> anyhow::Error {
     BadInput(message.into()).into()
 }
@@ -23,8 +23,8 @@ pub(crate) fn exit_code(error: &anyhow::Error) -> u8 {
     if error.chain().any(|cause| cause.is::<BadInput>()) { 2 } else { 1 }
 }
 
-/// An error and its causes, on one line. Many errors contain the text of their cause: it appears once.
-pub(crate) fn in_words(error: &anyhow::Error) -> String {
+/// Formats an error and its causes on one line, skipping causes whose text is already included.
+pub(crate) fn format_error(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain().map(ToString::to_string) {
         if !text.contains(&cause) {
@@ -34,7 +34,7 @@ pub(crate) fn in_words(error: &anyhow::Error) -> String {
     text
 }
 
-/// Whether the reader of the output has stopped reading, as in `ifrit members | head`. That is no failure.
+/// Returns `true` if the reader closed the output pipe, as in `ifrit members | head`. This is not a failure.
 pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error
         .chain()
@@ -49,19 +49,20 @@ mod tests {
     use ifrit_node::enrol::EnrolError;
 
     #[test]
-    fn the_exit_code_is_two_for_bad_input_and_else_one() {
-        let deep =
-            Err::<(), _>(bad_input("no such member")).context("while explaining").expect_err("an error");
-        assert_eq!(exit_code(&deep), 2);
+    fn exit_code_is_two_only_for_bad_input() {
+        let nested = Err::<(), _>(bad_input("no such member"))
+            .context("while explaining")
+            .expect_err("constructed as an error");
+        assert_eq!(exit_code(&nested), 2);
         assert_eq!(exit_code(&anyhow::anyhow!("port in use")), 1);
     }
 
     #[test]
-    fn an_error_names_each_cause_once() {
+    fn error_message_includes_each_cause_once() {
         let source = std::io::Error::other("connection refused");
         let error =
             anyhow::Error::new(EnrolError::Unreachable { ca: "a:1".into(), source }).context("no luck");
-        let text = in_words(&error);
+        let text = format_error(&error);
         assert!(text.starts_with("no luck: cannot reach the CA at a:1"), "{text}");
         assert_eq!(text.matches("connection refused").count(), 1, "{text}");
     }

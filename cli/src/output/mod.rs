@@ -1,9 +1,9 @@
-//! Output: text, with colours on a terminal, or lines of JSON.
+//! Command output: text (coloured on a terminal) or JSON lines.
 
 pub(crate) mod error;
 pub(crate) mod parameters;
 
-use self::error::in_words;
+use self::error::format_error;
 use anstyle::{AnsiColor, Style};
 use comfy_table::{ContentArrangement, Table, presets};
 use data_encoding::HEXLOWER;
@@ -15,18 +15,18 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-/// Something good.
+/// Style for success.
 pub(crate) const GOOD: Style = AnsiColor::Green.on_default();
-/// Something to check.
+/// Style for warnings.
 pub(crate) const WARN: Style = AnsiColor::Yellow.on_default();
-/// Something bad.
+/// Style for errors.
 pub(crate) const BAD: Style = AnsiColor::Red.on_default();
-/// Something less important.
+/// Style for secondary text.
 pub(crate) const DIM: Style = Style::new().dimmed();
-/// Something more important.
+/// Style for emphasis.
 pub(crate) const BOLD: Style = Style::new().bold();
 
-/// Prints text or JSON.
+/// Output sink that prints either text or JSON.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Out {
     json: bool,
@@ -37,12 +37,12 @@ impl Out {
         Self { json }
     }
 
-    /// Whether the user wants JSON.
+    /// Returns `true` if JSON output was requested.
     pub(crate) fn json(self) -> bool {
         self.json
     }
 
-    /// Prints `value` as a line of JSON, or `text`, at once.
+    /// Prints `value` in JSON mode and `text` otherwise, then flushes stdout.
     pub(crate) fn print(self, value: &impl Serialize, text: impl fmt::Display) -> anyhow::Result<()> {
         if self.json { self.json_line(value) } else { self.text(text) }
     }
@@ -56,52 +56,55 @@ impl Out {
         Ok(stdout.flush()?)
     }
 
-    /// Prints a line of text, without colours if stdout is no terminal.
+    /// Prints a line of text, stripping colours if stdout is not a terminal.
     pub(crate) fn text(self, text: impl fmt::Display) -> anyhow::Result<()> {
         let mut stdout = anstream::stdout().lock();
         writeln!(stdout, "{text}")?;
         Ok(stdout.flush()?)
     }
 
-    /// Prints an error on stderr. It may contain text of other members. If printing fails, nobody could read
-    /// about it.
+    /// Prints an error to stderr, escaping any text supplied by peers. Write errors are ignored, as there is nowhere left to report them.
     pub(crate) fn error(self, error: &anyhow::Error, exit: u8) {
         let _ = if self.json {
-            writeln!(std::io::stderr(), "{}", serde_json::json!({ "error": in_words(error), "exit": exit }))
+            writeln!(
+                std::io::stderr(),
+                "{}",
+                serde_json::json!({ "error": format_error(error), "exit": exit })
+            )
         } else {
-            writeln!(anstream::stderr(), "{}: {}", paint(BAD.bold(), "error"), harmless(&in_words(error)))
+            writeln!(anstream::stderr(), "{}: {}", paint(BAD.bold(), "error"), sanitise(&format_error(error)))
         };
     }
 }
 
-/// `text` in a style.
+/// Wraps `text` in the escape codes for `style`.
 pub(crate) fn paint(style: Style, text: impl fmt::Display) -> String {
     format!("{style}{text}{style:#}")
 }
 
-/// A time in at most two units: `1.3 s`, `12 min 5 s`, `3 h 12 min`.
-pub(crate) fn span(span: Duration) -> String {
-    let (ms, s) = (span.as_millis(), span.as_secs());
+/// Formats a duration using at most two units: `1.3 s`, `12 min 5 s`, `3 h 12 min`.
+pub(crate) fn format_duration(format_duration: Duration) -> String {
+    let (ms, s) = (format_duration.as_millis(), format_duration.as_secs());
     match s {
         0 => format!("{ms} ms"),
-        1..60 => format!("{:.1} s", span.as_secs_f64()),
+        1..60 => format!("{:.1} s", format_duration.as_secs_f64()),
         60..3600 => format!("{} min {} s", s / 60, s % 60),
         3600..86_400 => format!("{} h {} min", s / 3600, s / 60 % 60),
         _ => format!("{} d {} h", s / 86_400, s / 3600 % 24),
     }
 }
 
-pub(crate) fn span_ms(ms: u64) -> String {
-    span(Duration::from_millis(ms))
+pub(crate) fn format_ms(ms: u64) -> String {
+    format_duration(Duration::from_millis(ms))
 }
 
-/// A date and time, in UTC.
-pub(crate) fn when(ms: u64) -> String {
+/// Formats a Unix timestamp in milliseconds as a UTC date and time.
+pub(crate) fn timestamp(ms: u64) -> String {
     let at = UNIX_EPOCH.checked_add(Duration::from_secs(ms / 1000)).unwrap_or(UNIX_EPOCH);
     humantime::format_rfc3339_seconds(at).to_string()
 }
 
-/// A size with its unit.
+/// Formats a byte count with a unit.
 pub(crate) fn bytes(bytes: f64) -> String {
     match bytes {
         ..1e3 => format!("{bytes:.0} B"),
@@ -115,7 +118,7 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     HEXLOWER.encode(bytes)
 }
 
-/// A table with a style for each line. Escape codes inside cells would count as width.
+/// Renders a table with one style per row. Rows are styled after layout, because escape codes would count towards cell width.
 pub(crate) fn table<const N: usize>(
     header: [&str; N],
     rows: impl IntoIterator<Item = ([String; N], Style)>,
@@ -132,7 +135,7 @@ pub(crate) fn table<const N: usize>(
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Rows in aligned columns.
+/// Renders rows as aligned columns.
 pub(crate) fn columns<const N: usize>(rows: impl Iterator<Item = [String; N]>) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
@@ -140,8 +143,8 @@ pub(crate) fn columns<const N: usize>(rows: impl Iterator<Item = [String; N]>) -
     table.lines().map(|line| format!(" {}", line.trim_end())).collect::<Vec<_>>().join("\n")
 }
 
-/// Text of another member without characters that could control the terminal.
-pub(crate) fn harmless(text: &str) -> String {
+/// Escapes characters in peer-supplied text that could control the terminal.
+pub(crate) fn sanitise(text: &str) -> String {
     let escape = |c: char| misleads(c) && c != '\n' && c != '\t';
     text.chars()
         .flat_map(|c| if escape(c) { c.escape_default().collect::<Vec<_>>() } else { vec![c] })
@@ -153,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_are_short_and_readable() {
+    fn durations_use_at_most_two_units() {
         for (ms, text) in [
             (0, "0 ms"),
             (999, "999 ms"),
@@ -162,15 +165,15 @@ mod tests {
             (11_520_000, "3 h 12 min"),
             (200_000_000, "2 d 7 h"),
         ] {
-            assert_eq!(span_ms(ms), text);
+            assert_eq!(format_ms(ms), text);
         }
     }
 
     #[test]
     fn text_from_peers_cannot_control_the_terminal() {
         let failure = anyhow::anyhow!("the member's handler failed: \u{1b}]0;owned\u{7}");
-        assert_eq!(harmless(&in_words(&failure)), "the member's handler failed: \\u{1b}]0;owned\\u{7}");
-        assert_eq!(harmless("hi\n\u{1b}[2Jthere\u{9b}"), "hi\n\\u{1b}[2Jthere\\u{9b}");
-        assert_eq!(harmless("live\u{202e}\u{2800}é"), "live\\u{202e}\\u{2800}é");
+        assert_eq!(sanitise(&format_error(&failure)), "the member's handler failed: \\u{1b}]0;owned\\u{7}");
+        assert_eq!(sanitise("hi\n\u{1b}[2Jthere\u{9b}"), "hi\n\\u{1b}[2Jthere\\u{9b}");
+        assert_eq!(sanitise("live\u{202e}\u{2800}é"), "live\\u{202e}\\u{2800}é");
     }
 }

@@ -1,4 +1,4 @@
-//! The settings of `ifrit ca serve`.
+//! Settings for `ifrit ca serve`.
 
 use super::{
     flags::{Settings, defaults},
@@ -12,32 +12,32 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Each field is a flag, a variable and a key of the file.
+/// Each field can be set by a flag, an environment variable or a config file key.
 #[derive(Clone, Debug, Args, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct CaSettings {
     /// The CA's directory; required
     #[arg(long)]
     pub(crate) dir: Option<PathBuf>,
-    /// The address of the HTTPS service; by default only this machine reaches it
+    /// Listen address of the HTTPS service; the default is reachable only from this machine
     #[arg(long, value_name = "ADDR:PORT", default_value_t = SocketAddr::from((Ipv4Addr::LOCALHOST, 8300)),
         value_parser = ip_port)]
     pub(crate) listen: SocketAddr,
-    /// The address at which newcomers reach it, if it listens on another one; invites contain it
+    /// Address to embed in invites, if new members cannot reach the CA at its listen address
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) advertise: Option<HostPort>,
-    /// How many members a newcomer is told of, at most the default
+    /// Number of contacts given to a new member; the default is also the maximum
     ///
-    /// They are chosen at random from those that contacted the CA recently.
+    /// Contacts are chosen at random from the members that recently checked in with the CA.
     #[arg(long, value_name = "COUNT", default_value_t = CONTACTS_MAX)]
     pub(crate) contacts: usize,
-    /// How long new certificates are valid; the CA remembers it
+    /// Lifetime of new certificates; the CA saves this value
     #[arg(long, value_name = "TIME")]
     pub(crate) cert_lifetime: Option<Span>,
-    /// What to log: error, warn, info, debug or trace, also per module, as in `warn,ifrit=debug`
+    /// Log level: error, warn, info, debug or trace, optionally per module, as in `warn,ifrit=debug`
     #[arg(long, value_name = "LEVEL", default_value = "info")]
     pub(crate) log: LogFilter,
-    /// How to log
+    /// Log format
     #[arg(long, default_value = "text")]
     pub(crate) log_format: LogFormat,
 }

@@ -1,4 +1,4 @@
-//! The directories of agents and CAs: a check that nobody confuses the two, and private sockets in them.
+//! Helpers for agent and CA directories: a check against mixing up the two, and private Unix sockets.
 
 use crate::output::error::bad_input;
 use anyhow::Context;
@@ -10,10 +10,10 @@ use std::{
 };
 use tokio::net::UnixListener;
 
-/// Prefix and length of the names of temporary directories.
+/// Name prefix and total name length of temporary directories.
 const TEMPORARY: (&str, usize) = (".c", 6);
 
-/// The file of a socket, which is removed at the end, unless another agent has replaced it.
+/// Guard that removes a socket file on drop, unless another agent has replaced the file.
 #[derive(Debug)]
 pub(crate) struct PrivateSocket {
     path: PathBuf,
@@ -28,19 +28,19 @@ impl Drop for PrivateSocket {
     }
 }
 
-/// An agent's files do not belong beside a CA's key.
+/// Returns an error if `dir` belongs to a CA. Agent files must not be stored next to the CA's key.
 pub(crate) fn check_no_ca(dir: &Path) -> anyhow::Result<()> {
     if dir.join(DATABASE_FILE).exists() {
         return Err(bad_input(format!(
-            "{} is a CA's directory: give an agent's directory, or a new one",
+            "{} is a CA's directory: specify an agent's directory or a new one",
             dir.display()
         )));
     }
     Ok(())
 }
 
-/// Removes temporary directories of agents that were killed while they created their socket.
-pub(crate) fn remove_unfinished(dir: &Path) -> anyhow::Result<()> {
+/// Removes temporary directories left by agents that were killed while creating their socket.
+pub(crate) fn remove_stale_temp_dirs(dir: &Path) -> anyhow::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();
@@ -52,20 +52,20 @@ pub(crate) fn remove_unfinished(dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Creates a socket at `path` in `dir`. The caller has locked the directory, so an existing file is stale.
+/// Binds a socket at `path` in `dir`. The caller must hold the directory lock, so any existing file is stale.
 ///
-/// It is created in a directory of mode 0700 and then moved, so that other users can never connect.
+/// The socket is created in a directory with mode 0700 and then moved, so other users can never connect.
 pub(crate) fn bind_socket(dir: &Path, path: PathBuf) -> anyhow::Result<(UnixListener, PrivateSocket)> {
     let private = tempfile::Builder::new().prefix(TEMPORARY.0).rand_bytes(4).tempdir_in(dir)?;
     let temporary = private.path().join("s");
     let listener = UnixListener::bind(&temporary).with_context(|| {
         format!(
-            "cannot create a control socket in {}: is the path longer than about 90 bytes?",
+            "failed to create a control socket in {}: is the path longer than about 90 bytes?",
             dir.display()
         )
     })?;
     std::fs::set_permissions(&temporary, Permissions::from_mode(0o600))?;
     let inode = std::fs::metadata(&temporary)?.ino();
-    std::fs::rename(&temporary, &path).with_context(|| format!("cannot create {}", path.display()))?;
+    std::fs::rename(&temporary, &path).with_context(|| format!("failed to create {}", path.display()))?;
     Ok((listener, PrivateSocket { path, inode }))
 }

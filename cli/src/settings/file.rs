@@ -1,4 +1,4 @@
-//! The settings file.
+//! Loading of the config file.
 
 use super::flags::{Settings, arguments};
 use crate::output::error::bad_input;
@@ -7,8 +7,8 @@ use clap::ArgMatches;
 use std::{collections::BTreeMap, io::ErrorKind, path::PathBuf};
 use toml::de::{DeTable, Error};
 
-/// Keys that people look for here, though all members must agree on them.
-const OF_THE_NETWORK: [&str; 9] = [
+/// Network-wide parameters that users may mistakenly put in the config file.
+const NETWORK_KEYS: [&str; 9] = [
     "members",
     "byzantine",
     "epsilon",
@@ -20,47 +20,47 @@ const OF_THE_NETWORK: [&str; 9] = [
     "removal_timeout",
 ];
 
-/// What the file says.
+/// A parsed config file.
 pub(super) struct File<S> {
     pub(super) path: PathBuf,
     pub(super) settings: S,
-    /// Where each of its keys is.
+    /// Location (`path:line`) of each key.
     pub(super) lines: BTreeMap<String, String>,
 }
 
 impl<S: Settings> File<S> {
-    /// Reads the file that `--config` names, or `ifrit.toml` in the directory if there is one.
+    /// Reads the file given by `--config`, or `ifrit.toml` in the directory if it exists.
     pub(super) fn find(given: &ArgMatches) -> anyhow::Result<Option<Self>> {
         let named = given.get_one::<PathBuf>("config");
-        let usual = || Some(given.get_one::<PathBuf>("dir")?.join("ifrit.toml"));
-        let Some(path) = named.cloned().or_else(usual) else { return Ok(None) };
+        let default_path = || Some(given.get_one::<PathBuf>("dir")?.join("ifrit.toml"));
+        let Some(path) = named.cloned().or_else(default_path) else { return Ok(None) };
         match std::fs::read_to_string(&path) {
             Ok(text) => Self::read(path, &text).map(Some),
             Err(error) if error.kind() == ErrorKind::InvalidData => {
-                Err(bad_input(format!("{}: it is not text in UTF-8", path.display())))
+                Err(bad_input(format!("{}: invalid UTF-8", path.display())))
             }
             Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(error).with_context(|| format!("cannot read {}", path.display()))
+                Err(error).with_context(|| format!("failed to read {}", path.display()))
             }
             Err(_) if named.is_none() => Ok(None),
             Err(_) => Err(bad_input(format!(
-                "{}: there is no such file; --write-config prints one to start with",
+                "{}: no such file; use --write-config to generate a template",
                 path.display()
             ))),
         }
     }
 
     fn read(path: PathBuf, text: &str) -> anyhow::Result<Self> {
-        let place = |at: usize| format!("{}:{}", path.display(), text[..at].matches('\n').count() + 1);
-        let fail = |at, what: String| bad_input(format!("{}: {what}", place(at)));
+        let location = |at: usize| format!("{}:{}", path.display(), text[..at].matches('\n').count() + 1);
+        let fail = |at, message: String| bad_input(format!("{}: {message}", location(at)));
         let start = |error: &Error| error.span().map_or(0, |span| span.start);
         let table =
             DeTable::parse(text).map_err(|error| fail(start(&error), error.message().replace('\n', ", ")))?;
         let keys: BTreeMap<usize, &str> =
             table.get_ref().keys().map(|key| (key.span().start, &**key.get_ref())).collect();
         for (at, key) in &keys {
-            if let Some(why) = why_unknown::<S>(key) {
-                return Err(fail(*at, format!("{key}: {why}")));
+            if let Some(reason) = unknown_key_message::<S>(key) {
+                return Err(fail(*at, format!("{key}: {reason}")));
             }
         }
         let settings = toml::from_str(text).map_err(|error| {
@@ -68,26 +68,26 @@ impl<S: Settings> File<S> {
             let key = keys.range(..=at).next_back().map_or("", |(_, key)| *key);
             fail(at, format!("{key}: {}", error.message()))
         })?;
-        let lines = keys.iter().map(|(at, key)| ((*key).to_owned(), place(*at))).collect();
+        let lines = keys.iter().map(|(at, key)| ((*key).to_owned(), location(*at))).collect();
         Ok(Self { path, settings, lines })
     }
 }
 
-fn why_unknown<S: Settings>(key: &str) -> Option<String> {
+fn unknown_key_message<S: Settings>(key: &str) -> Option<String> {
     let arguments = arguments::<S>();
     let known: Vec<_> = arguments.iter().map(|arg| arg.get_id().as_str()).collect();
     if known.contains(&key) {
         None
-    } else if OF_THE_NETWORK.contains(&key) {
-        Some("is the same for the whole network: `ifrit ca init` sets it".to_owned())
-    } else if let Some(meant) = nearest(key, known.iter().copied()) {
-        Some(format!("unknown key; did you mean `{meant}`?"))
+    } else if NETWORK_KEYS.contains(&key) {
+        Some("network-wide parameter; set it with `ifrit ca init`".to_owned())
+    } else if let Some(suggestion) = nearest(key, known.iter().copied()) {
+        Some(format!("unknown key; did you mean `{suggestion}`?"))
     } else {
-        Some(format!("unknown key; there are: {}", known.join(", ")))
+        Some(format!("unknown key; expected one of: {}", known.join(", ")))
     }
 }
 
-/// What a misspelt word probably means.
+/// Returns the known word closest to `word`, if it is close enough to suggest a typo.
 pub(super) fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let (distance, nearest) = known.map(|known| (strsim::osa_distance(word, known), known)).min()?;
     (distance <= 1 + word.len() / 4).then_some(nearest)

@@ -1,4 +1,4 @@
-//! What clap knows about settings, and what it reads.
+//! clap integration: settings as flags and environment variables.
 
 use clap::{Arg, ArgMatches, Command, FromArgMatches, parser::ValueSource};
 use serde::{Serialize, de::DeserializeOwned};
@@ -10,25 +10,25 @@ use std::{
 
 /// All settings of one command.
 pub(crate) trait Settings: clap::Args + Default + Clone + Serialize + DeserializeOwned {
-    /// The beginning of its variables.
+    /// Prefix of the command's environment variables.
     const PREFIX: &'static str;
-    /// Settings that change on SIGHUP. All others need a restart.
+    /// Settings that are reloaded on SIGHUP. All other settings require a restart.
     const LIVE: &'static [&'static str];
 
     fn directory(&self) -> Option<&Path>;
 
-    /// The directory of a process that has started.
+    /// Returns the directory, which is always set once the process has started.
     fn dir(&self) -> &Path {
-        self.directory().expect("`Loaded::start` has checked it")
+        self.directory().expect("checked by `Loaded::start`")
     }
 }
 
-/// What clap knows about each setting, in the order of the fields.
+/// Returns the clap argument for each setting, in field order.
 pub(super) fn arguments<S: Settings>() -> Vec<Arg> {
     S::augment_args(Command::new("settings")).get_arguments().cloned().collect()
 }
 
-/// The variable of a setting.
+/// Returns the name of the environment variable for a setting.
 pub(super) fn variable<S: Settings>(key: &str) -> String {
     match key {
         "log" => "RUST_LOG".to_owned(),
@@ -36,19 +36,19 @@ pub(super) fn variable<S: Settings>(key: &str) -> String {
     }
 }
 
-/// Settings without any flag, variable or file.
+/// Returns the default settings, ignoring flags, environment and config file.
 pub(super) fn defaults<S: clap::Args>() -> S {
     let command = S::augment_args(Command::new("defaults").no_binary_name(true));
     let settings = command.try_get_matches_from([""; 0]).and_then(|matches| S::from_arg_matches(&matches));
     settings.expect("every setting has a default or is optional")
 }
 
-/// Settings as TOML. Secrets are hidden.
+/// Converts settings to TOML, with secrets redacted.
 pub(crate) fn as_toml<S: Settings>(settings: &S) -> toml::Table {
     toml::Table::try_from(settings).expect("settings are plain values")
 }
 
-/// What the command line and the variables say. Use it with `#[command(flatten)]`.
+/// Settings from the command line and the environment. Use with `#[command(flatten)]`.
 #[derive(Clone)]
 pub(crate) struct Flags<S> {
     pub(super) given: ArgMatches,
@@ -56,7 +56,7 @@ pub(crate) struct Flags<S> {
 }
 
 impl<S> fmt::Debug for Flags<S> {
-    /// They may contain an invite.
+    /// Omits the values, which may contain an invite.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Flags")
     }
@@ -68,10 +68,10 @@ impl<S: Settings> clap::Args for Flags<S> {
             .long("config")
             .value_name("FILE")
             .value_parser(clap::value_parser!(PathBuf))
-            .help("Read settings from this file, not from ifrit.toml in the directory");
+            .help("Read settings from this file instead of ifrit.toml in the directory");
         let with_variable = |arg: Arg| {
             let name = variable::<S>(arg.get_id().as_str());
-            // Docker Compose sets variables that are not set to nothing.
+            // Treat empty variables as unset: Docker Compose passes unset variables as empty strings.
             let is_empty = std::env::var_os(&name).is_some_and(|value| value.is_empty());
             let arg = arg.display_order(None::<usize>).hide_env_values(true);
             if is_empty { arg } else { arg.env(name) }
@@ -87,10 +87,10 @@ impl<S: Settings> clap::Args for Flags<S> {
 impl<S: Settings> FromArgMatches for Flags<S> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut given = matches.clone();
-        // Otherwise clap's defaults would override the file.
+        // Clear clap's defaults, which would otherwise override the config file.
         for id in matches.ids().map(clap::Id::as_str) {
             if matches.value_source(id) == Some(ValueSource::DefaultValue) {
-                given.try_clear_id(id).expect("it is one of the matches");
+                given.try_clear_id(id).expect("id was taken from the matches");
             }
         }
         Ok(Self { given, settings: PhantomData })

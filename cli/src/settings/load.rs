@@ -1,4 +1,4 @@
-//! Settings from all sources, and where each came from.
+//! Merges settings from all sources and tracks the origin of each value.
 
 use super::{
     file::{File, nearest},
@@ -8,23 +8,23 @@ use crate::output::error::bad_input;
 use clap::parser::ValueSource;
 use std::{collections::BTreeMap, path::PathBuf};
 
-/// The origin of a value that nobody has set.
+/// Origin of a value that was not set explicitly.
 pub(crate) const DEFAULT: &str = "default";
 
-/// Settings, and where each came from.
+/// Merged settings and the origin of each value.
 #[derive(Clone, Debug)]
 pub(crate) struct Loaded<S> {
     pub(crate) settings: S,
-    /// The file that was read.
+    /// Path of the config file, if one was read.
     pub(crate) file: Option<PathBuf>,
-    /// By key: a flag, a variable, a line of the file, or [`DEFAULT`].
+    /// Origin of each key: a flag, an environment variable, a line of the config file, or [`DEFAULT`].
     pub(crate) origins: BTreeMap<String, String>,
-    /// Lines of the file that a flag or a variable overrides.
+    /// Config file lines that are overridden by a flag or an environment variable.
     pub(super) overridden: BTreeMap<String, String>,
 }
 
 impl<S: Settings> Loaded<S> {
-    /// Reads the file, and puts variables and flags over it.
+    /// Reads the config file, then applies environment variables and flags on top.
     pub(crate) fn load(flags: &Flags<S>) -> anyhow::Result<Self> {
         let file = File::<S>::find(&flags.given)?;
         let (mut settings, path, lines) = match file {
@@ -45,30 +45,33 @@ impl<S: Settings> Loaded<S> {
         Ok(loaded)
     }
 
-    /// The settings of a process that starts now. They must name a directory.
+    /// Returns the settings to start with, or an error if no directory is set.
     pub(crate) fn start(self) -> anyhow::Result<S> {
         self.warn();
         match self.settings.directory() {
             Some(_) => Ok(self.settings),
-            None => Err(bad_input("no directory is given: use --dir DIR, or `dir` in the file of --config")),
+            None => {
+                Err(bad_input("no directory specified: pass --dir DIR or set `dir` in the --config file"))
+            }
         }
     }
 
-    /// Warns of variables that look like misspelt settings.
+    /// Warns about environment variables that look like misspelt settings.
     pub(crate) fn warn(&self) {
         let prefix = S::PREFIX;
         let names: Vec<_> = arguments::<S>().iter().map(|arg| variable::<S>(arg.get_id().as_str())).collect();
         let known = || names.iter().filter_map(|name| name.strip_prefix(prefix)).chain(["CONFIG"]);
         if std::env::var_os(format!("{prefix}LOG")).is_some() {
-            eprintln!("warning: there is no setting {prefix}LOG; use RUST_LOG");
+            eprintln!("warning: unknown setting {prefix}LOG; use RUST_LOG");
         }
         for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
-            // The agent's variables begin like the CA's.
+            // Skip the CA's variables, which also start with the agent's prefix.
             let key =
                 name.strip_prefix(prefix).filter(|key| prefix.ends_with("CA_") || !key.starts_with("CA_"));
-            let meant = key.and_then(|key| nearest(key, known()).filter(|meant| *meant != key));
-            if let Some(meant) = meant {
-                eprintln!("warning: there is no setting {name}; did you mean `{prefix}{meant}`?");
+            let suggestion =
+                key.and_then(|key| nearest(key, known()).filter(|suggestion| *suggestion != key));
+            if let Some(suggestion) = suggestion {
+                eprintln!("warning: unknown setting {name}; did you mean `{prefix}{suggestion}`?");
             }
         }
     }

@@ -1,10 +1,6 @@
-//! Settings of `ifrit agent` and `ifrit ca serve`: flags override variables, variables override the file, and
-//! the file overrides defaults.
+//! Settings for `ifrit agent` and `ifrit ca serve`. In order of precedence: flags, environment variables, the config file, defaults.
 //!
-//! One struct per command says everything about its settings. Each field is a flag and a variable, which clap
-//! reads, and a key of the file, which serde reads. **To add a setting, add a field.** Its comment becomes
-//! its help text. If a running agent can apply a change of it, add it to [`Settings::LIVE`] and handle it in
-//! the agent's `reload`.
+//! Each command defines its settings in a single struct. Every field is a flag and an environment variable (parsed by clap) as well as a config file key (parsed by serde). **To add a setting, add a field.** Its doc comment becomes the help text. If the setting can change at runtime, add it to [`Settings::LIVE`] and handle it in the agent's `reload`.
 
 pub(crate) mod agent;
 pub(crate) mod ca;

@@ -1,54 +1,53 @@
-//! Settings that are read again while the program runs.
+//! Reloading of settings at runtime.
 
 use super::{
     flags::{Flags, Settings, as_toml},
     load::Loaded,
 };
 
-/// Reads the settings again and finds what has changed.
+/// Re-reads the settings and detects changes.
 #[derive(Debug)]
 pub(crate) struct Reload<S> {
     flags: Flags<S>,
-    /// What the program runs with.
+    /// Settings currently in effect.
     running: toml::Table,
 }
 
 impl<S: Settings> Reload<S> {
-    /// For a program that was started with these flags and runs with these settings.
+    /// Creates a reloader from the process's original flags and its current settings.
     pub(crate) fn new(flags: Flags<S>, settings: &S) -> Self {
         Self { flags, running: as_toml(settings) }
     }
 
-    /// The new settings, and the keys whose changes apply now. The log names these, and those that need a
-    /// restart.
+    /// Returns the new settings and the changed keys that take effect immediately. Logs every changed key, including those that require a restart.
     ///
-    /// If the settings are wrong, the log says why, and nothing changes.
+    /// If the new settings are invalid, logs the error and returns `None`.
     pub(crate) fn read(&mut self) -> Option<(S, Vec<&'static str>)> {
         let loaded = match Loaded::load(&self.flags) {
             Ok(loaded) => loaded,
             Err(error) => {
-                tracing::error!("the new settings are wrong, the old ones stay: {error:#}");
+                tracing::error!("failed to reload settings, keeping the current values: {error:#}");
                 return None;
             }
         };
         for (key, line) in &loaded.overridden {
-            tracing::warn!("setting {key} ({line}) has no effect: {} overrides it", loaded.origins[key]);
+            tracing::warn!("setting {key} ({line}) has no effect: overridden by {}", loaded.origins[key]);
         }
         let mut new = as_toml(&loaded.settings);
         let is_changed = |key: &&String| new.get(*key) != self.running.get(*key);
         let changed: Vec<_> = loaded.origins.keys().filter(is_changed).collect();
         if changed.is_empty() {
-            tracing::info!("the settings have not changed");
+            tracing::info!("settings are unchanged");
         }
         let mut live = Vec::new();
         for key in changed {
             let (value, origin) = (new.remove(key), &loaded.origins[key]);
             let text = value.as_ref().map_or_else(|| "not set".to_owned(), ToString::to_string);
             let Some(key) = S::LIVE.iter().find(|live| *live == key) else {
-                tracing::warn!("setting {key} is {text} after a restart ({origin})");
+                tracing::warn!("setting {key} will be {text} after a restart ({origin})");
                 continue;
             };
-            tracing::info!("setting {key} is {text} now ({origin})");
+            tracing::info!("setting {key} is now {text} ({origin})");
             live.push(*key);
             self.running.remove(*key);
             self.running.extend(value.map(|value| ((*key).to_owned(), value)));

@@ -1,9 +1,9 @@
-//! Names and tags as settings.
+//! Setting types for member names and tags.
 
 use ifrit_node::Tags;
 use std::collections::BTreeMap;
 
-/// `key=value`.
+/// A validated `key=value` tag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Tag(String);
 
@@ -32,17 +32,17 @@ impl Name {
     }
 }
 
-/// Both for the library.
-pub(crate) fn both(name: Option<&Name>, tags: &[Tag]) -> Tags {
+/// Combines a name and tags into the library's [`Tags`] type.
+pub(crate) fn combine(name: Option<&Name>, tags: &[Tag]) -> Tags {
     let named = name.iter().fold(Tags::new(), |tags, name| tags.name(name.as_str()));
     let pairs = tags.iter().filter_map(|tag| tag.0.split_once('='));
     pairs.fold(named, |tags, (key, value)| tags.tag(key, value))
 }
 
-/// Whether a member has a tag: `KEY`, or `KEY=VALUE`.
+/// Returns `true` if `tags` matches the filter `wanted`, which is either `KEY` or `KEY=VALUE`.
 pub(crate) fn matches(tags: &BTreeMap<String, String>, wanted: &str) -> bool {
     match wanted.split_once('=') {
-        Some((key, value)) => tags.get(key).is_some_and(|held| held == value),
+        Some((key, value)) => tags.get(key).is_some_and(|actual| actual == value),
         None => tags.contains_key(wanted),
     }
 }
@@ -52,9 +52,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tag_is_matched_by_its_key_or_with_its_value() {
-        let tags = ["role=db", "zone=eu=west"].map(|tag| Tag::new(tag).expect("a tag"));
-        let Tags { name, tags, .. } = both(Name::new("web-1").as_ref(), &tags);
+    fn tag_matches_by_key_or_key_value_pair() {
+        let tags = ["role=db", "zone=eu=west"].map(|tag| Tag::new(tag).expect("valid tag"));
+        let Tags { name, tags, .. } = combine(Name::new("web-1").as_ref(), &tags);
         assert_eq!(name.as_deref(), Some("web-1"));
         assert!(matches(&tags, "role=db") && matches(&tags, "zone") && matches(&tags, "zone=eu=west"));
         assert!(!matches(&tags, "role=web") && !matches(&tags, "rack"));

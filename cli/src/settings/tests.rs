@@ -5,31 +5,31 @@ use std::fs;
 fn flags<S: Settings>(args: &[&str]) -> Flags<S> {
     let command = Flags::<S>::augment_args(Command::new("test").no_binary_name(true))
         .mut_args(|arg| arg.env(None::<&'static str>));
-    Flags::from_arg_matches(&command.try_get_matches_from(args).expect("flags")).expect("flags")
+    Flags::from_arg_matches(&command.try_get_matches_from(args).expect("valid flags")).expect("valid matches")
 }
 
 fn load(args: &[&str]) -> anyhow::Result<Loaded<AgentSettings>> {
     Loaded::load(&flags(args))
 }
 
-/// A directory with this `ifrit.toml`.
+/// Creates a temporary directory with an `ifrit.toml` containing `text`.
 fn with_file(text: &str) -> (tempfile::TempDir, String) {
-    let dir = tempfile::tempdir().expect("a directory");
-    fs::write(dir.path().join("ifrit.toml"), text).expect("writable");
-    let path = dir.path().to_str().expect("UTF-8").to_owned();
+    let dir = tempfile::tempdir().expect("failed to create temp dir");
+    fs::write(dir.path().join("ifrit.toml"), text).expect("failed to write config");
+    let path = dir.path().to_str().expect("path is UTF-8").to_owned();
     (dir, path)
 }
 
 #[test]
-fn flags_override_the_file_and_the_file_overrides_defaults() {
+fn flags_override_file_and_file_overrides_defaults() {
     let (_dir, path) = with_file("# mine\nhistory = 7\nevents = 8\nweb = 8391\nseed_addr = [\"a:1\"]\n");
     let loaded = load(&["--dir", &path, "--events=9", "--leave-on-stop", "--tags=a=b,c=d", "--tags", "e=f"]);
-    let loaded = loaded.expect("it is right");
+    let loaded = loaded.expect("valid settings");
     let settings = &loaded.settings;
     assert_eq!((settings.history, settings.events, settings.seed_addr.len()), (7, 9, 1));
     assert_eq!((settings.tags.len(), settings.leave_on_stop), (3, true));
     assert_eq!(settings.handlers, ifrit_node::limits::Limits::default().handlers);
-    assert_eq!(settings.web.expect("set").0, ([127, 0, 0, 1], 8391).into());
+    assert_eq!(settings.web.expect("web is set").0, ([127, 0, 0, 1], 8391).into());
     let origin = |key: &str| loaded.origins[key].as_str();
     assert_eq!(origin("history"), format!("{path}/ifrit.toml:2"));
     assert_eq!((origin("events"), origin("handlers")), ("--events", "default"));
@@ -37,27 +37,29 @@ fn flags_override_the_file_and_the_file_overrides_defaults() {
 }
 
 #[test]
-fn errors_name_the_file_line_key_and_nearest_key() {
+fn errors_include_file_line_key_and_suggestion() {
     for (text, parts) in [
         ("\nlistne = \"a\"", &["ifrit.toml:2: listne: unknown key; did you mean `listen`?"][..]),
-        ("[something_else]", &["ifrit.toml:1: something_else: unknown key; there are: dir, join"]),
+        ("[something_else]", &["ifrit.toml:1: something_else: unknown key; expected one of: dir, join"]),
         ("history = 1\nlisten = \"here\"", &["ifrit.toml:2: listen: ", "socket address"]),
         ("seed_addr = [\"here\"]", &["ifrit.toml:1: seed_addr: expected HOST:PORT"]),
         ("log_format = \"jsom\"", &["log_format: ", "`json`"]),
         ("leave_on_stop = 1", &["leave_on_stop: ", "boolean"]),
         ("history = ", &["ifrit.toml:1: "]),
-        ("patience = \"1s\"", &["patience: is the same for the whole network", "ifrit ca init"]),
+        ("patience = \"1s\"", &["patience: network-wide parameter", "ifrit ca init"]),
     ] {
         let (_dir, path) = with_file(text);
         let error = load(&["--dir", &path]).expect_err(text);
         assert_eq!(crate::output::error::exit_code(&error), 2);
-        parts.iter().for_each(|part| assert!(error.to_string().contains(part), "{text}: {error}"));
+        for part in parts {
+            assert!(error.to_string().contains(part), "{text}: {error}");
+        }
     }
 }
 
-/// Reads what `--write-config` prints: as it is, and with every default as a setting.
-fn reads_back<S: Settings>() {
-    let text = write(&Loaded::<S>::load(&flags(&[])).expect("defaults"));
+/// Asserts that the output of `--write-config` parses, both as is and with every default uncommented.
+fn assert_round_trips<S: Settings>() {
+    let text = write(&Loaded::<S>::load(&flags(&[])).expect("defaults are valid"));
     let defaults = as_toml(&S::default());
     let is_default = |line: &str| defaults.keys().any(|key| line.starts_with(&format!("#{key} = ")));
     let set: String =
@@ -71,16 +73,16 @@ fn reads_back<S: Settings>() {
 }
 
 #[test]
-fn a_written_file_can_be_read() {
-    let file = write(&load(&[]).expect("defaults"));
-    assert!(file.contains("as in [\"KEY=VALUE\"] (changes on SIGHUP)\n#tags = []\n"), "{file}");
-    reads_back::<AgentSettings>();
-    reads_back::<CaSettings>();
+fn generated_config_round_trips() {
+    let file = write(&load(&[]).expect("defaults are valid"));
+    assert!(file.contains("e.g. [\"KEY=VALUE\"] (reloaded on SIGHUP)\n#tags = []\n"), "{file}");
+    assert_round_trips::<AgentSettings>();
+    assert_round_trips::<CaSettings>();
 }
 
 #[test]
-fn a_secret_is_not_shown() {
-    let loaded = load(&["--join", "ifrit1/0123"]).expect("it is right");
+fn secrets_are_redacted() {
+    let loaded = load(&["--join", "ifrit1/0123"]).expect("valid settings");
     assert!(
         !format!("{loaded:?}{:?}{}", flags::<AgentSettings>(&["--join=ifrit1/0123"]), write(&loaded))
             .contains("0123")
@@ -88,47 +90,49 @@ fn a_secret_is_not_shown() {
 }
 
 #[test]
-fn a_change_applies_once_and_one_that_needs_a_restart_does_not() {
+fn reload_applies_only_live_changes_and_only_once() {
     let (_dir, path) = with_file("");
     let flags = flags::<AgentSettings>(&["--dir", &path]);
-    let mut reload = Reload::new(flags.clone(), &Loaded::load(&flags).expect("it is right").settings);
+    let mut reload = Reload::new(flags.clone(), &Loaded::load(&flags).expect("valid settings").settings);
     let mut changed = |text: &str| {
-        fs::write(format!("{path}/ifrit.toml"), text).expect("writable");
+        fs::write(format!("{path}/ifrit.toml"), text).expect("failed to write config");
         reload.read().map(|(_, keys)| keys)
     };
     assert_eq!(changed(""), Some(vec![]));
     let text = "name = \"one\"\nhandlers = 7\nleave_on_stop = true\n";
     assert_eq!(changed(text), Some(vec!["leave_on_stop", "name"]));
     assert_eq!(changed(text), Some(vec![]));
-    assert_eq!(changed("leave_on_stop = true\n"), Some(vec!["name"]), "it has no name any more");
+    assert_eq!(changed("leave_on_stop = true\n"), Some(vec!["name"]), "the name was removed");
     assert_eq!(changed("nmae = \"one\"\n"), None);
 }
 
 #[test]
-fn every_limit_follows_its_setting() {
+fn limits_are_taken_from_settings() {
     let args =
         ["--handlers=11", "--events=15", "--event-size=16KiB", "--broadcast-size=17MiB", "--history=18"];
-    let settings = load(&args).expect("it is right").settings;
+    let settings = load(&args).expect("valid settings").settings;
     let limits = settings.limits();
     assert_eq!((limits.handlers, limits.events, limits.history), (11, 15, 18));
     assert_eq!((limits.event_bytes, limits.broadcast_kept), (16 << 10, 17 << 20));
     assert_eq!(AgentSettings::default().limits(), ifrit_node::limits::Limits::default());
-    let settings = load(&["--degraded-min=19s", "--degraded-max=20s"]).expect("it is right").settings;
-    let probation = settings.recovery();
-    assert_eq!([probation.first, probation.longest].map(|time| time.as_secs()), [19, 20]);
+    let settings = load(&["--degraded-min=19s", "--degraded-max=20s"]).expect("valid settings").settings;
+    let recovery = settings.recovery();
+    assert_eq!([recovery.first, recovery.longest].map(|time| time.as_secs()), [19, 20]);
 }
 
 #[test]
-fn addresses_may_be_names_and_need_a_port() {
+fn addresses_accept_host_names_and_require_port() {
     use values::{HostName, HostPort};
-    ["a.example:1", "[::1]:8301", "10.0.0.1:8301"]
-        .iter()
-        .for_each(|good| assert!(good.parse::<HostPort>().is_ok()));
-    ["a.example", ":80", "::1:80", "a:0", "a:x", "a:65536"].iter().for_each(|bad| {
+    for good in ["a.example:1", "[::1]:8301", "10.0.0.1:8301"] {
+        assert!(good.parse::<HostPort>().is_ok());
+    }
+    for bad in ["a.example", ":80", "::1:80", "a:0", "a:x", "a:65536"] {
         assert!(bad.parse::<HostPort>().is_err(), "{bad}");
-    });
-    // As in a list with a space after the comma.
-    assert_eq!(" b:1".parse::<HostPort>().expect("an address").0, "b:1");
-    assert_eq!(" b.example".parse::<HostName>().expect("a name").0, "b.example");
-    ["", "b.example:8390", "a b"].iter().for_each(|bad| assert!(bad.parse::<HostName>().is_err(), "{bad}"));
+    }
+    // Leading whitespace occurs in lists with a space after the comma.
+    assert_eq!(" b:1".parse::<HostPort>().expect("valid address").0, "b:1");
+    assert_eq!(" b.example".parse::<HostName>().expect("valid host name").0, "b.example");
+    for bad in ["", "b.example:8390", "a b"] {
+        assert!(bad.parse::<HostName>().is_err(), "{bad}");
+    }
 }

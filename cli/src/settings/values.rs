@@ -1,4 +1,4 @@
-//! Values that are written as the same text in flags, variables and the file.
+//! Value types that have the same text form in flags, environment variables and the config file.
 
 use super::tags::{Name, Tag};
 use bytesize::ByteSize;
@@ -12,7 +12,7 @@ use std::{
 };
 use tracing_subscriber::EnvFilter;
 
-/// Teaches clap and serde a type: how to read it, what to say if that fails, and how to write it.
+/// Implements the traits that clap and serde need, given a parser, an error message and a formatter.
 macro_rules! text_value {
     ($kind:ty, $read:expr, $expected:literal, $write:expr) => {
         impl FromStr for $kind {
@@ -41,7 +41,7 @@ macro_rules! text_value {
             fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
                 let text = match toml::Value::deserialize(from)? {
                     toml::Value::String(text) => text,
-                    // A port or a size may be a number.
+                    // Ports and sizes may be written as TOML integers.
                     other => other.to_string(),
                 };
                 text.parse().map_err(D::Error::custom)
@@ -50,13 +50,13 @@ macro_rules! text_value {
     };
 }
 
-/// A time with its unit.
+/// A duration, written with a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Span(pub(crate) Duration);
 text_value!(
     Span,
     |text| humantime::parse_duration(text).ok().map(Span),
-    "expected a time such as 500ms, 5s or 2m",
+    "expected a duration such as 500ms, 5s or 2m",
     |span| humantime::format_duration(span.0).to_string()
 );
 
@@ -70,12 +70,12 @@ text_value!(
     |size| ByteSize(size.0 as u64).to_string()
 );
 
-/// An address for flags and variables. The standard library's error does not say what it expects.
+/// Parses a socket address. Unlike the standard library's error, the message states the expected format.
 pub(super) fn ip_port(text: &str) -> Result<SocketAddr, &'static str> {
     text.parse().map_err(|_| "expected an IP address and a port, such as 192.0.2.7:8301")
 }
 
-/// An address whose host may be a name.
+/// A `host:port` pair, where the host is a name or an IP address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HostPort(pub(crate) String);
 text_value!(
@@ -97,14 +97,14 @@ text_value!(
     HostName,
     |text| {
         let text = text.trim();
-        let fits = |c: u8| c.is_ascii_alphanumeric() || b"-_.".contains(&c);
-        (!text.is_empty() && text.bytes().all(fits)).then(|| HostName(text.to_owned()))
+        let is_allowed = |c: u8| c.is_ascii_alphanumeric() || b"-_.".contains(&c);
+        (!text.is_empty() && text.bytes().all(is_allowed)).then(|| HostName(text.to_owned()))
     },
     "expected a host name without a port, such as node1.example",
     |name| name.0.clone()
 );
 
-/// Where to serve people of this machine. A port alone is one of loopback.
+/// Listen address of an HTTP server. A bare port binds to loopback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Endpoint(pub(crate) SocketAddr);
 text_value!(
@@ -117,7 +117,7 @@ text_value!(
     |endpoint| endpoint.0.to_string()
 );
 
-/// What to log.
+/// A validated log filter, in `RUST_LOG` syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LogFilter(String);
 text_value!(
@@ -128,42 +128,42 @@ text_value!(
 );
 
 impl LogFilter {
-    /// The transport warns about each malformed packet, and so would let any stranger fill the log.
+    /// Builds the filter. `quinn_proto` defaults to errors only: it warns about every malformed packet, which would let any unknown peer flood the log.
     pub(crate) fn filter(&self) -> EnvFilter {
         EnvFilter::new(format!("quinn_proto=error,{}", self.0))
     }
 }
 
-/// Text that only its owner may see. It is never printed.
+/// A secret string that is redacted whenever it is printed.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Secret(pub(crate) String);
-text_value!(Secret, |text| Some(Secret(text.to_owned())), "", |_| Secret::HIDDEN.to_owned());
+text_value!(Secret, |text| Some(Secret(text.to_owned())), "", |_| Secret::REDACTED.to_owned());
 
 impl Secret {
-    /// What is printed instead.
-    pub(crate) const HIDDEN: &'static str = "(secret)";
+    /// Placeholder printed instead of the secret.
+    pub(crate) const REDACTED: &'static str = "(secret)";
 }
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(Self::HIDDEN)
+        f.write_str(Self::REDACTED)
     }
 }
 
 text_value!(
     Name,
     Name::new,
-    "expected at most 64 ASCII letters, digits, `-`, `_` and `.`, and not the beginning of an id (m-)",
+    "expected at most 64 ASCII letters, digits, `-`, `_` and `.`, not starting with the id prefix `m-`",
     |name| name.as_str().to_owned()
 );
 text_value!(
     Tag,
     Tag::new,
-    "expected KEY=VALUE: the key of a-z, 0-9, `-`, `_` and `.`, but not `name`; the value one visible word; in all at most 512 bytes",
+    "expected KEY=VALUE of at most 512 bytes, where KEY consists of a-z, 0-9, `-`, `_` and `.` and is not `name`, and VALUE is one printable word",
     |tag| tag.as_str().to_owned()
 );
 
-/// How to log.
+/// Log output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum LogFormat {

@@ -1,4 +1,4 @@
-//! The file that `--write-config` prints.
+//! Generates the config file printed by `--write-config`.
 
 use super::{
     flags::{Settings, arguments, as_toml},
@@ -7,10 +7,10 @@ use super::{
 };
 use std::fmt::Write;
 
-/// A file with all settings and their help. Those with their default value are commented out.
+/// Renders a config file with all settings and their help text. Default values are commented out.
 pub(crate) fn write<S: Settings>(loaded: &Loaded<S>) -> String {
     let mut text =
-        "# Settings of Ifrit. Variables and flags override them. `--help` explains each in more detail.\n"
+        "# Ifrit settings. Environment variables and flags take precedence. See `--help` for details.\n"
             .to_owned();
     let values = as_toml(&loaded.settings);
     let mut section: Option<String> = None;
@@ -20,12 +20,12 @@ pub(crate) fn write<S: Settings>(loaded: &Loaded<S>) -> String {
             let _ = write!(text, "\n# ---- {} ----\n", section.as_deref().unwrap_or_default());
         }
         let key = arg.get_id().as_str();
-        let live = if S::LIVE.contains(&key) { " (changes on SIGHUP)" } else { "" };
+        let live = if S::LIVE.contains(&key) { " (reloaded on SIGHUP)" } else { "" };
         let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
         let form = format!("\"{}\"", arg.get_value_names().unwrap_or_default().join(" "));
         let value = values.get(key).map_or_else(|| form.clone(), ToString::to_string);
-        let form = if value == "[]" { format!(", as in [{form}]") } else { String::new() };
-        let is_set = loaded.origins[key] != DEFAULT && !value.contains(Secret::HIDDEN);
+        let form = if value == "[]" { format!(", e.g. [{form}]") } else { String::new() };
+        let is_set = loaded.origins[key] != DEFAULT && !value.contains(Secret::REDACTED);
         let _ = writeln!(text, "\n# {help}{form}{live}\n{}{key} = {value}", if is_set { "" } else { "#" });
     }
     text

@@ -1,6 +1,6 @@
-//! Real processes of the built command, killed when a test ends.
-#![allow(dead_code, reason = "each test binary uses a part")]
-#![expect(clippy::unwrap_used, reason = "a test that cannot run its processes has failed")]
+//! Helpers for running the `ifrit` binary in child processes, which are killed when the test ends.
+#![allow(dead_code, reason = "each test binary uses only some of the helpers")]
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 pub(crate) mod http;
 
@@ -19,10 +19,10 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// Time for anything, even on a slow and busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+/// Timeout for any operation, generous enough for a slow, busy machine.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A directory for one test, and the command to use in it.
+/// A per-test temporary directory, with helpers for running commands in it.
 pub(crate) struct World {
     dir: TempDir,
 }
@@ -35,13 +35,13 @@ impl World {
         world
     }
 
-    /// The directory for temporary files of the commands.
+    /// Returns the directory used as `TMPDIR` by child processes.
     fn tmp(&self) -> PathBuf {
         self.path("tmp")
     }
 
-    /// Temporary files that are left.
-    pub(crate) fn left_in_tmp(&self) -> Vec<String> {
+    /// Returns the names of the files remaining in `TMPDIR`.
+    pub(crate) fn leftover_temp_files(&self) -> Vec<String> {
         let entries = std::fs::read_dir(self.tmp()).unwrap();
         entries.map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned()).collect()
     }
@@ -50,30 +50,32 @@ impl World {
         self.dir.path().join(name)
     }
 
-    /// Runs the command to its end.
-    pub(crate) fn run(&self, args: &[&str]) -> Done {
+    /// Runs `ifrit` with `args` to completion.
+    pub(crate) fn run(&self, args: &[&str]) -> CommandOutput {
         let mut child = Process::start(self, "command", args);
-        let status = wait_for("the command ends", || child.child.try_wait().unwrap());
+        let status = wait_for("the command exits", || child.child.try_wait().unwrap());
         let [stdout, stderr] = child.output();
-        // A soak test of days runs a million commands.
-        [&child.out, &child.err].iter().for_each(|file| std::fs::remove_file(file).unwrap());
-        Done { args: args.join(" "), code: status.code(), stdout, stderr }
+        // Remove the output files, because a multi-day soak test runs a million commands.
+        for file in [&child.out, &child.err] {
+            std::fs::remove_file(file).unwrap();
+        }
+        CommandOutput { args: args.join(" "), code: status.code(), stdout, stderr }
     }
 
-    /// Runs a command that must succeed. Returns its output.
+    /// Runs a command, asserts that it succeeds and returns its stdout.
     pub(crate) fn ok(&self, args: &[&str]) -> String {
         self.run(args).expect_code(0).stdout
     }
 
     /// Starts an agent.
     pub(crate) fn agent(&self, name: &str, args: &[&str]) -> Agent {
-        self.agent_by(ifrit(), name, args)
+        self.agent_with(ifrit(), name, args)
     }
 
-    /// Starts an agent with any command that runs [`ifrit`], for example inside a namespace.
-    pub(crate) fn agent_by(&self, mut command: Command, name: &str, args: &[&str]) -> Agent {
+    /// Starts an agent using a custom command that wraps [`ifrit`], for example to enter a namespace.
+    pub(crate) fn agent_with(&self, mut command: Command, name: &str, args: &[&str]) -> Agent {
         let dir = self.path(name);
-        // A port that no other test gets, so that the agent can use it again.
+        // Use a port that no other test gets, so that the agent can bind it again.
         let listen = format!("127.0.0.1:{}", free_port());
         let mut all = vec!["agent", "--dir", dir.to_str().unwrap(), "--json"];
         if !args.contains(&"--listen") {
@@ -86,7 +88,7 @@ impl World {
     }
 }
 
-/// A CA, and the process of its service.
+/// A CA and, if running, its service process.
 pub(crate) struct Ca {
     pub(crate) dir: String,
     pub(crate) port: u16,
@@ -94,24 +96,24 @@ pub(crate) struct Ca {
 }
 
 impl Ca {
-    /// Creates a small network on this machine.
+    /// Creates a small network with the `local` preset.
     pub(crate) fn init(world: &World, name: &str) -> Self {
         let dir = world.path(name).to_str().unwrap().to_owned();
         world.ok(&["ca", "init", "--dir", &dir, "--members", "8", "--preset", "local"]);
         Self { dir, port: free_port(), process: None }
     }
 
-    /// Starts the service.
+    /// Starts the CA service.
     pub(crate) fn serve(mut self, world: &World) -> Self {
         self.start(world, &[]);
         self
     }
 
-    /// Starts the service with more flags.
-    pub(crate) fn start(&mut self, world: &World, more: &[&str]) {
+    /// Starts the CA service with additional flags.
+    pub(crate) fn start(&mut self, world: &World, extra_args: &[&str]) {
         let listen = format!("127.0.0.1:{}", self.port);
         let mut args = vec!["ca", "serve", "--dir", &self.dir, "--listen", &listen];
-        args.extend(more);
+        args.extend(extra_args);
         self.process = Some(Process::start(world, "ca", &args).serving());
     }
 
@@ -127,42 +129,42 @@ impl Ca {
         line.unwrap_or_else(|| panic!("no invite in {text}")).trim().to_owned()
     }
 
-    /// Creates an identity in a directory of this world.
+    /// Issues an identity into the test subdirectory `name`.
     pub(crate) fn issue(&self, world: &World, name: &str) {
         world.ok(&["ca", "issue", "--dir", &self.dir, "--out", world.path(name).to_str().unwrap()]);
     }
 }
 
-/// A command that has ended.
+/// Exit code and output of a finished command.
 #[derive(Debug)]
-pub(crate) struct Done {
+pub(crate) struct CommandOutput {
     pub(crate) args: String,
     pub(crate) code: Option<i32>,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
-impl Done {
+impl CommandOutput {
     pub(crate) fn expect_code(self, code: i32) -> Self {
         assert_eq!(self.code, Some(code), "{self:#?}");
         self
     }
 
-    /// Its stderr must contain all of these.
-    pub(crate) fn says(self, parts: &[&str]) -> Self {
+    /// Asserts that stderr contains all of `parts`.
+    pub(crate) fn expect_stderr(self, parts: &[&str]) -> Self {
         for part in parts {
-            assert!(self.stderr.contains(part), "{part:?} is missing in {self:#?}");
+            assert!(self.stderr.contains(part), "{part:?} not found in {self:#?}");
         }
         self
     }
 }
 
-/// The built command.
+/// Returns a command that runs the `ifrit` binary under test.
 pub(crate) fn ifrit() -> Command {
     Command::new(env!("CARGO_BIN_EXE_ifrit"))
 }
 
-/// A child process with its output in files. It is killed when dropped.
+/// A child process whose output is redirected to files. Killed on drop.
 pub(crate) struct Process {
     pub(crate) child: Child,
     out: PathBuf,
@@ -176,44 +178,43 @@ impl Process {
         Self::spawn(world, name, command)
     }
 
-    /// Starts any command.
+    /// Spawns an arbitrary command.
     pub(crate) fn spawn(world: &World, name: &str, mut command: Command) -> Self {
-        let (out, err) = unused(world, name);
-        // Tests kill and measure the agent itself. Those of its keeper say --keeper.
+        let (out, err) = output_paths(world, name);
+        // Disable the supervisor, so that tests kill and measure the agent itself. Supervisor tests pass --keeper.
         command.env_remove("RUST_LOG").env("TMPDIR", world.tmp()).env("IFRIT_KEEPER", "false");
         let (stdout, stderr) = (File::create(&out).unwrap(), File::create(&err).unwrap());
         let child = command.stdin(Stdio::piped()).stdout(stdout).stderr(stderr).spawn().unwrap();
         Self { child, out, err }
     }
 
-    /// stdout and stderr so far.
+    /// Returns the stdout and stderr captured so far.
     pub(crate) fn output(&self) -> [String; 2] {
         [read(&self.out), read(&self.err)]
     }
 
-    /// It must end with this code, and its stderr must contain all of these.
-    pub(crate) fn fails(&mut self, code: i32, says: &[&str]) {
+    /// Waits for the process to exit, and asserts its exit code and that stderr contains all of `expected`.
+    pub(crate) fn expect_failure(&mut self, code: i32, expected: &[&str]) {
         let ended = self.wait();
         let [stdout, stderr] = self.output();
-        let done = Done { args: String::new(), code: ended, stdout, stderr };
-        done.expect_code(code).says(says);
+        let done = CommandOutput { args: String::new(), code: ended, stdout, stderr };
+        done.expect_code(code).expect_stderr(expected);
     }
 
-    /// Waits until a CA prints that it answers. Its port is open earlier, but invites may not contain its
-    /// address yet.
+    /// Waits until the CA prints that it is listening. Its port opens earlier, but invites may not contain its address until then.
     pub(crate) fn serving(self) -> Self {
-        let says = || self.output()[0].contains("answers on").then_some(());
-        wait_or("the CA answers", says, || self.output().concat());
+        let is_listening = || self.output()[0].contains("listening on").then_some(());
+        wait_with_context("the CA is listening", is_listening, || self.output().concat());
         self
     }
 
-    /// All complete lines of its output so far, as JSON.
+    /// Parses all complete stdout lines so far as JSON.
     pub(crate) fn lines(&self) -> Vec<Value> {
         let [out, _] = self.output();
         json_lines(&out[..out.rfind('\n').map_or(0, |end| end + 1)])
     }
 
-    /// kill -9.
+    /// Kills the process with SIGKILL and reaps it.
     pub(crate) fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -226,7 +227,8 @@ impl Process {
 
     pub(crate) fn wait(&mut self) -> Option<i32> {
         let [out, err] = [self.out.clone(), self.err.clone()];
-        wait_or("the process ends", || self.child.try_wait().unwrap(), || read(&out) + &read(&err)).code()
+        wait_with_context("the process exits", || self.child.try_wait().unwrap(), || read(&out) + &read(&err))
+            .code()
     }
 }
 
@@ -240,8 +242,8 @@ impl Drop for Process {
     }
 }
 
-/// New files in this world.
-fn unused(world: &World, name: &str) -> (PathBuf, PathBuf) {
+/// Returns unused paths for a process's stdout and stderr.
+fn output_paths(world: &World, name: &str) -> (PathBuf, PathBuf) {
     let free = |n: &u32| !world.path(&format!("{name}.{n}.out")).exists();
     let n = (0..).find(free).unwrap();
     (world.path(&format!("{name}.{n}.out")), world.path(&format!("{name}.{n}.err")))
@@ -262,9 +264,9 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// Waits until it has started.
+    /// Waits until the agent has started.
     pub(crate) fn started(mut self) -> Self {
-        let line = wait_or(
+        let line = wait_with_context(
             "the agent starts",
             || self.process.lines().into_iter().find(|line| line["agent"] == "started"),
             || self.process.output().concat(),
@@ -274,10 +276,10 @@ impl Agent {
         self
     }
 
-    /// Waits until it has logged this.
-    pub(crate) fn says(&self, text: &str) {
-        wait_or(
-            &format!("it says {text:?}"),
+    /// Waits until the agent has logged `text`.
+    pub(crate) fn wait_for_log(&self, text: &str) {
+        wait_with_context(
+            &format!("the agent logs {text:?}"),
             || self.process.output()[1].contains(text).then_some(()),
             || self.process.output().concat(),
         );
@@ -287,101 +289,104 @@ impl Agent {
         self.dir.to_str().unwrap()
     }
 
-    /// Runs a tool for this agent and returns its JSON.
-    pub(crate) fn ask(&self, world: &World, command: &str, args: &[&str]) -> Vec<Value> {
+    /// Runs a subcommand against this agent and returns its JSON output.
+    pub(crate) fn query(&self, world: &World, command: &str, args: &[&str]) -> Vec<Value> {
         let mut all = vec![command, "--json", "--dir", self.dir()];
         all.extend(args);
         json_lines(&world.run(&all).stdout)
     }
 
-    /// A member's state in this agent's view, or "" if the agent does not know it.
+    /// Returns a member's state in this agent's view, or an empty string if the member is unknown.
     pub(crate) fn state_of(&self, world: &World, id: &str) -> String {
-        let members = self.ask(world, "members", &[]);
+        let members = self.query(world, "members", &[]);
         let found = members.iter().find(|member| member["id"] == id);
         found.map(|member| member["state"].as_str().unwrap().to_owned()).unwrap_or_default()
     }
 
     pub(crate) fn epoch_of(&self, world: &World, id: &str) -> u64 {
-        let members = self.ask(world, "members", &[]);
+        let members = self.query(world, "members", &[]);
         members.iter().find(|member| member["id"] == id).map_or(0, |member| member["epoch"].as_u64().unwrap())
     }
 
     /// Waits until this agent sees `count` live members.
-    pub(crate) fn sees_live(&self, world: &World, count: usize) {
+    pub(crate) fn wait_for_live(&self, world: &World, count: usize) {
         let live =
-            || self.ask(world, "members", &[]).iter().filter(|member| member["state"] == "live").count();
-        wait_or(
+            || self.query(world, "members", &[]).iter().filter(|member| member["state"] == "live").count();
+        wait_with_context(
             &format!("{} sees {count} live members", self.id),
             || (live() == count).then_some(()),
-            || format!("{:#?}{}", self.ask(world, "members", &[]), self.process.output().concat()),
+            || format!("{:#?}{}", self.query(world, "members", &[]), self.process.output().concat()),
         );
     }
 
-    /// Waits until this agent sees a member in this state.
-    pub(crate) fn sees(&self, world: &World, id: &str, state: &str) {
-        wait_or(
+    /// Waits until member `id` is in `state` in this agent's view.
+    pub(crate) fn wait_for_state(&self, world: &World, id: &str, state: &str) {
+        wait_with_context(
             &format!("{} sees {id} {state}", self.id),
             || (self.state_of(world, id) == state).then_some(()),
-            || format!("{:#?}", self.ask(world, "explain", &[id])),
+            || format!("{:#?}", self.query(world, "explain", &[id])),
         );
     }
 }
 
-/// Each line as JSON.
+/// Parses each line as JSON.
 pub(crate) fn json_lines(text: &str) -> Vec<Value> {
     text.lines()
         .map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}")))
         .collect()
 }
 
-/// Waits until the condition returns something.
-pub(crate) fn wait_for<T>(what: &str, condition: impl FnMut() -> Option<T>) -> T {
-    wait_or(what, condition, String::new)
+/// Polls `condition` until it returns `Some`. Panics on timeout.
+pub(crate) fn wait_for<T>(description: &str, condition: impl FnMut() -> Option<T>) -> T {
+    wait_with_context(description, condition, String::new)
 }
 
-/// Like [`wait_for`], with more text for a failure.
-pub(crate) fn wait_or<T>(
-    what: &str,
+/// Like [`wait_for`], but appends the output of `context` to the panic message.
+pub(crate) fn wait_with_context<T>(
+    description: &str,
     mut condition: impl FnMut() -> Option<T>,
-    more: impl FnOnce() -> String,
+    context: impl FnOnce() -> String,
 ) -> T {
     let started = Instant::now();
     loop {
         if let Some(value) = condition() {
             return value;
         }
-        assert!(started.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}\n{}", more());
+        assert!(
+            started.elapsed() < TIMEOUT,
+            "timed out after {TIMEOUT:?} waiting until {description}\n{}",
+            context()
+        );
         pause(Duration::from_millis(30));
     }
 }
 
-/// Ports below those that systems choose by themselves. So a free port stays free until a test uses it.
+/// Port range below the ephemeral range, so that a free port stays free until a test binds it.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
-/// Ports for each test process. It listens on the first one to reserve the others.
+/// Number of ports per test process. Each process listens on the first port to reserve its block.
 const BLOCK: u16 = 100;
 
-/// A TCP and UDP port that no other test gets.
+/// Returns a port that is free for both TCP and UDP and that no other test gets.
 pub(crate) fn free_port() -> u16 {
-    static OWN: OnceLock<TcpListener> = OnceLock::new();
+    static RESERVATION: OnceLock<TcpListener> = OnceLock::new();
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let own = OWN.get_or_init(|| {
+    let reservation = RESERVATION.get_or_init(|| {
         let mut firsts = PORTS.step_by(BLOCK.into());
-        firsts.find_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()).expect("a free block")
+        firsts
+            .find_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok())
+            .expect("no free port block")
     });
-    let first = own.local_addr().unwrap().port();
+    let first = reservation.local_addr().unwrap().port();
     let is_free = |port: &u16| {
         let addr = (Ipv4Addr::LOCALHOST, *port);
         TcpListener::bind(addr).is_ok() && UdpSocket::bind(addr).is_ok()
     };
-    // A test may use hundreds, one after the other, so ports are used again.
+    // Cycle through the block, because a test may use hundreds of ports in sequence.
     let mut ports = (1..BLOCK).map(|_| first + 1 + NEXT.fetch_add(1, Ordering::Relaxed) % (BLOCK - 1));
-    ports.find(is_free).expect("a block is more than what runs at a time")
+    ports.find(is_free).expect("all ports in the block are in use")
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "between two looks at a process, and until an invite has expired"
-)]
+#[expect(clippy::disallowed_methods, reason = "used to poll processes and to wait for invites to expire")]
 pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);
 }

@@ -1,52 +1,54 @@
-//! Addresses of members: several, changing, in containers, behind firewalls.
+//! Tests of member addresses: multiple addresses, address changes, containers and firewalls.
 
 use super::{
-    hosts::{Weather, ip},
+    hosts::{Faults, ip},
     site::Site,
 };
-use crate::common::{ifrit, wait_or};
+use crate::common::{ifrit, wait_with_context};
 use std::net::Ipv4Addr;
 
-/// The address that docker gives to the first container of each host.
+/// Address that Docker assigns to the first container on each host.
 const INNER: Ipv4Addr = Ipv4Addr::new(172, 17, 0, 2);
 
 fn spare_ip(host: usize) -> Ipv4Addr {
     ip(host + 100)
 }
 
-/// The address of `of` that `by` knows.
-fn place(site: &Site, by: usize, of: usize) -> String {
-    let members = site.agents[by].ask(&site.world, "members", &[]);
-    let found = members.iter().find(|member| member["id"] == site.agents[of].id.as_str());
+/// Returns the address of agent `subject` in the view of agent `observer`.
+fn known_addr(site: &Site, observer: usize, subject: usize) -> String {
+    let members = site.agents[observer].query(&site.world, "members", &[]);
+    let found = members.iter().find(|member| member["id"] == site.agents[subject].id.as_str());
     found.map(|member| member["addrs"][0].as_str().unwrap().to_owned()).unwrap_or_default()
 }
 
-fn is_at(site: &Site, of: usize, addr: &str) {
-    for by in 0..site.agents.len() {
-        wait_or(
-            &format!("agent {by} knows that agent {of} is at {addr}"),
-            || (place(site, by, of) == addr).then_some(()),
-            || place(site, by, of),
+fn wait_for_addr(site: &Site, subject: usize, addr: &str) {
+    for observer in 0..site.agents.len() {
+        wait_with_context(
+            &format!("agent {observer} knows that agent {subject} is at {addr}"),
+            || (known_addr(site, observer, subject) == addr).then_some(()),
+            || known_addr(site, observer, subject),
         );
     }
 }
 
 #[test]
-fn a_host_with_two_addresses_can_change_the_advertised_one() {
+fn multihomed_host_can_change_advertised_address() {
     let Some(mut site) = Site::new(4) else { return };
-    site.lab.give(3, spare_ip(3));
+    site.lab.add_addr(3, spare_ip(3));
     site.join(3, &["--advertise", &format!("{}:8301", spare_ip(3))]);
-    (0..3).for_each(|host| site.join(host, &[]));
-    site.all_live();
+    for host in 0..3 {
+        site.join(host, &[]);
+    }
+    site.wait_all_live();
 
-    // Another network has its agent 2 on host 1.
+    // Change the address of host 1, which runs agent 2.
     site.watch(0);
     let (old, new) = (ip(1), spare_ip(1));
-    site.lab.take(1, old);
-    site.lab.give(1, new);
-    is_at(&site, 2, &format!("{new}:8301"));
-    site.all_live();
-    assert!(site.out().is_empty(), "{:#?}", site.out());
+    site.lab.remove_addr(1, old);
+    site.lab.add_addr(1, new);
+    wait_for_addr(&site, 2, &format!("{new}:8301"));
+    site.wait_all_live();
+    assert!(site.failure_events().is_empty(), "{:#?}", site.failure_events());
 }
 
 #[test]
@@ -54,96 +56,111 @@ fn members_can_swap_addresses_and_networks_do_not_mix() {
     let Some(mut site) = Site::joined(4) else { return };
     let Some(mut other) = Site::joined(1) else { return };
     other.stop(0);
-    (2..4).for_each(|agent| site.stop(agent));
-    // Where agent 2 was there is now a member of another network.
-    other.start_by(site.lab.on(2, &ifrit()), 0, &["--seed-addr", &format!("{}:8301", ip(0))]);
-    site.agents[0].says(&format!("an incoming handshake failed addr={}", ip(2)));
+    for agent in 2..4 {
+        site.stop(agent);
+    }
+    // Start a member of another network at agent 2's former address.
+    other.start_with(site.lab.on(2, &ifrit()), 0, &["--seed-addr", &format!("{}:8301", ip(0))]);
+    site.agents[0].wait_for_log(&format!("an incoming handshake failed addr={}", ip(2)));
     site.start(2, 3, &[]);
-    assert_eq!(other.agents[0].ask(&other.world, "members", &[]).len(), 1);
+    assert_eq!(other.agents[0].query(&other.world, "members", &[]).len(), 1);
     other.stop(0);
     site.start(3, 2, &[]);
-    site.all_live();
-    is_at(&site, 2, &format!("{}:8301", ip(3)));
-    is_at(&site, 3, &format!("{}:8301", ip(2)));
+    site.wait_all_live();
+    wait_for_addr(&site, 2, &format!("{}:8301", ip(3)));
+    wait_for_addr(&site, 3, &format!("{}:8301", ip(2)));
 }
 
 #[test]
-#[ignore = "long: .ci/run runs it"]
-fn containers_with_the_same_address_say_what_to_set() {
+#[ignore = "slow; run by .ci/run"]
+fn containers_sharing_address_suggest_advertise_flag() {
     let Some(mut site) = Site::new(3) else { return };
     let containers: Vec<_> = (0..3).map(|host| site.lab.container(host, INNER)).collect();
     for container in &containers {
-        site.join_by(container.on(&ifrit()), &[]);
+        site.join_with(container.on(&ifrit()), &[]);
     }
-    (0..3).for_each(|agent| site.agents[agent].says("--advertise"));
+    for agent in 0..3 {
+        site.agents[agent].wait_for_log("--advertise");
+    }
     for agent in 1..3 {
         let joined = site.agents[agent].process.output()[1].contains("joined");
         assert!(!joined, "{:#?}", site.agents[agent].process.output());
     }
     for (host, container) in containers.iter().enumerate() {
         site.stop(host);
-        site.start_by(container.on(&ifrit()), host, &["--advertise", &format!("{}:8301", ip(host))]);
+        site.start_with(container.on(&ifrit()), host, &["--advertise", &format!("{}:8301", ip(host))]);
     }
-    site.all_live();
+    site.wait_all_live();
 }
 
 #[test]
-fn a_replaced_container_returns_despite_stale_kernel_state() {
+fn replaced_container_rejoins_despite_stale_kernel_state() {
     let Some(mut site) = Site::joined(3) else { return };
     let advertise = ["--advertise", &format!("{}:8301", ip(0))];
     site.stop(0);
     let old = site.lab.container(0, INNER);
-    site.start_by(old.on(&ifrit()), 0, &advertise);
-    site.all_live();
-    // It closes no links, so the others still use the old address.
+    site.start_with(old.on(&ifrit()), 0, &advertise);
+    site.wait_all_live();
+    // A killed agent does not close its links, so its peers keep using the old address.
     site.agents[0].process.kill();
     drop(old);
     let new = site.lab.container(0, Ipv4Addr::new(172, 17, 0, 3));
-    site.start_by(new.on(&ifrit()), 0, &advertise);
-    site.all_live();
+    site.start_with(new.on(&ifrit()), 0, &advertise);
+    site.wait_all_live();
 }
 
 #[test]
-#[ignore = "long: .ci/run runs it"]
-fn members_behind_firewalls_are_reached_over_their_own_links() {
+#[ignore = "slow; run by .ci/run"]
+fn firewalled_members_are_reachable_over_outbound_links() {
     const HOSTS: usize = 5;
-    let closed = 3..HOSTS;
+    let firewalled = 3..HOSTS;
     let Some(mut site) = Site::new(HOSTS) else { return };
-    closed.clone().for_each(|host| site.lab.set(host, &Weather { only_answers: true, ..Weather::default() }));
-    (0..HOSTS).for_each(|host| site.join(host, &[]));
-    site.all_live();
+    for host in firewalled.clone() {
+        site.lab.set(host, &Faults { firewall: true, ..Faults::default() });
+    }
+    for host in 0..HOSTS {
+        site.join(host, &[]);
+    }
+    site.wait_all_live();
     site.watch(0);
-    closed.clone().for_each(|host| site.agents[host].says("the CA does not reach it there"));
-    for (from, to) in
-        (0..HOSTS).flat_map(|from| closed.clone().map(move |to| (from, to))).filter(|(from, to)| from != to)
+    for host in firewalled.clone() {
+        site.agents[host].wait_for_log("the CA does not reach it there");
+    }
+    for (from, to) in (0..HOSTS)
+        .flat_map(|from| firewalled.clone().map(move |to| (from, to)))
+        .filter(|(from, to)| from != to)
     {
-        let reply = site.agents[from].ask(&site.world, "send", &[&site.agents[to].id, "hello"]);
+        let reply = site.agents[from].query(&site.world, "send", &[&site.agents[to].id, "hello"]);
         assert_eq!(reply[0]["text"], "hello", "{from} to {to}: {reply:#?}");
     }
-    assert!(closed.clone().all(|host| site.lab.taken(host) > 0));
-    assert!(site.out().is_empty(), "{:#?}", site.out());
+    assert!(firewalled.clone().all(|host| site.lab.dropped(host) > 0));
+    assert!(site.failure_events().is_empty(), "{:#?}", site.failure_events());
 }
 
 #[test]
-fn a_host_that_reaches_only_one_other_harms_nobody() {
-    const CUT: usize = 5;
-    let Some(mut site) = Site::joined(CUT + 1) else { return };
+fn host_with_one_reachable_peer_does_not_affect_others() {
+    const ISOLATED: usize = 5;
+    let Some(mut site) = Site::joined(ISOLATED + 1) else { return };
     site.watch(1);
-    let cut = site.agents[CUT].id.clone();
-    site.lab.set(CUT, &Weather { deaf_to: (1..CUT).collect(), ..Weather::default() });
-    (1..CUT).for_each(|host| site.lab.set(host, &Weather { deaf_to: vec![CUT], ..Weather::default() }));
-    // Each side accuses the other, and both answer through host 0.
-    for is_by_it in [false, true] {
-        site.tells("it is accused, and accuses", |_, event| {
+    let isolated_id = site.agents[ISOLATED].id.clone();
+    site.lab.set(ISOLATED, &Faults { drop_from: (1..ISOLATED).collect(), ..Faults::default() });
+    for host in 1..ISOLATED {
+        site.lab.set(host, &Faults { drop_from: vec![ISOLATED], ..Faults::default() });
+    }
+    // Each side accuses the other, and the rebuttals travel via host 0.
+    for is_accuser in [false, true] {
+        site.wait_for_event("the isolated host is both accused and accuser", |_, event| {
             let evidence = &event["evidence"];
-            let it = &evidence[if is_by_it { "accuser" } else { "accused" }];
-            event["event"] == "accused" && *it == *cut
+            let member = &evidence[if is_accuser { "accuser" } else { "accused" }];
+            event["event"] == "accused" && *member == *isolated_id
         });
     }
-    site.agents[CUT].says("accused-myself");
-    (0..=CUT).for_each(|host| site.lab.set(host, &Weather::default()));
-    site.all_live();
-    let mut out = site.out();
-    out.retain(|(_, event)| event["member"] != *cut);
+    site.agents[ISOLATED].wait_for_log("accused-myself");
+    for host in 0..=ISOLATED {
+        site.lab.set(host, &Faults::default());
+    }
+    site.wait_all_live();
+    let mut out = site.failure_events();
+    out.retain(|(_, event)| event["member"] != *isolated_id);
     assert!(out.is_empty(), "{out:#?}");
 }

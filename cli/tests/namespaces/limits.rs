@@ -1,58 +1,68 @@
-//! Machines that are paused, slow, or without free file descriptors.
+//! Tests with hosts that are paused, slow or out of file descriptors.
 
 use super::site::Site;
 use crate::common::{ifrit, pause};
 use std::{os::unix::net::UnixStream, process::Command, time::Duration};
 
-/// Longer than it takes to detect a crash here.
+/// A duration longer than the crash detection time in these tests.
 const LONG: Duration = Duration::from_secs(15);
-/// A host with a very small share of a processor runs only now and then.
-const RUNS: Duration = Duration::from_millis(5);
-const STANDS_STILL: Duration = Duration::from_millis(95);
+/// Duty cycle of a host that is starved of CPU time.
+const RUN_TIME: Duration = Duration::from_millis(5);
+const STOP_TIME: Duration = Duration::from_millis(95);
 
 #[test]
-#[ignore = "long: .ci/run runs it"]
-fn paused_hosts_return() {
+#[ignore = "slow; run by .ci/run"]
+fn paused_hosts_recover() {
     const HOSTS: usize = 5;
     let Some(mut site) = Site::joined(HOSTS) else { return };
     site.watch(0);
     let signal = |site: &Site, host: usize, signal: &str| site.agents[host].process.signal(signal);
-    for _ in 0..LONG.as_millis() / (RUNS + STANDS_STILL).as_millis() {
+    for _ in 0..LONG.as_millis() / (RUN_TIME + STOP_TIME).as_millis() {
         signal(&site, 4, "-STOP");
-        pause(STANDS_STILL);
+        pause(STOP_TIME);
         signal(&site, 4, "-CONT");
-        pause(RUNS);
+        pause(RUN_TIME);
     }
-    assert!(site.out().is_empty(), "a slow host, or one that it watches: {:#?}", site.out());
+    assert!(
+        site.failure_events().is_empty(),
+        "the slow host or a member it monitors was reported: {:#?}",
+        site.failure_events()
+    );
 
     signal(&site, 4, "-STOP");
-    (0..4).for_each(|by| site.agents[by].sees(&site.world, &site.agents[4].id, "down"));
+    for observer in 0..4 {
+        site.agents[observer].wait_for_state(&site.world, &site.agents[4].id, "down");
+    }
     signal(&site, 4, "-CONT");
-    site.all_live();
+    site.wait_all_live();
 
-    (0..HOSTS).for_each(|host| signal(&site, host, "-STOP"));
+    for host in 0..HOSTS {
+        signal(&site, host, "-STOP");
+    }
     pause(LONG);
-    (0..HOSTS).for_each(|host| signal(&site, host, "-CONT"));
-    site.all_live();
+    for host in 0..HOSTS {
+        signal(&site, host, "-CONT");
+    }
+    site.wait_all_live();
 }
 
 #[test]
-fn an_agent_survives_a_lack_of_file_descriptors() {
+fn agent_survives_file_descriptor_exhaustion() {
     const FILES: usize = 40;
     let Some(mut site) = Site::joined(3) else { return };
-    let mut few = Command::new("sh");
-    few.args(["-c", &format!("ulimit -n {FILES}; exec \"$0\" \"$@\"")]).arg(ifrit().get_program());
+    let mut limited = Command::new("sh");
+    limited.args(["-c", &format!("ulimit -n {FILES}; exec \"$0\" \"$@\"")]).arg(ifrit().get_program());
     site.stop(2);
-    site.start_by(site.lab.on(2, &few), 2, &[]);
-    site.all_live();
+    site.start_with(site.lab.on(2, &limited), 2, &[]);
+    site.wait_all_live();
     let socket = site.agents[2].dir.join("control.sock");
-    let held: Vec<_> = (0..FILES * 2).map(|_| UnixStream::connect(&socket).unwrap()).collect();
-    // Meanwhile it must accept new links.
+    let connections: Vec<_> = (0..FILES * 2).map(|_| UnixStream::connect(&socket).unwrap()).collect();
+    // The agent must still accept new links while it is out of file descriptors.
     site.stop(0);
     site.start(0, 0, &[]);
-    site.agents[0].sees_live(&site.world, 3);
-    drop(held);
-    site.all_live();
+    site.agents[0].wait_for_live(&site.world, 3);
+    drop(connections);
+    site.wait_all_live();
     let [_, log] = site.agents[2].process.output();
     assert!(log.lines().count() < 20, "{log}");
 }

@@ -1,7 +1,5 @@
-//! What happens to hosts and networks in production, done to real processes in network namespaces. Needs
-//! root, `ip` and `nft`, and says so where they are missing; with `IFRIT_REQUIRE_NAMESPACES` set it fails
-//! there.
-#![expect(clippy::unwrap_used, reason = "a test that cannot run its processes has failed")]
+//! Production failure scenarios, run against real processes in network namespaces. Requires root, `ip` and `nft`. Without them the tests report that they were skipped, or fail if `IFRIT_REQUIRE_NAMESPACES` is set.
+#![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 mod addresses;
 mod clocks;
@@ -13,6 +11,6 @@ mod site;
 mod story;
 
 #[test]
-fn the_test_can_run_as_a_relay() {
-    relay::play();
+fn relay_entry_point() {
+    relay::run();
 }

@@ -1,14 +1,14 @@
-//! A network with its CA in the hub of a lab and its agents on the hosts.
+//! A test network with the CA in a lab's hub and the agents on its hosts.
 
-use super::hosts::{HUB, Lab, missing};
-use crate::common::{Agent, Ca, Process, World, ifrit, wait_or};
+use super::hosts::{HUB, Lab, unavailable_reason};
+use crate::common::{Agent, Ca, Process, World, ifrit, wait_with_context};
 use serde_json::Value;
 use std::{env, io::Write, process::Command};
 
-/// Fields are dropped in this order.
+/// A test network. The field order determines the drop order.
 pub(crate) struct Site {
     pub(crate) agents: Vec<Agent>,
-    /// `ifrit monitor` for agents, also for those that have ended. The output contains all events.
+    /// `ifrit monitor` processes by agent index, kept after an agent exits so that no events are lost.
     monitors: Vec<(usize, Process)>,
     pub(crate) ca: Ca,
     pub(crate) lab: Lab,
@@ -16,17 +16,16 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Hosts without agents, and a CA that serves. `None` where there can be no namespaces: the test is
-    /// skipped then, and this has said so.
+    /// Creates a site with a running CA and no agents. Reports the test as skipped and returns `None` if namespaces are unavailable.
     pub(crate) fn new(hosts: usize) -> Option<Self> {
-        // With few rings a silent member is found soon. A long patience tolerates a busy machine.
-        Self::of(hosts, &["--members", "8", "--preset", "local", "--patience", "4s"])
+        // Few rings make crash detection fast, and a long patience tolerates a busy machine.
+        Self::with_params(hosts, &["--members", "8", "--preset", "local", "--patience", "4s"])
     }
 
-    /// The same with other parameters for `ca init`.
-    pub(crate) fn of(hosts: usize, network: &[&str]) -> Option<Self> {
-        if let Some(why) = missing() {
-            skipped(&format!("no network namespaces with nft here: {why}"));
+    /// Like [`Self::new`], but with custom `ca init` flags.
+    pub(crate) fn with_params(hosts: usize, network: &[&str]) -> Option<Self> {
+        if let Some(reason) = unavailable_reason() {
+            skipped(&format!("network namespaces or nft are unavailable: {reason}"));
             return None;
         }
         let (lab, world) = (Lab::new(hosts), World::new());
@@ -43,13 +42,13 @@ impl Site {
         Some(site)
     }
 
-    /// A site with an agent on each host. All see each other.
+    /// Creates a site with one agent per host and waits until their views converge.
     pub(crate) fn joined(hosts: usize) -> Option<Self> {
         let mut site = Self::new(hosts)?;
         for host in 0..hosts {
             site.join(host, &[]);
         }
-        site.all_live();
+        site.wait_all_live();
         Some(site)
     }
 
@@ -61,14 +60,14 @@ impl Site {
         self.ca.process = Some(Process::spawn(&self.world, "ca", serve).serving());
     }
 
-    /// Enrols the next agent, on a host.
+    /// Enrols a new agent on `host`.
     pub(crate) fn join(&mut self, host: usize, args: &[&str]) {
         let command = self.lab.on(host, &ifrit());
-        self.join_by(command, args);
+        self.join_with(command, args);
     }
 
-    /// The same with any command that runs [`ifrit`].
-    pub(crate) fn join_by(&mut self, command: Command, args: &[&str]) {
+    /// Like [`Self::join`], but with a custom command that wraps [`ifrit`].
+    pub(crate) fn join_with(&mut self, command: Command, args: &[&str]) {
         let invite = self.ca.invite(&self.world, &[]);
         let name = format!("agent{}", self.agents.len());
         let agent = self.launch(command, &name, &[&["--join", &invite], args].concat()).started();
@@ -79,66 +78,70 @@ impl Site {
     pub(crate) fn launch(&self, command: Command, name: &str, args: &[&str]) -> Agent {
         let listens = args.contains(&"--listen");
         let listen: &[&str] = if listens { &[] } else { &["--listen", "0.0.0.0:8301"] };
-        self.world.agent_by(command, name, &[listen, args].concat())
+        self.world.agent_with(command, name, &[listen, args].concat())
     }
 
-    /// Stops an agent like a service manager.
+    /// Stops an agent with SIGTERM, as a service manager would.
     pub(crate) fn stop(&mut self, agent: usize) {
         self.agents[agent].process.signal("-TERM");
         assert_eq!(self.agents[agent].process.wait(), Some(0));
     }
 
-    /// Starts a stopped agent again, on any host.
+    /// Restarts a stopped agent on `host`.
     pub(crate) fn start(&mut self, agent: usize, host: usize, args: &[&str]) {
         let command = self.lab.on(host, &ifrit());
-        self.start_by(command, agent, args);
+        self.start_with(command, agent, args);
     }
 
-    /// The same with any command that runs [`ifrit`].
-    pub(crate) fn start_by(&mut self, command: Command, agent: usize, args: &[&str]) {
+    /// Like [`Self::start`], but with a custom command that wraps [`ifrit`].
+    pub(crate) fn start_with(&mut self, command: Command, agent: usize, args: &[&str]) {
         self.agents[agent] = self.launch(command, &format!("agent{agent}"), args).started();
     }
 
-    /// Waits until all see each other live.
-    pub(crate) fn all_live(&self) {
-        self.agents.iter().for_each(|agent| agent.sees_live(&self.world, self.agents.len()));
+    /// Waits until every agent sees all agents as live.
+    pub(crate) fn wait_all_live(&self) {
+        for agent in &self.agents {
+            agent.wait_for_live(&self.world, self.agents.len());
+        }
     }
 
-    /// Records the events of an agent from now on.
+    /// Starts recording an agent's events.
     pub(crate) fn watch(&mut self, agent: usize) {
         let args = ["monitor", "--json", "--dir", self.agents[agent].dir()];
         let monitor = Process::start(&self.world, &format!("monitor{agent}"), &args);
         self.monitors.push((agent, monitor));
-        self.tells("it watches", |by, event| by == agent && event["event"] == "watching");
+        self.wait_for_event("the monitor is subscribed", |by, event| {
+            by == agent && event["event"] == "watching"
+        });
     }
 
-    /// All recorded events, each with its agent.
-    pub(crate) fn told(&self) -> Vec<(usize, Value)> {
-        let of = |(agent, monitor): &(usize, Process)| {
+    /// Returns all recorded events, each with the index of the reporting agent.
+    pub(crate) fn events(&self) -> Vec<(usize, Value)> {
+        let events_of = |(agent, monitor): &(usize, Process)| {
             monitor.lines().into_iter().map(|event| (*agent, event)).collect::<Vec<_>>()
         };
-        self.monitors.iter().flat_map(of).collect()
+        self.monitors.iter().flat_map(events_of).collect()
     }
 
-    pub(crate) fn tells(&self, what: &str, wanted: impl Fn(usize, &Value) -> bool) {
-        wait_or(
-            what,
-            || self.told().iter().any(|(agent, event)| wanted(*agent, event)).then_some(()),
+    pub(crate) fn wait_for_event(&self, description: &str, wanted: impl Fn(usize, &Value) -> bool) {
+        wait_with_context(
+            description,
+            || self.events().iter().any(|(agent, event)| wanted(*agent, event)).then_some(()),
             || format!("{:#?}", self.agents.iter().map(|agent| agent.process.output()).collect::<Vec<_>>()),
         );
     }
 
-    /// All events that report a member as down or degraded.
-    pub(crate) fn out(&self) -> Vec<(usize, Value)> {
-        let told = self.told().into_iter();
-        told.filter(|(_, event)| event["event"] == "down" || event["event"] == "degraded").collect()
+    /// Returns all recorded events that report a member as down or degraded.
+    pub(crate) fn failure_events(&self) -> Vec<(usize, Value)> {
+        let events = self.events().into_iter();
+        events.filter(|(_, event)| event["event"] == "down" || event["event"] == "degraded").collect()
     }
 }
 
-/// Reports that a test is skipped, or fails if none may be.
-pub(crate) fn skipped(why: &str) {
-    assert!(env::var_os("IFRIT_REQUIRE_NAMESPACES").is_none(), "{why}");
-    // Not captured by the harness, unlike what `eprintln` prints.
+/// Reports that a test is skipped, or panics if `IFRIT_REQUIRE_NAMESPACES` is set.
+pub(crate) fn skipped(reason: &str) {
+    assert!(env::var_os("IFRIT_REQUIRE_NAMESPACES").is_none(), "{reason}");
+    // Write to stderr directly, because the test harness captures `eprintln!`.
     let mut stderr = std::io::stderr();
-    writeln!(stderr, "SKIPPED, NOT TESTED: {why}").unwrap();
+    writeln!(stderr, "SKIPPED, NOT TESTED: {reason}").unwrap();
 }

@@ -1,9 +1,9 @@
-//! Counts what is allocated.
+//! A global allocator that counts allocated bytes.
 
 #![allow(
     clippy::disallowed_types,
     clippy::disallowed_methods,
-    reason = "the clock is the benchmark's, not the core's"
+    reason = "only the benchmark reads the clock, not the core"
 )]
 
 use std::{
@@ -16,21 +16,21 @@ struct Counting;
 static LIVE: AtomicUsize = AtomicUsize::new(0);
 static TOTAL: AtomicUsize = AtomicUsize::new(0);
 
-/// What glibc's allocator really takes for a request: a word for the size, rounded up to 16.
-fn taken(layout: Layout) -> usize {
+/// Returns the size that glibc actually allocates for a request: one extra word, rounded up to 16 bytes.
+fn allocated_size(layout: Layout) -> usize {
     (layout.size() + 8).next_multiple_of(16).max(32)
 }
 
-// SAFETY: passes every call on to the system's allocator unchanged.
+// SAFETY: forwards every call unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        LIVE.fetch_add(taken(layout), Relaxed);
+        LIVE.fetch_add(allocated_size(layout), Relaxed);
         TOTAL.fetch_add(layout.size(), Relaxed);
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
-        LIVE.fetch_sub(taken(layout), Relaxed);
+        LIVE.fetch_sub(allocated_size(layout), Relaxed);
         unsafe { System.dealloc(ptr, layout) }
     }
 }
@@ -38,13 +38,13 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// Bytes held now, the allocator's own included.
+/// Returns the number of bytes currently allocated, including allocator overhead.
 pub(crate) fn live() -> usize {
     LIVE.load(Relaxed)
 }
 
-/// Time and bytes asked for by `work`.
-#[allow(dead_code, reason = "not every benchmark asks")]
+/// Runs `work` and returns its result, the elapsed time and the number of bytes requested.
+#[allow(dead_code, reason = "not used by every benchmark")]
 pub(crate) fn cost<T>(work: impl FnOnce() -> T) -> (T, Duration, usize) {
     let (bytes, start) = (TOTAL.load(Relaxed), Instant::now());
     let out = work();

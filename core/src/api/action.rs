@@ -1,4 +1,4 @@
-//! What comes out of a [`Member`](crate::member::Member).
+//! Outputs of a [`Protocol`](crate::member::Protocol).
 
 use crate::{
     api::event::Lane,
@@ -9,13 +9,13 @@ use crate::{
 use alloc::{boxed::Box, sync::Arc};
 use core::net::SocketAddr;
 
-/// One thing for the driver to do. Exhaustive, so that a driver that ignores a new variant does not compile.
+/// An action for the driver to perform. Exhaustive, so that an unhandled new variant is a compile error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Action<'a> {
     /// Send an unreliable packet.
     Datagram {
-        /// The receiver; its link is up.
+        /// The destination, whose link is up.
         to: MemberId,
         /// Identifies the packet in [`Event::SendFailed`](crate::event::Event::SendFailed).
         token: u64,
@@ -24,90 +24,90 @@ pub enum Action<'a> {
     },
     /// Send a frame, reliably and in order within its lane.
     Frame {
-        /// The receiver; its link is up.
+        /// The destination, whose link is up.
         to: MemberId,
         /// The lane.
         lane: Lane,
         /// The frame.
         bytes: &'a [u8],
     },
-    /// Open a link. Answer with `Dialing` when the dial begins, and with `LinkUp` or `LinkDown`.
+    /// Open a link. Respond with `Dialing` when the dial starts, and then with `LinkUp` or `LinkDown`.
     Dial {
-        /// The member; the peer's certificate must have this id.
+        /// The member to dial. The peer's certificate must have this id.
         member: MemberId,
-        /// Its address.
+        /// The address to dial.
         addr: SocketAddr,
-        /// Whether the member is down here. Then the dial is probably in vain, so ask in a cheap way first.
+        /// Whether the member is down in the local view. If so, the dial will probably fail, so send a cheap probe first.
         is_down: bool,
     },
-    /// Resolve this seed again and open a link to it. Answer with `SeedUp` or `SeedDown`.
+    /// Resolve a seed again and open a link to it. Respond with `SeedUp` or `SeedDown`.
     DialSeed {
-        /// The seed's number.
+        /// Index of the seed.
         seed: u16,
     },
-    /// Close a link. Needs no answer: the core has forgotten it.
+    /// Close a link. No response is needed: the core has already dropped its state for the link.
     Disconnect {
         /// The peer.
         member: MemberId,
         /// The reason.
         reason: DisconnectReason,
     },
-    /// Write to disk, then answer with `Persisted`.
+    /// Write to disk, then respond with `Persisted`.
     Persist {
-        /// The number to answer with.
+        /// Sequence number to return in `Persisted`.
         seq: u64,
-        /// What to write.
+        /// The state to write.
         what: Persist,
     },
     /// Notify the application.
     Notify(Notification),
-    /// Nothing to do before `until` or the next event.
+    /// There is nothing to do until `until` or the next event.
     Wait {
-        /// When to send [`Event::Wake`](crate::event::Event::Wake); `None` if only an event can bring work.
+        /// Time at which to send [`Event::Wake`](crate::event::Event::Wake), or `None` if no timer is pending.
         until: Option<Mono>,
-        /// What the member waits for.
+        /// The reason for the wait.
         reason: WaitReason,
     },
 }
 
-/// What to write to disk.
+/// State to write to disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Persist {
-    /// Epochs below this may be used once it is on disk (R15).
+    /// The epoch ceiling. Epochs below it may be used once it has been persisted (R15).
     EpochCeiling(u64),
     /// The view has changed: save [`View::snapshot`](crate::view::View::snapshot).
     Records,
 }
 
-/// Why a link is closed.
+/// The reason for closing a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum DisconnectReason {
-    /// No longer needed.
+    /// The link is no longer needed.
     Idle,
     /// The peer misbehaved.
     Misbehaviour,
     /// The peer's certificate expired or was revoked (R14).
     Expired,
-    /// Too many links.
+    /// There are too many links.
     Crowded,
     /// This member is leaving.
     Leaving,
 }
 
-/// What the member waits for.
+/// The reason why a member is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum WaitReason {
-    /// Nothing.
+    /// No work is scheduled.
     Idle,
-    /// Received records that are not processed yet: send `Wake` at once.
+    /// Received records are waiting to be processed: send `Wake` immediately.
     Backlog,
-    /// The next ping, or the timeout of one.
+    /// The next ping or ping timeout.
     Monitor,
-    /// The timeout of an accusation (R4).
+    /// A rebuttal timeout (R4).
     Suspicion,
-    /// The end of a lease or certificate.
+    /// The expiry of a lease or certificate.
     Lease,
     /// This member's next note.
     OwnNote,
@@ -117,71 +117,70 @@ pub enum WaitReason {
     Gossip,
 }
 
-/// How a peer broke the protocol.
+/// A protocol violation by a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Misbehaviour {
-    /// A known frame or datagram that does not parse.
+    /// A known frame or datagram that fails to parse.
     Malformed,
-    /// A wrong signature.
+    /// An invalid signature.
     BadSignature,
     /// A correctly signed note with an illegal ring mask.
     IllegalMask,
-    /// A frame over its size limit.
+    /// A frame that exceeds its size limit.
     TooLarge,
-    /// A certificate of another network.
+    /// A certificate from another network.
     ForeignCertificate,
 }
 
-/// What the application is notified of.
+/// A notification for the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Notification {
     /// This member has joined (R16).
     Joined {
-        /// Fewer contacts answered than the promise needs; the member keeps trying others.
+        /// Whether fewer contacts responded than the guarantees require. If so, the member keeps trying other contacts.
         unconfirmed: bool,
     },
     /// A member is live.
     Up {
         /// The member.
         member: MemberId,
-        /// Its epoch.
+        /// The epoch of the member's note.
         epoch: u64,
     },
-    /// A live member has a valid accusation.
+    /// A valid accusation has been made against a live member.
     Accused {
         /// The signed accusation.
         accusation: Arc<Accusation>,
     },
-    /// A member answered all accusations with a new note.
+    /// A member rebutted all accusations with a new note.
     Rebutted {
         /// The member.
         member: MemberId,
-        /// Its new epoch.
+        /// The epoch of the new note.
         epoch: u64,
     },
-    /// The accusations of a live member do not count any more, although it has not answered: a member between it and its
-    /// accuser is live again, or the accuser is no longer a member.
+    /// The accusations against a live member became invalid without a rebuttal, because a member between it and its accuser is live again or the accuser is no longer a member.
     Cleared {
         /// The member.
         member: MemberId,
     },
     /// A member is down.
     Down {
-        /// The signed accusation that was not answered.
+        /// The signed accusation that was not rebutted.
         accusation: Arc<Accusation>,
     },
-    /// A member says that it is degraded (R8).
+    /// A member has declared itself degraded (R8).
     Degraded {
         /// The member.
         member: MemberId,
     },
-    /// A member's process has ended without a goodbye, says its host (R25): the member is down.
+    /// A member is down: its host reports that the process terminated without leaving gracefully (R25).
     Died {
         /// The member.
         member: MemberId,
-        /// Why.
+        /// The cause of termination.
         cause: Cause,
     },
     /// A member has left.
@@ -194,95 +193,89 @@ pub enum Notification {
         /// The member.
         member: MemberId,
     },
-    /// The CA has revoked a member. If it is this member, it sends nothing more: stop it.
+    /// The CA has revoked a member. If that is the local member, it stops sending and should be shut down.
     Revoked {
         /// The member.
         member: MemberId,
     },
-    /// A new root has replaced the network's ([`View::root`](crate::view::View::root)). Renew this member's
-    /// certificate by `until`: those of the old root are not valid longer.
+    /// The network's root has been rotated ([`View::root`](crate::view::View::root)). Renew this member's certificate before `until`, when certificates issued under the old root become invalid.
     RootRotated {
-        /// When trust in the old root ends.
+        /// Time at which trust in the old root expires.
         until: Wall,
     },
     /// A live member's addresses or tags changed.
     Updated {
         /// The member.
         member: MemberId,
-        /// Its new epoch.
+        /// The epoch of the new note.
         epoch: u64,
     },
-    /// This member is accused. It answers by itself (R3).
+    /// This member has been accused. It rebuts the accusation automatically (R3).
     AccusedMyself {
         /// The signed accusation.
         accusation: Arc<Accusation>,
     },
-    /// A member signed two different notes with one epoch; the one with the lower hash counts. A restored backup can
-    /// cause this.
+    /// A member signed two different notes with the same epoch; the note with the lower hash wins. Restoring a backup can cause this.
     Equivocation {
         /// The member.
         member: MemberId,
         /// The epoch.
         epoch: u64,
     },
-    /// Another process uses this member's key (R15).
+    /// Another process is using this member's key (R15).
     IdentityInUse {
         /// The epoch of that process's note.
         epoch: u64,
     },
-    /// A peer broke the protocol.
+    /// A peer violated the protocol.
     Misbehaviour {
         /// The peer.
         peer: MemberId,
-        /// How.
+        /// The kind of violation.
         kind: Misbehaviour,
     },
-    /// This machine's clock is wrong, according to most of the members that were asked (R9).
+    /// The local clock is wrong, according to a majority of the members queried (R9).
     ClockWrong {
-        /// The median of their clocks minus this one, in ms.
+        /// Median offset of the peers' clocks from the local clock, in milliseconds.
         ahead_ms: i64,
     },
-    /// A round trip took over Δ/2: the network's Δ is too short for it (R4). Also reported once per run if all round trips
-    /// to a member exceed the preset's ping timeout (R5).
+    /// A round trip took longer than Δ/2, so the network's Δ is too short for this peer (R4). Also reported once per run if all round trips to a member exceed the preset's ping timeout (R5).
     Slow {
         /// The peer.
         peer: MemberId,
-        /// The round trip in ms.
+        /// Round-trip time in milliseconds.
         rtt_ms: u32,
     },
-    /// A member keeps signing notes, which cost every member traffic (R12). Reported at most once per
-    /// [`FLOOD_REPORT_EVERY`](crate::limits::FLOOD_REPORT_EVERY) for each member.
+    /// A member is signing notes at a high rate, which generates traffic for all members (R12). Reported at most once per [`FLOOD_REPORT_EVERY`](crate::limits::FLOOD_REPORT_EVERY) for each member.
     NoteFlood {
-        /// The member; this one, if accusations force it to.
+        /// The signer, which is the local member if accusations are forcing it to sign notes.
         member: MemberId,
-        /// `Some` if the notes are rebuttals: then the member may be a victim. The list is empty if the accusations went only to
-        /// that member.
+        /// The accusers if the notes are rebuttals, in which case the member may be a victim. The list is empty if the accusations were sent only to that member.
         accusers: Option<Box<[MemberId]>>,
     },
-    /// The reserved epochs ran out before the disk confirmed the next block (R15).
+    /// The reserved epochs ran out before the next block was persisted (R15).
     EpochOverrun {
         /// The first epoch that was not reserved.
         epoch: u64,
     },
-    /// No seed answers; the member keeps trying.
+    /// No seed is reachable. The member keeps retrying.
     SeedsUnreachable,
-    /// A member's values changed, or this member's own: see [`View::values`](crate::view::View::values).
+    /// The values of a member, possibly the local one, have changed. See [`View::values`](crate::view::View::values).
     ValuesChanged {
         /// The member.
         member: MemberId,
     },
-    /// A member signed two different sets of values with one number; the one with the lower hash counts (R19). Only
-    /// members that held the other one notice it.
+    /// A member signed two different value sets with the same sequence number; the set with the lower hash wins (R19). Only members that stored the losing set detect this.
     ValuesEquivocation {
         /// The member.
         member: MemberId,
-        /// The number.
+        /// The sequence number of both sets.
         number: u64,
     },
 }
 
 impl Notification {
-    /// The epoch of the member's note that it is about, if there is one.
+    /// Returns the epoch of the note that this notification refers to, if any.
     pub fn epoch(&self) -> Option<u64> {
         if let Self::Accused { accusation } | Self::Down { accusation } = self {
             return Some(accusation.epoch);
@@ -294,7 +287,7 @@ impl Notification {
         Some(*epoch)
     }
 
-    /// The member that this is about; `None` if it is this one, or the network.
+    /// Returns the member that this notification refers to, or `None` if it concerns the local member or the network.
     pub fn subject(&self) -> Option<MemberId> {
         match self {
             Self::Up { member, .. }

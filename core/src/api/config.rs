@@ -1,4 +1,4 @@
-//! What a member is made from.
+//! Configuration for creating a member.
 
 use crate::{
     crypto::{Signer, Verifier},
@@ -15,43 +15,41 @@ use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 use serde::{Deserialize, Serialize};
 
-/// The network, and how this member takes part.
+/// The network and this member's settings.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The network's root certificate, with the former root if it follows one.
+    /// The network's root certificate, including the previous root after a rotation.
     pub root: Root,
-    /// Addresses at which others reach this member; at most [`ADDRS_MAX`].
+    /// Addresses advertised to other members; at most [`ADDRS_MAX`].
     pub addrs: Vec<SocketAddr>,
-    /// The application's data in this member's note; at most [`TAGS_MAX`] bytes.
+    /// Application data to include in this member's note; at most [`TAGS_MAX`] bytes.
     pub tags: Vec<u8>,
-    /// Through whom it can join.
+    /// Seeds through which to join the network.
     pub seeds: Seeds,
-    /// How long the links of a degraded member must be good before it is live again (R8).
+    /// Policy for recovering from the degraded state (R8).
     pub recovery: RecoveryPolicy,
-    /// Checks signatures.
+    /// The signature verifier.
     pub verifier: Arc<dyn Verifier>,
 }
 
-/// What the driver learnt from the CA or the operator about other members.
+/// Bootstrap information that the driver obtained from the CA or the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seeds {
-    /// How many seeds the driver can dial, by number; at most [`SEEDS_MAX`](crate::limits::SEEDS_MAX).
+    /// Number of seeds that the driver can dial by index; at most [`SEEDS_MAX`](crate::limits::SEEDS_MAX).
     pub count: u16,
-    /// How many other members exist, if the CA or the operator said so. With 0 this member joins alone, with `None`
-    /// only through others.
+    /// Number of other members, if provided by the CA or the operator. With 0, this member joins alone; with `None`, it can only join through other members.
     pub others: Option<u32>,
 }
 
 impl Seeds {
-    /// Seeds named by the operator. None at all means that this member is the first.
+    /// Creates `count` operator-supplied seeds. A count of 0 means that this is the first member.
     pub fn named(count: u16) -> Self {
         Self { count, others: (count == 0).then_some(0) }
     }
 }
 
 impl Config {
-    /// Checks the configuration. Gives the member's certificate, and the revocation list of an earlier run if it is
-    /// valid. If that list brings a newer root, `root` becomes that one.
+    /// Validates the configuration. Returns the member's certificate and, if valid, the revocation list saved by a previous run. If that list carries a newer root, `root` is updated.
     pub(crate) fn check(
         &mut self,
         me: &LocalIdentity,
@@ -66,7 +64,7 @@ impl Config {
         if me.signer.public_key() != certificate.key() {
             return Err(ConfigError::WrongKey(certificate.id));
         }
-        let allowance = Duration::from_secs(u64::from(self.root.params.allowance_s));
+        let allowance = Duration::from_secs(u64::from(self.root.params.max_clock_skew_s));
         if now.wall > certificate.not_after + allowance {
             return Err(ConfigError::Expired { now: now.wall, until: certificate.not_after });
         }
@@ -79,7 +77,7 @@ impl Config {
         if self.tags.len() > TAGS_MAX {
             return Err(ConfigError::TagsTooLong);
         }
-        // R15: the last epoch may have been used, and none follows it.
+        // R15: the highest possible epoch may already have been used.
         if stored.epoch_ceiling == u64::MAX {
             return Err(ConfigError::NoEpochLeft(certificate.id));
         }
@@ -94,22 +92,20 @@ impl Config {
         let list = Revocations::parse(saved.list?, &self.root.params).ok()?;
         match list.root_after(&self.root, &*self.verifier) {
             Some(root) => self.root = root,
-            // The former root signed this list, and the new one none yet: its entries still count.
-            None if list.is_by_former(&self.root, &*self.verifier) => {}
+            // The list was signed by the previous root and the new root has not issued one yet, so its entries still apply.
+            None if list.is_signed_by_former(&self.root, &*self.verifier) => {}
             None => return None,
         }
         Some(list)
     }
 }
 
-/// How long the links of a degraded member must be good before it is live again (R8): its *probation*. Each member may
-/// choose this, because it affects nobody else. When a member becomes degraded follows from
-/// [`Params`](crate::params::Params), because others rely on it.
+/// The *probation* period for which a degraded member's links must be healthy before it becomes live again (R8). This is configurable per member because it does not affect other members. The conditions for becoming degraded are fixed by [`Params`](crate::params::Params), because other members rely on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryPolicy {
-    /// The first probation; each relapse doubles it.
+    /// Initial probation period, doubled on each relapse.
     pub first: Duration,
-    /// The longest probation. After as long without a relapse, the next one is `first` again.
+    /// Maximum probation period. After this long without a relapse, the period resets to `first`.
     pub longest: Duration,
 }
 
@@ -122,60 +118,60 @@ impl Default for RecoveryPolicy {
 /// This member's certificate and key.
 #[derive(Debug)]
 pub struct LocalIdentity {
-    /// The certificate, DER.
+    /// The DER-encoded certificate.
     pub certificate: Vec<u8>,
-    /// Signs with the certificate's key.
+    /// Signer for the certificate's key.
     pub signer: Box<dyn Signer>,
 }
 
-/// What an earlier run left on disk.
+/// State persisted by a previous run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PersistedState {
-    /// Epochs below this may have been used (R15); 0 if nothing is stored.
+    /// Exclusive upper bound on the epochs that may have been used (R15); 0 if nothing is stored.
     pub epoch_ceiling: u64,
     /// The last [`View::snapshot`](crate::view::View::snapshot); empty if there is none.
     pub records: Vec<u8>,
 }
 
-/// Why no member was created.
+/// An error that prevents a member from being created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// The certificate is invalid or of another network.
+    /// The certificate is invalid or belongs to another network.
     #[error("invalid certificate: {0}")]
     Certificate(#[from] crate::records::certificate::CertificateError),
-    /// The key is not that of the certificate.
-    #[error("the key does not belong to the certificate of {0}")]
+    /// The key does not match the certificate.
+    #[error("key does not match the certificate of {0}")]
     WrongKey(MemberId),
     /// The certificate has expired, or the clock is ahead.
-    #[error("the certificate expired at {until:?}, and the clock says {now:?}")]
+    #[error("certificate expired at {until:?} (current time is {now:?})")]
     Expired {
-        /// The wall clock.
+        /// The current wall-clock time.
         now: Wall,
-        /// The end of the certificate.
+        /// The end of the certificate's validity period.
         until: Wall,
     },
-    /// The certificate is not valid yet: the clock is behind.
-    #[error("the certificate is valid from {from:?}, and the clock says {now:?}: is it behind?")]
+    /// The certificate is not yet valid, which means that the clock is behind.
+    #[error("certificate is not valid until {from:?} (current time is {now:?}); check the system clock")]
     NotYetValid {
-        /// The wall clock.
+        /// The current wall-clock time.
         now: Wall,
-        /// The start of the certificate.
+        /// The start of the certificate's validity period.
         from: Wall,
     },
     /// The CA has revoked this member (R14).
-    #[error("the CA has revoked {0}: enrol again, in another directory")]
+    #[error("{0} has been revoked by the CA; enrol again in a new directory")]
     Revoked(MemberId),
-    /// The member may have used the last epoch (R15).
+    /// The member may already have used the highest possible epoch (R15).
     #[error(
-        "{0} has no epoch left: somebody with its key has signed the last one, or its stored state is damaged. Revoke it, and enrol again, \
-         in another directory"
+        "{0} has exhausted its epochs: its key was used to sign the highest epoch, or its stored state is corrupt; \
+         revoke it and enrol again in a new directory"
     )]
     NoEpochLeft(MemberId),
     /// Too many addresses.
-    #[error("more than {ADDRS_MAX} addresses")]
+    #[error("too many addresses (maximum is {ADDRS_MAX})")]
     TooManyAddrs,
-    /// Too many bytes of tags.
-    #[error("more than {TAGS_MAX} bytes of tags")]
+    /// The tags exceed their size limit.
+    #[error("tags exceed the limit of {TAGS_MAX} bytes")]
     TagsTooLong,
 }

@@ -6,55 +6,55 @@ use crate::{
 };
 use core::time::Duration;
 
-/// What happened since the start. Counters only grow.
+/// Monotonically increasing event counts since the member started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counters {
-    /// Signatures checked.
+    /// Signature verifications performed.
     pub verified: u64,
-    /// Signature checks that failed.
+    /// Signature verifications that failed.
     pub failed: u64,
-    /// Signatures made.
+    /// Signatures created.
     pub signed: u64,
-    /// Records that were new here.
+    /// New records received.
     pub new_records: u64,
-    /// Records that were held already.
+    /// Received records that were already stored.
     pub duplicates: u64,
-    /// Records refused without blame (R10).
+    /// Records rejected without penalising the sender (R10).
     pub refusals: u64,
     /// Frames and datagrams skipped because their tag is unknown.
     pub unknown: u64,
-    /// Frames and datagrams that broke the protocol.
+    /// Frames and datagrams that violated the protocol.
     pub misbehaved: u64,
     /// Pings sent.
     pub pings: u64,
-    /// Pings without an answer in time.
+    /// Pings that timed out.
     pub pings_missed: u64,
-    /// Times that a watched member missed enough pings in a row to be accused.
+    /// Number of times that a monitored member missed enough consecutive pings to be accused.
     pub probe_failures: u64,
     /// Accusations signed.
     pub accusations: u64,
-    /// Accusations received, by result.
+    /// Accusations received, by outcome.
     pub accusations_received: AccusationCounts,
-    /// Times that this member became degraded (R8).
+    /// Number of times that this member became degraded (R8).
     pub degradations: u64,
     /// Rebuttals signed.
     pub rebuttals: u64,
-    /// Synchronisations begun (R13).
+    /// Synchronisations started (R13).
     pub syncs: u64,
-    /// Events refused with back-pressure.
+    /// Events rejected because of back-pressure.
     pub refused: u64,
-    /// Frames dropped because a lane was full; synchronisation brings their records.
+    /// Frames dropped because a lane was full. Synchronisation delivers their records later.
     pub dropped: u64,
-    /// Times that this member's own process was stalled (R4).
+    /// Number of times that the local process stalled (R4).
     pub stalls: u64,
-    /// Round trips of pings.
+    /// Ping round-trip times.
     pub round_trips: RoundTrips,
-    /// Work for frames and signature checks, in units of about 20 ns (R11).
+    /// Work spent on frames and signature verification, in units of about 20 ns (R11).
     pub work: u64,
-    /// Bytes of frames and pings sent, by content.
+    /// Bytes sent in frames and pings, by category.
     pub sent: Traffic,
-    /// Bytes of frames and pings received, by content.
+    /// Bytes received in frames and pings, by category.
     pub received: Traffic,
     /// Notifications to the application.
     pub notifications: NotificationCounts,
@@ -62,40 +62,40 @@ pub struct Counters {
     pub disconnects: DisconnectCounts,
 }
 
-/// Accusations received. Each is counted once, by what became of it.
+/// Counts of received accusations. Each accusation is counted once, under its outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AccusationCounts {
-    /// New and kept; it may become valid later.
+    /// New accusations that were stored; they may only become valid later.
     pub accepted: u64,
-    /// New, and against this member.
+    /// New accusations against this member.
     pub of_self: u64,
-    /// Held already.
+    /// Accusations that were already stored.
     pub duplicate: u64,
-    /// For an epoch older than that of the note held: answered already.
+    /// Accusations that were already rebutted: their epoch is older than that of the stored note.
     pub stale: u64,
-    /// A closer accuser's is held for that ring (R2).
+    /// Accusations for a ring on which one from a closer accuser is already stored (R2).
     pub farther: u64,
-    /// For an epoch newer than that of the note held: the note is requested.
+    /// Accusations whose epoch is newer than that of the stored note. The newer note is requested.
     pub future: u64,
-    /// The accuser is unknown: its records are requested.
+    /// Accusations from an unknown accuser. The accuser's records are requested.
     pub unknown_accuser: u64,
-    /// The accused has disabled that ring (R3).
+    /// Accusations on a ring that the accused has disabled (R3).
     pub ring_disabled: u64,
-    /// The accused is unknown, degraded or has left.
+    /// Accusations against a member that is unknown, is degraded or has left.
     pub not_accusable: u64,
-    /// A live member stands between accuser and accused (R1).
+    /// Accusations with a live member between the accuser and the accused (R1).
     pub blocked: u64,
-    /// Of a newer version or another network.
+    /// Accusations from a newer protocol version or another network.
     pub foreign: u64,
-    /// Does not parse.
+    /// Accusations that failed to parse.
     pub malformed: u64,
-    /// Wrong signature.
+    /// Accusations with an invalid signature.
     pub bad_signature: u64,
 }
 
 impl AccusationCounts {
-    /// Names and values.
+    /// Returns the name and value of each counter.
     pub fn each(&self) -> [(&'static str, u64); 13] {
         [
             ("accepted", self.accepted),
@@ -115,18 +115,18 @@ impl AccusationCounts {
     }
 }
 
-/// A histogram of round trips, from ping to pong.
+/// A histogram of ping round-trip times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RoundTrips {
-    /// `counts[i]` has those up to `BOUNDS[i]` and above the bound before; the last has those above all bounds.
+    /// Sample counts per bucket. `counts[i]` covers times above the previous bound, up to and including `BOUNDS[i]`; the last bucket covers times above all bounds.
     pub counts: [u64; Self::BOUNDS.len() + 1],
-    /// The sum of all round trips.
+    /// Sum of all round-trip times.
     pub total: Duration,
 }
 
 impl RoundTrips {
-    /// Upper bounds, from a fast LAN to the slowest link that the `wan` preset tolerates.
+    /// Upper bucket bounds, ranging from a fast LAN to the slowest link that the `wan` preset tolerates.
     pub const BOUNDS: [Duration; 12] = [
         Duration::from_micros(100),
         Duration::from_micros(250),
@@ -142,43 +142,43 @@ impl RoundTrips {
         Duration::from_secs(1),
     ];
 
-    pub(crate) fn add(&mut self, took: Duration) {
-        let bucket = Self::BOUNDS.partition_point(|bound| *bound < took);
+    pub(crate) fn add(&mut self, rtt: Duration) {
+        let bucket = Self::BOUNDS.partition_point(|bound| *bound < rtt);
         self.counts[bucket] += 1;
-        self.total = self.total.saturating_add(took);
+        self.total = self.total.saturating_add(rtt);
     }
 }
 
-/// Bytes by content, without what the transport adds.
+/// Byte counts by category, excluding transport overhead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Traffic {
     /// Pings and pongs.
     pub pings: u64,
-    /// First frames on a link.
+    /// Hello frames, which are sent first on each link.
     pub hello: u64,
     /// Certificates, notes and accusations.
     pub records: u64,
     /// Announcements of new records (R7).
     pub announce: u64,
-    /// Requests for records, and answers without any.
+    /// Requests for records, and empty responses to them.
     pub want: u64,
     /// Synchronisation (R13).
     pub sync: u64,
-    /// Names of other members to ask (R13, R16).
+    /// Redirects to other members (R13, R16).
     pub redirect: u64,
-    /// Wall clocks (R9).
+    /// Wall-clock queries and responses (R9).
     pub clock: u64,
     /// Revocation lists (R14).
     pub revocations: u64,
-    /// Values of members (R18).
+    /// Values published by members (R18).
     pub values: u64,
-    /// Unknown frames, of a newer version.
+    /// Unknown frames from a newer protocol version.
     pub unknown: u64,
 }
 
 impl Traffic {
-    /// Names and values.
+    /// Returns the name and value of each counter.
     pub fn each(&self) -> [(&'static str, u64); 11] {
         [
             ("pings", self.pings),
@@ -219,10 +219,10 @@ impl Traffic {
     }
 }
 
-/// Notifications to the application, by kind: see [`Notification`].
+/// Counts of application notifications, by [`Notification`] variant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "each is the notification of that name")]
+#[expect(missing_docs, reason = "each field counts the notification of the same name")]
 pub struct NotificationCounts {
     pub joined: u64,
     pub up: u64,
@@ -250,7 +250,7 @@ pub struct NotificationCounts {
 }
 
 impl NotificationCounts {
-    /// Names and values.
+    /// Returns the name and value of each counter.
     pub fn each(&self) -> [(&'static str, u64); 23] {
         [
             ("joined", self.joined),
@@ -309,10 +309,10 @@ impl NotificationCounts {
     }
 }
 
-/// Links that this member closed, by reason: see [`DisconnectReason`].
+/// Counts of links closed by this member, by [`DisconnectReason`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "each is the reason of that name")]
+#[expect(missing_docs, reason = "each field counts the reason of the same name")]
 pub struct DisconnectCounts {
     pub idle: u64,
     pub misbehaviour: u64,
@@ -322,7 +322,7 @@ pub struct DisconnectCounts {
 }
 
 impl DisconnectCounts {
-    /// Names and values.
+    /// Returns the name and value of each counter.
     pub fn each(&self) -> [(&'static str, u64); 5] {
         [
             ("idle", self.idle),
@@ -350,7 +350,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_round_trip_is_counted_below_the_first_bound_that_it_does_not_exceed() {
+    fn round_trip_bucket_bounds_are_inclusive() {
         let mut trips = RoundTrips::default();
         for (us, bucket) in [(0, 0), (100, 0), (101, 1), (250, 1), (1_000_000, 11), (1_000_001, 12)] {
             let before = trips.counts[bucket];
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_go_to_what_they_are_for() {
+    fn traffic_is_counted_by_frame_category() {
         let mut traffic = Traffic::default();
         for (tag, bytes) in [
             (tags::FRAME_PACKED, 3),

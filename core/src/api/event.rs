@@ -1,4 +1,4 @@
-//! What goes into a [`Member`](crate::member::Member).
+//! Inputs to a [`Protocol`](crate::member::Protocol).
 
 use crate::{api::config::Seeds, id::MemberId};
 use alloc::{string::String, vec::Vec};
@@ -8,20 +8,20 @@ use serde::{Deserialize, Serialize};
 /// A stream of frames between two members, with its own back-pressure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Lane {
-    /// Notes of accused members, and accusations with the records on which they depend.
+    /// Notes from accused members, and accusations together with the records that they depend on.
     Urgent,
-    /// Announcements, requests, records.
+    /// Announcements, requests and records.
     Records,
     /// Synchronisation (R13).
     Sync,
 }
 
 impl Lane {
-    /// All, most important first.
+    /// All lanes, in descending order of priority.
     pub const ALL: [Self; 3] = [Self::Urgent, Self::Records, Self::Sync];
 }
 
-/// An input. Only events change a member. Serialisable, so that a run can be recorded and replayed.
+/// An input to a member, and the only way to change its state. Events are serialisable so that a run can be recorded and replayed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event<'a> {
     /// A ping or pong from an authenticated member.
@@ -31,7 +31,7 @@ pub enum Event<'a> {
         /// The packet.
         bytes: &'a [u8],
     },
-    /// One whole frame. Frames of a lane come in the order in which they were sent.
+    /// A complete frame. Within a lane, frames arrive in the order in which they were sent.
     Frame {
         /// The authenticated sender.
         from: MemberId,
@@ -40,140 +40,131 @@ pub enum Event<'a> {
         /// The frame.
         bytes: &'a [u8],
     },
-    /// A link is up, in both directions, and the peer is authenticated.
+    /// A link is up in both directions, and the peer is authenticated.
     LinkUp {
         /// The peer.
         member: MemberId,
-        /// Its certificate, DER. TLS checked it against the root; the core checks it again.
+        /// The peer's DER-encoded certificate. TLS has verified it against the root, and the core verifies it again.
         certificate: &'a [u8],
     },
-    /// A requested dial begins now, or is under way. Its timeout counts from here, without the time that it waited
-    /// for other dials (R5). Never refused.
+    /// A requested dial has started or is already in progress. Its timeout runs from this event, which excludes time spent queued behind other dials (R5). Never rejected.
     Dialing {
-        /// The member that is dialled.
+        /// The member being dialled.
         member: MemberId,
     },
-    /// A link is down, or a dial failed. A failure without [`Event::Dialing`] says nothing about the member. Never
-    /// refused.
+    /// A link went down or a dial failed. A failure without a preceding [`Event::Dialing`] is not held against the member. Never rejected.
     LinkDown {
         /// The peer.
         member: MemberId,
     },
-    /// A seed was reached: it is `member`. Send [`Event::LinkUp`] before this, unless the link was up.
+    /// A seed was reached and identified as `member`. Send [`Event::LinkUp`] first, unless the link was already up.
     SeedUp {
-        /// The seed's number.
+        /// Index of the seed.
         seed: u16,
-        /// The member.
+        /// The member at the seed's address.
         member: MemberId,
     },
-    /// The seed could not be reached.
+    /// A seed could not be reached.
     SeedDown {
-        /// The seed's number.
+        /// Index of the seed.
         seed: u16,
     },
-    /// A datagram was not sent, so it counts as no miss (R5).
+    /// A datagram could not be sent, so it does not count as a missed ping (R5).
     SendFailed {
-        /// The token of [`Action::Datagram`](crate::action::Action::Datagram).
+        /// The token from [`Action::Datagram`](crate::action::Action::Datagram).
         token: u64,
     },
-    /// The peer acknowledged the last ping, or something that was sent after it, which answers the ping. Report all
-    /// acknowledgements or none: without any, each ping takes a pong. They must come from the process that runs the
-    /// peer's [`Member`](crate::member::Member), not from its operating system.
+    /// The peer acknowledged the last ping or a later packet, which counts as a response to the ping. Report either all acknowledgements or none; without them, every ping requires a pong. Acknowledgements must come from the process that runs the peer's [`Protocol`](crate::member::Protocol), not from its operating system.
     PeerAlive {
         /// The peer.
         member: MemberId,
-        /// The time to the peer and back, without the time for which it held back the acknowledgement.
+        /// Round-trip time, excluding the peer's acknowledgement delay.
         round_trip: Duration,
     },
-    /// Frames left the queue towards a member (back-pressure).
+    /// Frames have left the send queue for a member, which relieves back-pressure.
     Written {
-        /// The receiver.
+        /// The destination.
         member: MemberId,
         /// The lane.
         lane: Lane,
-        /// Bytes of these frames.
+        /// Total size of the frames in bytes.
         bytes: u32,
     },
-    /// The data of [`Action::Persist`](crate::action::Action::Persist) is on disk.
+    /// An [`Action::Persist`](crate::action::Action::Persist) has completed, and the data is on disk.
     Persisted {
-        /// The number in that action.
+        /// The sequence number from that action.
         seq: u64,
     },
-    /// The deadline has come. One that is early does nothing. Never refused.
+    /// The deadline has been reached. An early wake-up has no effect. Never rejected.
     Wake,
     /// A command from the application or operator.
     Command(Command),
-    /// A will (R25), from anybody. [`Note::begins`](crate::note::Note::begins) recognises it among other packets.
+    /// A will (R25) from any sender. Use [`Note::begins`](crate::note::Note::begins) to distinguish wills from other packets.
     Will {
         /// The signed note.
         bytes: &'a [u8],
     },
 }
 
-/// What the application can ask for.
+/// A request from the application.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Leave: sign a last note with the flag `leaving`.
+    /// Leaves the network by signing a final note with the `leaving` flag.
     Leave,
-    /// New tags; at most [`TAGS_MAX`](crate::limits::TAGS_MAX) bytes.
+    /// Replaces the tags; at most [`TAGS_MAX`](crate::limits::TAGS_MAX) bytes.
     SetTags(Vec<u8>),
-    /// New addresses; at most [`ADDRS_MAX`](crate::limits::ADDRS_MAX).
+    /// Replaces the advertised addresses; at most [`ADDRS_MAX`](crate::limits::ADDRS_MAX).
     SetAddrs(Vec<SocketAddr>),
-    /// A renewed certificate of this member, with the same id and key (R14).
+    /// Installs a renewed certificate for this member, which must have the same id and key (R14).
     SetCertificate(Vec<u8>),
     /// Replaces the seeds.
     SetSeeds(Seeds),
-    /// A signed [revocation list](crate::revocation) of the network's CA (R14). Ignored unless it is newer than the
-    /// one held.
+    /// Applies a [revocation list](crate::revocation) signed by the network's CA (R14). Ignored unless it is newer than the stored list.
     SetRevocations(Vec<u8>),
-    /// For tests with builds of different versions: the minor version that the next hello names. Above this build's
-    /// own, the member also sends frames and fields that no build knows yet.
+    /// Sets the minor version advertised in the next hello, for mixed-version tests. If it is higher than this build's version, the member also sends frames and fields that no current build recognises.
     #[doc(hidden)]
     SetProtocolMinor(u16),
-    /// Trust the new root in this [bundle](crate::certificate::Root::bundle), which a peer showed in a handshake.
-    /// Refused with [`Refused::WrongCertificate`] unless the present root signed for it.
+    /// Trusts the new root in a [bundle](crate::certificate::Root::bundle) that a peer presented during a handshake. Rejected with [`Refused::WrongCertificate`] unless the current root has cross-signed it.
     SetRoot(Vec<u8>),
-    /// Changes the values that this member publishes for all (R18): all at once, so that nobody sees some of them only. At most
-    /// [`VALUES_MAX`](crate::limits::VALUES_MAX) bytes remain, with keys and 11 bytes for each.
+    /// Updates the values that this member publishes (R18). The changes are applied atomically, so peers never see a partial update. The resulting set may be at most [`VALUES_MAX`](crate::limits::VALUES_MAX) bytes, including the keys and 11 bytes of overhead per key.
     ///
-    /// Others receive them when this member has joined. If it changes them often, they receive only some of the states in
-    /// between, and later (R21).
+    /// Peers receive the values once this member has joined. Frequent updates are delayed and coalesced, so peers may not see every intermediate state (R21).
     SetValues(Vec<SetValue>),
 }
 
-/// A change of one value.
+/// An update to a single value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetValue {
     /// The key; at most [`VALUE_KEY_MAX`](crate::limits::VALUE_KEY_MAX) bytes.
     pub key: String,
     /// The new value; `None` removes the key.
     pub value: Option<Vec<u8>>,
-    /// It is removed after this time, unless it is set again. Setting the same value again costs no traffic.
+    /// Time after which the value is removed unless it is set again. Setting the same value again causes no traffic.
     pub lifetime: Option<Duration>,
 }
 
-/// Why an event was refused. Nothing has changed.
+/// The reason why an event was rejected. The member's state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// Too much input is waiting (R11). Keep the bytes, drain the actions, and stop reading this lane for a while.
-    #[error("too much input is waiting: try again later")]
+    /// The input queue is full (R11). Keep the bytes, drain the actions, and pause reading from this lane.
+    #[error("input queue is full; try again later")]
     Backpressure,
-    /// The command's data is over a limit.
-    #[error("over the limit of {limit}")]
+    /// The command's data exceeds a limit.
+    #[error("exceeds the limit of {limit}")]
     TooLarge {
         /// The limit.
         limit: usize,
     },
-    /// The certificate is invalid, or not of this member and network.
-    #[error("not a certificate of this member in this network")]
+    /// The certificate is invalid, or does not belong to this member and network.
+    #[error("certificate is not valid for this member and network")]
     WrongCertificate,
-    /// Not a revocation list signed by this network's CA.
-    #[error("not a revocation list of this network's CA")]
+    /// The data is not a revocation list signed by this network's CA.
+    #[error("not a revocation list signed by this network's CA")]
     WrongRevocations,
-    /// The network has a new root, which only later versions understand.
+    /// The network's new root requires a later version of Ifrit.
     #[error("this version of Ifrit is too old for the network's new root: upgrade this member")]
     Later,
-    /// The member has left. Only `Wake` and draining are useful now.
+    /// The member has left. All that remains is to send `Wake` and drain the actions.
     #[error("the member has left")]
     Left,
 }

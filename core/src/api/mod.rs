@@ -1,4 +1,4 @@
-//! What a driver and an application see: events in, actions out, and how a member is made.
+//! The interface for drivers and applications: input events, output actions and configuration.
 
 pub mod action;
 pub mod config;

@@ -1,13 +1,8 @@
-//! Which members a newcomer's contacts report as down (R16).
+//! Reports from a newcomer's contacts of the members that they consider down (R16).
 //!
-//! Accusations of members that crashed long ago are over other such members, so a newcomer would need one answer time for
-//! each layer. Instead it asks its contacts. One of them is correct, and a member that is down for a correct one is not
-//! correct and connected (R17). So a member is down without an answer time if **all** contacts that answered a dial say so.
-//! The correct contact may be the slowest, or one that sends no report. So that is decided only when no dial of a contact is
-//! pending, and not at all while a report is missing. A single contact needs a second opinion, from any other peer.
+//! Accusations against members that crashed long ago span other such members, so a newcomer would need one rebuttal timeout per layer. Instead, it queries its contacts. At least one contact is correct, and a member that is down in a correct view is either faulty or disconnected (R17). A member is therefore declared down without a rebuttal timeout if **all** contacts that responded to a dial report it as down. The correct contact may be the slowest one or may send no report, so the decision is made only when no dial to a contact is pending, and never while a report is missing. A report from a single contact must be confirmed by any other peer.
 //!
-//! If some say that a member is not live, it is only doubted: it is not reported as up for now. Contacts that others have
-//! named count only for that, and only if no other has reported.
+//! If only some contacts report a member as not live, it is merely in doubt, and is not reported as up for the time being. Reports from referred contacts can only put a member in doubt, and only if no direct contact has reported.
 
 use super::remembered::{Doubt, Remembered};
 use crate::{
@@ -26,31 +21,31 @@ use alloc::{
 
 #[derive(Debug)]
 pub(crate) enum DownReports {
-    /// Some contacts may still answer or report.
+    /// Some contacts may still respond or send a report.
     Collecting {
-        /// The own contacts that have had a link. They count even after that link has ended.
+        /// Direct contacts that have had a link. They still count after the link has closed.
         answered: BTreeSet<MemberId>,
         reports: BTreeMap<MemberId, Report>,
     },
-    /// Only one contact has answered.
+    /// Only one contact has responded.
     Unconfirmed {
         contact: MemberId,
         entries: Report,
-        /// Entries that have got their second opinion. They are adopted in batches, which cost as much as one entry.
+        /// Entries confirmed by a second peer. They are applied in batches, because a batch costs no more than a single entry.
         confirmed: Vec<(IdPrefix, u64)>,
     },
     Closed,
 }
 
-/// One entry for each member.
+/// A contact's report, with one entry per member.
 type Report = BTreeMap<IdPrefix, DownEntry>;
 
-/// What a joining member knows about itself, to judge missing reports.
+/// Local join state, used to interpret missing reports.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Join<'a> {
-    /// The own contacts whose whole view was compared.
+    /// Direct contacts with which the entire view has been compared.
     pub(crate) synced: &'a BTreeSet<MemberId>,
-    /// Whether it started with the view of an earlier run.
+    /// Whether this member started from the view of a previous run.
     pub(crate) is_restart: bool,
     pub(crate) now: Wall,
 }
@@ -60,8 +55,8 @@ impl DownReports {
         Self::Collecting { answered: BTreeSet::new(), reports: BTreeMap::new() }
     }
 
-    /// A contact that the CA, the operator or an earlier run named has a link.
-    pub(crate) fn on_own_contact(&mut self, contact: MemberId) {
+    /// Records a link to a direct contact: one supplied by the CA, the operator or a previous run.
+    pub(crate) fn on_direct_contact(&mut self, contact: MemberId) {
         if let Self::Collecting { answered, .. } = self {
             answered.insert(contact);
         }
@@ -71,7 +66,7 @@ impl DownReports {
         matches!(self, Self::Collecting { .. })
     }
 
-    /// Whether a peer's report is wanted now.
+    /// Returns `true` if a report from `peer` is currently needed.
     pub(crate) fn wants(&self, peer: &MemberId, is_contact: bool) -> bool {
         match self {
             Self::Collecting { answered, reports } => {
@@ -82,7 +77,7 @@ impl DownReports {
         }
     }
 
-    /// A peer has sent a page of its report.
+    /// Handles one page of a peer's report.
     pub(crate) fn on_page(&mut self, from: MemberId, is_contact: bool, page: &[DownEntry]) {
         match self {
             Self::Collecting { answered, reports } if is_contact || answered.contains(&from) => {
@@ -102,14 +97,14 @@ impl DownReports {
         }
     }
 
-    /// The members that are in doubt when this member joins.
+    /// Returns the members that are in doubt when this member joins.
     pub(crate) fn doubts(&self, members: &Membership, join: Join<'_>) -> BTreeMap<Ix, Doubt> {
         let mut doubts = BTreeMap::new();
         let Self::Collecting { answered, reports } = self else { return doubts };
         planted!(DownReportsIgnored => return doubts);
         let params = members.params();
-        let has_own = reports.keys().any(|contact| answered.contains(contact));
-        let counted = reports.iter().filter(|(contact, _)| !has_own || answered.contains(contact));
+        let has_direct = reports.keys().any(|contact| answered.contains(contact));
+        let counted = reports.iter().filter(|(contact, _)| !has_direct || answered.contains(contact));
         let counted: Vec<&Report> = counted.map(|(_, report)| report).collect();
         let mut votes: BTreeMap<Ix, Vec<u64>> = BTreeMap::new();
         for entry in counted.iter().flat_map(|report| report.values()) {
@@ -118,29 +113,31 @@ impl DownReports {
             }
         }
         for (ix, epochs) in votes {
-            // A minority may lie. It only gets the time in which missing accusations are signed again (R6).
-            let lasts = if epochs.len() * 2 > counted.len() { params.detection } else { params.answer_time };
-            // A Byzantine contact must not lower the epoch, nor set it out of reach: this member passes it on in its reports.
+            // A minority may be Byzantine, so its reports only last long enough for missing accusations to be signed again (R6).
+            let lasts =
+                if epochs.len() * 2 > counted.len() { params.detection } else { params.rebuttal_timeout };
+            // A Byzantine contact must not be able to lower the epoch or make it unreachably high, because this member forwards it in its own reports.
             let limit = members.peer(ix).note.epoch().max(join.now.0);
-            doubts.insert(ix, Doubt { epoch: epochs.into_iter().fold(0, u64::max).min(limit), lasts });
+            doubts.insert(
+                ix,
+                Doubt { epoch: epochs.into_iter().fold(0, u64::max).min(limit), duration: lasts },
+            );
         }
-        // Contacts without a report have not joined: all may have restarted together, with the same outdated disks. A
-        // minority of Byzantine contacts must not decide that, by sending a report or by withholding one.
+        // Contacts that sent no report have not joined, so they may all have restarted together from the same stale state. A Byzantine minority must not be able to sway this decision by sending or withholding a report.
         let silent = join.synced.iter().filter(|contact| !reports.contains_key(contact)).count();
         if reports.is_empty() || join.is_restart && silent * 2 > join.synced.len() {
-            // The last note of a member that was down everywhere is older than the answer time, but may be newer than the disk's.
-            let epoch = join.now.0.saturating_sub(params.answer_time.as_millis() as u64);
+            // If a member was down in every view, its last note is older than the rebuttal timeout, but may be newer than the note on disk.
+            let epoch = join.now.0.saturating_sub(params.rebuttal_timeout.as_millis() as u64);
             let is_old = |ix: &Ix| members.is_live(*ix) && members.peer(*ix).note.epoch() <= epoch;
             for ix in members.iter().map(|(_, ix)| ix).filter(is_old) {
                 let epoch = doubts.get(&ix).map_or(epoch, |doubt| doubt.epoch.max(epoch));
-                doubts.insert(ix, Doubt { epoch, lasts: params.detection });
+                doubts.insert(ix, Doubt { epoch, duration: params.detection });
             }
         }
         doubts
     }
 
-    /// No dial of a contact is pending any more. If all that answered have reported, ends the collection, and returns the
-    /// members that are down for all of them. After that, second opinions may be [wanted](Self::wants).
+    /// Ends the collection if every contact that responded has reported, and returns the members that all of them consider down. Call this once no dial to a contact is pending. Confirmations may still be [needed](Self::wants) afterwards.
     pub(crate) fn decide(&mut self, members: &Membership) -> Option<Vec<Ix>> {
         let Self::Collecting { answered, reports } = self else { return None };
         planted!(DownReportsIgnored => return None);
@@ -162,29 +159,29 @@ impl DownReports {
         Some(down)
     }
 
-    /// The members that have got their second opinion since the last call.
+    /// Returns the members confirmed as down by a second peer since the last call.
     pub(crate) fn take_confirmed(&mut self, members: &Membership) -> Vec<Ix> {
         let Self::Unconfirmed { confirmed, .. } = self else { return Vec::new() };
         confirmed.drain(..).filter_map(|(id, epoch)| resolve_exactly(&id, epoch, members)).collect()
     }
 
-    /// No member is in doubt any more.
+    /// Stops accepting reports, once no member is in doubt.
     pub(crate) fn close(&mut self) {
         *self = Self::Closed;
     }
 }
 
-/// The member with this id, if it is live here with a note of this epoch.
+/// Looks up the member with this id, if it is live and its note has exactly this epoch.
 fn resolve_exactly(id: &IdPrefix, epoch: u64, members: &Membership) -> Option<Ix> {
     resolve(id, epoch, members).filter(|ix| members.peer(*ix).note.epoch() == epoch)
 }
 
-/// The member with this id, if it is live here with a note that is not newer than `epoch`.
+/// Looks up the member with this id, if it is live and its note is no newer than `epoch`.
 fn resolve(id: &IdPrefix, epoch: u64, members: &Membership) -> Option<Ix> {
     members.ix_by_prefix(id).filter(|ix| members.is_live(*ix) && members.peer(*ix).note.epoch() <= epoch)
 }
 
-/// Sends a peer the members that are not live here, or only remembered. Check its quota before (R13).
+/// Sends a peer the members that are not live or only remembered. The caller must check the peer's quota first (R13).
 pub(crate) fn send_down_report(
     to: MemberId,
     members: &Membership,
@@ -216,11 +213,15 @@ mod tests {
         down.iter().map(|member| DownEntry { id: id(*member).prefix(), epoch: 1, is_down: true }).collect()
     }
 
-    /// These own contacts have answered, and the first ones have sent these reports.
+    /// Creates a state in which the direct contacts in `answered` have responded, and the first of them have sent `pages`.
     fn collected(answered: &[u8], pages: &[&[DownEntry]]) -> DownReports {
         let mut reports = DownReports::new();
-        answered.iter().for_each(|contact| reports.on_own_contact(id(*contact)));
-        answered.iter().zip(pages).for_each(|(contact, page)| reports.on_page(id(*contact), false, page));
+        for contact in answered {
+            reports.on_direct_contact(id(*contact));
+        }
+        for (contact, page) in answered.iter().zip(pages) {
+            reports.on_page(id(*contact), false, page);
+        }
         reports
     }
 
@@ -229,41 +230,46 @@ mod tests {
     }
 
     #[test]
-    fn r16_all_contacts_put_a_member_down_and_fewer_in_doubt() {
+    fn r16_unanimous_reports_mean_down_and_partial_mean_doubt() {
         let members = world(&network(RINGS));
         let mut reports = collected(&[1, 2, 3], &[&page(&[4, 5, 6]), &page(&[4, 5]), &page(&[4])]);
         reports.on_page(id(5), true, &[]);
         reports.on_page(id(6), false, &[]);
         let doubts = doubts(&reports, &members, false);
-        let (long, short) = (members.params().detection, members.params().answer_time);
-        assert_eq!([4, 5, 6].map(|at| doubts[&ix(&members, at)].lasts), [long, long, short]);
+        let (long, short) = (members.params().detection, members.params().rebuttal_timeout);
+        assert_eq!([4, 5, 6].map(|at| doubts[&ix(&members, at)].duration), [long, long, short]);
         assert_eq!(reports.decide(&members), Some([ix(&members, 4)].into()));
     }
 
     #[test]
-    fn r16_no_member_is_put_down_without_the_report_of_every_contact() {
+    fn r16_declaring_down_requires_reports_from_all_contacts() {
         let members = world(&network(RINGS));
         for (answered, reporters) in [(&[1, 2, 3][..], 1), (&[1, 2, 3], 2), (&[], 0)] {
             let mut reports = collected(answered, &[&page(&[4])[..]; 2][..reporters]);
-            [5, 6].into_iter().for_each(|referred| reports.on_page(id(referred), true, &page(&[4])));
+            for referred in [5, 6] {
+                reports.on_page(id(referred), true, &page(&[4]));
+            }
             assert!(doubts(&reports, &members, false).contains_key(&ix(&members, 4)));
             assert_eq!(reports.decide(&members), None);
-            assert!(reports.take_confirmed(&members).is_empty(), "a second opinion replaces no contact");
+            assert!(
+                reports.take_confirmed(&members).is_empty(),
+                "a confirmation must not replace a contact's report"
+            );
         }
     }
 
     #[test]
-    fn r16_a_contact_can_neither_lower_a_reported_epoch_nor_set_it_out_of_reach() {
+    fn r16_contact_cannot_lower_or_inflate_reported_epoch() {
         let members = world(&network(RINGS));
         let entry = |epoch| [DownEntry { id: id(4).prefix(), epoch, is_down: false }];
-        for (lie, epoch) in [(u64::MAX, 50_000), (1, 9_000)] {
-            let reports = collected(&[1, 2], &[&entry(9_000), &entry(lie)]);
+        for (forged, epoch) in [(u64::MAX, 50_000), (1, 9_000)] {
+            let reports = collected(&[1, 2], &[&entry(9_000), &entry(forged)]);
             assert_eq!(doubts(&reports, &members, false)[&ix(&members, 4)].epoch, epoch);
         }
     }
 
     #[test]
-    fn r16_a_minority_of_contacts_does_not_decide_whether_all_restarted_together() {
+    fn r16_minority_of_contacts_cannot_sway_restart_detection() {
         let members = world(&network(RINGS));
         for (reporters, is_restart, is_doubted) in [(1, true, true), (2, true, false), (1, false, false)] {
             let reports = collected(&[1, 2, 3], &[&[][..]; 2][..reporters]);
@@ -272,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn r16_one_contact_needs_a_second_opinion() {
+    fn r16_report_from_single_contact_needs_confirmation() {
         let members = world(&network(RINGS));
         let mut reports = collected(&[1], &[&page(&[4, 5])]);
         assert_eq!(reports.decide(&members), Some(Vec::new()));

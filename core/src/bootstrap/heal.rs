@@ -1,4 +1,4 @@
-//! Reaches members that are down, so that the two sides of a partition find each other again.
+//! Partition healing: periodically contacts members that are down, so that the two sides of a partition reconnect.
 
 use crate::{
     id::MemberId,
@@ -13,19 +13,19 @@ use core::time::Duration;
 
 #[derive(Debug)]
 pub(crate) struct Heal {
-    /// When a member without a link is dialled next.
+    /// Time of the next dial to a down member without a link.
     next_dial: Mono,
-    wait: Duration,
-    /// When a member with a link is pinged next.
+    backoff: Duration,
+    /// Time of the next ping to a down member that still has a link.
     next_ping: Mono,
-    /// R4: ages are paused while views are compared with this member, but not longer than until this time.
+    /// R4: the member with which views are being compared while accusation ageing is paused, and the deadline for that pause.
     comparing: Option<(MemberId, Mono)>,
     paused_since: Mono,
-    /// Ages are not paused again before this time.
+    /// Earliest time at which ageing may be paused again.
     no_pause_before: Mono,
 }
 
-/// Whom to reach now.
+/// The members to dial and ping now.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Attempts {
     pub(crate) dial: Option<MemberId>,
@@ -36,7 +36,7 @@ impl Heal {
     pub(crate) fn new(now: Mono) -> Self {
         Self {
             next_dial: now,
-            wait: Duration::ZERO,
+            backoff: Duration::ZERO,
             next_ping: now,
             comparing: None,
             paused_since: now,
@@ -44,12 +44,13 @@ impl Heal {
         }
     }
 
-    /// This member has joined.
+    /// Starts healing once this member has joined.
     pub(crate) fn start(&mut self, period: Duration, now: Mono) {
-        (self.next_dial, self.wait) = (now + period, period);
+        self.next_dial = now + period;
+        self.backoff = period;
     }
 
-    /// Members went down. Returns when to try to reach one.
+    /// Handles members going down. Returns the time of the next dial.
     pub(crate) fn on_down(&mut self, period: Duration, now: Mono) -> Mono {
         if self.next_dial <= now {
             self.next_dial = now + period;
@@ -57,14 +58,12 @@ impl Heal {
         self.next_dial
     }
 
-    /// A member that was down has a link again.
+    /// Resets the backoff when a link to a down member comes up.
     pub(crate) fn on_link_up(&mut self, period: Duration) {
-        self.wait = period;
+        self.backoff = period;
     }
 
-    /// Chooses members that are down to try again, one at a time. Those that still have a link are pinged, one per Δ:
-    /// that costs little, and a short partition ends no link. Others are dialled, less often while none answers.
-    /// Returns when to call this again.
+    /// Selects down members to retry, one at a time. Members that still have a link are pinged, one per Δ, because pings are cheap and links survive a short partition. Other members are dialled, with increasing backoff while none responds. Also returns the time at which to poll again.
     pub(crate) fn poll(
         &mut self,
         members: &Membership,
@@ -75,38 +74,36 @@ impl Heal {
         let (params, mut attempts) = (members.params(), Attempts::default());
         if members.down().len() == 0 {
             self.next_dial = self.next_dial.max(now);
-            self.wait = params.heal_period;
+            self.backoff = params.heal_period;
             return (attempts, None);
         }
         planted!(NoHeal => return (attempts, None));
         if self.next_dial <= now {
-            // The network is back. Others that are still down here may not learn that from anybody else.
+            // Once the network has recovered, members that are still down in this view may have no other way of finding out.
             let is_back = members.has_reconnected(params.delta * HEAL_DELTAS, now);
-            self.next_dial = now + if is_back { params.delta / 2 } else { self.wait };
-            self.wait = (self.wait * 2).min(HEAL_WAIT_MAX);
-            // A dial without an answer is expensive. So only some members dial each time: about as many in a large
-            // network as in a small one.
+            self.next_dial = now + if is_back { params.delta / 2 } else { self.backoff };
+            self.backoff = (self.backoff * 2).min(HEAL_WAIT_MAX);
+            // An unanswered dial is expensive, so only a few members dial in each round, regardless of the network size.
             let is_dialer = is_back || rng.below(members.live() as u64) < HEAL_DIALERS;
             let down: Vec<MemberId> =
                 members.down().map(|ix| members.id(ix)).filter(|id| !out.is_connected(id)).collect();
             let at = rng.below(down.len() as u64) as usize;
-            attempts.dial = down.get(at).copied().filter(|_| is_dialer);
+            attempts.dial = if is_dialer { down.get(at).copied() } else { None };
             if attempts.dial.is_some() {
                 mark!(Heal);
             }
         }
         if self.next_ping <= now {
             self.next_ping = now + params.delta;
-            let mut linked = with_link(members, out);
-            rng.draw(&mut linked, 1);
+            let mut linked = linked_down_members(members, out);
+            rng.sample(&mut linked, 1);
             attempts.ping = linked.pop();
         }
         (attempts, Some(self.next_dial.min(self.next_ping)))
     }
 
-    /// A member that is down has answered over an old link. Returns the others that may be back with it, to be pinged
-    /// at once; none if a member was reached lately.
-    pub(crate) fn on_answer(
+    /// Handles a response from a down member over an existing link. Returns the other members that may also have recovered and should be pinged immediately, or none if a member reconnected recently.
+    pub(crate) fn on_response(
         &self,
         from: &MemberId,
         members: &Membership,
@@ -117,14 +114,12 @@ impl Heal {
         if members.has_reconnected(members.delta() * 4, now) {
             return Vec::new();
         }
-        let mut others = with_link(members, out);
+        let mut others = linked_down_members(members, out);
         others.retain(|id| id != from);
         others
     }
 
-    /// R4: pauses all ages while views are compared with `member`, which was down. Returns whether it did: not during
-    /// another pause, nor soon after one. A pause lasts 4Δ at most, and all pauses together take a bounded share of the
-    /// time.
+    /// R4: pauses the ageing of all accusations while views are compared with `member`, which was down. Returns `false` without pausing during or shortly after another pause. Each pause lasts at most 4Δ, and the total fraction of time spent paused is bounded.
     pub(crate) fn pause(&mut self, member: MemberId, delta: Duration, now: Mono) -> bool {
         if self.comparing.is_some() || self.no_pause_before > now {
             return false;
@@ -139,12 +134,12 @@ impl Heal {
         self.comparing.is_some_and(|(other, _)| other == *member)
     }
 
-    /// When the pause ends at the latest.
+    /// Returns the deadline of the current pause, if any.
     pub(crate) fn paused_until(&self) -> Option<Mono> {
         self.comparing.map(|(_, until)| until)
     }
 
-    /// Ends the pause. Returns whether there was one.
+    /// Ends the pause. Returns `true` if ageing was paused.
     pub(crate) fn resume(&mut self, now: Mono) -> bool {
         let was_paused = self.comparing.take().is_some();
         if was_paused {
@@ -154,8 +149,8 @@ impl Heal {
     }
 }
 
-/// Members that are down and have a link.
-fn with_link(members: &Membership, out: &Outbox) -> Vec<MemberId> {
+/// Returns the members that are down but still have a link.
+fn linked_down_members(members: &Membership, out: &Outbox) -> Vec<MemberId> {
     out.peers().filter(|id| members.is_down(id)).copied().collect()
 }
 
@@ -164,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn r4_ages_stand_still_for_a_quarter_of_the_time_at_most() {
+    fn r4_ageing_is_paused_at_most_quarter_of_time() {
         let at = |ms: u64| Mono(ms * 1_000_000);
         let delta = Duration::from_millis(100);
         let mut heal = Heal::new(at(0));

@@ -1,11 +1,8 @@
 //! Decides when a member has joined, and when it can rely on its view (R16).
 //!
-//! It has joined when its view was compared with enough contacts, or with all that answer. It joins alone only if the
-//! CA or the operator has said that there is nobody else. With too few contacts it is *unconfirmed*, and keeps trying.
+//! A member has joined once it has compared its view with enough contacts, or with all contacts that respond. It joins alone only if the CA or the operator has stated that there are no other members. With too few contacts, the join is *unconfirmed* and the member keeps trying.
 //!
-//! **Substitutes.** If none of its contacts answers, a member uses members that dialled it, and some that it has heard
-//! of. This helps if its disk knows only members that have left since, or if its seed crashes during the first
-//! exchange. Substitutes count like members that others named: the join stays unconfirmed.
+//! **Substitutes.** If none of its contacts responds, a member falls back on peers that dialled it and on a sample of the other members that it knows. This helps if all members in its saved view have since left, or if its seed crashes during the first exchange. Substitutes are treated like referred members, so the join stays unconfirmed.
 
 use super::{Bootstrap, DIAL_DELTAS, Known};
 use crate::{
@@ -13,7 +10,7 @@ use crate::{
     id::MemberId,
     intake::Inboxes,
     join_burst::BURST_DELTAS_MAX,
-    links::Links,
+    links::LinkTable,
     membership::Membership,
     seed::Rng,
     time::Mono,
@@ -21,43 +18,42 @@ use crate::{
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// The state of the exchange of records with contacts.
+/// The state of the record exchange with contacts.
 #[derive(Debug)]
 pub(crate) struct Exchange<'a> {
     pub(crate) members: &'a Membership,
-    pub(crate) links: &'a Links,
+    pub(crate) links: &'a LinkTable,
     pub(crate) sync: &'a Sync,
     pub(crate) requests: &'a Requests,
     pub(crate) inboxes: &'a Inboxes,
 }
 
 impl Exchange<'_> {
-    /// Whether a comparison is under way, or records that it found are still missing.
+    /// Returns `true` if a comparison with `contact` is in progress, or the records that it found have not all arrived.
     fn is_running(&self, contact: &MemberId) -> bool {
         self.sync.is_running(contact) || !self.requests.is_idle(contact)
     }
 
-    /// Whether the contact's whole view was compared, and all missing records have arrived. Then the contact itself is
-    /// known too. If not, its records were all refused, for example for their dates, and the comparison says nothing.
+    /// Returns `true` if the contact's entire view has been compared, all missing records have arrived, and the contact itself is known. If it is not known, all of its records were rejected (for example because of their timestamps) and the comparison is meaningless.
     fn is_done(&self, contact: &MemberId) -> bool {
         self.is_idle(contact) && self.sync.is_complete(contact) && self.members.ix(contact).is_some()
     }
 
     fn is_idle(&self, contact: &MemberId) -> bool {
-        !self.is_running(contact) && self.inboxes.is_empty_of(contact) && !self.requests.is_fallback(contact)
+        !self.is_running(contact) && self.inboxes.is_empty_for(contact) && !self.requests.is_fallback(contact)
     }
 }
 
-/// What to do with a contact.
+/// The next step to take with a contact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ContactStep {
     /// Compare views.
     Compare,
-    /// Close its link, because it sends nothing new. It is tried again later.
+    /// Close the link, because the contact is sending nothing new. The contact is retried later.
     Disconnect,
 }
 
-/// This member has joined.
+/// The outcome of a completed join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Joined {
     /// Whether the view was compared with enough contacts.
@@ -65,7 +61,7 @@ pub(crate) struct Joined {
 }
 
 impl Bootstrap {
-    /// **Decides whether this member has joined** by now.
+    /// Completes the join and returns its outcome if the conditions for joining are met.
     pub(crate) fn poll_join(&mut self, exchange: &Exchange<'_>, now: Mono) -> Option<Joined> {
         let is_enough = self.has_enough_contacts();
         let is_settled = !is_enough && self.is_settled(exchange, now);
@@ -74,7 +70,7 @@ impl Bootstrap {
         if !(is_confirmed || is_settled && !self.is_alone()) {
             return None;
         }
-        // While many members become known at once, the view is incomplete. But a peer can announce one burst after another.
+        // The view is incomplete during a burst of new members. Bound the delay, because a peer can announce bursts indefinitely.
         let delta = exchange.members.delta();
         let limit = *self.ready.get_or_insert(now) + delta * BURST_DELTAS_MAX;
         if now < self.burst.ends(delta).min(limit) {
@@ -85,14 +81,15 @@ impl Bootstrap {
             (false, true) => mark!(R16Confirmed),
             (false, false) => mark!(R16Unconfirmed),
         }
-        (self.joined, self.is_confirmed) = (Some(now), is_confirmed);
+        self.joined = Some(now);
+        self.is_confirmed = is_confirmed;
         if is_confirmed {
             self.pool = None;
         }
         Some(Joined { is_confirmed })
     }
 
-    /// Whether a member that joined unconfirmed has enough contacts by now.
+    /// Confirms an unconfirmed join and returns `true` if enough contacts have been synchronised.
     pub(crate) fn poll_confirmation(&mut self) -> bool {
         let is_enough = self.has_enough_contacts();
         if is_enough {
@@ -102,22 +99,18 @@ impl Bootstrap {
         is_enough
     }
 
-    /// Whether the view was compared with enough contacts to rely on it: c, or more than half of all others if that is
-    /// less. Only contacts count that the CA, the operator or an earlier run named, not those that other contacts
-    /// named.
+    /// Returns `true` if the view has been compared with enough contacts to be trusted: c, or a majority of the other members if that is fewer. Only direct contacts (from the CA, the operator or a previous run) count; referred contacts do not.
     fn has_enough_contacts(&self) -> bool {
         planted!(OneContact => return !self.synced.is_empty());
         let synced = self.synced.len();
-        // If this member has more contacts than there are others, that number is outdated.
+        // The number of other members is stale if there are more contacts than that.
         let others = self.others.map(|others| others as usize).filter(|others| synced <= *others);
         synced >= others.map_or(self.contacts, |others| self.contacts.min(others / 2 + 1))
     }
 
-    /// Whether every contact was tried, and the view was compared with all that answer.
+    /// Returns `true` if every contact has been tried, and the view has been compared with all that responded.
     ///
-    /// A contact may send a record now and then, only to keep its link. It is not waited for longer than a new link is
-    /// kept. A contact that gives no sign is waited for as long as the four messages of a dial may take, Δ each, and
-    /// not until the dial is given up: others already see this member as live, so nobody else watches its successors.
+    /// A contact may trickle records just to keep its link open, so it is only awaited for the grace period of a new link. An unresponsive contact is awaited for 4Δ (Δ for each message of a dial) rather than until the dial times out, because peers already consider this member live and no other member is monitoring its successors.
     fn is_settled(&self, exchange: &Exchange<'_>, now: Mono) -> bool {
         let has_substitute =
             |member: &MemberId| exchange.sync.is_busy(member) && self.referred.is_any_synced();
@@ -127,52 +120,51 @@ impl Bootstrap {
         let delta = exchange.members.delta();
         let was_tried = |member: &MemberId, known: &Known| {
             known.was_tried
-                || known.asked.is_some_and(|asked| now.since(asked) >= delta * DIAL_DELTAS)
+                || known.first_dialed.is_some_and(|asked| now.since(asked) >= delta * DIAL_DELTAS)
                 || self.synced.contains(member)
         };
         self.seeds.is_settled(waits_for, delta, now)
             && self.known.iter().all(|(member, known)| was_tried(member, known) && !waits_for(member))
     }
 
-    /// Whether this member has joined, and each of its own contacts has answered its dial or has had the time to.
-    pub(crate) fn has_tried_all(&self, links: &Links, delta: Duration, now: Mono) -> bool {
+    /// Returns `true` if this member has joined, and every direct contact has responded to its dial or has had time to do so.
+    pub(crate) fn has_tried_all(&self, links: &LinkTable, delta: Duration, now: Mono) -> bool {
         let Some(joined) = self.joined else { return false };
         let was_tried = |(member, known): (&MemberId, &Known)| {
             known.was_tried
                 || links.contains(member)
-                || known.asked.is_none_or(|asked| now.since(asked) >= delta * DIAL_DELTAS)
+                || known.first_dialed.is_none_or(|asked| now.since(asked) >= delta * DIAL_DELTAS)
         };
         now.since(joined) >= delta * DIAL_DELTAS
             || self.seeds.is_settled(|_| false, delta, now) && self.known.iter().all(was_tried)
     }
 
-    /// The contacts with a link.
-    pub(crate) fn linked_contacts(&self, links: &Links) -> Vec<MemberId> {
+    /// Returns the contacts that have a link.
+    pub(crate) fn linked_contacts(&self, links: &LinkTable) -> Vec<MemberId> {
         links.peers().filter(|id| self.is_contact(id)).copied().collect()
     }
 
-    /// Whether a contact with a link has not been compared yet.
-    pub(crate) fn waits_for_contacts(&self, links: &Links) -> bool {
+    /// Returns `true` if the view has not yet been compared with some linked contact.
+    pub(crate) fn waits_for_contacts(&self, links: &LinkTable) -> bool {
         links.peers().any(|id| self.is_contact(id) && !self.synced.contains(id))
     }
 
-    /// Continues the exchange with a contact. Returns what to do next.
+    /// Advances the exchange with a contact, and returns the next step.
     ///
-    /// Views are compared with one contact at a time, because two of them would show mostly the same. A slow one does
-    /// not hold up the others.
+    /// Views are compared with one contact at a time, because concurrent comparisons would yield mostly the same records. A slow contact does not block the others.
     pub(crate) fn poll_contact(
         &mut self,
         contact: &MemberId,
         exchange: &Exchange<'_>,
         now: Mono,
     ) -> Option<ContactStep> {
-        let stands_in = !self.is_own_contact(contact);
-        if self.synced.contains(contact) || stands_in && self.referred.is_synced(contact) {
+        let is_substitute = !self.is_direct_contact(contact);
+        if self.synced.contains(contact) || is_substitute && self.referred.is_synced(contact) {
             return None;
         }
         let delta = exchange.members.delta();
         if exchange.is_done(contact) {
-            if stands_in {
+            if is_substitute {
                 self.referred.on_synced(contact);
             } else {
                 self.synced.insert(*contact);
@@ -184,52 +176,55 @@ impl Bootstrap {
         if planted!(StallerKept => false, else is_useless) {
             return Some(ContactStep::Disconnect);
         }
-        let is_another = now.since(self.sync_begun) < delta / 4
+        let is_other_running = now.since(self.sync_started) < delta / 4
             && exchange.links.peers().any(|id| self.is_contact(id) && exchange.is_running(id));
-        if !exchange.is_idle(contact) || is_another {
+        if !exchange.is_idle(contact) || is_other_running {
             return None;
         }
         self.on_sync(now);
         Some(ContactStep::Compare)
     }
 
-    /// No contact answers. Makes more members of the earlier view contacts, because most may have left since. When all
-    /// were tried, uses substitutes, and returns them.
+    /// Finds more contacts when none responds. Samples further members from the previous view, since most may have left. Once all of them have been tried, falls back on substitutes and returns those.
     pub(crate) fn find_more(&mut self, exchange: &Exchange<'_>, rng: &mut Rng, now: Mono) -> Vec<MemberId> {
         let mut found = Vec::new();
-        if !self.synced.is_empty() || self.next_draw > now {
+        if !self.synced.is_empty() || self.next_sample > now {
             return found;
         }
         mark!(R16More);
         if self.pool.is_none() && self.is_settled(exchange, now) {
-            self.known.values_mut().for_each(|known| *known = Known::default());
+            for known in self.known.values_mut() {
+                *known = Known::default();
+            }
             found = self.use_substitutes(exchange, rng);
         }
-        self.next_draw = now + exchange.members.delta() * 2;
-        self.draw(self.contacts, rng);
+        self.next_sample = now + exchange.members.delta() * 2;
+        self.sample_contacts(self.contacts, rng);
         found
     }
 
     fn use_substitutes(&mut self, exchange: &Exchange<'_>, rng: &mut Rng) -> Vec<MemberId> {
         let Exchange { members, links, .. } = exchange;
         self.referred.retry();
-        let is_stranger = |id: &&MemberId| !self.is_contact(id) && **id != self.me;
+        let is_candidate = |id: &&MemberId| !self.is_contact(id) && **id != self.me;
         let live = members.iter().filter(|(_, ix)| members.is_live(*ix)).map(|(id, _)| id);
-        let mut heard: Vec<MemberId> = live.filter(is_stranger).copied().collect();
-        rng.draw(&mut heard, self.contacts);
-        let mut others: Vec<MemberId> = links.callers().filter(is_stranger).copied().collect();
-        others.extend(heard);
-        others.iter().for_each(|id| self.referred.add(*id, id.prefix()));
+        let mut sampled: Vec<MemberId> = live.filter(is_candidate).copied().collect();
+        rng.sample(&mut sampled, self.contacts);
+        let mut others: Vec<MemberId> = links.inbound_peers().filter(is_candidate).copied().collect();
+        others.extend(sampled);
+        for id in &others {
+            self.referred.add(*id, id.prefix());
+        }
         others
     }
 
-    /// Makes more members of the earlier view contacts while the join is unconfirmed. Returns whether any are left.
-    pub(crate) fn draw_more(&mut self, exchange: &Exchange<'_>, rng: &mut Rng, now: Mono) -> bool {
+    /// Samples more contacts from the previous view while the join is unconfirmed. Returns `true` if any candidates remain.
+    pub(crate) fn sample_more(&mut self, exchange: &Exchange<'_>, rng: &mut Rng, now: Mono) -> bool {
         if self.pool.is_none() {
             return false;
         }
         if self.is_settled(exchange, now) {
-            self.draw(self.contacts, rng);
+            self.sample_contacts(self.contacts, rng);
         }
         true
     }

@@ -1,8 +1,6 @@
-//! How a member joins, and how a network that was split comes together again (R16).
+//! Joining the network and healing partitions (R16).
 //!
-//! A newcomer compares its view with several *contacts*: members that the CA or the operator named (seeds), or that an
-//! earlier run knew. [`join`] decides when it has joined. [`heal`] reaches members that are down. [`remembered`] lists
-//! those that are known, but may not be alive, and [`down_reports`] which of them the contacts see as down.
+//! A newcomer compares its view with several *contacts*. Its *direct* contacts are supplied by the CA or the operator (seeds), or are known from a previous run. [`join`] decides when the member has joined, and [`heal`] retries members that are down. [`remembered`] tracks members that are known but may not be alive, and [`down_reports`] tracks which of them the contacts consider down.
 
 mod down_reports;
 mod heal;
@@ -20,7 +18,7 @@ use crate::{
     api::config,
     id::{IdPrefix, MemberId},
     join_burst::JoinBurst,
-    links::{Dialer, Links, Out, Outbox},
+    links::{Dialer, LinkTable, Out, Outbox},
     membership::{Ix, Membership, shared::Snapshot},
     params::Params,
     seed::Rng,
@@ -30,67 +28,66 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use referred::Referred;
 use seeds::Seeds;
 
-/// A silent contact is waited for this many Δ: one for each message of a dial.
+/// Time to wait for an unresponsive contact, in multiples of Δ: one for each message of a dial.
 const DIAL_DELTAS: u32 = 4;
 
-/// The contacts of this member, and whether it has joined.
+/// This member's contacts and join state.
 #[derive(Debug)]
 pub(crate) struct Bootstrap {
     me: MemberId,
     seeds: Seeds,
-    /// Contacts from the view of an earlier run.
+    /// Contacts from the view of a previous run.
     known: BTreeMap<MemberId, Known>,
-    /// The other members of that view. They become contacts if the first ones do not answer. `None` if none are left.
+    /// The remaining members of that view, used as contacts if the first ones do not respond. `None` once exhausted.
     pool: Option<Pool>,
-    next_draw: Mono,
+    next_sample: Mono,
     referred: Referred,
-    /// Contacts whose whole view was compared with this one.
+    /// Contacts with which the entire view has been compared.
     synced: BTreeSet<MemberId>,
-    /// The last burst of announced members that are unknown here.
+    /// The most recent burst of announcements of unknown members.
     burst: JoinBurst,
-    /// When the last comparison with a contact began.
-    sync_begun: Mono,
-    /// When this member could first have joined. Bursts delay the join by a bounded time from then on.
+    /// Time at which the last comparison with a contact started.
+    sync_started: Mono,
+    /// Time at which this member first became ready to join. Bursts can only delay the join for a bounded time after this.
     ready: Option<Mono>,
-    /// Whether an earlier run knew other members.
+    /// Whether a previous run knew other members.
     is_restart: bool,
-    /// When this member joined.
+    /// Time at which this member joined.
     joined: Option<Mono>,
     /// Whether the view was compared with enough contacts, by this run or by the one that saved it.
     is_confirmed: bool,
-    /// How many other members exist, if the CA, the operator or an earlier run has said so.
+    /// Number of other members, if known from the CA, the operator or a previous run.
     others: Option<u32>,
-    /// How many contacts are enough (R17).
+    /// Number of contacts required to confirm a join (R17).
     contacts: usize,
-    /// When to try something next.
+    /// Time of the next poll.
     next: Option<Mono>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Known {
     was_tried: bool,
-    /// When a link to it was first requested.
-    asked: Option<Mono>,
+    /// Time at which a link to the contact was first requested.
+    first_dialed: Option<Mono>,
 }
 
-/// The view of an earlier run, and which of its members were drawn. It keeps no list of the others: that would be as long
-/// as the view, in each member of a process.
+/// The view from a previous run, and the members already sampled from it. The remaining members are not listed, because every member in the process would then need a list as large as the view.
 #[derive(Debug)]
 struct Pool {
     view: Snapshot,
-    drawn: BTreeSet<Ix>,
-    left: usize,
+    sampled: BTreeSet<Ix>,
+    remaining: usize,
 }
 
 impl Pool {
-    /// Draws another member at random, but not `me`.
-    fn draw(&mut self, me: &MemberId, rng: &mut Rng) -> Option<MemberId> {
-        let Self { view, drawn, left } = self;
+    /// Picks a random member, other than `me`, that has not been sampled yet.
+    fn sample(&mut self, me: &MemberId, rng: &mut Rng) -> Option<MemberId> {
+        let Self { view, sampled: drawn, remaining: left } = self;
         *left -= 1;
-        // Nearly every place has a live member that was not drawn, so the search ends soon.
-        let (from, places) = (rng.below(u64::from(view.places())) as Ix, view.places());
+        // Nearly every slot holds a live member that has not been sampled, so the search is short.
+        let (from, slots) = (rng.below(u64::from(view.index_bound())) as Ix, view.index_bound());
         let at = |ix: Ix| Some((ix, *view.live(ix).filter(|id| *id != me)?));
-        let (ix, id) = (from..places).chain(0..from).filter(|ix| !drawn.contains(ix)).find_map(at)?;
+        let (ix, id) = (from..slots).chain(0..from).filter(|ix| !drawn.contains(ix)).find_map(at)?;
         drawn.insert(ix);
         Some(id)
     }
@@ -103,11 +100,11 @@ impl Bootstrap {
             seeds: Seeds::new(seeds, now),
             known: BTreeMap::new(),
             pool: None,
-            next_draw: now,
+            next_sample: now,
             referred: Referred::default(),
             synced: BTreeSet::new(),
             burst: JoinBurst::default(),
-            sync_begun: now,
+            sync_started: now,
             ready: None,
             is_restart: false,
             joined: None,
@@ -118,37 +115,36 @@ impl Bootstrap {
         }
     }
 
-    /// Uses the restored view of an earlier run. If that run had enough contacts, the members of its view are contacts
-    /// now. Otherwise the view may contain only liars, and its members count like those that others named.
+    /// Restores the view from a previous run. If that run's join was confirmed, the members of its view become contacts. Otherwise the view may contain only Byzantine members, so they are treated like referred members.
     pub(crate) fn remember(&mut self, members: &Membership, is_confirmed: bool, rng: &mut Rng) {
-        let others = members.live().saturating_sub(1); // without this one
+        let others = members.live().saturating_sub(1); // excluding this member
         if others > 0 {
-            // This member was not alone then, so it is not the first member now, even if nobody named a seed. If the
-            // earlier run knew all others, their number is as good as one from the CA.
+            // The previous run had peers, so this is not the first member even if no seeds were given. If that run knew all other members, its count is as reliable as the CA's.
             self.others = is_confirmed.then_some(others as u32);
         }
         self.is_confirmed = is_confirmed;
         self.is_restart = others > 0;
 
-        self.next_draw = self.next_draw + members.delta() * 2;
+        self.next_sample = self.next_sample + members.delta() * 2;
         if is_confirmed {
-            // R13: its suppliers come first. They are as random as others, and liars cannot use up what they serve it.
+            // R13: try the suppliers first. They are as random as any other members, and attackers cannot exhaust this member's quota with them.
             let drawn = BTreeSet::from_iter(members.suppliers(&self.me));
             self.known.extend(drawn.iter().map(|ix| (members.id(*ix), Known::default())));
             let view = Snapshot::of(members, is_confirmed);
-            self.pool = Some(Pool { view, left: others - drawn.len(), drawn });
-            self.draw(self.contacts - self.known.len(), rng);
+            self.pool = Some(Pool { view, remaining: others - drawn.len(), sampled: drawn });
+            self.sample_contacts(self.contacts - self.known.len(), rng);
         }
     }
 
-    /// Makes more members of the earlier view contacts, drawn at random.
-    fn draw(&mut self, count: usize, rng: &mut Rng) {
+    /// Samples up to `count` more contacts at random from the previous view.
+    fn sample_contacts(&mut self, count: usize, rng: &mut Rng) {
         let Some(pool) = &mut self.pool else { return };
-        for _ in 0..count.min(pool.left) {
-            let id = pool.draw(&self.me, rng);
-            id.into_iter().for_each(|id| _ = self.known.insert(id, Known::default()));
+        for _ in 0..count.min(pool.remaining) {
+            if let Some(id) = pool.sample(&self.me, rng) {
+                self.known.insert(id, Known::default());
+            }
         }
-        if pool.left == 0 {
+        if pool.remaining == 0 {
             self.pool = None;
         }
     }
@@ -161,18 +157,17 @@ impl Bootstrap {
         self.joined
     }
 
-    /// Whether it has joined, but with fewer contacts than the promise needs.
+    /// Returns `true` if this member has joined, but with fewer contacts than the guarantees require.
     pub(crate) fn is_unconfirmed(&self) -> bool {
         self.has_joined() && !self.is_confirmed
     }
 
-    /// Whether the view was compared with enough contacts. Before this member has joined, that is about the earlier
-    /// run.
+    /// Returns `true` if the view was compared with enough contacts. Until this member has joined, this refers to the previous run.
     pub(crate) fn is_confirmed(&self) -> bool {
         self.is_confirmed
     }
 
-    /// Whether no contact's view was compared with this one.
+    /// Returns `true` if the view has not been compared with any contact.
     pub(crate) fn is_alone(&self) -> bool {
         self.synced.is_empty() && !self.referred.is_any_synced()
     }
@@ -181,56 +176,57 @@ impl Bootstrap {
         self.next
     }
 
-    /// Checks contacts and seeds now.
+    /// Schedules an immediate poll of the contacts and seeds.
     pub(crate) fn wake(&mut self, now: Mono) {
         self.next = Some(now);
     }
 
-    /// Checks them at this time at the latest.
+    /// Schedules a poll no later than `at`.
     pub(crate) fn wake_by(&mut self, at: Mono) {
         self.next = Some(self.next.map_or(at, |next| next.min(at)));
     }
 
-    /// Everything was checked. Sets when to check again.
+    /// Sets the time of the next poll, after a poll has completed.
     pub(crate) fn sleep(&mut self, next: Option<Mono>) {
         self.next = next;
     }
 
-    // ---- who is a contact -----------------------------------------------------------------------------------------
+    // ---- contacts ----
 
-    /// Whether this member knows the contact by itself. That counts even if others name it too. Otherwise a contact
-    /// could name all others, none of them would count, and a newcomer would never join.
-    fn is_own_contact(&self, member: &MemberId) -> bool {
+    /// Returns `true` if `member` is a direct contact, even if it was also referred. Otherwise one contact could refer to all the other contacts, none of them would count, and a newcomer would never join.
+    fn is_direct_contact(&self, member: &MemberId) -> bool {
         self.known.contains_key(member) || self.seeds.contains(member)
     }
 
     pub(crate) fn is_contact(&self, member: &MemberId) -> bool {
-        self.is_own_contact(member) || self.referred.contains(member)
+        self.is_direct_contact(member) || self.referred.contains(member)
     }
 
-    /// What [`DownReports`] needs to know about the join.
+    /// Returns the join state needed by [`DownReports`].
     pub(crate) fn join_at(&self, now: Wall) -> Join<'_> {
         Join { synced: &self.synced, is_restart: self.is_restart, now }
     }
 
-    /// Whether it is a contact from the view of an earlier run.
+    /// Returns `true` if `member` is a contact from the view of a previous run.
     pub(crate) fn is_known(&self, member: &MemberId) -> bool {
         self.known.contains_key(member)
     }
 
-    /// A contact names other members to ask instead of itself.
+    /// Handles a contact's referral to other members.
     pub(crate) fn on_referral(&mut self, from: MemberId, named: impl Iterator<Item = IdPrefix>) {
         if !self.has_joined() && self.is_contact(&from) {
-            named.for_each(|named| self.referred.add(from, named));
+            for prefix in named {
+                self.referred.add(from, prefix);
+            }
         }
     }
 
-    /// An unknown member was announced.
-    pub(crate) fn on_stranger_announced(&mut self, members: &Membership, now: Mono) {
-        self.burst.came(now, members.delta());
+    /// Handles the announcement of an unknown member.
+    pub(crate) fn on_unknown_announced(&mut self, members: &Membership, now: Mono) {
+        self.burst.on_new_member(now, members.delta());
     }
 
-    // ---- seeds ----------------------------------------------------------------------------------------------------
+    // ---- seeds ----
 
     pub(crate) fn set_seeds(&mut self, seeds: config::Seeds, now: Mono) {
         self.seeds.replace(seeds, now);
@@ -238,8 +234,7 @@ impl Bootstrap {
         self.wake(now);
     }
 
-    /// A seed was reached: it is `member`. Returns whether that is a contact: not if it is this member itself, or if
-    /// the seed was replaced.
+    /// Handles a seed that was reached and identified as `member`. Returns `true` if it is a contact, which it is unless it is the local member or the seed has been replaced.
     pub(crate) fn on_seed_up(&mut self, seed: u16, member: MemberId, now: Mono) -> bool {
         if !self.seeds.exists(seed) {
             return false;
@@ -250,16 +245,16 @@ impl Bootstrap {
         !is_me
     }
 
-    /// A comparison with a contact begins.
+    /// Records the start of a comparison with a contact.
     pub(crate) fn on_sync(&mut self, now: Mono) {
-        self.sync_begun = now;
+        self.sync_started = now;
     }
 
-    /// A seed could not be reached. Returns whether to notify the application that no seed answers.
+    /// Handles a failed dial to a seed. Returns `true` if the application should be notified that no seed is reachable.
     pub(crate) fn on_seed_down(
         &mut self,
         seed: u16,
-        links: &Links,
+        links: &LinkTable,
         params: &Params,
         rng: &mut Rng,
         now: Mono,
@@ -275,8 +270,7 @@ impl Bootstrap {
         is_last
     }
 
-    /// Dials the seeds that are due. Never gives up before a seed is a live member and the join is confirmed. Returns
-    /// when the next one is due.
+    /// Dials the seeds that are due, and returns the time at which the next seed is due. Keeps retrying until a seed is a live member and the join is confirmed.
     pub(crate) fn dial_seeds(
         &mut self,
         members: &Membership,
@@ -291,13 +285,15 @@ impl Bootstrap {
             return None;
         }
         let (due, next) = self.seeds.poll(is_found, members.params(), rng, now);
-        due.into_iter().for_each(|seed| out.push(Out::DialSeed { seed }));
+        for seed in due {
+            out.push(Out::DialSeed { seed });
+        }
         next
     }
 
-    // ---- links ----------------------------------------------------------------------------------------------------
+    // ---- links ----
 
-    /// Dials the contacts that were not tried yet.
+    /// Dials the contacts that have not been tried yet.
     pub(crate) fn dial_contacts(
         &mut self,
         dialer: &mut Dialer,
@@ -309,14 +305,14 @@ impl Bootstrap {
             if out.is_connected(member) || self.synced.contains(member) {
                 continue;
             }
-            // It cannot answer without an address, or after its lease has ended: do not wait for it.
+            // Do not wait for a contact that has no address or whose lease has expired: it cannot respond.
             known.was_tried = members.by_id(member).is_none_or(|peer| peer.note.addrs().is_empty());
-            known.asked.get_or_insert(now);
+            known.first_dialed.get_or_insert(now);
             dialer.dial(*member, members, out, now);
         }
     }
 
-    /// Dials members that contacts named.
+    /// Dials the members referred by contacts.
     pub(crate) fn dial_referred(
         &self,
         dialer: &mut Dialer,
@@ -329,13 +325,13 @@ impl Bootstrap {
         }
     }
 
-    /// A link ended, or a dial failed.
+    /// Handles a closed link or a failed dial.
     pub(crate) fn on_link_down(&mut self, member: &MemberId, members: &Membership, rng: &mut Rng, now: Mono) {
         if let Some(known) = self.known.get_mut(member) {
             known.was_tried = true;
         }
         self.referred.on_tried(member);
-        // A seed that is a live member needs no link to count as found, unless the join still needs its view.
+        // A seed that is a live member counts as found without a link, unless its view is still needed for the join.
         let is_live = members.ix(member).is_some_and(|ix| members.is_live(ix));
         if !(self.has_joined() && is_live && (self.is_confirmed || self.synced.contains(member))) {
             self.seeds.on_lost(member, members.params(), rng, now);

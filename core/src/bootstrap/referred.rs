@@ -1,11 +1,8 @@
-//! Members that others named (R16).
+//! Members referred by contacts (R16).
 //!
-//! A contact that is too busy names other members to ask instead. These never count among the c contacts. So a newcomer
-//! that got its records from them has joined `unconfirmed`, and keeps asking its contacts. By then its view equals
-//! theirs, and a comparison that finds equal digests is never refused.
+//! A busy contact refers a newcomer to other members. Referred members never count towards the c contacts, so a newcomer that obtained its records from them joins as `unconfirmed` and keeps querying its contacts. By then its view matches theirs, and a comparison with equal digests is never refused.
 //!
-//! Liars can keep a member busy only for as long as their quotas last (R13). They can use up its reserve for longer. That
-//! matters to a member that has lost its disk: it is no newcomer, so it gets the view from its suppliers.
+//! Attackers can keep a member busy only until their quotas run out (R13), but they can exhaust its reserve for longer. This affects a member that has lost its disk: it does not count as a newcomer, so it obtains the view from its suppliers.
 
 use crate::{
     id::{IdPrefix, MemberId},
@@ -27,11 +24,11 @@ struct Status {
 }
 
 impl Referred {
-    /// `by` named a member to ask instead of itself.
+    /// Records a referral from `by` to the member `named`.
     pub(super) fn add(&mut self, by: MemberId, named: IdPrefix) {
         let count = self.members.values().filter(|status| status.by == by).count();
-        let has_room = count < INTRODUCED_MAX && self.members.len() < INTRODUCED_ALL_MAX;
-        if has_room && !self.members.values().any(|status| status.by.prefix() == named) {
+        let has_capacity = count < INTRODUCED_MAX && self.members.len() < INTRODUCED_ALL_MAX;
+        if has_capacity && !self.members.values().any(|status| status.by.prefix() == named) {
             self.members.entry(named).or_insert(Status { by, was_tried: false, is_synced: false });
         }
     }
@@ -40,7 +37,7 @@ impl Referred {
         self.members.contains_key(&member.prefix())
     }
 
-    /// It has no link, or lost it: do not wait for it.
+    /// Stops waiting for `member` after a failed dial or a lost link.
     pub(super) fn on_tried(&mut self, member: &MemberId) {
         if let Some(status) = self.members.get_mut(&member.prefix()) {
             status.was_tried = true;
@@ -61,12 +58,12 @@ impl Referred {
         self.members.values().any(|status| status.is_synced)
     }
 
-    /// Forgets those that did not answer, so that they can be named again.
+    /// Removes the members that did not respond, so that they can be referred again.
     pub(super) fn retry(&mut self) {
         self.members.retain(|_, status| status.is_synced || !status.was_tried);
     }
 
-    /// Members that are still to be dialled, and whose records are known.
+    /// Returns the referred members whose records are known and that have yet to be dialled.
     pub(super) fn waiting(&self, members: &Membership) -> Vec<MemberId> {
         let waiting = self.members.iter().filter(|(_, status)| !status.is_synced && !status.was_tried);
         waiting.filter_map(|(id, _)| members.ix_by_prefix(id)).map(|ix| members.id(ix)).collect()

@@ -1,14 +1,8 @@
 //! Members that are known, but may not be alive.
 //!
-//! Before a member has joined, it knows the others only from its disk, and from contacts that have not sent everything.
-//! Most members that are accused at that time crashed earlier. That is certain once they have had the time to answer.
-//! The same goes for members that contacts report as not live ([`down_reports`](super::down_reports)), and for those
-//! whose parked accusations would count after that. Until then they do not count as live, and the application is not
-//! notified of them.
+//! Before joining, a member knows other members only from its disk and from incomplete exchanges with its contacts. Most members that are accused at that point crashed earlier, but this is only certain once they have had time to rebut. The same applies to members that contacts report as not live ([`down_reports`](super::down_reports)), and to members whose parked accusations would then become valid. Until then, these members are not counted as live and are not reported to the application.
 //!
-//! Members that restart together may all have outdated disks, and join without knowing a member that crashed meanwhile.
-//! So a member that becomes known later is presumed dead too if its note is an answer time older than those of all
-//! members that were live at the join.
+//! Members that restart together may all have stale disks, and join without knowing of a member that crashed in the meantime. A member discovered later is therefore also presumed dead if its note is one rebuttal timeout older than the notes of all members that were live at the join.
 
 use crate::{
     api::action::Notification,
@@ -26,78 +20,75 @@ use core::time::Duration;
 /// The members that are known, but may not be alive.
 #[derive(Debug, Default)]
 pub(crate) struct Remembered {
-    /// `None` until this member has joined: then all others are remembered. After that: members that were accused or
-    /// reported as down at that time. If it joined alone: all others that have no link and are not down, until somebody
-    /// compares views with it.
+    /// The members in doubt. `None` before the join, when all other members are only remembered. Afterwards, the members that were accused or reported as down at the join. After joining alone, all members that have no link and are not down, until views are compared with a peer.
     doubtful: Option<BTreeSet<MemberId>>,
-    /// Those that are probably dead, although they may not be suspected yet.
+    /// Members that are presumed dead, although they may not be suspected yet.
     presumed: BTreeMap<MemberId, Presumption>,
     next_review: Mono,
-    /// The date of the oldest note of a live member when this one joined. Its contacts may know nothing of earlier crashes.
-    /// Capped at the time of the join, because Byzantine members can date their notes in the future.
+    /// Timestamp of the oldest note among the members that were live at the join. The contacts may be unaware of earlier crashes. Capped at the time of the join, because Byzantine members can future-date their notes.
     horizon: Wall,
-    /// The doubtful members about which something has changed in this turn.
+    /// Doubtful members that have changed during the current turn.
     changed: BTreeSet<MemberId>,
-    /// Whether nobody had compared views with this member at the last turn.
+    /// Whether, as of the last turn, views had not been compared with any peer.
     was_alone: bool,
 }
 
-/// A member is reported as not live.
+/// A report from contacts that a member is not live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Doubt {
-    /// Only a note with a higher epoch shows that it is alive.
+    /// Only a note with a higher epoch proves that the member is alive.
     pub(crate) epoch: u64,
-    /// How long that counts without accusations.
-    pub(crate) lasts: Duration,
+    /// Time for which the report applies without supporting accusations.
+    pub(crate) duration: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Presumption {
-    /// A newer note shows that the member is alive.
+    /// Only a note with a higher epoch proves that the member is alive.
     epoch: u64,
-    /// Until then the word of contacts is enough. After that, only accusations count.
+    /// Time until which the contacts' reports are sufficient. After that, only accusations count.
     reported_until: Mono,
 }
 
 impl Remembered {
-    /// For a member that starts from a shared view, whose members are all alive.
-    pub(crate) fn nobody() -> Self {
+    /// Creates an empty set, for a member that starts from a shared view in which all members are alive.
+    pub(crate) fn empty() -> Self {
         Self { doubtful: Some(BTreeSet::new()), ..Self::default() }
     }
 
-    /// Whether this member is one of them; `me` never is.
+    /// Returns `true` if the member `ix` is only remembered, which is never the case for `me`.
     pub(crate) fn contains(&self, ix: Ix, me: Ix, members: &Membership) -> bool {
         self.doubtful.as_ref().map_or(ix != me, |doubtful| doubtful.contains(&members.id(ix)))
     }
 
-    /// The number of live members, with this one.
+    /// Returns the number of live members, including the local member.
     pub(crate) fn live(&self, members: &Membership) -> usize {
         self.doubtful.as_ref().map_or(1, |doubtful| members.live() - doubtful.len())
     }
 
-    /// Whether this member has joined, and no member is only presumed dead any more.
+    /// Returns `true` if this member has joined and no member is still presumed dead.
     pub(crate) fn are_reports_settled(&self) -> bool {
         self.doubtful.is_some() && self.presumed.is_empty()
     }
 
-    /// Whether the application does not know this member as live.
+    /// Returns `true` if the member has not been reported to the application as live.
     pub(crate) fn is_unannounced(&self, id: &MemberId) -> bool {
         self.doubtful.as_ref().is_none_or(|doubtful| doubtful.contains(id))
     }
 
-    /// The highest epoch at which a member is presumed dead, if it is.
+    /// Returns the highest epoch at which a member is presumed dead, if any.
     pub(crate) fn presumed_epoch(&self, id: &MemberId) -> Option<u64> {
         self.presumed.get(id).map(|presumption| presumption.epoch)
     }
 
-    /// Rechecks a member at the end of this turn: its note, link or state has changed without a notification.
+    /// Schedules a member for a recheck at the end of this turn, because its note, link or state changed without a notification.
     pub(crate) fn on_change(&mut self, member: MemberId) {
         if self.doubtful.as_ref().is_some_and(|doubtful| doubtful.contains(&member)) {
             self.changed.insert(member);
         }
     }
 
-    /// This member joins, and contacts report these members as not live.
+    /// Presumes, at the join, that accused members and those that contacts `reported` as not live are dead.
     pub(crate) fn presume(
         &mut self,
         reported: &BTreeMap<Ix, Doubt>,
@@ -111,19 +102,19 @@ impl Remembered {
         }
         let now = now.mono;
         let accused = members.accused().map(|ix| (ix, members.peer(ix).note.epoch(), now));
-        let reported = reported.iter().map(|(ix, doubt)| (*ix, doubt.epoch, now + doubt.lasts));
+        let reported = reported.iter().map(|(ix, doubt)| (*ix, doubt.epoch, now + doubt.duration));
         let presumption =
             |(ix, epoch, reported_until)| (members.id(ix), Presumption { epoch, reported_until });
         self.presumed = accused.chain(reported).filter(|(ix, ..)| *ix != me).map(presumption).collect();
         self.review(me, members, now);
     }
 
-    /// Whether it is time for a [`review`](Self::review).
+    /// Returns `true` if a [`review`](Self::review) is due.
     pub(crate) fn is_review_due(&self, now: Mono) -> bool {
         !self.presumed.is_empty() && self.next_review <= now
     }
 
-    /// Ends the presumptions that are settled or no longer supported. That takes a pass over all of them.
+    /// Drops the presumptions that are settled or no longer supported. This requires a pass over all presumptions.
     pub(crate) fn review(&mut self, me: Ix, members: &mut Membership, now: Mono) {
         self.next_review = now + members.delta() / 2;
         let (mut candidates, mut reported) = (BTreeSet::new(), BTreeSet::new());
@@ -143,8 +134,7 @@ impl Remembered {
         });
     }
 
-    /// Notifies the application of what has changed since the last turn. `is_alone`: nobody has compared views with this
-    /// member; `None` until it has joined.
+    /// Notifies the application of changes since the last turn. `is_alone` returns `true` if views have not been compared with any peer, and is `None` until this member has joined.
     pub(crate) fn report(
         &mut self,
         notifications: Vec<Notification>,
@@ -155,8 +145,10 @@ impl Remembered {
         now: Mono,
     ) {
         let Some(doubtful) = &mut self.doubtful else {
-            let others = notifications.into_iter().filter(|notification| !is_standing(notification));
-            others.for_each(|notification| out.notify(notification));
+            let others = notifications.into_iter().filter(|notification| !is_state_change(notification));
+            for notification in others {
+                out.notify(notification);
+            }
             if let Some(is_alone) = is_alone {
                 self.changed = members.iter().filter(|(_, ix)| *ix != me).map(|(id, _)| *id).collect();
                 self.doubtful = Some(self.changed.clone());
@@ -173,20 +165,21 @@ impl Remembered {
                 && let Some(ix) = members.ix(&member).filter(|ix| members.is_live(*ix))
             {
                 let params = members.params();
-                let last_old = self.horizon.0.saturating_sub(params.answer_time.as_millis() as u64);
+                let last_old = self.horizon.0.saturating_sub(params.rebuttal_timeout.as_millis() as u64);
                 let is_old = epoch < last_old;
                 if is_old {
                     let reported_until = now + params.detection;
                     self.presumed.insert(member, Presumption { epoch: last_old, reported_until });
                 }
-                // A member that becomes known together with an accusation may have crashed long ago too.
+                // A member discovered together with an accusation against it may also have crashed long ago.
                 if is_old || members.is_suspected(ix) {
                     doubtful.insert(member);
                     continue;
                 }
             }
-            // Slow answers or wrong records of a member say nothing about its state.
-            let is_doubted = |subject: &MemberId| is_standing(&notification) && doubtful.contains(subject);
+            // Slow responses and invalid records do not indicate a member's state.
+            let is_doubted =
+                |subject: &MemberId| is_state_change(&notification) && doubtful.contains(subject);
             let subject = notification.subject().filter(is_doubted);
             let is_decided = !matches!(
                 notification,
@@ -196,7 +189,9 @@ impl Remembered {
                     | Notification::Updated { .. }
             );
             if subject.is_none() || is_decided {
-                subject.into_iter().for_each(|subject| _ = doubtful.remove(&subject));
+                if let Some(subject) = subject {
+                    doubtful.remove(&subject);
+                }
                 out.notify(notification);
             }
         }
@@ -206,7 +201,7 @@ impl Remembered {
         self.find_alive(is_alone.is_some_and(|is_alone| is_alone()), members, out);
     }
 
-    /// Reports members as up that have answered, or are no longer in doubt.
+    /// Reports members as up once they have responded or are no longer in doubt.
     fn find_alive(&mut self, is_alone: bool, members: &Membership, out: &mut Outbox) {
         let Self { doubtful: Some(doubtful), presumed, changed, .. } = self else { return };
         if core::mem::replace(&mut self.was_alone, is_alone) != is_alone {
@@ -229,13 +224,13 @@ impl Remembered {
         }
         debug_assert!(
             doubtful.iter().all(|member| live(member).is_some_and(|ix| is_in_doubt(member, ix, out))),
-            "a doubtful member changed unnoticed"
+            "untracked change to a doubtful member"
         );
     }
 }
 
-/// Whether it is about the state of another member.
-fn is_standing(notification: &Notification) -> bool {
+/// Returns `true` if the notification concerns the state of another member.
+fn is_state_change(notification: &Notification) -> bool {
     matches!(
         notification,
         Notification::Up { .. }
@@ -259,7 +254,7 @@ mod tests {
         membership::fixture::{RINGS, accuse, before, certificate, id, ix, network, note, now, world},
     };
 
-    /// What the application is notified of.
+    /// Returns the notifications delivered to the application.
     fn report(
         remembered: &mut Remembered,
         members: &Membership,
@@ -274,18 +269,21 @@ mod tests {
     }
 
     #[test]
-    fn r16_a_remembered_member_is_up_when_it_answers_even_if_it_was_slow_before() {
+    fn r16_slow_remembered_member_is_up_after_rebuttal() {
         let network = network(RINGS);
         let mut members = world(&network);
         members.accuse(accuse(&network, before(&members, 1, 0)[0], 1, 0, 1), Mono(0));
         members.take_notifications();
         let mut remembered = Remembered::default();
         let up = |epoch| Notification::Up { member: id(1), epoch };
-        assert!(!report(&mut remembered, &members, Vec::new()).contains(&up(1)), "it is accused");
+        assert!(
+            !report(&mut remembered, &members, Vec::new()).contains(&up(1)),
+            "an accused member must not be reported as up"
+        );
         let slow = Notification::Slow { peer: id(1), rtt_ms: 900 };
         assert_eq!(report(&mut remembered, &members, [slow.clone()].into()), [slow]);
         members.apply_note(certificate(1), note(&network, 1, 2, &[], false), now(5));
-        let answered = members.take_notifications();
-        assert_eq!(report(&mut remembered, &members, answered), [up(2)]);
+        let rebutted = members.take_notifications();
+        assert_eq!(report(&mut remembered, &members, rebutted), [up(2)]);
     }
 }

@@ -1,10 +1,10 @@
-//! Seeds: addresses that the driver got from the CA or the operator (R16).
+//! Seeds: addresses that the driver obtained from the CA or the operator (R16).
 
 use super::DIAL_DELTAS;
 use crate::{
     api::config,
     id::MemberId,
-    limits::{DIAL_WAIT_MAX, SEEDS_MAX},
+    limits::{DIAL_BACKOFF_MAX, SEEDS_MAX},
     params::Params,
     seed::Rng,
     time::Mono,
@@ -15,7 +15,7 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(super) struct Seeds {
     seeds: Vec<Seed>,
-    /// Whether the application was notified that no seed answers.
+    /// Whether the application has been notified that no seed is reachable.
     is_reported: bool,
 }
 
@@ -23,10 +23,10 @@ pub(super) struct Seeds {
 struct Seed {
     state: State,
     next: Mono,
-    wait: Duration,
-    /// Whether at least one attempt has ended.
+    backoff: Duration,
+    /// Whether at least one attempt has completed.
     was_tried: bool,
-    /// When it was last dialled.
+    /// Time of the last dial.
     dialed: Mono,
 }
 
@@ -46,37 +46,37 @@ impl Seeds {
 
     pub(super) fn replace(&mut self, seeds: config::Seeds, now: Mono) {
         let fresh =
-            Seed { state: State::Idle, next: now, wait: Duration::ZERO, was_tried: false, dialed: now };
+            Seed { state: State::Idle, next: now, backoff: Duration::ZERO, was_tried: false, dialed: now };
         self.seeds = alloc::vec![fresh; usize::from(seeds.count).min(SEEDS_MAX)];
     }
 
-    /// Whether there is such a seed. A driver may still report one that was replaced.
+    /// Returns `true` if the seed index is valid. A driver may still report on a seed that has been replaced.
     pub(super) fn exists(&self, seed: u16) -> bool {
         usize::from(seed) < self.seeds.len()
     }
 
     pub(super) fn contains(&self, member: &MemberId) -> bool {
-        self.place_of(member).is_some()
+        self.index_of(member).is_some()
     }
 
-    fn place_of(&self, member: &MemberId) -> Option<usize> {
+    fn index_of(&self, member: &MemberId) -> Option<usize> {
         self.seeds.iter().position(|seed| seed.state == State::Up(*member))
     }
 
-    /// A seed was reached: it is `member`. Its wait is reset only when it was useful, not when it accepts a link: it
-    /// may close each one at once.
+    /// Handles a seed that was reached and identified as `member`. The backoff is only reset once the seed has been useful, because a seed may accept links and close them immediately.
     pub(super) fn on_up(&mut self, seed: u16, member: MemberId, is_me: bool, now: Mono) {
         let seed = &mut self.seeds[usize::from(seed)];
         seed.state = State::Up(member);
         if is_me {
-            (seed.state, seed.was_tried) = (State::Idle, true);
-            seed.next = now + DIAL_WAIT_MAX;
+            seed.state = State::Idle;
+            seed.was_tried = true;
+            seed.next = now + DIAL_BACKOFF_MAX;
         }
     }
 
-    /// A seed could not be reached. Returns whether none can be reached now, and that was not reported yet.
+    /// Handles a failed dial to a seed. Returns `true` if no seed is reachable and this has not been reported yet.
     pub(super) fn on_down(&mut self, seed: u16, params: &Params, rng: &mut Rng, now: Mono) -> bool {
-        self.put_off(usize::from(seed), params, rng, now);
+        self.schedule_retry(usize::from(seed), params, rng, now);
         self.seeds.iter().all(|seed| seed.was_tried && !matches!(seed.state, State::Up(_)))
             && !self.is_reported
     }
@@ -85,37 +85,38 @@ impl Seeds {
         self.is_reported = true;
     }
 
-    /// The whole view was compared with this member.
+    /// Resets a seed's backoff after the entire view has been compared with it.
     pub(super) fn on_useful(&mut self, member: &MemberId) {
-        if let Some(at) = self.place_of(member) {
-            self.seeds[at].wait = Duration::ZERO;
+        if let Some(at) = self.index_of(member) {
+            self.seeds[at].backoff = Duration::ZERO;
         }
     }
 
-    /// The link to a seed that is still needed has ended.
+    /// Handles the loss of the link to a seed that is still needed.
     pub(super) fn on_lost(&mut self, member: &MemberId, params: &Params, rng: &mut Rng, now: Mono) {
-        if let Some(at) = self.place_of(member) {
-            self.put_off(at, params, rng, now);
+        if let Some(at) = self.index_of(member) {
+            self.schedule_retry(at, params, rng, now);
         }
     }
 
-    /// Waits grow, and are random. Otherwise all newcomers that a busy seed refused return at the same time.
-    fn put_off(&mut self, at: usize, params: &Params, rng: &mut Rng, now: Mono) {
-        let first = params.seed_wait.min(DIAL_WAIT_MAX);
+    /// Schedules a retry with exponential backoff and jitter, so that the newcomers refused by a busy seed do not all retry at once.
+    fn schedule_retry(&mut self, at: usize, params: &Params, rng: &mut Rng, now: Mono) {
+        let first = params.seed_backoff.min(DIAL_BACKOFF_MAX);
         let seed = &mut self.seeds[at];
-        (seed.state, seed.was_tried) = (State::Idle, true);
-        seed.wait = (seed.wait * 2).clamp(first, DIAL_WAIT_MAX);
-        let least = seed.wait / 8;
-        let more = rng.below((seed.wait - least).as_nanos() as u64);
-        seed.next = now + least + Duration::from_nanos(more);
+        seed.state = State::Idle;
+        seed.was_tried = true;
+        seed.backoff = (seed.backoff * 2).clamp(first, DIAL_BACKOFF_MAX);
+        let min_delay = seed.backoff / 8;
+        let jitter = rng.below((seed.backoff - min_delay).as_nanos() as u64);
+        seed.next = now + min_delay + Duration::from_nanos(jitter);
     }
 
-    /// Whether a seed is one of these members.
+    /// Returns `true` if any seed is a member that satisfies `is_found`.
     pub(super) fn is_any_found(&self, is_found: impl Fn(&MemberId) -> bool) -> bool {
         self.seeds.iter().any(|seed| matches!(&seed.state, State::Up(member) if is_found(member)))
     }
 
-    /// The seeds to dial now, and when the next one is due.
+    /// Returns the seeds to dial now, and the time at which the next seed is due.
     pub(super) fn poll(
         &mut self,
         is_found: impl Fn(&MemberId) -> bool,
@@ -126,8 +127,8 @@ impl Seeds {
         let (mut due, mut next) = (Vec::new(), None);
         for at in 0..self.seeds.len() {
             if matches!(&self.seeds[at].state, State::Up(member) if !is_found(member)) {
-                // Its link was refused here, because of its certificate's time for example, or it went down.
-                self.put_off(at, params, rng, now);
+                // The link was refused locally (for example because of the certificate's validity period), or the seed went down.
+                self.schedule_retry(at, params, rng, now);
             }
             let seed = &mut self.seeds[at];
             if seed.state != State::Idle {
@@ -137,8 +138,9 @@ impl Seeds {
                 if seed.was_tried {
                     mark!(R16Seed);
                 }
-                (seed.state, seed.dialed) = (State::Dialing, now);
-                seed.wait = seed.wait.max(params.seed_wait);
+                seed.state = State::Dialing;
+                seed.dialed = now;
+                seed.backoff = seed.backoff.max(params.seed_backoff);
                 due.push(at as u16);
             } else {
                 next = Some(next.map_or(seed.next, |next: Mono| next.min(seed.next)));
@@ -147,8 +149,7 @@ impl Seeds {
         (due, next)
     }
 
-    /// Whether each seed was tried, and none that answers is still waited for. A seed that gives no sign is waited for
-    /// as long as the four messages of a dial may take, Δ each, and not until the dial is given up.
+    /// Returns `true` if every seed has been tried and no responsive seed is still awaited. An unresponsive seed is awaited for 4Δ (Δ for each message of a dial) rather than until the dial times out.
     pub(super) fn is_settled(
         &self,
         waits_for: impl Fn(&MemberId) -> bool,
@@ -160,7 +161,7 @@ impl Seeds {
             State::Idle => seed.was_tried,
             State::Dialing => {
                 now.since(seed.dialed) >= delta * DIAL_DELTAS
-                    || seed.was_tried && seed.wait >= DIAL_WAIT_MAX / 8
+                    || seed.was_tried && seed.backoff >= DIAL_BACKOFF_MAX / 8
             }
         })
     }

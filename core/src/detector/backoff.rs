@@ -1,22 +1,19 @@
-//! How long a monitor delays an accusation while the cluster seems overloaded (R5), after Lifeguard (Dadgar, Phillips,
-//! Currey, 2018).
+//! Delays accusations while the cluster appears overloaded (R5). Based on Lifeguard (Dadgar, Phillips, Currey, 2018).
 //!
-//! A false accusation is flooded, and so is its rebuttal. Under overload that work causes more late pings, and more
-//! accusations. So each sign of overload adds to a delay, which decays with time. Attackers can fake all these signs, so
-//! the delay is at most one patience, and [`Params::detection`] includes it.
+//! Both a false accusation and its rebuttal are flooded. Under overload, this extra work causes more late pings and hence more accusations. Each sign of overload therefore adds to a delay that decays over time. Attackers can fake all of these signs, so the delay is capped at the patience and included in [`Params::detection`].
 
 use crate::{limits::BACKOFF_DECAY, params::Params, time::Mono};
 use core::time::Duration;
 
 #[derive(Debug, Default)]
 pub(super) struct Backoff {
-    /// The delay when it was last raised, and that time.
+    /// The delay as of `raised`, the time of the last increase.
     delay: Duration,
     raised: Mono,
 }
 
 impl Backoff {
-    /// The current delay. It falls by one patience per [`BACKOFF_DECAY`].
+    /// Returns the current delay, which decays by one patience per [`BACKOFF_DECAY`].
     pub(super) fn delay(&self, params: &Params, now: Mono) -> Duration {
         let decayed =
             now.since(self.raised).as_millis() * params.patience.as_millis() / BACKOFF_DECAY.as_millis();
@@ -26,7 +23,8 @@ impl Backoff {
 
     pub(super) fn raise(&mut self, by: Duration, params: &Params, now: Mono) {
         planted!(NoBackoff => return);
-        (self.delay, self.raised) = ((self.delay(params, now) + by).min(params.patience), now);
+        self.delay = (self.delay(params, now) + by).min(params.patience);
+        self.raised = now;
     }
 }
 
@@ -36,9 +34,11 @@ mod tests {
     use crate::membership::fixture::{RINGS, network};
 
     #[test]
-    fn r5_backoff_is_capped_at_the_patience_and_decays() {
+    fn r5_backoff_is_capped_at_patience_and_decays() {
         let (params, mut backoff) = (Params::derive(&network(RINGS)), Backoff::default());
-        (0..100).for_each(|_| backoff.raise(params.patience / 2, &params, Mono(0)));
+        for _ in 0..100 {
+            backoff.raise(params.patience / 2, &params, Mono(0));
+        }
         let after = |span| backoff.delay(&params, Mono(0) + span);
         assert_eq!(
             [0, 1, 2].map(|halves| after(BACKOFF_DECAY / 2 * halves)),

@@ -1,4 +1,4 @@
-//! Links to ring neighbours, and pings of members without a link (R5, R12).
+//! Maintains links to ring neighbours, and probes members that have no link (R5, R12).
 
 use super::Detector;
 use crate::{
@@ -11,14 +11,14 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// When to dial missing ring neighbours.
+/// The schedule for dialling ring neighbours that have no link.
 #[derive(Debug)]
 pub(super) struct Schedule {
     next: Mono,
-    /// Whether links, neighbours or addresses changed since `is_missing` was computed.
+    /// Whether links, neighbours or addresses have changed since `is_missing` was computed.
     is_stale: bool,
     is_missing: bool,
-    /// Whether others can dial this member.
+    /// Whether peers can dial this member.
     is_reachable: bool,
 }
 
@@ -29,23 +29,23 @@ impl Schedule {
 }
 
 impl Detector {
-    /// Links changed.
+    /// Marks the dial schedule as stale after the links have changed.
     pub(crate) fn on_links_changed(&mut self) {
         self.schedule.is_stale = true;
     }
 
-    /// A dial began or ended: there is room for another one.
+    /// Handles a dial starting or finishing, which frees a slot for another dial.
     pub(crate) fn on_dial_slot(&mut self, now: Mono) {
         self.schedule.next = now;
     }
 
-    /// Whether this member gives addresses at which others can dial it.
+    /// Sets whether this member advertises addresses at which peers can dial it.
     pub(crate) fn set_reachable(&mut self, is_reachable: bool) {
         self.schedule.is_reachable = is_reachable;
         self.schedule.is_stale = true;
     }
 
-    /// When to dial missing ring neighbours next; `None` if all have links.
+    /// Returns the next time to dial missing ring neighbours, or `None` if all of them have links.
     pub(crate) fn next_dial(&mut self, out: &Outbox) -> Option<Mono> {
         if core::mem::take(&mut self.schedule.is_stale) {
             let is_missing = self.missing_links(out).next().is_some();
@@ -53,21 +53,18 @@ impl Detector {
         }
         debug_assert!(
             self.schedule.is_missing == self.missing_links(out).next().is_some(),
-            "links changed unnoticed"
+            "links changed without invalidating the dial schedule"
         );
         self.schedule.is_missing.then_some(self.schedule.next)
     }
 
-    /// The members that this one should dial: its successors without a link. If nobody can dial this member, all
-    /// neighbours without one.
+    /// Returns the members to dial: the successors without a link or, if this member cannot be dialled, all neighbours without a link.
     fn missing_links(&self, out: &Outbox) -> impl Iterator<Item = &MemberId> {
         let wanted = if self.schedule.is_reachable { &self.successors } else { &self.neighbours };
         wanted.iter().filter(move |id| !out.is_connected(id))
     }
 
-    /// R5: dials the successors that have no link. While many members become known at once, it waits, but for 4Δ at
-    /// most (R16): few successors in half a view are successors in the whole one, and a handshake costs as much as the
-    /// records of eight members.
+    /// R5: dials the successors that have no link. During a burst of new members, dialling is deferred for up to 4Δ (R16): few successors in a partial view remain successors in the full view, and a handshake costs as much as the records of eight members.
     pub(crate) fn connect(
         &mut self,
         dialer: &mut Dialer,
@@ -89,7 +86,7 @@ impl Detector {
             return;
         }
         self.schedule.next = now + members.delta();
-        // Each member starts with the ids above its own. Otherwise all that start together dial the lowest ids first.
+        // Start with the ids above the local id. Otherwise, members that start together would all dial the lowest ids first.
         let (mut missing, before): (Vec<MemberId>, Vec<MemberId>) =
             self.missing_links(out).partition(|id| **id > self.me);
         missing.extend(before);
@@ -101,16 +98,17 @@ impl Detector {
         }
     }
 
-    /// Pings the linked members whose round trip is unknown. Until then their pings have the longest timeout.
+    /// Pings the linked members whose round-trip time is unknown. Until it is measured, their pings use the maximum timeout.
     fn ping_unmeasured(&mut self, out: &Outbox, now: Mono) {
         let unmeasured =
             self.targets.iter().filter(|(_, target)| target.round_trip.count == 0 && target.misses == 0);
         let linked: Vec<MemberId> = unmeasured.map(|(id, _)| *id).filter(|id| out.is_connected(id)).collect();
-        linked.iter().for_each(|id| self.change(id, |target| target.next = target.next.min(now)));
+        for id in &linked {
+            self.update_target(id, |target| target.next = target.next.min(now));
+        }
     }
 
-    /// R5: if two members follow each other on some rings, both want the link. The one with the lower id dials first.
-    /// The other one dials after Δ, if there is no link by then.
+    /// R5: dials a neighbour. If two members are each other's successors on different rings, both need the link. The member with the lower id dials first, and the other dials after Δ if there is still no link.
     fn dial_neighbour(
         &self,
         member: MemberId,
@@ -129,15 +127,12 @@ impl Detector {
         dialer.dial(member, members, out, now)
     }
 
-    /// Whether this member is the next live one after `member` on some ring.
+    /// Returns `true` if this member is the next live member after `member` on some ring.
     fn follows(&self, member: &MemberId, members: &Membership) -> bool {
         members.ix(member).is_some_and(|ix| self.predecessors.contains(&ix))
     }
 
-    /// R5: a ping is due, but there is no link, so a dial takes its place. If it fails or takes too long, that is a
-    /// miss. If it is withheld (R12) or waits for its turn, it is none, unless the last dial failed just now: otherwise
-    /// a crashed member would stay live for longer if somebody else answers at its address. After a new note, only
-    /// dials count that began later.
+    /// R5: dials a member that is due for a ping but has no link. A dial that fails or times out counts as a miss. A dial that is rate-limited (R12) or queued does not, unless the previous dial has only just failed; otherwise a crashed member would stay live for longer if another process responded at its address. After a new note, only dials started later count.
     pub(crate) fn dial_in_place_of_ping(
         &mut self,
         member: MemberId,
@@ -152,27 +147,26 @@ impl Detector {
             dialer.dial(member, members, out, now);
             return self.on_withheld(&member, now + timeout);
         });
-        if let Some(begun) = dialer.running_since(&member) {
-            let left = (begun + timeout * DIAL_PINGS).since(now);
-            self.on_sent(&member, true, now, left.max(timeout));
+        if let Some(started) = dialer.running_since(&member) {
+            let remaining = (started + timeout * DIAL_PINGS).since(now);
+            self.on_sent(&member, true, now, remaining.max(timeout));
         } else if dialer.has_just_failed(&member, now) {
             self.on_sent(&member, true, now, timeout);
         } else if dialer.is_queued(&member) || self.dial_neighbour(member, dialer, members, out, now) {
-            // Its timeout starts when the dial begins.
+            // The timeout starts when the dial does.
             self.on_withheld(&member, now + members.delta());
         } else if members.by_id(&member).is_some_and(|peer| peer.note.addrs().is_empty()) {
-            // A member without an address must dial, otherwise it would never miss a ping. It gets as much time as
-            // other dials.
+            // A member without an address has to dial in, and would otherwise never miss a ping. Allow it as much time as any other dial.
             let pings = if self.is_silent(&member) { 1 } else { DIAL_PINGS };
             self.on_sent(&member, true, now, timeout * pings);
         } else {
             mark!(R12Withheld);
-            let again = dialer.next(&member).unwrap_or_else(|| now + members.delta()).max(now + timeout);
-            self.on_withheld(&member, again);
+            let retry_at = dialer.next(&member).unwrap_or_else(|| now + members.delta()).max(now + timeout);
+            self.on_withheld(&member, retry_at);
         }
     }
 
-    /// R5: a requested dial begins. The time that it waited for its turn says nothing about the member.
+    /// R5: handles the start of a requested dial. Time spent in the dial queue is not held against the member.
     pub(crate) fn on_dialing(
         &mut self,
         member: &MemberId,

@@ -1,8 +1,6 @@
-//! Whether this member reaches the members that it watches (R8).
+//! Tracks whether this member can reach the members that it monitors (R8).
 //!
-//! A member is *reached* until it misses a ping, and again after [`REACHED_ANSWERS`] answers in a row. This member is
-//! *isolated* while it reaches almost none. Witnesses get every watched member pinged soon after the first misses. During
-//! an isolation each answer is followed by another ping at once, so one good link ends it within a few round trips.
+//! A member counts as *reached* until it misses a ping, and again after [`REACHED_ANSWERS`] consecutive responses. The local member is *isolated* while it reaches almost no members. Witness pings ensure that every monitored member is pinged soon after the first misses. During an isolation, each response immediately triggers another ping, so a single healthy link ends the isolation within a few round trips.
 
 use super::Detector;
 use crate::{
@@ -12,18 +10,18 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// A period in which this member reached almost nobody.
+/// A period during which this member reached almost no other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Isolation {
     pub(crate) since: Mono,
-    /// `None` while it lasts.
+    /// End of the isolation, or `None` while it is ongoing.
     pub(crate) until: Option<Mono>,
-    /// When the last ping that it lost on a link was sent. Failed dials do not count: they may be from before a heal.
+    /// Send time of the last ping that was lost on a link. Failed dials are excluded, because they may predate a heal.
     pub(crate) last_loss: Mono,
 }
 
 impl Detector {
-    /// The current isolation, or the last one.
+    /// Returns the current or most recent isolation.
     pub(crate) fn isolation(&self) -> Option<Isolation> {
         self.isolation
     }
@@ -32,7 +30,7 @@ impl Detector {
         self.isolation.is_some_and(|isolation| isolation.until.is_none())
     }
 
-    /// Whether it reaches too few. Members that were never pinged count for neither side.
+    /// Returns `true` if too few monitored members are reached. Members that have never been pinged are ignored.
     fn reaches_too_few(&self) -> bool {
         let known = self.targets.values().filter(|target| target.round_trip.count > 0 || target.unproven > 0);
         let (known, reached) = known
@@ -40,8 +38,8 @@ impl Detector {
         reached * ISOLATED_SHARE < known
     }
 
-    /// Whether it is close to an isolation: it reaches fewer than one in [`STRUGGLING_SHARE`] of the members other than `peer`.
-    pub(crate) fn is_struggling(&self, peer: &MemberId) -> bool {
+    /// Returns `true` if this member is nearly isolated: it reaches fewer than one in [`STRUGGLING_SHARE`] of the members other than `peer`.
+    pub(crate) fn is_nearly_isolated(&self, peer: &MemberId) -> bool {
         let others = self.targets.iter().filter(|(id, target)| *id != peer && target.round_trip.count > 0);
         let (known, reached) = others.fold((0, 0), |(known, reached), (_, target)| {
             (known + 1, reached + u32::from(target.unproven == 0))
@@ -49,7 +47,7 @@ impl Detector {
         reached * STRUGGLING_SHARE < known
     }
 
-    /// A member has missed a ping that was sent at `sent`, or a dial in its place.
+    /// Handles a missed ping that was sent at `sent`, or a failed dial in place of a ping.
     pub(super) fn on_unreached(&mut self, id: &MemberId, sent: Option<Mono>, now: Mono) {
         let Some(target) = self.targets.get_mut(id) else { return };
         target.unproven = REACHED_ANSWERS;
@@ -61,14 +59,16 @@ impl Detector {
                 .iter()
                 .filter(|(other, target)| *other != id && target.misses == 0 && target.unproven > 0);
             let idle: Vec<MemberId> = idle.map(|(other, _)| *other).collect();
-            idle.iter().for_each(|other| self.change(other, |target| target.next = now));
+            for other in &idle {
+                self.update_target(other, |target| target.next = now);
+            }
         }
         if let (Some(isolation @ Isolation { until: None, .. }), Some(sent)) = (&mut self.isolation, sent) {
             isolation.last_loss = isolation.last_loss.max(sent);
         }
     }
 
-    /// A member has answered a ping in time.
+    /// Handles a timely response to a ping.
     pub(super) fn on_reached(&mut self, id: &MemberId, now: Mono) {
         let Some(target) = self.targets.get_mut(id) else { return };
         target.unproven = target.unproven.saturating_sub(1);
@@ -77,7 +77,7 @@ impl Detector {
             return;
         }
         if !is_proven {
-            self.change(id, |target| target.next = now);
+            self.update_target(id, |target| target.next = now);
         } else if !self.reaches_too_few() {
             self.isolation = self.isolation.map(|isolation| Isolation { until: Some(now), ..isolation });
         }

@@ -1,85 +1,84 @@
-//! What is known of the watched members, and statistics for operators.
+//! Statistics on monitored members, for the protocol and for operators.
 
 use super::Detector;
 use crate::{id::MemberId, limits::DISTANT_SAMPLES, params::Params, records::mask::Mask};
 use core::time::Duration;
 
-/// The round trips of pings to a member, since this one watches it.
+/// Ping round-trip times to a member since monitoring started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RoundTrip {
-    /// How many pongs came.
+    /// Number of pongs received.
     pub count: u64,
-    /// The last one.
+    /// Most recent round-trip time.
     pub last: Duration,
-    /// The moving average over about eight.
+    /// Moving average over about eight samples.
     pub mean: Duration,
-    /// The shortest.
-    pub least: Duration,
-    /// The longest.
-    pub most: Duration,
+    /// Minimum round-trip time.
+    pub min: Duration,
+    /// Maximum round-trip time.
+    pub max: Duration,
 }
 
 impl RoundTrip {
-    pub(super) fn add(&mut self, took: Duration) {
+    pub(super) fn add(&mut self, rtt: Duration) {
         if self.count == 0 {
-            *self = Self { count: 0, last: took, mean: took, least: took, most: took };
+            *self = Self { count: 0, last: rtt, mean: rtt, min: rtt, max: rtt };
         }
         self.count += 1;
-        self.last = took;
-        self.mean = self.mean - self.mean / 8 + took / 8;
-        (self.least, self.most) = (self.least.min(took), self.most.max(took));
+        self.last = rtt;
+        self.mean = self.mean - self.mean / 8 + rtt / 8;
+        self.min = self.min.min(rtt);
+        self.max = self.max.max(rtt);
     }
 }
 
-/// One watched member.
+/// Ping statistics for a monitored member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Watched {
+pub struct Monitored {
     /// The member.
     pub id: MemberId,
-    /// The rings on which it is watched. Empty if it has disabled them all: then it is pinged, but not accused.
+    /// Rings on which the member is monitored. Empty if it has disabled all of them, in which case it is pinged but never accused.
     pub rings: Mask,
-    /// The round trips of its pings.
+    /// Ping round-trip times.
     pub round_trip: RoundTrip,
     /// Pings missed since the last pong.
     pub misses: u32,
-    /// The share of pings lost lately, in parts per million. Before the first ping it is what the network's parameters assume.
+    /// Recent ping loss rate in parts per million. Before the first ping, this is the rate assumed by the network parameters.
     pub loss_ppm: u32,
 }
 
 impl Detector {
-    /// How many pings were missed so far.
+    /// Returns the total number of missed pings.
     pub(crate) fn missed(&self) -> u64 {
         self.missed
     }
 
-    /// Whether it left the last ping unanswered.
+    /// Returns `true` if the member missed its last ping.
     pub(crate) fn is_silent(&self, id: &MemberId) -> bool {
         self.targets.get(id).is_some_and(|target| target.misses > 0)
     }
 
-    /// Whether this round trip is to be reported: it is over Δ/2, or this is the first member whose round trips are all
-    /// too long for the preset.
-    pub(crate) fn is_slow(&mut self, id: &MemberId, took: Duration, params: &Params) -> bool {
+    /// Returns `true` if this round trip should be reported: it exceeds Δ/2, or this is the first member whose round trips are all too slow for the preset.
+    pub(crate) fn is_slow(&mut self, id: &MemberId, rtt: Duration, params: &Params) -> bool {
         let all = self.targets.get(id).map(|target| target.round_trip).unwrap_or_default();
-        let is_distant = all.count >= DISTANT_SAMPLES && all.least > params.ping_timeout;
-        took > params.slow() || is_distant && !core::mem::replace(&mut self.has_distant_member, true)
+        let is_distant = all.count >= DISTANT_SAMPLES && all.min > params.ping_timeout;
+        rtt > params.slow_rtt() || is_distant && !core::mem::replace(&mut self.has_distant_member, true)
     }
 
-    /// R8: the percentage of late answers among the watched members other than `peer`; `None` if none has answered. Members
-    /// that are degraded, or have fallen silent and may have crashed, do not count.
+    /// R8: returns the percentage of monitored members, other than `peer`, that respond late, or `None` if none has responded. Members that are degraded, or have gone silent and may have crashed, are excluded.
     pub(crate) fn late_percent(&self, peer: &MemberId) -> Option<u8> {
         let others = self.targets.iter().filter(|(id, target)| *id != peer && !target.is_degraded);
-        let answers = others.filter_map(|(_, target)| target.in_time);
+        let responses = others.filter_map(|(_, target)| target.in_time);
         let (all, late) =
-            answers.fold((0u32, 0), |(all, late), in_time| (all + 1, late + u32::from(!in_time)));
+            responses.fold((0u32, 0), |(all, late), in_time| (all + 1, late + u32::from(!in_time)));
         u8::try_from((late * 100).checked_div(all)?).ok()
     }
 
-    /// The results of the pings of all watched members.
-    pub(crate) fn watched(&self, assumed_ppm: u32) -> impl Iterator<Item = Watched> + '_ {
-        self.targets.iter().map(move |(id, target)| Watched {
+    /// Returns the ping statistics of all monitored members.
+    pub(crate) fn monitored(&self, assumed_ppm: u32) -> impl Iterator<Item = Monitored> + '_ {
+        self.targets.iter().map(move |(id, target)| Monitored {
             id: *id,
             rings: target.rings,
             round_trip: target.round_trip,

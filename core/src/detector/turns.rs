@@ -1,10 +1,6 @@
-//! When each monitor pings (R5).
+//! Ping scheduling across the monitors of a member (R5).
 //!
-//! The monitors of one member take turns by the wall clock. In one cycle, each enabled ring of the member has a turn,
-//! which lasts a ping period. The member's monitor on that ring pings it then. So some monitor pings each member once
-//! per period, instead of all k at once and then nobody for most of a cycle. If clocks differ, pings are spread less
-//! evenly, and that is all: a monitor never waits longer than a cycle and a ping's timeout, whatever the clock says,
-//! and nothing else depends on these turns.
+//! The monitors of a member take turns based on the wall clock. A cycle has one turn, lasting one ping period, for each of the member's enabled rings, and the monitor on that ring pings during its turn. Each member is thus pinged once per period, rather than by all k monitors at once and then not at all for most of a cycle. Clock skew only makes the pings less evenly spaced: regardless of the clock, a monitor never waits longer than one cycle plus a ping timeout, and nothing else depends on the turns.
 
 use crate::{
     id::MemberId,
@@ -14,17 +10,16 @@ use crate::{
 };
 use core::time::Duration;
 
-/// Turns begin at this many moments of a period. So members in one process ping together, which takes a third less CPU
-/// time: after each sleep, the code must be read from memory again.
+/// Number of points within a period at which turns can start. Members in the same process then ping together, which saves a third of the CPU time, because the code has to be reloaded from memory after every sleep.
 const PHASES: u64 = 4;
 
-/// When this member's next turn comes to ping `id`, which it watches on `rings`.
+/// Returns the time of this member's next turn to ping `id`, which it monitors on `rings`.
 pub(super) fn next_turn(params: &Params, id: &MemberId, rings: Mask, enabled: Mask, now: Now) -> Mono {
     let period = params.ping_period.as_millis() as u64;
     let cycle = period * u64::from(enabled.count().max(1));
-    // Ids are random: cycles of different members begin at different moments.
+    // Ids are random, so the cycles of different members start at different times.
     let begin = u64::from_le_bytes([id.0[0], id.0[1], id.0[2], id.0[3], 0, 0, 0, 0]) * period / PHASES;
-    // Each ping has its answer or its timeout before the next turn.
+    // Leave enough time for each ping to complete or time out before the next turn.
     let pause = params.ping_timeout.as_millis() as u64;
     let from = now.wall.0.wrapping_add(pause);
     let wait = |ring: u8| {
@@ -40,7 +35,7 @@ mod tests {
     use super::*;
     use crate::{
         id::NetworkId,
-        params::{NetworkParams, Wish},
+        params::{NetworkParams, NetworkSpec},
         time::Wall,
     };
     use alloc::vec::Vec;
@@ -48,12 +43,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn r5_the_monitors_of_a_member_take_turns(id in any::<[u8; 32]>(), wall in 0..1u64 << 50, off in 0..12u8) {
-            let wish = Wish { rings: Some(23), ..Wish::default() };
-            let network = NetworkParams::new(NetworkId([0; 32]), &wish).expect("a network");
+        fn r5_monitors_take_turns(id in any::<[u8; 32]>(), wall in 0..1u64 << 50, off in 0..12u8) {
+            let spec = NetworkSpec { rings: Some(23), ..NetworkSpec::default() };
+            let network = NetworkParams::new(NetworkId([0; 32]), &spec).expect("valid network parameters");
             let (params, id) = (Params::derive(&network), MemberId(id));
             let mut enabled = Mask::all(23);
-            (0..off).for_each(|ring| enabled.disable(ring * 2));
+            for ring in 0..off { enabled.disable(ring * 2); }
             let now = Now { mono: Mono(5), wall: Wall(wall) };
             let mut turns: Vec<Mono> = enabled
                 .rings()

@@ -1,4 +1,4 @@
-//! Announces changed records to some neighbours, which request what they lack (R7).
+//! Announces changed records to a subset of the neighbours, which request the records that they lack (R7).
 
 use super::frames::{announced_len, summary};
 use crate::{
@@ -18,32 +18,31 @@ use core::time::Duration;
 
 #[derive(Debug, Default)]
 pub(crate) struct Announcements {
-    /// Members whose records changed here, and who sent them.
+    /// Members whose records have changed, each with the peer that sent the change.
     changed: BTreeMap<MemberId, Option<MemberId>>,
-    /// Nothing is sent before this time, so that many changes are announced together.
+    /// Earliest time for the next announcement, so that changes are batched.
     next: Mono,
-    /// The same while no change `is_urgent`.
+    /// Used instead of `next` while no change is urgent.
     next_batch: Mono,
     is_urgent: bool,
-    /// When to announce members that got accusations on further rings: all accusations of a member at once.
+    /// Deferred announcements for members accused on additional rings, so that all accusations against a member are announced together.
     later: BTreeSet<(Mono, MemberId)>,
     scheduled: BTreeSet<MemberId>,
 }
 
 impl Announcements {
-    /// A member's records changed, because of what `from` sent: announces them soon, but not to `from`.
+    /// Schedules a prompt announcement of a member's changed records, excluding the peer `from` that sent them.
     pub(crate) fn add(&mut self, id: MemberId, from: Option<MemberId>) {
         self.changed.insert(id, from);
         self.is_urgent = true;
     }
 
-    /// Announces a member's records with the next other change, or within Δ/8.
+    /// Announces a member's records together with the next change, or within Δ/8.
     pub(crate) fn add_to_batch(&mut self, id: MemberId) {
         self.changed.insert(id, None);
     }
 
-    /// Announces a member's records after Δ, together with all that is due in the same half of Δ. Otherwise each of
-    /// many members that crash together would cost announcements of its own.
+    /// Announces a member's records after Δ, batched with all others that are due in the same Δ/2 interval. Otherwise, when many members crash together, each would need separate announcements.
     pub(crate) fn add_later(&mut self, id: MemberId, delta: Duration, now: Mono) {
         if self.scheduled.insert(id) {
             let step = (delta / 2).as_nanos().max(1) as u64;
@@ -52,7 +51,7 @@ impl Announcements {
         }
     }
 
-    /// Announces the members that are due, unless a newer note has ended their accusations.
+    /// Queues the deferred announcements that are due, unless a newer note has invalidated the accusations.
     pub(crate) fn poll(&mut self, members: &Membership, now: Mono) {
         while let Some((at, id)) = self.later.first().copied().filter(|(at, _)| *at <= now) {
             self.later.remove(&(at, id));
@@ -72,26 +71,26 @@ impl Announcements {
         (!self.changed.is_empty()).then_some(if self.is_urgent { self.next } else { self.next_batch })
     }
 
-    /// Sends the announcements, and sets a pause in which the next ones are collected: the time of one hop after a
-    /// single change, Δ/16 after several, and Δ/8 after many. So a single change is announced at once, and the changes
-    /// of a starting network are announced by the hundred.
+    /// Sends the announcements and starts a pause during which further changes are collected: one hop time after a single change, Δ/16 after several, and Δ/8 after many. An isolated change is thus announced immediately, while changes during network startup are announced in batches of hundreds.
     pub(crate) fn send(&mut self, to: Vec<MemberId>, members: &Membership, out: &mut Outbox, now: Mono) {
         let changed = core::mem::take(&mut self.changed);
         let params = members.params();
         let pause = match changed.len() {
-            1 => params.gather,
-            few if few < BULK => (params.delta / 16).max(params.gather),
+            1 => params.batch_window,
+            few if few < BULK => (params.delta / 16).max(params.batch_window),
             _ => params.delta / 8,
         };
-        (self.next, self.next_batch, self.is_urgent) = (now + pause, now + params.delta / 8, false);
+        self.next = now + pause;
+        self.next_batch = now + params.delta / 8;
+        self.is_urgent = false;
         let known = changed.into_iter().filter_map(|(id, from)| Some((from, members.ix(&id)?)));
         let changed: Vec<_> =
             known.map(|(from, ix)| (from, summary(members, ix), announced_len(members, ix, now))).collect();
         for peer in to {
-            let news = changed.iter().filter(|(from, ..)| *from != Some(peer));
-            out.quota().offer(peer, news.clone().map(|(.., len)| len).sum(), now);
-            let news: Vec<Summary> = news.map(|(_, summary, _)| *summary).collect();
-            for chunk in news.chunks(ANNOUNCE_MAX) {
+            let updates = changed.iter().filter(|(from, ..)| *from != Some(peer));
+            out.quota().offer(peer, updates.clone().map(|(.., len)| len).sum(), now);
+            let updates: Vec<Summary> = updates.map(|(_, summary, _)| *summary).collect();
+            for chunk in updates.chunks(ANNOUNCE_MAX) {
                 out.send(peer, Lane::Records, Frame::Announce(chunk.to_vec()).encode());
             }
         }
@@ -109,27 +108,29 @@ mod tests {
     use crate::membership::fixture::{RINGS, accuse, before, id, network, now, world};
 
     #[test]
-    fn r7_what_follows_an_announcement_is_gathered() {
+    fn r7_changes_after_announcement_are_batched() {
         let members = world(&network(RINGS));
-        let (mut news, at) = (Announcements::default(), now(1_000).mono);
-        news.add(id(1), None);
-        assert!(news.is_due(at), "what comes alone goes at once");
-        news.send(Vec::new(), &members, &mut Outbox::default(), at);
-        news.add(id(2), None);
-        assert!(!news.is_due(at) && news.is_due(at + members.params().gather));
+        let (mut announcements, at) = (Announcements::default(), now(1_000).mono);
+        announcements.add(id(1), None);
+        assert!(announcements.is_due(at), "a single change should be announced immediately");
+        announcements.send(Vec::new(), &members, &mut Outbox::default(), at);
+        announcements.add(id(2), None);
+        assert!(!announcements.is_due(at) && announcements.is_due(at + members.params().batch_window));
     }
 
     #[test]
-    fn r7_accusations_on_further_rings_are_announced_after_a_delta_unless_they_are_answered() {
+    fn r7_extra_accusations_are_announced_later_unless_rebutted() {
         let network = network(RINGS);
         let mut members = world(&network);
         let near = before(&members, 0, 0)[0];
         members.accuse(accuse(&network, near, 0, 0, 1), now(1).mono);
-        let (mut news, at, delta) = (Announcements::default(), now(1).mono, members.delta());
-        [0, 1].into_iter().for_each(|accused| news.add_later(id(accused), delta, at));
-        news.poll(&members, at + delta / 2);
-        assert!(news.changed.is_empty());
-        news.poll(&members, at + delta * 2);
-        assert_eq!(news.changed.into_keys().collect::<Vec<_>>(), [id(0)]);
+        let (mut announcements, at, delta) = (Announcements::default(), now(1).mono, members.delta());
+        for accused in [0, 1] {
+            announcements.add_later(id(accused), delta, at);
+        }
+        announcements.poll(&members, at + delta / 2);
+        assert!(announcements.changed.is_empty());
+        announcements.poll(&members, at + delta * 2);
+        assert_eq!(announcements.changed.into_keys().collect::<Vec<_>>(), [id(0)]);
     }
 }

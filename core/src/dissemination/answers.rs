@@ -1,4 +1,4 @@
-//! Answers requests for records, within each peer's quota (R13).
+//! Responds to requests for records, within each peer's quota (R13).
 
 use super::frames;
 use crate::{
@@ -12,8 +12,8 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// Sends `to` the records that it requested, while its quota lasts. Returns whether it lasted.
-pub(crate) fn answer(
+/// Sends the requested records to `to` until its quota is exhausted. Returns `true` if all requests were served.
+pub(crate) fn respond(
     to: MemberId,
     wants: &[Want],
     purpose: Purpose,
@@ -21,24 +21,23 @@ pub(crate) fn answer(
     out: &mut Outbox,
     now: Mono,
 ) -> bool {
-    let (mut wants, mut no_news) = (wants.iter(), Vec::new());
+    let (mut wants, mut unchanged) = (wants.iter(), Vec::new());
     loop {
-        let room = out.quota().left(&to, purpose, now).min(PAGE as u64) as usize;
-        let page = frames::next_page(members, &mut wants, room, &mut no_news, now);
+        let capacity = out.quota().remaining(&to, purpose, now).min(PAGE as u64) as usize;
+        let page = frames::next_page(members, &mut wants, capacity, &mut unchanged, now);
         if page.bundles.is_empty() {
             break;
         }
         out.quota().spend(to, page.bytes, now);
         out.send(to, Lane::Records, pack(Frame::Records(page.bundles).encode()));
     }
-    if !no_news.is_empty() {
-        out.send(to, Lane::Records, Frame::NoNews(no_news).encode());
+    if !unchanged.is_empty() {
+        out.send(to, Lane::Records, Frame::NoNews(unchanged).encode());
     }
     wants.len() == 0
 }
 
-/// R7: whether a peer requests a note of the member `me` that is newer than the current one, of `epoch`. Then the peer
-/// holds an accusation of this member.
-pub(crate) fn asks_for_newer(wants: &[Want], me: &MemberId, epoch: u64) -> bool {
+/// R7: returns `true` if a peer requests a note from `me` that is newer than the current `epoch`, which implies that the peer has an accusation against this member.
+pub(crate) fn requests_newer_note(wants: &[Want], me: &MemberId, epoch: u64) -> bool {
     wants.iter().any(|want| want.id == me.prefix() && want.epoch == epoch && want.accusations.is_none())
 }

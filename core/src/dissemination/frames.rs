@@ -1,27 +1,27 @@
-//! Builds frames with the records of members.
+//! Builds frames that carry members' records.
 
 use crate::{
     id::{IdPrefix, MemberId},
-    limits::{CERTIFICATE_NEWS, PAGE},
+    limits::{CERTIFICATE_PUSH_WINDOW, PAGE},
     membership::{Ix, Membership},
     records::{accusation::Accusation, note::Note},
     time::{Mono, Wall},
-    wire::{Bundle, Frame, Summary, Want, held},
+    wire::{Bundle, Frame, Summary, Want, accusation_hash},
 };
 use alloc::vec::Vec;
 use core::slice::Iter;
 
-/// Whether neighbours may still lack a member's certificate.
+/// Returns `true` if neighbours may not have a member's certificate yet.
 fn has_new_certificate(members: &Membership, ix: Ix, now: Mono) -> bool {
-    now.since(members.peer(ix).certificate_since) < CERTIFICATE_NEWS
+    now.since(members.peer(ix).certificate_since) < CERTIFICATE_PUSH_WINDOW
 }
 
-/// Whether a note was signed lately. An older one that a newcomer receives is new only to the newcomer.
+/// Returns `true` if a note was signed recently. An older note received by a newcomer is new only to that newcomer.
 pub(crate) fn is_recent(note: &Note, now: Wall) -> bool {
-    now.since(note.issued()) < CERTIFICATE_NEWS
+    now.since(note.issued()) < CERTIFICATE_PUSH_WINDOW
 }
 
-/// Records of one member.
+/// Bundles the selected records of one member.
 pub(crate) fn bundle<'a>(
     members: &'a Membership,
     ix: Ix,
@@ -45,20 +45,19 @@ fn len(bundle: &Bundle<'_>) -> usize {
         + bundle.accusations.iter().map(|bytes| bytes.len() + 2).sum::<usize>()
 }
 
-/// About how many bytes a peer requests if a member's records are announced to it.
+/// Estimates the number of bytes that a peer will request after a member's records are announced to it.
 pub(crate) fn announced_len(members: &Membership, ix: Ix, now: Mono) -> usize {
     let accusations: Vec<&Accusation> = members.valid_accusations(ix).collect();
     len(&bundle(members, ix, has_new_certificate(members, ix, now), true, &accusations))
 }
 
-/// A member's note, with its certificate if that may be unknown.
+/// Encodes a frame with a member's note, and its certificate if peers may not have it yet.
 pub(crate) fn note(members: &Membership, ix: Ix, now: Mono) -> Vec<u8> {
     let certificate = has_new_certificate(members, ix, now);
     Frame::Records(alloc::vec![bundle(members, ix, certificate, true, &[])]).encode()
 }
 
-/// R7: an accusation, after the records on which it depends. Those older than the answer time are left out: everybody
-/// has them, and when many members are down, these are nearly all records.
+/// R7: encodes a frame with an accusation, preceded by the records that it depends on. Records older than the rebuttal timeout are omitted: all members already have them, and when many members are down they would make up nearly all of the records.
 pub(crate) fn accusation(
     members: &Membership,
     accusation: &Accusation,
@@ -68,17 +67,17 @@ pub(crate) fn accusation(
     let may_lack = |ix: &Ix| {
         certificates
             || has_new_certificate(members, *ix, now)
-            || now.since(members.peer(*ix).note_since) < members.params().answer_time
+            || now.since(members.peer(*ix).note_since) < members.params().rebuttal_timeout
     };
     let mut bundles = Vec::new();
-    for ix in members.between(accusation).filter(|ix| !members.is_old_news(*ix, now)) {
+    for ix in members.between(accusation).filter(|ix| !members.is_accusation_propagated(*ix, now)) {
         let suspicion = members.suspicion(ix);
-        let held = suspicion.and_then(|suspicion| suspicion.oldest().or_else(|| suspicion.slots.first()));
-        let held: Vec<&Accusation> = held.map(|slot| &*slot.accusation).into_iter().collect();
+        let stored = suspicion.and_then(|suspicion| suspicion.oldest().or_else(|| suspicion.slots.first()));
+        let stored: Vec<&Accusation> = stored.map(|slot| &*slot.accusation).into_iter().collect();
         let certificate = certificates || has_new_certificate(members, ix, now);
-        bundles.push(bundle(members, ix, certificate, true, &held));
+        bundles.push(bundle(members, ix, certificate, true, &stored));
         if bundles.iter().map(len).sum::<usize>() > PAGE {
-            break; // anti-entropy brings the rest
+            break; // anti-entropy delivers the rest
         }
     }
     if let Some(ix) = members.ix(&accusation.accuser).filter(may_lack) {
@@ -98,12 +97,12 @@ pub(crate) fn accusation(
     Frame::Records(bundles).encode()
 }
 
-/// Identifies all records that are held about a member.
+/// Returns a summary that identifies all stored records of a member.
 pub(crate) fn summary(members: &Membership, ix: Ix) -> Summary {
     Summary::new(&members.id(ix), &members.leaf(ix))
 }
 
-/// The same for all of `ids` that are known.
+/// Returns the summaries of all known members in `ids`.
 pub(crate) fn summaries<'a>(
     members: &Membership,
     ids: impl IntoIterator<Item = &'a MemberId>,
@@ -111,13 +110,13 @@ pub(crate) fn summaries<'a>(
     ids.into_iter().filter_map(|id| members.ix(id)).map(|ix| summary(members, ix)).collect()
 }
 
-/// A request for everything about a member that is newer than what is held. Queued notes (R12) do not count: they are
-/// unverified, so a forged one would suppress the request.
+/// Creates a request for all records of a member that are newer than the stored ones. Queued notes (R12) are ignored because they are unverified, and a forged note could otherwise suppress the request.
 pub(crate) fn want_newer(members: &Membership, ix: Ix) -> Want {
     let peer = members.peer(ix);
     let (id, epoch) = (&peer.certificate.id, peer.note.epoch());
     let [a, b, c, d, e, f, g, h, ..] = *peer.note.hash();
-    let accusations = members.valid_accusations(ix).map(|accusation| held(accusation.hash())).collect();
+    let accusations =
+        members.valid_accusations(ix).map(|accusation| accusation_hash(accusation.hash())).collect();
     Want {
         id: id.prefix(),
         epoch,
@@ -127,26 +126,26 @@ pub(crate) fn want_newer(members: &Membership, ix: Ix) -> Want {
     }
 }
 
-/// A page of an answer, and its size in bytes, about.
+/// One page of a response, with its approximate size in bytes.
 pub(crate) struct Page<'a> {
     pub(crate) bundles: Vec<Bundle<'a>>,
     pub(crate) bytes: usize,
 }
 
-/// Collects the requested records until they fill `room`. Members without anything new go to `no_news`.
+/// Collects the requested records until they fill `capacity`. Members without newer records are added to `unchanged`.
 pub(crate) fn next_page<'a>(
     members: &'a Membership,
     wants: &mut Iter<'_, Want>,
-    room: usize,
-    no_news: &mut Vec<IdPrefix>,
+    capacity: usize,
+    unchanged: &mut Vec<IdPrefix>,
     now: Mono,
 ) -> Page<'a> {
     let mut page = Page { bundles: Vec::new(), bytes: 0 };
-    while page.bytes < room
+    while page.bytes < capacity
         && let Some(want) = wants.next()
     {
-        match answer(members, want, now) {
-            Some(bundle) if bundle.is_empty() => no_news.push(want.id),
+        match requested_bundle(members, want, now) {
+            Some(bundle) if bundle.is_empty() => unchanged.push(want.id),
             Some(bundle) => {
                 page.bytes += len(&bundle);
                 page.bundles.push(bundle);
@@ -157,23 +156,24 @@ pub(crate) fn next_page<'a>(
     page
 }
 
-fn answer<'a>(members: &'a Membership, want: &Want, now: Mono) -> Option<Bundle<'a>> {
+fn requested_bundle<'a>(members: &'a Membership, want: &Want, now: Mono) -> Option<Bundle<'a>> {
     let ix = members.ix_by_prefix(&want.id)?;
     let note = &members.peer(ix).note;
     let is_newer = want.lacks(note.epoch(), note.hash());
     let accusations: Vec<&Accusation> = match &want.accusations {
         Some(known) if note.epoch() >= want.epoch => {
             let is_same = note.epoch() == want.epoch;
-            let lacks = |accusation: &&Accusation| !is_same || !known.contains(&held(accusation.hash()));
+            let lacks =
+                |accusation: &&Accusation| !is_same || !known.contains(&accusation_hash(accusation.hash()));
             members.valid_accusations(ix).filter(lacks).collect()
         }
         Some(_) | None => Vec::new(),
     };
-    // An empty bundle still tells a peer that waits for an answer that there is nothing new.
+    // An empty bundle still informs a peer that is waiting for a response that there are no updates.
     if accusations.is_empty() && !is_newer && !want.certificate && want.accusations.is_none() {
         return None;
     }
-    // R14: the peer has everything else, so its view may differ by a renewed certificate.
+    // R14: the peer has all other records, so its view may differ because of a renewed certificate.
     let is_renewed = accusations.is_empty() && !is_newer && members.peer(ix).renewed;
     let certificate = want.certificate || is_renewed || is_newer && has_new_certificate(members, ix, now);
     Some(bundle(members, ix, certificate, is_newer || want.certificate, &accusations))

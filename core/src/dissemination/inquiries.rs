@@ -1,11 +1,9 @@
-//! Asks for newer notes of accused members (R13).
+//! Polls for newer notes from accused members (R13).
 //!
-//! Whatever synchronisation does, this happens after each quarter of the answer time: each accused member, and a third
-//! of the ring neighbours in turn, are asked for newer notes of the accused. So all neighbours have been asked before the
-//! accused goes down. Asking all of them each time would be most of the traffic that a crash causes.
+//! Every quarter of the rebuttal timeout, independently of synchronisation, newer notes are requested from each accused member and from a rotating third of the ring neighbours. All neighbours are thus queried before the accused goes down. Querying all of them in every round would dominate the traffic caused by a crash.
 
 use super::frames::want_newer;
-use super::requests::Asker;
+use super::requests::Requester;
 use crate::{
     api::event::Lane,
     detector::Detector,
@@ -18,13 +16,13 @@ use crate::{
 };
 use alloc::{collections::BTreeSet, vec::Vec};
 
-/// Turns in which all ring neighbours are asked: fewer than the answer time has quarters.
+/// Number of rounds needed to query all ring neighbours. Must be fewer than the four rounds in a rebuttal timeout.
 const TURNS: usize = 3;
 
 #[derive(Debug, Default)]
 pub(crate) struct Inquiries {
     next: Option<Mono>,
-    /// Who was asked last.
+    /// The most recently queried neighbour.
     last: Option<MemberId>,
 }
 
@@ -33,24 +31,24 @@ impl Inquiries {
         self.next
     }
 
-    pub(crate) fn poll(&mut self, detector: &Detector, asker: &mut Asker<'_>, now: Mono) {
-        let Asker { members, out, rng } = asker;
+    pub(crate) fn poll(&mut self, detector: &Detector, asker: &mut Requester<'_>, now: Mono) {
+        let Requester { members, out, rng } = asker;
         if members.suspects().len() == 0 {
             self.next = None;
             return;
         }
-        let quarter = members.params().answer_time / 4;
+        let quarter = members.params().rebuttal_timeout / 4;
         if *self.next.get_or_insert(now + quarter) > now {
             return;
         }
         self.next = Some(now + quarter);
         mark!(R13AskAccused);
-        // If they do not fit one frame, a random part of them is next.
+        // If the suspects do not fit in one frame, pick a random chunk of them.
         let skip = rng.below(members.suspects().len().div_ceil(WANT_MAX) as u64) as usize;
         let accused: Vec<Ix> = members.suspects().skip(skip * WANT_MAX).take(WANT_MAX).collect();
         let newer = |ix: &Ix| Want { accusations: None, ..want_newer(members, *ix) };
         let wants: Vec<Want> = accused.iter().map(newer).collect();
-        // Each accused member is asked only for its own note: when many crash at once, most of them do not answer.
+        // Query each accused member only for its own note: when many members crash at once, most of them will not respond.
         for (ix, want) in accused.iter().zip(&wants) {
             out.send(members.id(*ix), Lane::Urgent, Frame::Want(alloc::vec![want.clone()]).encode());
         }
@@ -62,7 +60,7 @@ impl Inquiries {
         }
     }
 
-    /// The neighbours whose turn it is: all have had theirs after [`TURNS`].
+    /// Returns the neighbours to query in this round. All neighbours are covered within [`TURNS`] rounds.
     fn next_neighbours(&mut self, all: &IdSet) -> BTreeSet<MemberId> {
         let after = all.iter().skip_while(|id| Some(**id) <= self.last);
         let turn = after.chain(all.iter()).take(all.len().div_ceil(TURNS));
@@ -77,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn r13_all_neighbours_are_asked_within_three_turns() {
+    fn r13_all_neighbours_are_queried_within_three_rounds() {
         for count in 1..20 {
             let all: IdSet = (0..count).map(|n| MemberId([n; 32])).collect();
             let mut inquiries = Inquiries::default();

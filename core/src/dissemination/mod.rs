@@ -1,9 +1,6 @@
-//! How records travel (R7, R13).
+//! Record dissemination (R7, R13).
 //!
-//! Three mechanisms complement each other. Urgent records are pushed whole to a few members, which push them on
-//! ([`push`]). All other changes are announced, and members that lack them request them ([`announcements`],
-//! [`requests`]). And every ping carries a digest of the whole view: if two digests differ, [`sync`] finds the missing
-//! records.
+//! Three mechanisms complement each other. Urgent records are pushed in full to a few members, which forward them ([`push`]). All other changes are announced, and members that lack the records request them ([`announcements`], [`requests`]). Finally, every ping carries a digest of the whole view: if two digests differ, [`sync`] finds the missing records.
 
 mod announcements;
 pub(crate) mod answers;
@@ -19,6 +16,6 @@ pub(crate) use announcements::Announcements;
 pub(crate) use inquiries::Inquiries;
 pub(crate) use push::Push;
 pub(crate) use referrals::Referrals;
-pub(crate) use requests::{Asker, Requests};
+pub(crate) use requests::{Requester, Requests};
 pub(crate) use revocations::ListExchange;
 pub(crate) use sync::{Sync, SyncStep};

@@ -1,11 +1,6 @@
-//! To whom a record is pushed whole (R7).
+//! Selects the peers to which a full record is pushed (R7).
 //!
-//! **How the accused learns of an accusation (R7, R13).** A correct accuser sends its accusation to the accused; a liar
-//! does not. Members that push the accusation send it to the accused only by chance, and only once. The accused's own
-//! comparisons of views may take longer than it has to answer. But all its ring neighbours ask it for a newer note of
-//! itself three times meanwhile ([`inquiries`](super::inquiries)). If a peer asks for a note above the current epoch, the
-//! accused asks that peer for the accusations. It does so each time, and with each peer, because some of those that ask
-//! first may be liars.
+//! **How the accused learns of an accusation (R7, R13).** A correct accuser sends its accusation to the accused, but a Byzantine accuser may not. Members that push the accusation reach the accused only by chance, and only once, and the accused's own syncs may take longer than the rebuttal timeout. During that timeout, however, each of its ring neighbours requests a newer note from it three times ([`inquiries`](super::inquiries)). When a peer requests a note above the current epoch, the accused requests the accusations from that peer. It does so every time and for every peer, because the first requesters may be Byzantine.
 
 use super::frames;
 use crate::{
@@ -13,7 +8,7 @@ use crate::{
     crypto::Hash,
     detector::Detector,
     id::MemberId,
-    limits::{BESIDE_MAX, PAGE},
+    limits::{PAGE, RING_SEARCH_MAX},
     links::{Outbox, Purpose},
     membership::{Ix, Membership},
     records::accusation::Accusation,
@@ -22,7 +17,7 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// Pushes records to some members.
+/// Pushes records to a subset of the peers.
 #[derive(Debug)]
 pub(crate) struct Push<'a> {
     pub(crate) me: MemberId,
@@ -33,7 +28,7 @@ pub(crate) struct Push<'a> {
 }
 
 impl Push<'_> {
-    /// Pushes a note. A member's own last note goes to all peers with a link, because there is no later one.
+    /// Pushes a note. The local member's final note goes to all connected peers, because no later note will follow.
     pub(crate) fn note(&mut self, ix: Ix, from: Option<MemberId>, now: Mono) {
         let frame = frames::note(self.members, ix, now);
         let note = &self.members.peer(ix).note;
@@ -42,14 +37,16 @@ impl Push<'_> {
         } else {
             self.targets(note.hash(), from)
         };
-        to.into_iter().for_each(|peer| self.out.send(peer, Lane::Urgent, frame.clone()));
+        for peer in to {
+            self.out.send(peer, Lane::Urgent, frame.clone());
+        }
     }
 
-    /// Pushes an accusation, with the records on which it depends.
+    /// Pushes an accusation together with the records it depends on.
     pub(crate) fn accusation(&mut self, accusation: &Accusation, now: Mono) {
         let frame = frames::accusation(self.members, accusation, false, now);
         let to = self.targets(accusation.hash(), None);
-        // R3: the accuser may have no link to the accused. So some members that have one also send it to the accused.
+        // R3: the accuser may not be connected to the accused, so some connected members also send it to the accused.
         let accused = accusation.accused;
         if self.out.is_connected(&accused) && !to.contains(&accused) {
             let chance = self.rng.below(self.detector.neighbours().len().max(1) as u64);
@@ -58,14 +55,15 @@ impl Push<'_> {
                 self.send_to_accused(accusation, now);
             }
         }
-        to.into_iter().for_each(|peer| self.out.send(peer, Lane::Urgent, frame.clone()));
+        for peer in to {
+            self.out.send(peer, Lane::Urgent, frame.clone());
+        }
     }
 
-    /// Sends an accusation to the accused. The certificates that it may lack are most of the frame, and count against its
-    /// quota (R13). The accusation itself is never withheld: R12 limits it to one per note of the accused.
+    /// Sends an accusation to the accused. Certificates that the accused may lack make up most of the frame and count against its quota (R13). The accusation itself is never withheld, since R12 limits it to one per note of the accused.
     pub(crate) fn send_to_accused(&mut self, accusation: &Accusation, now: Mono) {
         let to = accusation.accused;
-        let has_quota = self.out.quota().left(&to, Purpose::NewComparison, now) > PAGE as u64;
+        let has_quota = self.out.quota().remaining(&to, Purpose::NewComparison, now) > PAGE as u64;
         let frame = frames::accusation(self.members, accusation, has_quota, now);
         if has_quota && self.out.is_connected(&to) {
             self.out.quota().spend(to, frame.len(), now);
@@ -73,19 +71,15 @@ impl Push<'_> {
         self.out.send(to, Lane::Urgent, frame);
     }
 
-    /// R7: the `FAN_OUT` members to push a record to: the next ones before and after this member on one ring, and
-    /// random neighbours, but not `from`, which sent it. The hash of the record chooses the ring, so it is the same for
-    /// all members.
+    /// Returns the `FAN_OUT` push targets for a record (R7): the nearest predecessor and successor on one ring, plus random neighbours, excluding the sender `from`. The record's hash selects the ring, so all members use the same one.
     ///
-    /// With random members alone, one in fifty would not be reached, and would get the record only after the next
-    /// pings. Along a ring everybody is reached, except where a member has crashed or lies; and a liar does not know in
-    /// advance which ring it will be.
+    /// With random targets alone, one member in fifty would be missed and would receive the record only after the next pings. Pushing along a ring reaches every member, except where the ring is broken by a crashed or Byzantine member, and an attacker cannot predict the ring.
     pub(crate) fn targets(&mut self, record: &Hash, from: Option<MemberId>) -> Vec<MemberId> {
         let members = self.members;
         let ring = record[0] % members.params().rings;
-        let is_well = |ix: &Ix| self.is_well(&members.id(*ix)) && members.is_live(*ix);
-        let after = members.successors(ring, &self.me).take(BESIDE_MAX).find(is_well);
-        let before = members.predecessors(ring, &self.me).take(BESIDE_MAX).find(is_well);
+        let is_healthy = |ix: &Ix| self.is_healthy(&members.id(*ix)) && members.is_live(*ix);
+        let after = members.successors(ring, &self.me).take(RING_SEARCH_MAX).find(is_healthy);
+        let before = members.predecessors(ring, &self.me).take(RING_SEARCH_MAX).find(is_healthy);
         let mut targets: Vec<MemberId> = after.into_iter().chain(before).map(|ix| members.id(ix)).collect();
         targets.dedup();
         targets.retain(|id| Some(*id) != from);
@@ -97,29 +91,29 @@ impl Push<'_> {
         targets
     }
 
-    /// `FAN_OUT` random neighbours with a link, except `from`; first those that seem healthy.
+    /// Returns `FAN_OUT` random connected neighbours, excluding `from` and preferring those that appear healthy.
     pub(crate) fn random_neighbours(&mut self, from: Option<MemberId>) -> Vec<MemberId> {
         let fan_out = self.members.params().fan_out;
-        let mut left: Vec<MemberId> = self.detector.neighbours().iter().copied().collect();
-        let (mut chosen, mut others) = (Vec::new(), Vec::new());
-        while chosen.len() < fan_out && !left.is_empty() {
-            let peer = left.swap_remove(self.rng.below(left.len() as u64) as usize);
+        let mut candidates: Vec<MemberId> = self.detector.neighbours().iter().copied().collect();
+        let (mut chosen, mut unhealthy) = (Vec::new(), Vec::new());
+        while chosen.len() < fan_out && !candidates.is_empty() {
+            let peer = candidates.swap_remove(self.rng.below(candidates.len() as u64) as usize);
             if Some(peer) != from && self.out.is_connected(&peer) {
-                if self.is_well(&peer) { chosen.push(peer) } else { others.push(peer) }
+                if self.is_healthy(&peer) { chosen.push(peer) } else { unhealthy.push(peer) }
             }
         }
-        chosen.extend(others);
+        chosen.extend(unhealthy);
         if chosen.is_empty() {
-            // Before it has joined, a member has only contacts.
+            // Until a member has joined, its only peers are contacts.
             chosen = self.out.peers().filter(|id| Some(**id) != from).copied().collect();
-            self.rng.draw(&mut chosen, fan_out);
+            self.rng.sample(&mut chosen, fan_out);
         }
         chosen.truncate(fan_out);
         chosen
     }
 
-    /// Whether it seems healthy: it has a link, answered the last ping, and nobody accuses it.
-    fn is_well(&self, id: &MemberId) -> bool {
+    /// Returns `true` if the peer appears healthy: it is connected, responded to the last ping, and is not suspected.
+    fn is_healthy(&self, id: &MemberId) -> bool {
         let is_suspected = || {
             self.members.has_accusations()
                 && self.members.ix(id).is_some_and(|ix| self.members.is_suspected(ix))

@@ -1,9 +1,6 @@
-//! Names other members to ask instead of this one (R13, R16).
+//! Refers peers to other members (R13, R16).
 //!
-//! A peer that is not a ring neighbour gets the names of those that it should have. A peer may also want to compare
-//! views when this member has already served as much as it serves per Δ. Then it gets "not now", with the records and
-//! names of a few of its suppliers. It compares views with these, and comes back when few
-//! records are still missing. So a thousand members that start together through one seed supply each other.
+//! A peer that is not a ring neighbour is referred to its actual ring neighbours. A peer that requests a sync when this member has exhausted its upload budget for the current Δ receives a "busy" response, along with the records and ids of a few of its suppliers. The peer syncs with those suppliers and returns when only a few records are missing. This lets a thousand members that start concurrently from one seed supply each other.
 
 use super::frames::{bundle, summaries};
 use crate::{
@@ -18,7 +15,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 
-/// When each peer last got the names of others.
+/// Tracks when each peer last received a referral.
 #[derive(Debug, Default)]
 pub(crate) struct Referrals {
     peers: BTreeMap<MemberId, Mono>,
@@ -29,22 +26,22 @@ impl Referrals {
         self.peers.remove(peer);
     }
 
-    /// Whether the peer got the names of others at `since` or before.
-    pub(crate) fn knows_others(&self, peer: &MemberId, since: Mono) -> bool {
+    /// Returns `true` if the peer's last referral was sent at or before `since`.
+    pub(crate) fn was_referred(&self, peer: &MemberId, since: Mono) -> bool {
         self.peers.get(peer).is_some_and(|at| *at <= since)
     }
 
-    /// Whether the peer may get names now: once per Δ. If its quota is used up, once per link.
+    /// Records a referral and returns `true` if one is allowed: once per Δ, or once per link if the peer's quota is exhausted.
     fn may_refer(&mut self, peer: MemberId, members: &Membership, out: &Outbox, now: Mono) -> bool {
-        let has_enough = |at: &Mono| now.since(*at) < members.delta() || out.is_spent(&peer, now);
-        if self.peers.get(&peer).is_some_and(has_enough) || !out.is_connected(&peer) {
+        let is_throttled = |at: &Mono| now.since(*at) < members.delta() || out.is_quota_exhausted(&peer, now);
+        if self.peers.get(&peer).is_some_and(is_throttled) || !out.is_connected(&peer) {
             return false;
         }
         self.peers.insert(peer, now);
         true
     }
 
-    /// R13: names the ring neighbours that a peer should have, because this member is none of them.
+    /// Refers a peer that is not a ring neighbour to its actual ring neighbours (R13).
     pub(crate) fn refer(&mut self, peer: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
         if self.may_refer(peer, members, out, now) {
             mark!(R13Redirect);
@@ -54,8 +51,8 @@ impl Referrals {
         }
     }
 
-    /// R16: tells a peer whom to ask instead of this member.
-    pub(crate) fn name_suppliers(
+    /// Refers a peer to suppliers that it can sync with instead of this member (R16).
+    pub(crate) fn refer_to_suppliers(
         &mut self,
         peer: MemberId,
         me: &MemberId,
@@ -70,8 +67,8 @@ impl Referrals {
         let others = members.suppliers(&peer).into_iter().map(|ix| members.id(ix));
         let mut others: Vec<MemberId> = others.filter(|id| id != me).collect();
         let take = INTRODUCED_MAX.min(others.len());
-        rng.draw(&mut others, take);
-        // Whole records, and before the names: so the peer does not need this link any longer.
+        rng.sample(&mut others, take);
+        // Send the full records before the referral, so that the peer no longer needs this link.
         let known = others.iter().filter_map(|id| members.ix(id));
         let records = known.map(|ix| bundle(members, ix, true, true, &[])).collect();
         out.upload(peer, Lane::Records, pack(Frame::Records(records).encode()), now);

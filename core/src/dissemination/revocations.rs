@@ -1,10 +1,6 @@
-//! How the CA's revocation list travels (R14).
+//! Dissemination of the CA's revocation list (R14).
 //!
-//! A member that gets a newer list pushes it whole to as many peers as a note. It tells all other peers which list it
-//! has, in 26 bytes. A peer with an older one says so, and gets the newer one. Members also tell each other this on
-//! each new link, and with every comparison of views, whose digest covers the list. So a member that was away or cut
-//! off gets the list from the first peer that has it. A member without a list says nothing. A list proves itself, so it
-//! is accepted from anybody. Its signature is checked last, only once, and only if the list is newer.
+//! A member that receives a newer list pushes it in full, with the same fan-out as a note, and advertises its version to all other peers in 26 bytes. A peer with an older list replies with its own version and receives the newer list. Versions are also exchanged on every new link and in every sync, since the view digest covers the list. A member that was offline or partitioned therefore receives the list from the first peer that has it. A member without a list advertises nothing. Lists are self-authenticating and are accepted from any peer. The signature is verified last, only once, and only if the list is newer.
 
 use crate::{
     api::event::Lane,
@@ -19,18 +15,18 @@ use crate::{
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-/// Which lists this member and its peers have shown each other.
+/// Tracks the revocation list versions exchanged with each peer.
 #[derive(Debug, Default)]
 pub(crate) struct ListExchange {
-    /// Empty while nobody has a list.
-    peers: IdMap<Shown>,
+    /// Per-peer state. Empty until some member has a list.
+    peers: IdMap<PeerState>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Shown {
-    /// The newest list that the peer is known to have.
+struct PeerState {
+    /// Newest list version that the peer is known to have.
     theirs: ListVersion,
-    /// The last list that was sent to it, and when.
+    /// Version and send time of the last list sent to the peer.
     sent: Option<(ListVersion, Mono)>,
 }
 
@@ -39,16 +35,16 @@ impl ListExchange {
         self.peers.remove(peer);
     }
 
-    /// Tells a peer which list this member has, if the peer may have an older one.
-    pub(crate) fn show(&self, peer: MemberId, members: &Membership, out: &mut Outbox) {
+    /// Advertises the local list version to a peer that may have an older list.
+    pub(crate) fn advertise(&self, peer: MemberId, members: &Membership, out: &mut Outbox) {
         let mine = members.list_version();
         if self.peers.get(&peer).copied().unwrap_or_default().theirs < mine {
             out.send(peer, Lane::Urgent, Frame::Holds(mine).encode());
         }
     }
 
-    /// A peer says which list it has. The one with the older list gets the other one's.
-    pub(crate) fn on_shown(
+    /// Handles a list version advertised by a peer. The side with the older list receives the newer one.
+    pub(crate) fn on_advertised(
         &mut self,
         from: MemberId,
         theirs: ListVersion,
@@ -65,30 +61,32 @@ impl ListExchange {
         }
     }
 
-    /// A peer with a link is known to have this list.
+    /// Records that a connected peer has this list version.
     pub(crate) fn on_known(&mut self, peer: &MemberId, theirs: ListVersion) {
-        let shown = self.peers.get_or_insert_with(*peer, Shown::default);
-        shown.theirs = shown.theirs.max(theirs);
+        let state = self.peers.get_or_insert_with(*peer, PeerState::default);
+        state.theirs = state.theirs.max(theirs);
     }
 
-    /// Sends the list, the same one at most once per Δ.
+    /// Sends the list to a peer, at most once per Δ for the same version.
     pub(crate) fn send(&mut self, to: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
-        let Some(list) = members.revocations().filter(|_| out.is_connected(&to)) else { return };
-        let shown = self.peers.get_or_insert_with(to, Shown::default);
-        let version = list.version();
-        let was_sent = |(sent, at): (ListVersion, Mono)| sent == version && now.since(at) < members.delta();
-        if out.is_spent(&to, now) || shown.sent.is_some_and(was_sent) {
+        let Some(list) = members.revocations() else { return };
+        if !out.is_connected(&to) {
             return;
         }
-        shown.sent = Some((version, now));
+        let state = self.peers.get_or_insert_with(to, PeerState::default);
+        let version = list.version();
+        let was_sent = |(sent, at): (ListVersion, Mono)| sent == version && now.since(at) < members.delta();
+        if out.is_quota_exhausted(&to, now) || state.sent.is_some_and(was_sent) {
+            return;
+        }
+        state.sent = Some((version, now));
         out.upload(to, Lane::Urgent, frame(list), now);
     }
 
-    /// Sends the list to a revoked member before its link ends. Otherwise it would never learn the reason, and dial
-    /// forever.
+    /// Sends the list to a revoked member before its link is closed. Without the list, that member would never learn the reason and would redial forever.
     pub(crate) fn send_last(&self, to: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
         if let Some(list) = members.revocations()
-            && !out.is_spent(&to, now)
+            && !out.is_quota_exhausted(&to, now)
         {
             let bytes = frame(list);
             out.quota().spend(to, bytes.len(), now);
@@ -96,13 +94,13 @@ impl ListExchange {
         }
     }
 
-    /// R7: pushes a new list whole to `targets`, and tells all other peers that there is one.
+    /// Pushes a new list in full to `targets` and advertises it to all other peers (R7).
     pub(crate) fn spread(&mut self, targets: &[MemberId], members: &Membership, out: &mut Outbox, now: Mono) {
         for peer in out.peers().copied().collect::<Vec<_>>() {
             if targets.contains(&peer) {
                 self.send(peer, members, out, now);
             } else {
-                self.show(peer, members, out);
+                self.advertise(peer, members, out);
             }
         }
     }

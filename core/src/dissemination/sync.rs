@@ -1,16 +1,8 @@
-//! Anti-entropy: compares whole views with a peer whose digest differs (R13).
+//! Anti-entropy: syncs the whole view with a peer whose digest differs (R13).
 //!
-//! The hash tree over all members is compared node by node, from the root to the members that differ. Then their
-//! records are requested.
+//! The hash tree over all members is compared node by node, from the root down to the members that differ, whose records are then requested.
 //!
-//! **R13, in turn.** Two peers would show mostly the same differences, and while news spread, most of these records are
-//! on their way already. So a member compares its view with one peer at a time. The next peer whose digest still
-//! differs has its turn when the comparison is over, the requested records have arrived, and nothing in them was new.
-//! Otherwise it has its turn Δ/4 after the comparison began, so a peer that stalls does not hold up the others. Each
-//! peer that answers a ping gets a turn: per Δ there are four turns and two pings. A pong that answers no ping gets
-//! none. Comparisons after a partition and with contacts begin at once. Without turns, each of 400 members that start
-//! together began 30 comparisons in the first half second, and already had five sixths of the records that it was
-//! shown.
+//! **R13, one peer at a time.** Two peers would reveal mostly the same differences, and while updates are spreading, most of those records are already in flight. A member therefore syncs with one peer at a time. The next peer whose digest still differs gets its turn once the current sync has finished, the requested records have arrived, and none of them was new. Failing that, its turn comes Δ/4 after the current sync started, so a stalling peer cannot delay the rest. Every peer that responds to a ping gets a turn, as there are four turns and two pings per Δ. An unsolicited pong does not earn a turn. Syncs with contacts and syncs after a partition start immediately. Without turns, each of 400 members starting concurrently began 30 syncs in the first half second, and already had five sixths of the records advertised to it.
 
 use crate::{
     crypto::ShortHash,
@@ -27,55 +19,55 @@ use alloc::{
 };
 use core::time::Duration;
 
-/// Nodes asked for at a time: their answers fit a page.
+/// Maximum number of nodes per request, chosen so that the response fits in a page.
 const NODES_PER_ASK: usize = 16;
 
-/// Nodes of the hash tree, with this member's digests.
+/// Hash tree nodes with their local digests.
 pub(crate) type Nodes = Vec<(Prefix, ShortHash)>;
 
-/// The comparisons with all peers.
+/// Sync state for all peers.
 #[derive(Debug, Default)]
 pub(crate) struct Sync {
     peers: IdMap<Peer>,
-    /// Peers with a comparison under way. Those whose comparison or link has ended stay until [`Sync::poll`].
+    /// Peers with a sync in progress. Entries whose sync or link has ended remain until [`Sync::poll`].
     running: BTreeSet<MemberId>,
-    /// Peers whose digest differed, and that wait for their turn.
+    /// Peers with a differing digest that are waiting for their turn.
     differing: VecDeque<MemberId>,
-    /// When the last comparison began, and how many records had been new here by then.
-    begun: Mono,
-    news_then: u64,
+    /// Start time of the last sync, and the number of new records received up to that time.
+    started: Mono,
+    new_records_at_start: u64,
 }
 
 #[derive(Debug, Default)]
 struct Peer {
     comparison: Option<Box<Comparison>>,
-    /// Whether the last comparison was completed, and all records that it found have arrived.
+    /// Whether the last sync completed and all the records it found have arrived.
     is_complete: bool,
-    /// Comparisons in a row that brought nothing new.
+    /// Number of consecutive syncs that yielded no new records.
     useless: u8,
-    /// No comparison begins before this time.
+    /// Earliest start time of the next sync.
     next: Mono,
-    /// How many records had been new here when the last comparison began.
-    news_before: Option<u64>,
-    /// The digest in its last ping or pong.
+    /// Number of new records that had been received when the last sync started.
+    new_records_before: Option<u64>,
+    /// Digest from the peer's last ping or pong.
     digest: Option<ShortHash>,
-    /// Whether it said that it has no time for a comparison.
+    /// Whether the peer declined a sync because it is busy.
     is_busy: bool,
 }
 
 #[derive(Debug)]
 struct Comparison {
-    /// Nodes that differ and are asked for next.
+    /// Differing nodes that have yet to be requested.
     frontier: VecDeque<(Prefix, ShortHash)>,
-    /// When to give up if there is no answer.
+    /// Deadline for the peer's response.
     deadline: Mono,
 }
 
-/// What to do after an answer.
+/// Next step after a sync response.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SyncStep {
     Ask(Nodes),
-    /// All differences are known.
+    /// All differences have been found.
     Done,
 }
 
@@ -88,14 +80,14 @@ impl Sync {
         self.peers.remove(peer);
     }
 
-    /// A ping or a pong says what the peer's digest is.
+    /// Records the digest carried by a peer's ping or pong.
     pub(crate) fn on_digest(&mut self, from: &MemberId, digest: ShortHash) {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.digest = Some(digest);
         }
     }
 
-    /// The peer acknowledged a ping with the digest `mine`. If its own differs, a pong says so.
+    /// Handles the acknowledgement of a ping that carried the digest `mine`. A peer with a different digest also sends a pong.
     pub(crate) fn on_agreement(&mut self, from: &MemberId, mine: ShortHash) {
         if !self.differing.contains(from) {
             self.on_digest(from, mine);
@@ -106,27 +98,26 @@ impl Sync {
         self.peers.get(peer)?.digest
     }
 
-    /// The peer's digest differs. Queues it for its turn.
+    /// Queues a peer whose digest differs for a sync.
     pub(crate) fn on_difference(&mut self, peer: MemberId, now: Mono) {
-        let may = self.peers.get(&peer).is_some_and(|peer| peer.next <= now);
-        if may && self.differing.len() < WALKS_WAITING && !self.differing.contains(&peer) {
+        let is_eligible = self.peers.get(&peer).is_some_and(|peer| peer.next <= now);
+        if is_eligible && self.differing.len() < WALKS_WAITING && !self.differing.contains(&peer) {
             self.differing.push_back(peer);
         }
     }
 
-    /// The peer whose turn it is, if its digest still differs from `mine`. `is_fetching`: requested records are still
-    /// missing. `news`: how many records were new here so far.
+    /// Returns the next peer to sync with, skipping peers whose digest now equals `mine`. `is_fetching` indicates that requested records are outstanding, and `new_records` is the number of new records received so far.
     pub(crate) fn next_peer(
         &mut self,
         mine: ShortHash,
         is_fetching: bool,
-        news: u64,
+        new_records: u64,
         delta: Duration,
         now: Mono,
     ) -> Option<MemberId> {
-        // Records that are on their way may be the same that others would show.
-        let is_idle = self.running.is_empty() && !is_fetching && self.news_then == news;
-        if now.since(self.begun) < delta / 4 && !is_idle {
+        // Other peers would probably advertise the records that are already in flight.
+        let is_idle = self.running.is_empty() && !is_fetching && self.new_records_at_start == new_records;
+        if now.since(self.started) < delta / 4 && !is_idle {
             return None;
         }
         while let Some(peer) = self.differing.pop_front() {
@@ -137,17 +128,17 @@ impl Sync {
         None
     }
 
-    /// Begins a comparison, unless one is under way or the last ones were useless. Returns whether it began: then ask
-    /// for the root.
-    pub(crate) fn start(&mut self, id: MemberId, news: u64, delta: Duration, now: Mono) -> bool {
+    /// Starts a sync, unless one is in progress or the peer is in backoff after useless syncs. If this returns `true`, the caller must request the root node.
+    pub(crate) fn start(&mut self, id: MemberId, new_records: u64, delta: Duration, now: Mono) -> bool {
         let Some(peer) = self.peers.get_mut(&id) else { return false };
         if peer.comparison.is_some() || peer.next > now {
             return false;
         }
-        // Useless only if nothing new came from anybody since the last one.
-        let brought_nothing = planted!(NewsCharged => true, else peer.news_before == Some(news));
+        // A sync counts as useless only if no peer has delivered a new record since it started.
+        let brought_nothing =
+            planted!(NewsCharged => true, else peer.new_records_before == Some(new_records));
         peer.useless = if brought_nothing { peer.useless.saturating_add(1) } else { 0 };
-        peer.news_before = Some(news);
+        peer.new_records_before = Some(new_records);
         if peer.useless > WALKS_FREE {
             mark!(R13Charged);
             let doublings = u32::from(peer.useless - WALKS_FREE - 1).min(16);
@@ -156,28 +147,30 @@ impl Sync {
         peer.is_complete = false;
         peer.comparison = Some(Box::new(Comparison { frontier: VecDeque::new(), deadline: now + delta * 2 }));
         self.running.insert(id);
-        (self.begun, self.news_then) = (now, news);
+        self.started = now;
+        self.new_records_at_start = new_records;
         mark!(R13Walk);
         true
     }
 
-    /// The peer has no time now. Ends the comparison with it. One that has ended does not count, because the peer will not
-    /// send all records that it found.
+    /// Aborts the sync with a peer that is busy. A sync that has already finished is marked incomplete, because the peer will not send all the records it found.
     pub(crate) fn on_busy(&mut self, from: &MemberId, delta: Duration, now: Mono) {
         if let Some(peer) = self.peers.get_mut(from) {
-            (peer.is_busy, peer.is_complete, peer.comparison) = (true, false, None);
+            peer.is_busy = true;
+            peer.is_complete = false;
+            peer.comparison = None;
             peer.next = peer.next.max(now + delta / 8);
         }
     }
 
-    /// The peer has answered. Returns whether a comparison with it is under way.
-    pub(crate) fn on_answer(&mut self, from: &MemberId) -> bool {
+    /// Handles a response from a peer. Returns `true` if a sync with that peer is in progress.
+    pub(crate) fn on_response(&mut self, from: &MemberId) -> bool {
         let peer = self.peers.get_mut(from).filter(|peer| peer.comparison.is_some());
         peer.map(|peer| peer.is_busy = false).is_some()
     }
 
-    /// Continues a comparison with the nodes that differ. `None` if it has ended meanwhile.
-    pub(crate) fn go_on(
+    /// Continues a sync with the nodes that differ. Returns `None` if the sync has ended in the meantime.
+    pub(crate) fn advance(
         &mut self,
         from: &MemberId,
         deeper: Nodes,
@@ -190,21 +183,21 @@ impl Sync {
         comparison.frontier.truncate(WANTS_WAITING);
         comparison.deadline = now + delta * 2;
         if comparison.frontier.is_empty() {
-            (peer.comparison, peer.is_complete) = (None, true);
+            peer.comparison = None;
+            peer.is_complete = true;
             return Some(SyncStep::Done);
         }
         Some(SyncStep::Ask(take_nodes(&mut comparison.frontier)))
     }
 
-    /// R16: the peer did not send the records that it had listed. It may have crashed, so the comparison does not
-    /// count.
+    /// Marks a sync as incomplete because the peer did not send the records it listed and may have crashed (R16).
     pub(crate) fn on_unanswered(&mut self, from: &MemberId) {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.is_complete = false;
         }
     }
 
-    /// Gives up on peers that do not answer.
+    /// Aborts syncs that have timed out.
     pub(crate) fn poll(&mut self, now: Mono) {
         let peers = &mut self.peers;
         self.running.retain(|id| {
@@ -214,10 +207,10 @@ impl Sync {
         });
     }
 
-    /// When a comparison is given up, or the next one's turn comes.
+    /// Returns the time at which a sync times out or the next sync is due.
     pub(crate) fn next(&self, delta: Duration) -> Option<Mono> {
         let comparison = |id| self.peers.get(id).and_then(|peer| peer.comparison.as_ref());
-        let turn = (!self.differing.is_empty()).then(|| self.begun + delta / 4);
+        let turn = (!self.differing.is_empty()).then(|| self.started + delta / 4);
         let deadlines = self.running.iter().filter_map(comparison).map(|comparison| comparison.deadline);
         deadlines.chain(turn).min()
     }
@@ -226,12 +219,12 @@ impl Sync {
         self.peers.get(peer).is_some_and(|peer| peer.comparison.is_some())
     }
 
-    /// Whether the last comparison with a peer was completed.
+    /// Returns `true` if the last sync with the peer completed.
     pub(crate) fn is_complete(&self, peer: &MemberId) -> bool {
         self.peers.get(peer).is_some_and(|peer| peer.is_complete)
     }
 
-    /// Whether a comparison was completed with any peer that has a link.
+    /// Returns `true` if a sync has completed with any connected peer.
     pub(crate) fn is_any_complete(&self) -> bool {
         self.peers.values().any(|peer| peer.is_complete)
     }
@@ -241,7 +234,7 @@ impl Sync {
     }
 }
 
-/// The nodes to ask for next, each once: several answers may have led to the same one.
+/// Takes the next nodes to request, deduplicated because several responses may lead to the same node.
 fn take_nodes(frontier: &mut VecDeque<(Prefix, ShortHash)>) -> Nodes {
     let take = frontier.len().min(NODES_PER_ASK);
     let mut nodes: Nodes = frontier.drain(..take).collect();
@@ -264,7 +257,7 @@ mod tests {
         MemberId([n; 32])
     }
 
-    /// Peers 0 to 3, each with another digest.
+    /// Creates sync state for peers 0 to 3, each with a different digest.
     fn sync() -> Sync {
         let mut sync = Sync::default();
         for n in 0..4 {
@@ -275,13 +268,13 @@ mod tests {
     }
 
     #[test]
-    fn r13_one_peer_at_a_time_and_nobody_who_stalls_is_waited_for() {
+    fn r13_syncs_run_one_at_a_time_and_skip_stalled_peer() {
         let (mut sync, mine) = (sync(), ShortHash([1; 16]));
         (0..4).for_each(|n| sync.on_difference(peer(n), at(1_000)));
         assert_eq!(
             sync.next_peer(mine, false, 0, DELTA, at(1_000)),
             Some(peer(1)),
-            "the first is equal by now"
+            "peer 0 has a matching digest"
         );
         assert!(sync.start(peer(1), 0, DELTA, at(1_000)) && !sync.start(peer(1), 0, DELTA, at(1_000)));
         assert_eq!(sync.next_peer(mine, false, 0, DELTA, at(1_199)), None);
@@ -289,16 +282,16 @@ mod tests {
     }
 
     #[test]
-    fn r13_comparisons_that_bring_nothing_become_rare_with_that_peer() {
+    fn r13_useless_syncs_back_off_per_peer() {
         let mut sync = sync();
-        let mut begun = 0;
+        let mut started = 0;
         for ms in (0..600_000).step_by(100) {
             if sync.start(peer(1), 7, DELTA, at(ms)) {
-                begun += 1;
-                assert_eq!(sync.go_on(&peer(1), Vec::new(), DELTA, at(ms)), Some(SyncStep::Done));
+                started += 1;
+                assert_eq!(sync.advance(&peer(1), Vec::new(), DELTA, at(ms)), Some(SyncStep::Done));
             }
         }
-        assert!((10..25).contains(&begun), "{begun} in ten minutes");
-        assert!(sync.start(peer(2), 7, DELTA, at(600_000)), "others are not punished for it");
+        assert!((10..25).contains(&started), "{started} in ten minutes");
+        assert!(sync.start(peer(2), 7, DELTA, at(600_000)), "other peers must be unaffected");
     }
 }

@@ -1,4 +1,4 @@
-//! Received records that wait for a signature check, for each link (R11).
+//! Per-link queues of received records awaiting signature verification (R11).
 
 use crate::{
     id::MemberId,
@@ -11,14 +11,14 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 
-/// Records about one member.
+/// Unverified records about one member.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingBundle {
     pub(crate) id: MemberId,
     pub(crate) certificate: Option<Vec<u8>>,
     pub(crate) note: Option<Vec<u8>>,
     pub(crate) accusations: Vec<Vec<u8>>,
-    /// When it was received.
+    /// Time at which the bundle was received.
     pub(crate) at: Mono,
 }
 
@@ -33,24 +33,24 @@ impl PendingBundle {
         }
     }
 
-    /// A note alone.
-    pub(crate) fn of_note(id: MemberId, note: &[u8], at: Mono) -> Self {
+    /// Creates a bundle that contains only a note.
+    pub(crate) fn from_note(id: MemberId, note: &[u8], at: Mono) -> Self {
         Self { id, certificate: None, note: Some(note.to_vec()), accusations: Vec::new(), at }
     }
 
-    /// A copy for a note that must wait. Its accusations do not wait, so they take no space there.
+    /// Returns a copy without the accusations, for queueing a rate-limited note. Accusations are never deferred.
     pub(super) fn without_accusations(&self) -> Self {
         let (certificate, note) = (self.certificate.clone(), self.note.clone());
         Self { certificate, note, accusations: Vec::new(), ..*self }
     }
 
-    /// Bytes of its records.
+    /// Returns the total size of the records in bytes.
     fn bytes(&self) -> usize {
         self.accusations.iter().chain(&self.note).chain(&self.certificate).map(Vec::len).sum()
     }
 }
 
-/// Whether a bundle is larger than any correct one: more accusations than rings, or a record over [`RECORD_MAX`].
+/// Returns `true` if any bundle has more accusations than there are rings, or a record larger than [`RECORD_MAX`]. Correct members never send such bundles.
 pub(crate) fn is_too_large(bundles: &[Bundle<'_>], rings: u8) -> bool {
     let is_long = |bundle: &Bundle<'_>| {
         let mut records = bundle.accusations.iter().chain(&bundle.note).chain(&bundle.certificate);
@@ -59,16 +59,15 @@ pub(crate) fn is_too_large(bundles: &[Bundle<'_>], rings: u8) -> bool {
     bundles.iter().any(|bundle| bundle.accusations.len() > usize::from(rings) || is_long(bundle))
 }
 
-/// Selects what is accepted from a peer that is no ring neighbour and was not asked: its own records, accusations of `me`,
-/// and, if the accusation is of the current epoch, the records of its accuser and of the members that it is over.
-pub(crate) fn stranger_filter<'a>(
+/// Returns a filter for unsolicited records from a peer that is not a ring neighbour. It accepts the peer's own records, accusations against `me` and, if the accusation is for the current epoch, the records of the accuser and of the members that the accusation skips.
+pub(crate) fn unsolicited_filter<'a>(
     bundles: &[Bundle<'_>],
     (from, me): (MemberId, MemberId),
     members: &'a Membership,
     network: &NetworkParams,
 ) -> impl Fn(&Bundle<'_>) -> bool + use<'a> {
     let own = members.by_id(&me).map(|own| &own.note);
-    // Such an accusation gets a signature check, so a forged one ends the link.
+    // Such an accusation is always verified, so a forgery closes the link.
     let is_current =
         |it: &Accusation| own.is_some_and(|own| it.epoch == own.epoch() && own.mask().enabled(it.ring));
     let first = bundles.iter().find(|bundle| bundle.id == me).and_then(|bundle| bundle.accusations.first());
@@ -86,7 +85,7 @@ pub(crate) fn stranger_filter<'a>(
     }
 }
 
-/// R11: the order in which records are checked: notes of accused members, accusations of this one, other notes, other accusations.
+/// Returns the priority class of a bundle (R11). In verification order: notes of accused members, accusations against the local member, other notes, other accusations.
 fn class(bundle: &Bundle<'_>, me: &MemberId, members: &Membership) -> u8 {
     if bundle.id == *me {
         return 1;
@@ -95,24 +94,23 @@ fn class(bundle: &Bundle<'_>, me: &MemberId, members: &Membership) -> u8 {
         Some(ix) if bundle.note.is_some() && members.suspicion(ix).is_some() => 0,
         Some(_) if bundle.note.is_some() => NOTES,
         Some(_) => ACCUSATIONS,
-        // Later records in a frame may depend on those of an unknown member, so these are not put behind them.
+        // Later records in the frame may depend on an unknown member's records, so those must not be verified after them.
         None => NOTES,
     }
 }
 
-/// The classes of other notes and other accusations.
+/// Priority classes of other notes and other accusations.
 const NOTES: u8 = 2;
 const ACCUSATIONS: u8 = 3;
 
-/// The inboxes that are not empty.
+/// The non-empty inboxes of all links.
 #[derive(Debug, Default)]
 pub(crate) struct Inboxes {
     links: BTreeMap<MemberId, Inbox>,
 }
 
 impl Inboxes {
-    /// Adds received bundles. Check [`Inboxes::is_full`] before accepting a frame: together with the size of a frame,
-    /// that bounds the inbox.
+    /// Queues received bundles. Callers must check [`Inboxes::is_full`] before accepting a frame; together with the frame size limit, this bounds the inbox.
     pub(crate) fn put(
         &mut self,
         from: MemberId,
@@ -126,7 +124,7 @@ impl Inboxes {
             let inbox = self.links.entry(from).or_default();
             let mut pending = PendingBundle::new(bundle, now);
             if bundle.id != *me && pending.note.is_some() && !pending.accusations.is_empty() {
-                // The records of the accusers may come later in the frame.
+                // The accusers' records may come later in the frame.
                 let accusations = core::mem::take(&mut pending.accusations);
                 let id = pending.id;
                 inbox.put(class, pending);
@@ -138,7 +136,7 @@ impl Inboxes {
         }
     }
 
-    /// The most important bundle; of equal ones, that of the link that has waited for longest.
+    /// Removes and returns the highest-priority bundle. Ties go to the link that has waited longest.
     pub(crate) fn pop(&mut self) -> Option<(MemberId, PendingBundle)> {
         let from = *self.links.iter().min_by_key(|(_, inbox)| inbox.first())?.0;
         let inbox = self.links.get_mut(&from)?;
@@ -149,7 +147,7 @@ impl Inboxes {
         Some((from, bundle))
     }
 
-    /// R4: all bundles about one member, of all links.
+    /// Removes and returns all bundles about one member, across all links (R4).
     pub(crate) fn take_about(&mut self, subject: &MemberId) -> Vec<(MemberId, PendingBundle)> {
         let mut taken = Vec::new();
         for (from, inbox) in &mut self.links {
@@ -167,16 +165,16 @@ impl Inboxes {
         self.links.is_empty()
     }
 
-    pub(crate) fn is_empty_of(&self, peer: &MemberId) -> bool {
+    pub(crate) fn is_empty_for(&self, peer: &MemberId) -> bool {
         !self.links.contains_key(peer)
     }
 
-    /// Whether no further frame of this peer is accepted for now.
+    /// Returns `true` if the peer's inbox cannot accept another frame.
     pub(crate) fn is_full(&self, peer: &MemberId) -> bool {
         self.links.get(peer).is_some_and(Inbox::is_full)
     }
 
-    /// Records and bytes in the fullest inbox.
+    /// Returns the largest record count and the largest byte count of any inbox.
     pub(crate) fn fullest(&self) -> (usize, usize) {
         let records = self.links.values().map(|inbox| inbox.records.len()).max();
         let bytes = self.links.values().map(|inbox| inbox.bytes).max();
@@ -184,7 +182,7 @@ impl Inboxes {
     }
 }
 
-/// Records by class, then by arrival.
+/// Queued records, ordered by class and then by arrival.
 #[derive(Debug, Default)]
 struct Inbox {
     records: BTreeMap<(u8, u64), PendingBundle>,
@@ -205,7 +203,7 @@ impl Inbox {
         Some(bundle)
     }
 
-    /// The class of the most important bundle, and when it was received.
+    /// Returns the class and arrival time of the highest-priority bundle.
     fn first(&self) -> Option<(u8, Mono)> {
         self.records.first_key_value().map(|((class, _), bundle)| (*class, bundle.at))
     }
@@ -241,9 +239,11 @@ mod tests {
     }
 
     #[test]
-    fn r11_an_inbox_is_bounded_in_records_and_in_bytes() {
+    fn r11_inbox_is_bounded_in_records_and_bytes() {
         let mut small = Inbox::default();
-        (0..QUEUE_PER_LINK).for_each(|_| small.put(2, queued(1, 1)));
+        for _ in 0..QUEUE_PER_LINK {
+            small.put(2, queued(1, 1));
+        }
         assert!(small.is_full() && small.bytes < INBOX_BYTES_MAX);
         let mut large = Inbox::default();
         while !large.is_full() {
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_is_counted_no_more() {
+    fn removing_bundles_updates_byte_count() {
         let mut inbox = Inbox::default();
         for (class, id) in [(2, 1), (0, 2), (2, 3), (1, 1)] {
             inbox.put(class, queued(id, 100));
@@ -261,15 +261,17 @@ mod tests {
         assert_eq!(inbox.first(), Some((0, Mono(0))));
         assert_eq!(inbox.take_about(&MemberId([1; 32])).len(), 2);
         assert_eq!(inbox.bytes, 200);
-        assert_eq!(inbox.pop().map(|queued| queued.id), Some(MemberId([2; 32])), "the most important first");
+        assert_eq!(inbox.pop().map(|queued| queued.id), Some(MemberId([2; 32])), "highest priority first");
         assert!(inbox.pop().is_some() && inbox.is_empty() && inbox.bytes == 0);
     }
 
     #[test]
-    fn r13_stranger_may_send_only_what_a_current_accusation_depends_on() {
+    fn r13_non_neighbour_may_send_only_accusation_dependencies() {
         let network = network(RINGS);
         let members = world(&network);
-        let [near, accuser, beyond, from, ..] = before(&members, 0, 0)[..] else { panic!("six others") };
+        let [near, accuser, beyond, from, ..] = before(&members, 0, 0)[..] else {
+            panic!("expected six other members")
+        };
         let accepted = |epoch| {
             let accusation = accuse(&network, accuser, 0, 0, epoch);
             let note =
@@ -277,7 +279,7 @@ mod tests {
             let of_me =
                 Bundle { accusations: alloc::vec![accusation.signed().bytes()], note: None, ..note(0) };
             let bundles = [note(from), note(beyond), note(near), note(accuser), of_me];
-            let is_accepted = stranger_filter(&bundles, (id(from), id(0)), &members, &network);
+            let is_accepted = unsolicited_filter(&bundles, (id(from), id(0)), &members, &network);
             bundles
                 .iter()
                 .filter(|bundle| is_accepted(bundle))
@@ -285,11 +287,11 @@ mod tests {
                 .collect::<Vec<_>>()
         };
         assert_eq!(accepted(1), [from, near, accuser, 0]);
-        assert_eq!(accepted(0), [from, 0], "a stale accusation carries nothing else");
+        assert_eq!(accepted(0), [from, 0], "a stale accusation must not admit other records");
     }
 
     #[test]
-    fn r11_notes_of_the_accused_are_checked_first_and_accusations_of_others_last() {
+    fn r11_bundles_are_verified_in_priority_order() {
         let (network, me) = (network(RINGS), id(6));
         let mut members = world(&network);
         let near = before(&members, 0, 0)[0];

@@ -1,18 +1,14 @@
-//! Checks received records: cheap checks first, signatures last and only once (R10, R11, R12).
+//! Validates received records: cheap checks first, signatures last and only once (R10, R11, R12).
 //!
-//! Nothing here decides who is down, and nothing changes the view: accepted records go to
-//! [`membership`](crate::membership).
+//! This module neither decides which members are down nor modifies the view. Accepted records are passed to [`membership`](crate::membership).
 //!
-//! **R10, refusals.** Whether a record is acceptable may depend on the time or on the view. Then it is refused without
-//! blame, and that is not remembered. It costs no signature check, and its sender pays for it (R11). If a peer's view
-//! brings only such records, comparisons with it become rare (R13). This bounds the waste, without a memory that a peer
-//! could fill.
+//! **R10, rejections.** A record's acceptability may depend on the current time or view. Such a record is rejected without blaming the sender, and the rejection is not cached. It costs no signature verification, and the sender is charged for it (R11). If a peer's view yields only such records, syncs with that peer back off (R13). This bounds the wasted work without a cache that a peer could fill.
 
 mod inbox;
 mod note_floods;
 mod note_limiter;
 
-pub(crate) use inbox::{Inboxes, PendingBundle, is_too_large, stranger_filter};
+pub(crate) use inbox::{Inboxes, PendingBundle, is_too_large, unsolicited_filter};
 pub(crate) use note_floods::NoteFloods;
 pub(crate) use note_limiter::NoteLimiter;
 
@@ -21,7 +17,7 @@ use crate::{
     crypto::PublicKey,
     id::MemberId,
     limits::CERTIFICATE_MAX,
-    links::Links,
+    links::LinkTable,
     membership::{AccusationCheck, Ix, Membership},
     rebuttal::{LocalNote, Reaction},
     records::{
@@ -36,40 +32,39 @@ use crate::{
 use alloc::sync::Arc;
 use note_limiter::{NotQueued, Precedence};
 
-/// Why a record is not accepted.
+/// Reason why a record was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
-    /// It is held, or something newer is.
+pub(crate) enum Rejection {
+    /// The same record or a newer one is already stored.
     Duplicate,
-    /// Not acceptable at this time or in this view: not misbehaviour.
-    Refused,
-    /// Refused, because it depends on these records, which are missing.
+    /// The record is not acceptable at this time or in this view. This is not misbehaviour.
+    Unacceptable,
+    /// The record depends on these missing records.
     Needs(Want),
-    /// Refused, because a newer note of this member is missing.
+    /// The record depends on a newer note of this member, which is missing.
     NeedsNewer(Ix),
-    /// Its owner sent it, although a newer one is held: the owner does not know how high its epochs already are (R15).
+    /// The owner sent a note older than the stored one, so it does not know its latest epoch (R15).
     OwnerIsBehind,
-    /// It waits for its owner's limit (R12).
-    Waits,
-    /// The sender misbehaved: its link must end.
+    /// The note was deferred by its owner's rate limit (R12).
+    Deferred,
+    /// The sender misbehaved and its link must be closed.
     Misbehaviour(Misbehaviour),
 }
 
-/// A note that was checked.
+/// A verified note.
 #[derive(Debug)]
 pub(crate) struct NewNote {
     pub(crate) certificate: Arc<Certificate>,
     pub(crate) note: Note,
-    /// Whether it is pushed even if it ends no accusation here: its flags ask for that, and its owner does not sign such
-    /// notes all the time (R7).
+    /// Whether to push the note even if it rebuts no accusation in the local view. Set if its flags call for a push and its owner does not sign such notes too often (R7).
     pub(crate) is_pushed: bool,
 }
 
-/// Checks records.
+/// Validates received records.
 #[derive(Debug)]
 pub(crate) struct Intake<'a> {
     pub(crate) members: &'a Membership,
-    pub(crate) links: &'a Links,
+    pub(crate) links: &'a LinkTable,
     pub(crate) trust: &'a mut Trust,
     pub(crate) notes: &'a mut NoteLimiter,
     pub(crate) counts: &'a mut AccusationCounts,
@@ -77,97 +72,97 @@ pub(crate) struct Intake<'a> {
 }
 
 impl Intake<'_> {
-    // ---- certificates ---------------------------------------------------------------------------------------------
+    // ---- certificates ----
 
-    /// The certificate that counts for `id` after `der` was received: the one held, or a new one with a good signature.
-    pub(crate) fn certificate(&mut self, id: &MemberId, der: &[u8]) -> Result<Arc<Certificate>, Refusal> {
-        let held = self.members.by_id(id).map(|peer| &peer.certificate);
-        if let Some(held) = held.filter(|held| held.der() == der) {
-            return Ok(Arc::clone(held));
+    /// Returns the effective certificate for `id` after receiving `der`: the stored one, or a new one with a valid signature.
+    pub(crate) fn certificate(&mut self, id: &MemberId, der: &[u8]) -> Result<Arc<Certificate>, Rejection> {
+        let stored = self.members.by_id(id).map(|peer| &peer.certificate);
+        if let Some(stored) = stored.filter(|stored| stored.der() == der) {
+            return Ok(Arc::clone(stored));
         }
-        // The certificate of a link was verified when the link came up.
+        // A link's certificate was verified when the link was established.
         let linked = self.links.certificate(id).filter(|linked| linked.der() == der);
         let certificate = match linked {
             Some(linked) => Certificate::clone(linked),
             None => self.parse_certificate(id, der)?,
         };
-        let is_over = !certificate.is_current(self.now.wall, self.members.params().allowance);
-        if let Some(held) = held {
+        let is_expired = !certificate.is_current(self.now.wall, self.members.params().max_clock_skew);
+        if let Some(stored) = stored {
             // R14: a renewed certificate keeps the key.
-            let is_other = held.key() != certificate.key();
-            if planted!(AnyKey => false, else is_other) {
-                return Err(Refusal::Refused);
+            let has_other_key = stored.key() != certificate.key();
+            if planted!(AnyKey => false, else has_other_key) {
+                return Err(Rejection::Unacceptable);
             }
-            // The later one counts, even if a link uses the earlier one. An expired one never replaces the one held.
-            if is_over || !certificate.supersedes(held) {
-                return Ok(Arc::clone(held));
+            // The later certificate wins, even if a link uses the earlier one. An expired certificate never replaces the stored one.
+            if is_expired || !certificate.supersedes(stored) {
+                return Ok(Arc::clone(stored));
             }
         }
-        if is_over {
-            return Err(Refusal::Refused);
+        if is_expired {
+            return Err(Rejection::Unacceptable);
         }
         if linked.is_none() && !self.trust.verify_certificate(&certificate) {
-            return Err(Refusal::Misbehaviour(Misbehaviour::BadSignature));
+            return Err(Rejection::Misbehaviour(Misbehaviour::BadSignature));
         }
-        Ok(self.trust.keep_certificate(certificate))
+        Ok(self.trust.intern_certificate(certificate))
     }
 
-    fn parse_certificate(&self, id: &MemberId, der: &[u8]) -> Result<Certificate, Refusal> {
+    fn parse_certificate(&self, id: &MemberId, der: &[u8]) -> Result<Certificate, Rejection> {
         if der.len() > CERTIFICATE_MAX {
-            return Err(Refusal::Misbehaviour(Misbehaviour::TooLarge));
+            return Err(Rejection::Misbehaviour(Misbehaviour::TooLarge));
         }
         match Certificate::parse(der, self.trust.root()) {
             Ok(certificate) if certificate.id == *id => Ok(certificate),
-            // It may be of a root that follows ours and is not known here yet (R14), or of a later version: no blame.
-            Err(CertificateError::OtherRoot | CertificateError::Later) => Err(Refusal::Refused),
-            Err(CertificateError::OtherNetwork) => {
-                Err(Refusal::Misbehaviour(Misbehaviour::ForeignCertificate))
+            // Not misbehaviour: the certificate may be from a successor root that is not known yet (R14), or from a later version.
+            Err(CertificateError::UnknownRoot | CertificateError::NewerVersion) => {
+                Err(Rejection::Unacceptable)
             }
-            Ok(_) | Err(_) => Err(Refusal::Misbehaviour(Misbehaviour::Malformed)),
+            Err(CertificateError::OtherNetwork) => {
+                Err(Rejection::Misbehaviour(Misbehaviour::ForeignCertificate))
+            }
+            Ok(_) | Err(_) => Err(Rejection::Misbehaviour(Misbehaviour::Malformed)),
         }
     }
 
-    /// The certificate of a member that sent none with its note.
+    /// Returns the known certificate of a member whose note arrived without one.
     fn known_certificate(&self, id: &MemberId) -> Option<Arc<Certificate>> {
-        let held = self.members.by_id(id).map(|peer| &peer.certificate);
-        // A link may last a little longer than its certificate. By then its owner is no longer a member (R9).
-        let allowance = self.members.params().allowance;
+        let stored = self.members.by_id(id).map(|peer| &peer.certificate);
+        // A link may briefly outlive its certificate, by which time the owner is no longer a member (R9).
+        let allowance = self.members.params().max_clock_skew;
         let linked = self.links.certificate(id).filter(|linked| linked.is_current(self.now.wall, allowance));
-        held.or(linked).map(Arc::clone)
+        stored.or(linked).map(Arc::clone)
     }
 
-    // ---- notes ----------------------------------------------------------------------------------------------------
+    // ---- notes ----
 
-    /// The note that is held, if the bundle contains the same one.
-    pub(crate) fn held_note(&self, bundle: &PendingBundle) -> Option<&Arc<Note>> {
-        let held = &self.members.by_id(&bundle.id)?.note;
-        (bundle.note.as_deref() == Some(held.signed().bytes())).then_some(held)
+    /// Returns the stored note if the bundle contains an identical one.
+    pub(crate) fn stored_note(&self, bundle: &PendingBundle) -> Option<&Arc<Note>> {
+        let stored = &self.members.by_id(&bundle.id)?.note;
+        (bundle.note.as_deref() == Some(stored.signed().bytes())).then_some(stored)
     }
 
-    /// R9: whether a member's own note shows that its clock and this one differ.
-    pub(crate) fn shows_other_clock(&self, from: &MemberId, note: &Note) -> bool {
-        let is_ahead = note.issued() > self.now.wall + self.members.params().allowance;
-        *from == note.id() && (is_ahead || self.members.is_lease_over(note, self.now.wall))
+    /// Returns `true` if a note sent by its owner reveals that the owner's clock differs from the local clock (R9).
+    pub(crate) fn reveals_clock_skew(&self, from: &MemberId, note: &Note) -> bool {
+        let is_ahead = note.issued() > self.now.wall + self.members.params().max_clock_skew;
+        *from == note.id() && (is_ahead || self.members.is_lease_expired(note, self.now.wall))
     }
 
-    /// R12: parses a note, and refuses it if it is older than the one held, or the same. A different one with the same
-    /// epoch passes: it proves that its owner signed two, and the one with the lower hash counts.
-    pub(crate) fn screen_note(&self, from: &MemberId, bundle: &PendingBundle) -> Result<Note, Refusal> {
+    /// Parses a note and rejects it if it is identical to or older than the stored note (R12). A different note with the same epoch passes: it proves equivocation, and the note with the lower hash wins.
+    pub(crate) fn screen_note(&self, from: &MemberId, bundle: &PendingBundle) -> Result<Note, Rejection> {
         let note = self.parse_note(bundle)?;
-        let Some(held) = self.members.by_id(&bundle.id).map(|peer| &peer.note) else { return Ok(note) };
-        planted!(FirstOfEpoch => if note.epoch() == held.epoch() && note.hash() < held.hash() {
-            return Err(Refusal::Duplicate);
+        let Some(stored) = self.members.by_id(&bundle.id).map(|peer| &peer.note) else { return Ok(note) };
+        planted!(FirstOfEpoch => if note.epoch() == stored.epoch() && note.hash() < stored.hash() {
+            return Err(Rejection::Duplicate);
         });
-        match note.epoch().cmp(&held.epoch()) {
-            core::cmp::Ordering::Less if *from == bundle.id => Err(Refusal::OwnerIsBehind),
-            core::cmp::Ordering::Less => Err(Refusal::Duplicate),
-            core::cmp::Ordering::Equal if note.hash() == held.hash() => Err(Refusal::Duplicate),
+        match note.epoch().cmp(&stored.epoch()) {
+            core::cmp::Ordering::Less if *from == bundle.id => Err(Rejection::OwnerIsBehind),
+            core::cmp::Ordering::Less => Err(Rejection::Duplicate),
+            core::cmp::Ordering::Equal if note.hash() == stored.hash() => Err(Rejection::Duplicate),
             core::cmp::Ordering::Equal | core::cmp::Ordering::Greater => Ok(note),
         }
     }
 
-    /// Checks a note that passed [`Intake::screen_note`]. `is_urgent`: its owner is about to go down, so the note does
-    /// not wait for its owner's limit.
+    /// Verifies a note that passed [`Intake::screen_note`]. If `is_urgent` is set, the owner is about to be marked down and the note bypasses its rate limit.
     pub(crate) fn note(
         &mut self,
         from: MemberId,
@@ -175,23 +170,23 @@ impl Intake<'_> {
         note: Note,
         is_urgent: bool,
         is_from_neighbour: bool,
-    ) -> Result<NewNote, Refusal> {
-        if self.members.is_lease_over(&note, self.now.wall) {
-            return Err(Refusal::Refused);
+    ) -> Result<NewNote, Rejection> {
+        if self.members.is_lease_expired(&note, self.now.wall) {
+            return Err(Rejection::Unacceptable);
         }
         let id = bundle.id;
         let certificate = match &bundle.certificate {
             Some(der) => self.certificate(&id, der)?,
             None => {
                 let known = self.known_certificate(&id);
-                known.ok_or_else(|| Refusal::Needs(Want::stranger(id.prefix(), true)))?
+                known.ok_or_else(|| Rejection::Needs(Want::unknown_member(id.prefix(), true)))?
             }
         };
         let (limit, now) = (self.members.params().note_limit(), self.now.mono);
         planted!(GarbageSpends => self.notes.spend(id, limit, now));
-        // R25: a crash is news, whatever the member did before.
-        let is_free = self.members.is_last_will(&note) && self.notes.is_will_free(&id, now);
-        if !is_urgent && !is_free && !self.notes.has_token(&id, limit, now) {
+        // R25: a crash must be reported regardless of the member's earlier note rate.
+        let is_exempt = self.members.is_last_will(&note) && self.notes.is_will_exempt(&id, now);
+        if !is_urgent && !is_exempt && !self.notes.has_token(&id, limit, now) {
             mark!(R12Waits);
             return Err(
                 match self.notes.enqueue(
@@ -200,94 +195,94 @@ impl Intake<'_> {
                     Precedence::of(&note),
                     is_from_neighbour,
                 ) {
-                    Ok(()) => Refusal::Waits,
-                    Err(NotQueued::Superseded) => Refusal::Duplicate,
-                    Err(NotQueued::Full) => Refusal::Refused,
+                    Ok(()) => Rejection::Deferred,
+                    Err(NotQueued::Superseded) => Rejection::Duplicate,
+                    Err(NotQueued::Full) => Rejection::Unacceptable,
                 },
             );
         }
         if !self.trust.verify(&certificate.key(), note.signed()) {
-            return Err(Refusal::Misbehaviour(Misbehaviour::BadSignature));
+            return Err(Rejection::Misbehaviour(Misbehaviour::BadSignature));
         }
-        let is_flagged = note.answers() || note.leaving() || note.degraded();
-        let is_pushed = is_free
+        let is_flagged = note.is_rebuttal() || note.leaving() || note.degraded();
+        let is_pushed = is_exempt
             || is_flagged
                 && !self.notes.is_frequent(&id, now)
                 && self.notes.on_flagged(id, self.members.params().rings, now);
         self.notes.spend(id, limit, now);
-        if is_free {
-            self.notes.on_free_will(id, now);
+        if is_exempt {
+            self.notes.on_exempt_will(id, now);
         }
         Ok(NewNote { certificate, note, is_pushed })
     }
 
-    fn parse_note(&self, bundle: &PendingBundle) -> Result<Note, Refusal> {
-        let bytes = bundle.note.as_deref().ok_or(Refusal::Duplicate)?;
+    fn parse_note(&self, bundle: &PendingBundle) -> Result<Note, Rejection> {
+        let bytes = bundle.note.as_deref().ok_or(Rejection::Duplicate)?;
         match Note::parse(bytes, self.trust.network()) {
             Ok(note) if note.id() == bundle.id => Ok(note),
-            Err(NoteError::NewerVersion | NoteError::OtherNetwork) => Err(Refusal::Refused),
-            Err(NoteError::IllegalMask) => Err(Refusal::Misbehaviour(Misbehaviour::IllegalMask)),
-            Ok(_) | Err(NoteError::Malformed) => Err(Refusal::Misbehaviour(Misbehaviour::Malformed)),
+            Err(NoteError::NewerVersion | NoteError::OtherNetwork) => Err(Rejection::Unacceptable),
+            Err(NoteError::IllegalMask) => Err(Rejection::Misbehaviour(Misbehaviour::IllegalMask)),
+            Ok(_) | Err(NoteError::Malformed) => Err(Rejection::Misbehaviour(Misbehaviour::Malformed)),
         }
     }
 
-    /// R15: a note with this member's id and key that it did not sign.
+    /// Verifies a note that carries the local member's id and key but was not signed by this member (R15).
     pub(crate) fn foreign_note(
         &mut self,
         bundle: &PendingBundle,
         own: &LocalNote,
         key: &PublicKey,
-    ) -> Result<Note, Refusal> {
+    ) -> Result<Note, Rejection> {
         let note = self.parse_note(bundle)?;
         let mine = self.members.by_id(&bundle.id).map(|peer| *peer.note.hash());
         if !own.is_foreign(note.epoch(), mine == Some(*note.hash())) {
-            return Err(Refusal::Duplicate);
+            return Err(Rejection::Duplicate);
         }
         if !self.trust.verify(key, note.signed()) {
-            return Err(Refusal::Misbehaviour(Misbehaviour::BadSignature));
+            return Err(Rejection::Misbehaviour(Misbehaviour::BadSignature));
         }
         Ok(note)
     }
 
-    // ---- accusations ----------------------------------------------------------------------------------------------
+    // ---- accusations ----
 
-    /// Checks an accusation of somebody else.
-    pub(crate) fn accusation(&mut self, accusation: Accusation) -> Result<Arc<Accusation>, Refusal> {
+    /// Verifies an accusation against another member.
+    pub(crate) fn accusation(&mut self, accusation: Accusation) -> Result<Arc<Accusation>, Rejection> {
         let check = self.members.check(&accusation, self.now.mono);
         count(self.counts, check);
         match check {
             AccusationCheck::Fresh => {}
-            AccusationCheck::Duplicate | AccusationCheck::Stale => return Err(Refusal::Duplicate),
+            AccusationCheck::Duplicate | AccusationCheck::Stale => return Err(Rejection::Duplicate),
             AccusationCheck::Farther => {
                 mark!(R2Farther);
-                return Err(Refusal::Duplicate);
+                return Err(Rejection::Duplicate);
             }
             AccusationCheck::Future => {
                 let accused = self.members.ix(&accusation.accused);
-                return Err(accused.map_or(Refusal::Refused, Refusal::NeedsNewer));
+                return Err(accused.map_or(Rejection::Unacceptable, Rejection::NeedsNewer));
             }
             AccusationCheck::UnknownAccuser => return Err(needs_accuser(&accusation)),
             AccusationCheck::RingDisabled | AccusationCheck::NotAccusable | AccusationCheck::Blocked => {
                 planted!(RefusalBlamed => if check == AccusationCheck::Blocked {
-                    return Err(Refusal::Misbehaviour(Misbehaviour::Malformed));
+                    return Err(Rejection::Misbehaviour(Misbehaviour::Malformed));
                 });
-                return Err(Refusal::Refused);
+                return Err(Rejection::Unacceptable);
             }
         }
         self.verify_accusation(&accusation)?;
         self.counts.accepted += 1;
-        Ok(self.trust.keep_accusation(accusation))
+        Ok(self.trust.intern_accusation(accusation))
     }
 
-    /// R3: checks an accusation of this member itself. Returns how to react to it.
-    pub(crate) fn accusation_of_me(
+    /// Verifies an accusation against the local member and returns the required reaction (R3).
+    pub(crate) fn accusation_against_self(
         &mut self,
         accusation: Accusation,
         own: &LocalNote,
-    ) -> Result<(Arc<Accusation>, Reaction), Refusal> {
+    ) -> Result<(Arc<Accusation>, Reaction), Rejection> {
         let Some(reaction) = own.check(&accusation, self.members, self.now.mono) else {
             self.counts.duplicate += 1;
-            return Err(Refusal::Duplicate);
+            return Err(Rejection::Duplicate);
         };
         if self.members.ix(&accusation.accuser).is_none() {
             self.counts.unknown_accuser += 1;
@@ -295,39 +290,39 @@ impl Intake<'_> {
         }
         self.verify_accusation(&accusation)?;
         self.counts.of_self += 1;
-        Ok((self.trust.keep_accusation(accusation), reaction))
+        Ok((self.trust.intern_accusation(accusation), reaction))
     }
 
-    /// Parses an accusation of `accused`. The rings must be up to date before it is checked.
+    /// Parses an accusation against `accused`. The rings must be up to date before the accusation is verified.
     pub(crate) fn parse_accusation(
         &mut self,
         accused: &MemberId,
         bytes: &[u8],
-    ) -> Result<Accusation, Refusal> {
+    ) -> Result<Accusation, Rejection> {
         match Accusation::parse(bytes, self.trust.network()) {
             Ok(accusation) if accusation.accused == *accused => Ok(accusation),
             Err(AccusationError::NewerVersion | AccusationError::OtherNetwork) => {
                 self.counts.foreign += 1;
-                Err(Refusal::Refused)
+                Err(Rejection::Unacceptable)
             }
             Ok(_) | Err(AccusationError::Malformed) => {
                 self.counts.malformed += 1;
-                Err(Refusal::Misbehaviour(Misbehaviour::Malformed))
+                Err(Rejection::Misbehaviour(Misbehaviour::Malformed))
             }
         }
     }
 
-    fn verify_accusation(&mut self, accusation: &Accusation) -> Result<(), Refusal> {
-        let accuser = self.members.by_id(&accusation.accuser).ok_or(Refusal::Refused)?;
+    fn verify_accusation(&mut self, accusation: &Accusation) -> Result<(), Rejection> {
+        let accuser = self.members.by_id(&accusation.accuser).ok_or(Rejection::Unacceptable)?;
         if !self.trust.verify(&accuser.certificate.key(), accusation.signed()) {
             self.counts.bad_signature += 1;
-            return Err(Refusal::Misbehaviour(Misbehaviour::BadSignature));
+            return Err(Rejection::Misbehaviour(Misbehaviour::BadSignature));
         }
         Ok(())
     }
 }
 
-/// Counts the result of the checks. A fresh accusation is counted after its signature was checked.
+/// Updates the counter for a check result. Fresh accusations are counted only after signature verification.
 fn count(counts: &mut AccusationCounts, check: AccusationCheck) {
     let count = match check {
         AccusationCheck::Fresh => return,
@@ -343,6 +338,6 @@ fn count(counts: &mut AccusationCounts, check: AccusationCheck) {
     *count += 1;
 }
 
-fn needs_accuser(accusation: &Accusation) -> Refusal {
-    Refusal::Needs(Want::stranger(accusation.accuser.prefix(), false))
+fn needs_accuser(accusation: &Accusation) -> Rejection {
+    Rejection::Needs(Want::unknown_member(accusation.accuser.prefix(), false))
 }

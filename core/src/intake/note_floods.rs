@@ -1,4 +1,4 @@
-//! Names members that sign notes without end (R12). They are not throttled further: the operator decides.
+//! Reports members that flood the network with notes (R12). They are not throttled further; that is left to the operator.
 
 use crate::{
     api::action::Notification,
@@ -11,15 +11,15 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 const LIMIT: RateLimit = RateLimit::every(FLOOD_NOTES, FLOOD_NOTE_EVERY);
 
-/// The recent notes of each member.
+/// Tracks the recent notes of each member.
 #[derive(Debug, Default)]
 pub(crate) struct NoteFloods {
     members: BTreeMap<MemberId, Recent>,
-    /// The last own note that was accused.
+    /// Epoch of the last local note that was accused.
     accused_epoch: u64,
 }
 
-/// Notes since the bucket was last full, or since the last report.
+/// Notes counted since the bucket was last full, or since the last report.
 #[derive(Debug, Default)]
 struct Recent {
     bucket: TokenBucket,
@@ -30,7 +30,7 @@ struct Recent {
 }
 
 impl NoteFloods {
-    /// Counts a note. `accusers`: of the note before it, if this one is a rebuttal.
+    /// Counts a note. If the note is a rebuttal, `accusers` yields the accusers of the previous note.
     pub(crate) fn on_note(
         &mut self,
         member: MemberId,
@@ -39,21 +39,23 @@ impl NoteFloods {
     ) -> Option<Notification> {
         let recent = self.members.entry(member).or_default();
         *(if accusers.is_some() { &mut recent.rebuttals } else { &mut recent.others }) += 1;
-        accusers.into_iter().flatten().for_each(|accuser| recent.add_accuser(accuser));
+        for accuser in accusers.into_iter().flatten() {
+            recent.add_accuser(accuser);
+        }
         if recent.bucket.try_take(LIMIT, now) || now < recent.quiet_until {
             return None;
         }
         let next =
             Recent { bucket: recent.bucket, quiet_until: now + FLOOD_REPORT_EVERY, ..Recent::default() };
         let Recent { rebuttals, others, accusers, .. } = core::mem::replace(recent, next);
-        // Advice to revoke must not hit a victim, so a quarter of rebuttals is enough to withhold it.
+        // Never advise revoking a victim: the advice is withheld if at least a quarter of the notes are rebuttals.
         Some(Notification::NoteFlood {
             member,
             accusers: (rebuttals * 3 >= others).then(|| accusers.into_iter().collect()),
         })
     }
 
-    /// This member's own note with this epoch is accused. Only it may know the accuser.
+    /// Counts an accusation against the local note with this epoch. The accuser may be known only to this member.
     pub(crate) fn on_accused(
         &mut self,
         me: MemberId,
@@ -91,7 +93,7 @@ mod tests {
     const MEMBER: MemberId = MemberId([1; 32]);
     const ACCUSER: MemberId = MemberId([2; 32]);
 
-    /// The reports within 15 minutes.
+    /// Returns the flood reports produced within 15 minutes.
     fn reports(every: Duration, accuser: Option<MemberId>) -> Vec<Notification> {
         let mut floods = NoteFloods::default();
         let times =
@@ -104,14 +106,14 @@ mod tests {
     }
 
     #[test]
-    fn r12_a_note_flood_is_reported_once_in_ten_minutes() {
+    fn r12_note_flood_is_reported_once_per_ten_minutes() {
         let flood = Notification::NoteFlood { member: MEMBER, accusers: None };
         assert_eq!(reports(Duration::from_secs(1), None), [flood.clone(), flood]);
         assert_eq!(reports(FLOOD_NOTE_EVERY, None), []);
     }
 
     #[test]
-    fn r12_a_flood_of_rebuttals_names_the_accusers() {
+    fn r12_rebuttal_flood_report_lists_accusers() {
         let flood = Notification::NoteFlood { member: MEMBER, accusers: Some([ACCUSER].into()) };
         assert_eq!(reports(Duration::from_secs(1), Some(ACCUSER))[0], flood);
     }

@@ -1,8 +1,6 @@
-//! Rate limit for the notes of each member (R12). Notes above the limit are queued here, unverified.
+//! Per-member rate limit for notes (R12). Notes that exceed the limit are queued here, unverified.
 //!
-//! The proof in `membership::verdict` relies on one property: **a queued note, or one that supersedes it, is processed
-//! within one refill, whatever other peers send.** Each link has its own slot for each owner, the note with the highest
-//! [`Precedence`] gets the next token, and an invalid signature costs none.
+//! The proof in `membership::verdict` relies on one property: **a queued note, or one that supersedes it, is processed within one refill period, regardless of what other peers send.** Each link has its own slot per owner, the note with the highest [`Precedence`] gets the next token, and an invalid signature consumes no token.
 
 use super::PendingBundle;
 use crate::{
@@ -10,8 +8,8 @@ use crate::{
     id::MemberId,
     id_map::IdMap,
     limits::{
-        NOTE_BUCKET, RING_BACK_MIN, WAITING_NOTES_MAX, WAITING_NOTES_SHARED, WILL_EVERY, WILL_FREE_EVERY,
-        WILLS_AT_ONCE,
+        NOTE_BUCKET, RING_DISABLE_MIN, WAITING_NOTES_MAX, WAITING_NOTES_SHARED, WILL_BURST, WILL_EVERY,
+        WILL_EXEMPT_EVERY,
     },
     rate_limit::{RateLimit, TokenBucket},
     records::note::Note,
@@ -23,9 +21,9 @@ use alloc::{
 };
 use core::{cmp::Reverse, ops::Bound};
 
-const WILLS: RateLimit = RateLimit::every(WILLS_AT_ONCE as u64, WILL_EVERY);
+const WILLS: RateLimit = RateLimit::every(WILL_BURST as u64, WILL_EVERY);
 
-/// Of two notes of one owner, the greater one supersedes the other: the higher epoch, then the lower hash.
+/// Ordering of one owner's notes, by higher epoch and then by lower hash. The greater note supersedes the lesser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Precedence(u64, Reverse<Hash>);
 
@@ -36,57 +34,57 @@ impl Precedence {
     }
 }
 
-/// Why a note is not queued.
+/// Reason why a note was not queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NotQueued {
-    /// The same link has queued this note, or one that supersedes it.
+    /// The same link has already queued this note or one that supersedes it.
     Superseded,
-    /// The queue is full, and this link has the most notes in it or is to no ring neighbour.
+    /// The queue is full, and this link either has the most queued notes or is not a ring neighbour.
     Full,
 }
 
-/// R12: a bucket of tokens for each member, and the notes that wait for a token: the best one from each link.
+/// A token bucket per member, plus the notes waiting for a token: the highest-precedence note from each link (R12).
 #[derive(Debug, Default)]
 pub(crate) struct NoteLimiter {
-    /// Full buckets are dropped.
+    /// Token bucket of each owner. Full buckets are dropped.
     buckets: BTreeMap<MemberId, TokenBucket>,
-    /// By owner and link.
+    /// Queued notes, keyed by owner and link.
     notes: BTreeMap<(MemberId, MemberId), (Precedence, PendingBundle)>,
-    /// The owners of the notes that each link has queued.
+    /// Owners of the notes queued by each link.
     by_link: IdMap<BTreeSet<MemberId>>,
-    /// The notes with a flag of each member (R7). Full budgets are dropped.
+    /// Per-member budget for flagged notes (R7). Full buckets are dropped.
     flagged: BTreeMap<MemberId, TokenBucket>,
-    /// When full buckets were last dropped.
+    /// Time at which full buckets were last dropped.
     swept: Mono,
-    /// When the last will of each member passed without a limit (R25). Old times are dropped.
-    free_wills: BTreeMap<MemberId, Mono>,
-    /// Signature checks of wills from unknown senders (R25).
+    /// Time at which each member's will last bypassed the rate limit (R25). Old entries are dropped.
+    exempt_wills: BTreeMap<MemberId, Mono>,
+    /// Budget for verifying wills from unknown senders (R25).
     wills: TokenBucket,
 }
 
 impl NoteLimiter {
-    /// How many notes wait.
+    /// Returns the number of queued notes.
     pub(crate) fn len(&self) -> usize {
         self.notes.len()
     }
 
-    /// R25: whether the signature of a will from a stranger may be checked.
+    /// Returns `true` if the budget allows verifying a will from an unknown sender (R25).
     pub(crate) fn admits_will(&self, now: Mono) -> bool {
         self.wills.has(1, WILLS, now)
     }
 
-    /// R25: it is checked.
+    /// Charges the verification of a will to the budget (R25).
     pub(crate) fn on_will(&mut self, now: Mono) {
         self.wills.take(1, WILLS, now);
     }
 
-    /// R25: whether a will passes without a limit.
-    pub(crate) fn is_will_free(&self, owner: &MemberId, now: Mono) -> bool {
-        self.free_wills.get(owner).is_none_or(|last| now.since(*last) >= WILL_FREE_EVERY)
+    /// Returns `true` if a will from this owner may bypass the rate limit (R25).
+    pub(crate) fn is_will_exempt(&self, owner: &MemberId, now: Mono) -> bool {
+        self.exempt_wills.get(owner).is_none_or(|last| now.since(*last) >= WILL_EXEMPT_EVERY)
     }
 
-    pub(crate) fn on_free_will(&mut self, owner: MemberId, now: Mono) {
-        self.free_wills.insert(owner, now);
+    pub(crate) fn on_exempt_will(&mut self, owner: MemberId, now: Mono) {
+        self.exempt_wills.insert(owner, now);
     }
 
     fn bucket(&self, owner: &MemberId) -> TokenBucket {
@@ -97,26 +95,22 @@ impl NoteLimiter {
         self.bucket(owner).has(1, limit, now)
     }
 
-    /// Whether its last notes came so fast that its bucket is not full. Then a further one is pushed whole only if
-    /// necessary (R7).
+    /// Returns `true` if the owner's bucket has not refilled since its recent notes. Further notes are then pushed in full only when necessary (R7).
     pub(crate) fn is_frequent(&self, owner: &MemberId, now: Mono) -> bool {
         !self.bucket(owner).is_full(now)
     }
 
-    /// R7: counts a note whose flags ask for a push. Returns whether a correct member may need that many: two answers on each
-    /// ring in ten minutes (R3), and a few others.
+    /// Counts a note whose flags call for a push (R7). Returns `true` if the count is plausible for a correct member: two rebuttals per ring in ten minutes (R3), plus a few other notes.
     pub(crate) fn on_flagged(&mut self, owner: MemberId, rings: u8, now: Mono) -> bool {
         let notes = 2 * u64::from(rings) + u64::from(NOTE_BUCKET);
-        let limit = RateLimit { burst: notes, tokens: notes, period: RING_BACK_MIN };
+        let limit = RateLimit { burst: notes, tokens: notes, period: RING_DISABLE_MIN };
         self.flagged.entry(owner).or_default().try_take(limit, now)
     }
 
-    /// Takes a token. Only notes with a good signature cost one. A note that bypasses the limit leaves no debt, which would
-    /// delay the next note by more than one refill.
+    /// Consumes a token. Only notes with a valid signature are charged. A note that bypasses the limit incurs no debt, since debt would delay the next note by more than one refill period.
     pub(crate) fn spend(&mut self, owner: MemberId, limit: RateLimit, now: Mono) {
         self.buckets.entry(owner).or_default().try_take(limit, now);
-        // At most once per refill: a newcomer receives thousands of notes at once, and no bucket is full again between
-        // them.
+        // Sweep at most once per refill period: a newcomer receives thousands of notes in a burst, during which no bucket refills.
         if self.buckets.len() > WAITING_NOTES_SHARED && now.since(self.swept) >= limit.period {
             self.sweep(now);
         }
@@ -125,13 +119,12 @@ impl NoteLimiter {
     /// Drops full buckets.
     pub(crate) fn sweep(&mut self, now: Mono) {
         self.buckets.retain(|_, bucket| !bucket.is_full(now));
-        self.free_wills.retain(|_, last| now.since(*last) < WILL_FREE_EVERY);
+        self.exempt_wills.retain(|_, last| now.since(*last) < WILL_EXEMPT_EVERY);
         self.flagged.retain(|_, bucket| !bucket.is_full(now));
         self.swept = now;
     }
 
-    /// Queues a note until its owner has a token. If the queue is full, evicts a note of the link that has queued the most,
-    /// so no peer can take another one's share.
+    /// Queues a note until its owner has a token. If the queue is full, evicts a note from the link with the most queued notes, so that no peer can take another peer's share.
     pub(crate) fn enqueue(
         &mut self,
         from: MemberId,
@@ -165,15 +158,14 @@ impl NoteLimiter {
         self.notes.remove(&(owner, link)).map(|(_, bundle)| (link, bundle))
     }
 
-    /// The best queued note of an owner that has a token again, and its link.
+    /// Removes and returns the highest-precedence note of an owner that has a token again, along with its link.
     pub(crate) fn pop_due(&mut self, limit: RateLimit, now: Mono) -> Option<(MemberId, PendingBundle)> {
         let owner = self.owners().find(|owner| self.has_token(owner, limit, now))?;
-        let (_, key) = self.about(&owner).max()?;
+        let (_, key) = self.queued_for(&owner).max()?;
         self.remove(key)
     }
 
-    /// The owners of waiting notes, each once. This jumps from owner to owner: it is called every turn, and there may
-    /// be a note of each owner for every link.
+    /// Returns the distinct owners of the queued notes. Seeks from one owner to the next, because this runs every turn and each owner may have one note per link.
     fn owners(&self) -> impl Iterator<Item = MemberId> {
         let first = self.notes.first_key_value().map(|((owner, _), _)| *owner);
         core::iter::successors(first, |owner| {
@@ -183,20 +175,20 @@ impl NoteLimiter {
         })
     }
 
-    /// Precedence and key of each queued note of an owner.
-    fn about(&self, owner: &MemberId) -> impl Iterator<Item = (Precedence, (MemberId, MemberId))> {
+    /// Returns the precedence and key of each of an owner's queued notes.
+    fn queued_for(&self, owner: &MemberId) -> impl Iterator<Item = (Precedence, (MemberId, MemberId))> {
         let notes = self.notes.range((*owner, MemberId([0; 32]))..=(*owner, MemberId([255; 32])));
         notes.map(|(key, (precedence, _))| (*precedence, *key))
     }
 
-    /// All queued notes of an owner, the best first.
+    /// Removes and returns all of an owner's queued notes, highest precedence first.
     pub(crate) fn take_about(&mut self, owner: &MemberId) -> Vec<(MemberId, PendingBundle)> {
-        let mut keys: Vec<_> = self.about(owner).collect();
+        let mut keys: Vec<_> = self.queued_for(owner).collect();
         keys.sort_unstable();
         keys.into_iter().rev().filter_map(|(_, key)| self.remove(key)).collect()
     }
 
-    /// When the first waiting note may be processed.
+    /// Returns the earliest time at which a queued note can be processed.
     pub(crate) fn next(&self, limit: RateLimit) -> Option<Mono> {
         self.owners().map(|owner| self.bucket(&owner).ready_at(1, limit)).min()
     }
@@ -214,7 +206,7 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn r12_four_notes_are_accepted_at_once_and_then_one_per_refill() {
+    fn r12_burst_of_four_notes_then_one_per_refill() {
         let (owner, limit) = (MemberId([7; 32]), RateLimit::every(4, Duration::from_millis(400)));
         let at = |ms: u64| Mono(ms * 1_000_000);
         let mut notes = NoteLimiter::default();
@@ -227,14 +219,14 @@ mod tests {
             }
         }
         assert_eq!(accepted, [0, 1, 2, 3, 400, 800, 1_200]);
-        assert!(notes.is_frequent(&owner, at(1_600)), "its notes are announced, not pushed (R7)");
-        assert!(!notes.is_frequent(&owner, at(2_800)), "until it was quiet for four refills");
+        assert!(notes.is_frequent(&owner, at(1_600)), "notes should be announced, not pushed (R7)");
+        assert!(!notes.is_frequent(&owner, at(2_800)), "bucket should be full after four refills");
     }
 
     const OWNER: MemberId = MemberId([7; 32]);
     const LIMIT: RateLimit = RateLimit::every(4, Duration::from_millis(400));
 
-    /// Notes by rising precedence: three with one epoch, and a forged one with a higher epoch.
+    /// Notes in ascending order of precedence: three with the same epoch, and a forged one with a higher epoch.
     const NOTES: [Precedence; 4] = [
         Precedence(1, Reverse([3; 32])),
         Precedence(1, Reverse([2; 32])),
@@ -243,23 +235,25 @@ mod tests {
     ];
     const FORGED: u8 = 3;
 
-    /// Each of three links queues any of the notes: all sequences of five.
+    /// Exhaustively tests all sequences of five sends, in which any of three links queues any of the notes.
     #[test]
-    fn r12_next_token_goes_to_the_best_valid_note_in_all_small_cases() {
+    fn r12_next_token_goes_to_best_valid_note() {
         let sends: Vec<(u8, u8)> = (0..3).flat_map(|link| (0..4).map(move |note| (link, note))).collect();
         for case in 0..sends.len().pow(5) {
             let mut limiter = NoteLimiter::default();
-            (0..4).for_each(|_| limiter.spend(OWNER, LIMIT, Mono(0)));
+            for _ in 0..4 {
+                limiter.spend(OWNER, LIMIT, Mono(0));
+            }
             let sent: Vec<(u8, u8)> =
                 (0..5).map(|at| sends[case / sends.len().pow(at) % sends.len()]).collect();
             for (link, note) in &sent {
-                let bundle = PendingBundle::of_note(OWNER, &[*note], Mono(0));
+                let bundle = PendingBundle::from_note(OWNER, &[*note], Mono(0));
                 limiter.enqueue(MemberId([*link; 32]), bundle, NOTES[usize::from(*note)], true).ok();
             }
-            let due = limiter.next(LIMIT).expect("a note is queued");
+            let due = limiter.next(LIMIT).expect("a note should be queued");
             assert_eq!(due, Mono(0) + LIMIT.period);
             assert!(limiter.pop_due(LIMIT, Mono(due.0 - 1)).is_none());
-            // A forged note ends its link and costs no token.
+            // A forged note closes its link and consumes no token.
             let popped = core::iter::from_fn(|| limiter.pop_due(LIMIT, due));
             let first = popped.filter_map(|(_, bundle)| Some(bundle.note?[0])).find(|note| *note != FORGED);
             let from_correct = sent.iter().filter(|(link, _)| !sent.contains(&(*link, FORGED)));
@@ -268,24 +262,26 @@ mod tests {
     }
 
     #[test]
-    fn r12_links_that_fill_the_queue_do_not_displace_another_link() {
+    fn r12_flooding_links_do_not_displace_other_links() {
         let mut limiter = NoteLimiter::default();
         let mut enqueue = |link: u8, number: usize| {
             let mut owner = OWNER;
             owner.0[..8].copy_from_slice(&(number as u64).to_le_bytes());
             limiter.enqueue(
                 MemberId([link; 32]),
-                PendingBundle::of_note(owner, &[], Mono(0)),
+                PendingBundle::from_note(owner, &[], Mono(0)),
                 NOTES[0],
                 link < 100,
             )
         };
-        let by_strangers = (100..=255).flat_map(|link| (0..100).map(move |number| (link, number)));
+        let by_non_neighbours = (100..=255).flat_map(|link| (0..100).map(move |number| (link, number)));
         assert_eq!(
-            by_strangers.filter(|(link, number)| enqueue(*link, *number).is_ok()).count(),
+            by_non_neighbours.filter(|(link, number)| enqueue(*link, *number).is_ok()).count(),
             WAITING_NOTES_SHARED
         );
-        (0..WAITING_NOTES_MAX).for_each(|number| _ = enqueue(1, number));
+        for number in 0..WAITING_NOTES_MAX {
+            _ = enqueue(1, number);
+        }
         assert!((0..100).all(|number| enqueue(2, number).is_ok()));
         assert_eq!(enqueue(1, WAITING_NOTES_MAX), Err(NotQueued::Full));
         limiter.on_link_down(&MemberId([1; 32]));
@@ -293,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn r25_wills_from_strangers_have_a_budget() {
+    fn r25_wills_from_unknown_senders_are_rate_limited() {
         let (mut notes, start) = (NoteLimiter::default(), Mono(9));
         let mut admitted = |from: Mono, ms: u64| {
             let times = (0..=ms).map(|ms| from + Duration::from_millis(ms));
@@ -303,8 +299,8 @@ mod tests {
         let rest = Duration::from_secs(1);
         assert_eq!(
             admitted(start, 1_000),
-            WILLS_AT_ONCE - 1 + (rest.as_millis() / WILL_EVERY.as_millis()) as u32
+            WILL_BURST - 1 + (rest.as_millis() / WILL_EVERY.as_millis()) as u32
         );
-        assert_eq!(admitted(start + WILL_EVERY * WILLS_AT_ONCE * 2, 0), 1);
+        assert_eq!(admitted(start + WILL_EVERY * WILL_BURST * 2, 0), 1);
     }
 }

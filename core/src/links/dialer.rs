@@ -1,48 +1,48 @@
-//! Dials members, with growing waits between the attempts (R12).
+//! Dials members with exponential backoff (R12).
 
 use super::{Out, Outbox};
 use crate::{
     id::MemberId,
     id_map::IdMap,
-    limits::{DIAL_WAIT_MAX, DIAL_WAIT_MIN},
+    limits::{DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN},
     membership::Membership,
     time::Mono,
 };
 use core::time::Duration;
 
-/// The dials to each member, and their results.
+/// Per-member dial state.
 #[derive(Debug, Default)]
 pub(crate) struct Dialer {
     members: IdMap<Dial>,
-    /// Whether this member leaves. Then it dials nobody.
+    /// Whether the local member is leaving, in which case it no longer dials.
     is_stopped: bool,
 }
 
 #[derive(Debug)]
 struct Dial {
     stage: Stage,
-    /// When the last dial began, or was requested.
-    begun: Mono,
+    /// Time at which the last dial started or was requested.
+    started_at: Mono,
     next: Mono,
-    wait: Duration,
+    backoff: Duration,
     attempts: usize,
     /// Whether the last dial failed.
     has_failed: bool,
-    /// Whether it began before the member's current note. Then its result says nothing about the member.
+    /// Whether the dial started before the member's current note arrived, in which case its result is ignored.
     stale: bool,
-    /// Whether the waits were reset for a new note, with no handshake since.
+    /// Whether the backoff was reset for a new note and no handshake has completed since.
     has_restarted: bool,
 }
 
 impl Dial {
-    /// No dial yet, and none before `next`.
+    /// Creates an idle entry that allows no dial before `next`.
     fn new(next: Mono) -> Self {
-        let (stage, wait) = (Stage::Idle, DIAL_WAIT_MIN);
+        let (stage, backoff) = (Stage::Idle, DIAL_BACKOFF_MIN);
         Self {
             stage,
-            begun: Mono(0),
+            started_at: Mono(0),
             next,
-            wait,
+            backoff,
             attempts: 0,
             has_failed: false,
             stale: false,
@@ -50,25 +50,26 @@ impl Dial {
         }
     }
 
-    /// Resets the waits. There is still at most one dial per 5 s.
-    fn start_over(&mut self) {
-        (self.wait, self.next) = (DIAL_WAIT_MIN, self.next.min(self.begun + DIAL_WAIT_MIN));
+    /// Resets the backoff, while still allowing at most one dial per 5 s.
+    fn reset_backoff(&mut self) {
+        self.backoff = DIAL_BACKOFF_MIN;
+        self.next = self.next.min(self.started_at + DIAL_BACKOFF_MIN);
     }
 }
 
 /// The state of a dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// There is none.
+    /// No dial is pending.
     Idle,
-    /// Requested: it may wait for its turn.
+    /// The dial was requested but has not started.
     Queued,
-    /// Under way.
+    /// The dial is in progress.
     Running,
 }
 
 impl Dialer {
-    /// Dials a member unless it has a link. Returns whether it has one or is dialled now.
+    /// Dials a member unless it is already connected. Returns `true` if it is connected or a dial was requested.
     pub(crate) fn dial(
         &mut self,
         member: MemberId,
@@ -84,8 +85,8 @@ impl Dialer {
         if addrs.is_empty() || self.is_stopped {
             return false;
         }
-        let Some(turn) = self.begin(member, now) else { return false };
-        let (addr, is_down) = (addrs[turn % addrs.len()], members.is_down(&member));
+        let Some(attempt) = self.begin(member, now) else { return false };
+        let (addr, is_down) = (addrs[attempt % addrs.len()], members.is_down(&member));
         out.push(Out::Dial { member, addr, is_down });
         true
     }
@@ -94,58 +95,61 @@ impl Dialer {
         self.is_stopped = true;
     }
 
-    /// Requests a dial if one is allowed now. Returns the number of the address to try.
+    /// Requests a dial if the backoff allows it. Returns the attempt number, which selects the address to try.
     fn begin(&mut self, member: MemberId, now: Mono) -> Option<usize> {
         let dial = self.members.get_or_insert_with(member, || Dial::new(now));
         planted!(Redials => dial.next = now);
         if dial.stage != Stage::Idle || dial.next > now {
             return None;
         }
-        (dial.stage, dial.begun) = (Stage::Queued, now);
-        (dial.has_failed, dial.stale) = (false, false);
-        dial.next = now + dial.wait;
-        dial.wait = (dial.wait * 2).min(DIAL_WAIT_MAX);
+        dial.stage = Stage::Queued;
+        dial.started_at = now;
+        dial.has_failed = false;
+        dial.stale = false;
+        dial.next = now + dial.backoff;
+        dial.backoff = (dial.backoff * 2).min(DIAL_BACKOFF_MAX);
         dial.attempts += 1;
         Some(dial.attempts - 1)
     }
 
-    /// The requested dial begins. Returns false if none was requested.
+    /// Marks a requested dial as started. Returns `false` if no dial was requested.
     pub(crate) fn started(&mut self, member: &MemberId, now: Mono) -> bool {
         let Some(dial) = self.members.get_mut(member).filter(|dial| dial.stage == Stage::Queued) else {
             return false;
         };
-        (dial.stage, dial.begun) = (Stage::Running, now);
-        dial.next = dial.next.max(now + DIAL_WAIT_MIN);
+        dial.stage = Stage::Running;
+        dial.started_at = now;
+        dial.next = dial.next.max(now + DIAL_BACKOFF_MIN);
         true
     }
 
-    /// Whether a dial to `member` was requested and has not begun.
+    /// Returns `true` if a dial to `member` was requested but has not started.
     pub(crate) fn is_queued(&self, member: &MemberId) -> bool {
         self.members.get(member).is_some_and(|dial| dial.stage == Stage::Queued)
     }
 
-    /// How many dials were requested and have not begun.
+    /// Returns the number of dials that were requested but have not started.
     pub(crate) fn queued(&self) -> usize {
         self.members.values().filter(|dial| dial.stage == Stage::Queued).count()
     }
 
-    /// If this member never dialled the other one, lets the other one dial first: no dial before `until`.
+    /// Defers the first dial to `member` until `until`, so that the peer can dial first. Has no effect if it was dialled before.
     pub(crate) fn let_peer_dial(&mut self, member: MemberId, until: Mono) {
         self.members.get_or_insert_with(member, || Dial::new(until));
     }
 
-    /// When the current dial to `member` began, if that was after its current note came.
+    /// Returns the start time of the running dial to `member`, if it started after the member's current note arrived.
     pub(crate) fn running_since(&self, member: &MemberId) -> Option<Mono> {
         let dial = self.members.get(member).filter(|dial| dial.stage == Stage::Running && !dial.stale);
-        dial.map(|dial| dial.begun)
+        dial.map(|dial| dial.started_at)
     }
 
-    /// When the member may be dialled next.
+    /// Returns the earliest time at which the member may be dialled again.
     pub(crate) fn next(&self, member: &MemberId) -> Option<Mono> {
         self.members.get(member).map(|dial| dial.next)
     }
 
-    /// A dial failed. Returns whether that says something about the member.
+    /// Records a failed dial. Returns `true` if the failure counts against the member.
     pub(crate) fn failed(&mut self, member: &MemberId) -> bool {
         let Some(dial) = self.members.get_mut(member) else { return false };
         let counts = core::mem::replace(&mut dial.stage, Stage::Idle) == Stage::Running && !dial.stale;
@@ -153,44 +157,41 @@ impl Dialer {
         counts
     }
 
-    /// Whether a dial of the last 5 s failed, for whatever reason: nobody answered, or somebody else.
+    /// Returns `true` if a dial started in the last 5 s has failed, either because there was no response or because a different member responded.
     pub(crate) fn has_just_failed(&self, member: &MemberId, now: Mono) -> bool {
         let dial = self.members.get(member);
-        dial.is_some_and(|dial| dial.has_failed && now.since(dial.begun) < DIAL_WAIT_MIN)
+        dial.is_some_and(|dial| dial.has_failed && now.since(dial.started_at) < DIAL_BACKOFF_MIN)
     }
 
-    /// The member has signed a new note (R5), so it runs, perhaps after a restart or at another address. Earlier
-    /// failures say nothing any more, and neither does a dial under way: if nobody received its first packet, the next
-    /// one follows seconds later. The waits are reset, but only once until there is a handshake. Otherwise a member
-    /// could name somebody else's address, and have it dialled every 5 s by signing notes without end (R12).
+    /// Handles a new note from the member (R5), which proves that it is running, possibly after a restart or at a new address. Earlier failures no longer count, and neither does a dial in progress: if its first packet was lost, the retransmission follows only seconds later. The backoff is reset, but only once until the next handshake. Otherwise, a member could advertise a victim's address and have it dialled every 5 s by signing a stream of notes (R12).
     pub(crate) fn renewed(&mut self, member: &MemberId) {
         if let Some(dial) = self.members.get_mut(member) {
-            (dial.has_failed, dial.stale) = (false, dial.stage == Stage::Running);
+            dial.has_failed = false;
+            dial.stale = dial.stage == Stage::Running;
             if !core::mem::replace(&mut dial.has_restarted, true) {
-                dial.start_over();
+                dial.reset_backoff();
             }
         }
     }
 
-    /// A handshake was completed, from either side. Resets the waits, but there is still at most one dial per 5 s
-    /// (R12). Otherwise a peer that accepts each link and ends it at once is dialled without a pause. Returns whether
-    /// this member had dialled.
+    /// Handles a completed handshake, inbound or outbound, and returns `true` if this member had dialled. Resets the backoff but still allows at most one dial per 5 s (R12), so that a peer that closes every link immediately is not redialled in a tight loop.
     pub(crate) fn completed(&mut self, member: &MemberId) -> bool {
         let Some(dial) = self.members.get_mut(member) else { return false };
-        planted!(WaitsStay => (), else dial.start_over());
-        (dial.has_failed, dial.has_restarted) = (false, false);
+        planted!(WaitsStay => (), else dial.reset_backoff());
+        dial.has_failed = false;
+        dial.has_restarted = false;
         core::mem::replace(&mut dial.stage, Stage::Idle) != Stage::Idle
     }
 
-    /// After misbehaviour: the longest wait at once.
+    /// Applies the maximum backoff to a member that misbehaved.
     pub(crate) fn back_off(&mut self, member: MemberId, now: Mono) {
-        let next = now + DIAL_WAIT_MAX;
-        self.members.insert(member, Dial { begun: now, wait: DIAL_WAIT_MAX, ..Dial::new(next) });
+        let next = now + DIAL_BACKOFF_MAX;
+        self.members.insert(member, Dial { started_at: now, backoff: DIAL_BACKOFF_MAX, ..Dial::new(next) });
     }
 
-    /// Forgets what no longer matters.
+    /// Removes idle entries whose backoff has long expired.
     pub(crate) fn sweep(&mut self, now: Mono) {
-        self.members.retain(|_, dial| dial.stage != Stage::Idle || now < dial.next + DIAL_WAIT_MAX);
+        self.members.retain(|_, dial| dial.stage != Stage::Idle || now < dial.next + DIAL_BACKOFF_MAX);
     }
 }
 
@@ -204,26 +205,26 @@ mod tests {
         Mono(ms * 1_000_000)
     }
 
-    /// Asks for a dial that begins at once.
+    /// Requests a dial and starts it immediately.
     fn begin(dials: &mut Dialer, ms: u64) -> bool {
         dials.begin(PEER, at(ms)).is_some() && dials.started(&PEER, at(ms))
     }
 
     #[test]
-    fn r5_a_dial_that_waits_for_its_turn_says_nothing_about_the_member() {
+    fn r5_queued_dial_does_not_count_as_failure() {
         let mut dials = Dialer::default();
         assert!(dials.begin(PEER, at(0)).is_some());
         assert!(dials.is_queued(&PEER) && dials.running_since(&PEER).is_none());
-        assert!(dials.begin(PEER, at(60_000)).is_none(), "it still waits");
-        assert!(!dials.failed(&PEER) && !dials.has_just_failed(&PEER, at(10)), "it never began");
+        assert!(dials.begin(PEER, at(60_000)).is_none(), "dial is still queued");
+        assert!(!dials.failed(&PEER) && !dials.has_just_failed(&PEER, at(10)), "dial never started");
         assert!(dials.begin(PEER, at(60_000)).is_some() && dials.started(&PEER, at(70_000)));
         assert_eq!(dials.running_since(&PEER), Some(at(70_000)));
         assert!(dials.failed(&PEER) && dials.has_just_failed(&PEER, at(74_999)));
-        assert!(dials.begin(PEER, at(74_999)).is_none(), "one per 5 s on the wire");
+        assert!(dials.begin(PEER, at(74_999)).is_none(), "at most one dial may start per 5 s");
     }
 
     #[test]
-    fn r12_a_peer_that_ends_each_link_at_once_is_dialled_once_per_5_s() {
+    fn r12_peer_closing_every_link_is_dialled_once_per_5_s() {
         let mut dials = Dialer::default();
         let mut count = 0;
         for ms in (0..60_000).step_by(10) {
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn r12_notes_without_end_have_nobody_dialled_more_often() {
+    fn r12_note_flood_does_not_increase_dial_rate() {
         let mut dials = Dialer::default();
         let mut count = 0;
         for ms in (0..600_000).step_by(1_000) {
@@ -249,52 +250,52 @@ mod tests {
     }
 
     #[test]
-    fn r12_a_completed_handshake_starts_the_waits_over() {
+    fn r12_completed_handshake_resets_backoff() {
         let mut dials = Dialer::default();
         for ms in [0, 5_000, 15_000, 35_000] {
             assert!(begin(&mut dials, ms));
             dials.failed(&PEER);
         }
-        assert!(dials.begin(PEER, at(41_000)).is_none(), "it waits for 40 s");
-        assert!(!dials.completed(&PEER), "the peer dialled");
+        assert!(dials.begin(PEER, at(41_000)).is_none(), "backoff should be 40 s");
+        assert!(!dials.completed(&PEER), "handshake was inbound");
         assert!(begin(&mut dials, 41_000));
     }
 
     #[test]
-    fn r5_a_dial_that_failed_is_in_vain_for_5_s_or_until_a_new_note() {
+    fn r5_dial_failure_counts_for_5_s_or_until_new_note() {
         let mut dials = Dialer::default();
         assert!(begin(&mut dials, 0));
-        assert!(!dials.has_just_failed(&PEER, at(10)), "it is under way");
+        assert!(!dials.has_just_failed(&PEER, at(10)), "dial is still in progress");
         dials.failed(&PEER);
         assert!(dials.has_just_failed(&PEER, at(4_999)) && !dials.has_just_failed(&PEER, at(5_000)));
         dials.renewed(&PEER);
         assert!(!dials.has_just_failed(&PEER, at(20)));
         assert!(begin(&mut dials, 5_000) && dials.completed(&PEER));
         dials.failed(&PEER);
-        assert!(!dials.has_just_failed(&PEER, at(5_010)), "a link that ends is no dial that failed");
+        assert!(!dials.has_just_failed(&PEER, at(5_010)), "a closed link is not a failed dial");
     }
 
     #[test]
-    fn r5_a_dial_begun_before_a_new_note_is_nothing_to_count() {
+    fn r5_dial_started_before_new_note_is_ignored() {
         let mut dials = Dialer::default();
         let mut now = 0;
-        for wait in [5_000, 10_000, 20_000] {
+        for backoff in [5_000, 10_000, 20_000] {
             assert!(begin(&mut dials, now) && dials.running_since(&PEER).is_some());
             dials.failed(&PEER);
-            now += wait;
+            now += backoff;
         }
         assert!(begin(&mut dials, now));
         dials.renewed(&PEER);
         assert!(dials.running_since(&PEER).is_none());
-        assert!(dials.begin(PEER, at(now + 5_000)).is_none(), "it is under way all the same");
+        assert!(dials.begin(PEER, at(now + 5_000)).is_none(), "stale dial is still in progress");
         dials.failed(&PEER);
         assert!(!dials.has_just_failed(&PEER, at(now + 10)));
         assert!(dials.begin(PEER, at(now + 4_999)).is_none(), "still one dial per 5 s");
         assert!(
             begin(&mut dials, now + 5_000) && dials.running_since(&PEER).is_some(),
-            "the waits started over"
+            "backoff should have been reset"
         );
         dials.failed(&PEER);
-        assert!(dials.has_just_failed(&PEER, at(now + 5_010)), "one begun since counts again");
+        assert!(dials.has_just_failed(&PEER, at(now + 5_010)), "a dial started after the note should count");
     }
 }

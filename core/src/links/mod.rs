@@ -1,4 +1,4 @@
-//! The links of this member, what is sent over them, and how much each peer may cost.
+//! Link state, outgoing actions, and per-peer resource limits.
 
 mod dialer;
 mod outbox;
@@ -8,12 +8,12 @@ mod work;
 pub(crate) use dialer::Dialer;
 pub(crate) use outbox::{Out, Outbox, Tally};
 pub(crate) use quota::{Purpose, UploadQuota};
-pub(crate) use work::{WorkBudget, price};
+pub(crate) use work::{WorkBudget, frame_cost};
 
 use crate::{
     id::MemberId,
     id_map::{IdMap, IdSet},
-    limits::STRANGER_LINKS_MAX,
+    limits::NON_NEIGHBOUR_LINKS_MAX,
     membership::Membership,
     params::Params,
     records::certificate::Certificate,
@@ -22,31 +22,31 @@ use crate::{
 use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
-/// A new link is kept for this many Δ, even if nobody needs it.
+/// Minimum lifetime of a new link in multiples of Δ, even if it is not needed.
 const KEEP_DELTAS: u32 = 16;
 
-/// The members with a link, and what is known of each link.
+/// Connected members and the state of their links.
 #[derive(Debug, Default)]
-pub(crate) struct Links {
-    links: IdMap<Link>,
+pub(crate) struct LinkTable {
+    links: IdMap<LinkState>,
 }
 
 #[derive(Debug)]
-struct Link {
+struct LinkState {
     certificate: Arc<Certificate>,
-    /// When the certificate ends, on the monotonic clock (R9).
+    /// Expiry time of the certificate on the monotonic clock (R9).
     expires: Mono,
-    /// Whether this member dialled. Then it closes the link when nobody needs it.
+    /// Whether this member dialled, which makes it responsible for closing the link once it is no longer needed.
     dialed: bool,
     keep_until: Mono,
     opened: Mono,
-    /// When the peer last brought something new.
-    useful: Mono,
-    /// When it last sent anything.
-    heard: Mono,
+    /// Time at which the peer last delivered a new record.
+    last_useful: Mono,
+    /// Time at which anything was last received from the peer.
+    last_received: Mono,
 }
 
-impl Links {
+impl LinkTable {
     pub(crate) fn open(
         &mut self,
         member: MemberId,
@@ -57,11 +57,19 @@ impl Links {
     ) {
         let (expires, opened) = (expiry(&certificate, params, now), now.mono);
         let keep_until = opened + params.delta * KEEP_DELTAS;
-        let link = Link { certificate, expires, dialed, keep_until, opened, useful: opened, heard: opened };
+        let link = LinkState {
+            certificate,
+            expires,
+            dialed,
+            keep_until,
+            opened,
+            last_useful: opened,
+            last_received: opened,
+        };
         self.links.insert(member, link);
     }
 
-    /// Returns whether there was a link.
+    /// Removes the link. Returns `true` if it existed.
     pub(crate) fn close(&mut self, member: &MemberId) -> bool {
         self.links.remove(member).is_some()
     }
@@ -78,74 +86,72 @@ impl Links {
         self.links.is_empty()
     }
 
-    /// The members with a link.
+    /// Returns the connected members.
     pub(crate) fn peers(&self) -> impl Iterator<Item = &MemberId> {
         self.links.keys()
     }
 
-    /// The members that dialled this one.
-    pub(crate) fn callers(&self) -> impl Iterator<Item = &MemberId> {
+    /// Returns the members with an inbound link.
+    pub(crate) fn inbound_peers(&self) -> impl Iterator<Item = &MemberId> {
         self.links.iter().filter(|(_, link)| !link.dialed).map(|(id, _)| id)
     }
 
-    /// The certificate that the peer showed in the handshake, or a later one.
+    /// Returns the certificate that the peer presented in the handshake, or its renewal.
     pub(crate) fn certificate(&self, member: &MemberId) -> Option<&Arc<Certificate>> {
         self.links.get(member).map(|link| &link.certificate)
     }
 
-    /// The peer sent something. Returns whether it has a link.
-    pub(crate) fn on_heard(&mut self, member: &MemberId, now: Mono) -> bool {
+    /// Records activity from the peer. Returns `true` if the peer is connected.
+    pub(crate) fn on_received(&mut self, member: &MemberId, now: Mono) -> bool {
         let link = self.links.get_mut(member);
-        link.map(|link| link.heard = now).is_some()
+        link.map(|link| link.last_received = now).is_some()
     }
 
-    /// The peer brought something new.
+    /// Records that the peer delivered a new record.
     pub(crate) fn on_useful(&mut self, member: &MemberId, now: Mono) {
         if let Some(link) = self.links.get_mut(member) {
-            link.useful = now;
+            link.last_useful = now;
         }
     }
 
-    /// This member needs the link: treats it as if this member had dialled.
+    /// Takes ownership of a link that this member needs, as if it had dialled the peer.
     pub(crate) fn adopt(&mut self, member: &MemberId, now: Mono) {
         if let Some(link) = self.links.get_mut(member) {
-            (link.dialed, link.useful) = (true, now);
+            link.dialed = true;
+            link.last_useful = now;
         }
     }
 
-    /// For how long the peer has brought nothing new.
+    /// Returns the time since the peer last delivered a new record.
     pub(crate) fn useless_for(&self, member: &MemberId, now: Mono) -> Duration {
-        self.links.get(member).map_or(Duration::MAX, |link| now.since(link.useful))
+        self.links.get(member).map_or(Duration::MAX, |link| now.since(link.last_useful))
     }
 
-    /// Whether the link is so new that it is kept in any case.
+    /// Returns `true` if the link is still within its minimum lifetime.
     pub(crate) fn is_new(&self, member: &MemberId, now: Mono) -> bool {
         self.links.get(member).is_some_and(|link| link.keep_until > now)
     }
 
-    /// Whether the link is older than `age`.
+    /// Returns `true` if the link is older than `age`.
     pub(crate) fn is_older(&self, member: &MemberId, age: Duration, now: Mono) -> bool {
         self.links.get(member).is_some_and(|link| link.opened + age <= now)
     }
 
-    // ---- which links end ------------------------------------------------------------------------------------------
+    // ---- link eviction ----
 
-    /// R5: ring neighbours always have room. Strangers share [`STRANGER_LINKS_MAX`] links.
+    /// Returns `true` if there is no capacity for a link to `member` (R5). Ring neighbours are always accepted; other peers share [`NON_NEIGHBOUR_LINKS_MAX`] links.
     pub(crate) fn is_crowded_for(&self, member: &MemberId, neighbours: &IdSet) -> bool {
         !neighbours.contains(member)
-            && self.len() > STRANGER_LINKS_MAX
-            && self.strangers(neighbours) > STRANGER_LINKS_MAX
+            && self.len() > NON_NEIGHBOUR_LINKS_MAX
+            && self.non_neighbours(neighbours) > NON_NEIGHBOUR_LINKS_MAX
     }
 
-    /// The number of links to members that are not ring neighbours.
-    pub(crate) fn strangers(&self, neighbours: &IdSet) -> usize {
+    /// Returns the number of links to members that are not ring neighbours.
+    pub(crate) fn non_neighbours(&self, neighbours: &IdSet) -> usize {
         self.peers().filter(|id| !neighbours.contains(id)).count()
     }
 
-    /// R16: the stranger whose link is closed to make room for a new one. Either its link is no longer new, or it got
-    /// what it asked for: `is_served` decides that, and also gets whether the peer was silent for `silence`. Otherwise
-    /// members that keep their links forever keep newcomers out, and the first members that start keep out the later
-    /// ones. The peer that was useless for longest goes first.
+    /// Selects the non-neighbour to evict in favour of a new link (R16). A peer is eligible if its link is no longer new, or if its requests have been served. `is_served` decides the latter, and is also passed whether the peer has been silent for `silence`. Without eviction, members that never close their links would lock newcomers out, and the first members to start would lock out later ones. The peer that has gone longest without delivering a new record is evicted first.
     pub(crate) fn least_needed(
         &self,
         neighbours: &IdSet,
@@ -153,27 +159,27 @@ impl Links {
         silence: Duration,
         now: Mono,
     ) -> Option<MemberId> {
-        let may_go = |(id, link): &(&MemberId, &Link)| {
+        let is_evictable = |(id, link): &(&MemberId, &LinkState)| {
             !link.dialed
-                && (link.keep_until <= now || is_served(id, link.heard <= now - silence))
+                && (link.keep_until <= now || is_served(id, link.last_received <= now - silence))
                 && !neighbours.contains(id)
         };
-        self.links.iter().filter(may_go).min_by_key(|(_, link)| link.useful).map(|(id, _)| *id)
+        self.links.iter().filter(is_evictable).min_by_key(|(_, link)| link.last_useful).map(|(id, _)| *id)
     }
 
-    /// The links that this member dialled, has kept for long enough, and does not need.
+    /// Returns the outbound links that are past their minimum lifetime and no longer needed.
     pub(crate) fn idle(&self, is_needed: impl Fn(&MemberId) -> bool, now: Mono) -> Vec<MemberId> {
         let is_idle =
-            |(id, link): &(&MemberId, &Link)| link.dialed && link.keep_until <= now && !is_needed(id);
+            |(id, link): &(&MemberId, &LinkState)| link.dialed && link.keep_until <= now && !is_needed(id);
         self.links.iter().filter(is_idle).map(|(id, _)| *id).collect()
     }
 
-    /// R14: the links whose certificate has expired. If the peer has renewed it, the link uses the new one instead.
+    /// Returns the links whose certificate has expired (R14). If the peer has renewed its certificate, the link switches to the new one instead.
     pub(crate) fn expired(&mut self, members: &Membership, now: Now) -> Vec<MemberId> {
         let mut expired = Vec::new();
         for (id, link) in self.links.iter_mut().filter(|(_, link)| link.expires <= now.mono) {
-            let held = members.by_id(id).map(|peer| &peer.certificate);
-            match held.filter(|held| held.is_current(now.wall, members.params().allowance)) {
+            let stored = members.by_id(id).map(|peer| &peer.certificate);
+            match stored.filter(|stored| stored.is_current(now.wall, members.params().max_clock_skew)) {
                 Some(renewed) => {
                     link.expires = expiry(renewed, members.params(), now);
                     link.certificate = Arc::clone(renewed);
@@ -184,16 +190,17 @@ impl Links {
         expired
     }
 
-    /// R14: marks certificates of links as issued by the former root, which is trusted until `until`: all of them, or
-    /// those that were marked before.
+    /// Marks link certificates as issued by the former root, which is trusted until `until` (R14). Applies to every certificate if `all` is set, and otherwise only to those already marked.
     pub(crate) fn rotate_root(&mut self, until: Wall, all: bool, params: &Params, now: Now) {
-        for (_, link) in self.links.iter_mut().filter(|(_, link)| all || link.certificate.is_of_former()) {
-            link.certificate = Arc::new(link.certificate.of_former(until));
+        for (_, link) in
+            self.links.iter_mut().filter(|(_, link)| all || link.certificate.is_issued_by_former())
+        {
+            link.certificate = Arc::new(link.certificate.with_former_issuer(until));
             link.expires = expiry(&link.certificate, params, now);
         }
     }
 }
 
 fn expiry(certificate: &Certificate, params: &Params, now: Now) -> Mono {
-    now.mono + (certificate.not_after + params.allowance).since(now.wall)
+    now.mono + (certificate.not_after + params.max_clock_skew).since(now.wall)
 }

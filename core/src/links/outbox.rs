@@ -1,4 +1,4 @@
-//! Actions that wait for the driver, how much waits on each lane of each link, and the quota of each peer.
+//! The queue of actions for the driver, with per-lane byte counts and per-peer quotas.
 
 use super::{Purpose, UploadQuota};
 use crate::{
@@ -27,20 +27,18 @@ pub(crate) enum Out {
     Notify(Notification),
 }
 
-/// The capacity that an empty queue keeps: enough for most events. After a restart with a full view there is one action
-/// per member.
-const KEPT: usize = 8;
+/// Capacity retained by an empty queue, which is enough for most events. A restart with a full view queues one action per member.
+const RETAINED_CAPACITY: usize = 8;
 
-/// A FIFO of actions. What one event adds is bounded, and events are refused above
-/// [`OUTBOX_HIGH_WATER`](crate::limits::OUTBOX_HIGH_WATER), so the whole is bounded.
+/// A FIFO queue of actions. Its size is bounded, because each event adds a bounded amount and events are rejected above [`OUTBOX_HIGH_WATER`](crate::limits::OUTBOX_HIGH_WATER).
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     queue: VecDeque<Out>,
-    /// The action that the driver has borrowed.
+    /// Action currently borrowed by the driver.
     lent: Option<Out>,
     bytes: usize,
     tally: Tally,
-    /// Bytes of frames on their way to each peer with a link, per lane.
+    /// Number of unwritten frame bytes per connected peer and lane.
     lanes: IdMap<[usize; Lane::ALL.len()]>,
     quota: UploadQuota,
 }
@@ -51,7 +49,7 @@ pub(crate) struct Tally {
     pub(crate) sent: Traffic,
     pub(crate) notifications: NotificationCounts,
     pub(crate) disconnects: DisconnectCounts,
-    /// Frames dropped because their lane was full.
+    /// Number of frames dropped because their lane was full.
     pub(crate) dropped: u64,
 }
 
@@ -74,7 +72,7 @@ impl Outbox {
         self.queue.push_back(out);
     }
 
-    /// A link is up: frames can be sent over it.
+    /// Registers a link so that frames can be sent over it.
     pub(crate) fn link_up(&mut self, peer: MemberId) {
         self.lanes.insert(peer, Default::default());
     }
@@ -87,13 +85,12 @@ impl Outbox {
         self.lanes.contains_key(peer)
     }
 
-    /// The members with a link that is up.
+    /// Returns the connected members.
     pub(crate) fn peers(&self) -> impl Iterator<Item = &MemberId> {
         self.lanes.keys()
     }
 
-    /// Sends a frame over a link that is up. If the lane is full, drops and counts it: synchronisation brings the
-    /// records in it.
+    /// Sends a frame to a connected peer. If the lane is full, the frame is dropped and counted; a later sync recovers its records.
     pub(crate) fn send(&mut self, to: MemberId, lane: Lane, bytes: Vec<u8>) {
         let Some(lanes) = self.lanes.get_mut(&to) else { return };
         let queued = &mut lanes[lane as usize];
@@ -105,10 +102,9 @@ impl Outbox {
         self.push(Out::Frame { to, lane, bytes });
     }
 
-    /// R13: whether a peer has used up its quota (see [`UploadQuota::left`]). Check this before preparing anything
-    /// for it.
-    pub(crate) fn is_spent(&self, peer: &MemberId, now: Mono) -> bool {
-        self.quota.left(peer, Purpose::Urgent, now) == 0
+    /// Returns `true` if the peer has exhausted its quota (R13, see [`UploadQuota::remaining`]). Check this before building a frame for the peer.
+    pub(crate) fn is_quota_exhausted(&self, peer: &MemberId, now: Mono) -> bool {
+        self.quota.remaining(peer, Purpose::Urgent, now) == 0
     }
 
     /// Sends a frame that counts against the peer's quota.
@@ -117,29 +113,29 @@ impl Outbox {
         self.send(to, lane, bytes);
     }
 
-    /// The quotas of all peers.
+    /// Returns the upload quotas of all peers.
     pub(crate) fn quota(&mut self) -> &mut UploadQuota {
         &mut self.quota
     }
 
-    /// The driver has written this many bytes of a lane.
+    /// Records that the driver has written `bytes` bytes on a lane.
     pub(crate) fn on_written(&mut self, to: &MemberId, lane: Lane, bytes: usize) {
         if let Some(lanes) = self.lanes.get_mut(to) {
             lanes[lane as usize] = lanes[lane as usize].saturating_sub(bytes);
         }
     }
 
-    /// Bytes on their way to a peer on one lane.
+    /// Returns the number of bytes queued for a peer on one lane.
     pub(crate) fn queued(&self, peer: &MemberId, lane: Lane) -> usize {
         self.lanes.get(peer).map_or(0, |lanes| lanes[lane as usize])
     }
 
-    /// Whether nothing is on its way to the peer.
+    /// Returns `true` if nothing is queued for the peer.
     pub(crate) fn is_drained(&self, peer: &MemberId) -> bool {
         self.lanes.get(peer).is_none_or(|lanes| lanes.iter().all(|queued| *queued == 0))
     }
 
-    /// Bytes on the fullest lane.
+    /// Returns the number of bytes queued on the fullest lane.
     pub(crate) fn fullest_lane(&self) -> usize {
         self.lanes.values().flatten().copied().max().unwrap_or(0)
     }
@@ -160,11 +156,11 @@ impl Outbox {
         self.tally
     }
 
-    /// The next action, which the driver borrows until the next call; `Wait` if there is none.
+    /// Returns the next action, which the driver borrows until the next call, or `Wait` if the queue is empty.
     pub(crate) fn poll(&mut self, until: Option<Mono>, reason: WaitReason) -> Action<'_> {
         self.lent = self.queue.pop_front();
         let Some(out) = &self.lent else {
-            self.queue.shrink_to(KEPT);
+            self.queue.shrink_to(RETAINED_CAPACITY);
             return Action::Wait { until, reason };
         };
         self.bytes -= cost(out);
@@ -182,10 +178,10 @@ impl Outbox {
     }
 }
 
-/// Bytes that an action holds, with a flat price for its place in the queue.
+/// Returns the size of an action's payload plus a fixed overhead for its queue entry.
 fn cost(out: &Out) -> usize {
-    const PLACE: usize = 64;
-    PLACE
+    const OVERHEAD: usize = 64;
+    OVERHEAD
         + match out {
             Out::Datagram { bytes, .. } | Out::Frame { bytes, .. } => bytes.len(),
             Out::Dial { .. }

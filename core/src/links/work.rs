@@ -1,15 +1,8 @@
-//! How much work each peer may cause (R11).
+//! Limits the work that each peer may cause (R11).
 //!
-//! **R11, one price.** A frame costs [`FRAME_WORK`], and one unit for each of its bytes after unpacking. Its sender is
-//! charged before anything else happens, whatever the frame contains. A unit stands for 20 ns of CPU time. Most kinds
-//! of frames take less; announcements of known members take 23 ns. `cargo bench -p ifrit-sim --bench frames` prints it
-//! for each kind. The price does not cover two things. One is signature checks: a record costs one only if it is new
-//! here, or ends the link. The other is the preparation of answers, which R13 bounds in bytes.
+//! **R11, uniform cost.** A frame costs [`FRAME_WORK`] plus one unit per unpacked byte. The sender is charged up front, regardless of the frame's contents. One unit represents 20 ns of CPU time. Most frame types take less; announcements of known members take 23 ns. `cargo bench -p ifrit-sim --bench frames` prints the figure for each type. Two things are not covered: signature verification, which a record triggers only if it is new or closes the link, and building responses, which R13 bounds in bytes.
 //!
-//! **R11, one budget.** All peers together may cause [`WORK_PER_SECOND`], about a quarter of a core, each an equal
-//! share. A peer may save what it does not use, up to [`WORK_BURST`]: enough for a hundred members that join or crash
-//! at once. If a peer owes more than that, its frames are refused. So its lanes are not read for a while, and QUIC's
-//! flow control holds the peer back. A new link does not cancel old debts.
+//! **R11, shared budget.** All peers share [`WORK_PER_SECOND`], about a quarter of a core, in equal parts. A peer accumulates unused budget up to [`WORK_BURST`], which is enough for a hundred members joining or crashing at once. Once a peer has exhausted that, its frames are rejected, so its lanes are not read for a while and QUIC flow control applies backpressure. Reconnecting does not clear a peer's debt.
 
 use crate::{
     id::MemberId,
@@ -20,38 +13,37 @@ use crate::{
     wire::pack::unpacked_len,
 };
 
-/// The price of a frame, computed without unpacking it.
-pub(crate) fn price(frame: &[u8]) -> u64 {
+/// Returns the cost of a frame without unpacking it.
+pub(crate) fn frame_cost(frame: &[u8]) -> u64 {
     FRAME_WORK + unpacked_len(frame) as u64
 }
 
 const LIMIT: RateLimit = RateLimit::per_second(WORK_BURST, WORK_PER_SECOND);
 
-/// The work that each peer has caused.
+/// Tracks the work caused by each peer.
 #[derive(Debug, Default)]
 pub(crate) struct WorkBudget {
-    /// Full buckets are dropped.
+    /// Token bucket of each peer. Full buckets are dropped.
     peers: IdMap<TokenBucket>,
-    /// The virtual clock of the buckets, and the real time at which it was last advanced. It runs slower by the number of
-    /// links, as in fair queueing. So a debt stays the same amount of work when that number changes.
+    /// Virtual clock of the buckets, and the real time at which it last advanced. As in fair queueing, it is slowed by a factor equal to the number of links, so a debt represents the same amount of work when that number changes.
     clock: (Mono, Mono),
-    /// All work since the start.
+    /// Total work since startup.
     total: u64,
 }
 
 impl WorkBudget {
-    /// The virtual time. `links`: how many peers share the budget.
+    /// Returns the virtual time, given that `links` peers share the budget.
     fn virtual_time(&self, links: usize, now: Mono) -> Mono {
         let (virtual_time, advanced) = self.clock;
         virtual_time + now.since(advanced) / u32::try_from(links.max(1)).unwrap_or(u32::MAX)
     }
 
-    /// Whether no more frames of `peer` are accepted for now.
-    pub(crate) fn is_over(&self, peer: &MemberId, links: usize, now: Mono) -> bool {
+    /// Returns `true` if `peer` has exhausted its budget and its frames must be rejected for now.
+    pub(crate) fn is_exhausted(&self, peer: &MemberId, links: usize, now: Mono) -> bool {
         self.peers.get(peer).is_some_and(|bucket| !bucket.has(1, LIMIT, self.virtual_time(links, now)))
     }
 
-    /// Charges `peer` for work that it causes now.
+    /// Charges `work` units to `peer`.
     pub(crate) fn charge(&mut self, peer: MemberId, work: u64, links: usize, now: Mono) {
         self.clock = (self.virtual_time(links, now), now);
         self.peers.get_or_insert_with(peer, TokenBucket::default).take(work, LIMIT, self.clock.0);
@@ -76,31 +68,35 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn r11_a_packed_frame_costs_what_is_in_it() {
-        assert_eq!(price(&[7; 50]), FRAME_WORK + 50);
-        assert_eq!(price(&[FRAME_PACKED, 255, 255, 0]), FRAME_WORK + FRAME_MAX as u64 - 1);
-        assert_eq!(price(&[FRAME_PACKED]), FRAME_WORK + 1);
+    fn r11_packed_frame_is_charged_by_unpacked_size() {
+        assert_eq!(frame_cost(&[7; 50]), FRAME_WORK + 50);
+        assert_eq!(frame_cost(&[FRAME_PACKED, 255, 255, 0]), FRAME_WORK + FRAME_MAX as u64 - 1);
+        assert_eq!(frame_cost(&[FRAME_PACKED]), FRAME_WORK + 1);
     }
 
-    /// What each peer asks for in a millisecond: more than all may have.
-    const EACH: u64 = 20_000;
+    /// Work that each peer attempts per millisecond, which exceeds the total budget.
+    const WORK_PER_MS: u64 = 20_000;
 
     #[test]
-    fn r11_all_peers_together_cause_no_more_than_the_budget() {
+    fn r11_total_work_stays_within_budget() {
         for links in [1, 40, 300] {
             let mut work = WorkBudget::default();
             let mut now = Mono(0);
             for _ in 0..10_000 {
                 for peer in 0..links {
                     let peer = MemberId(hash(b"peer", &[&(peer as u32).to_le_bytes()]));
-                    if !work.is_over(&peer, links, now) {
-                        work.charge(peer, EACH, links, now);
+                    if !work.is_exhausted(&peer, links, now) {
+                        work.charge(peer, WORK_PER_MS, links, now);
                     }
                 }
                 now = now + Duration::from_millis(1);
             }
-            let most = WORK_PER_SECOND * 10 + links as u64 * (WORK_BURST + EACH);
-            assert!(work.total() <= most && work.total() > WORK_PER_SECOND * 9, "{links}: {}", work.total());
+            let max_work = WORK_PER_SECOND * 10 + links as u64 * (WORK_BURST + WORK_PER_MS);
+            assert!(
+                work.total() <= max_work && work.total() > WORK_PER_SECOND * 9,
+                "{links}: {}",
+                work.total()
+            );
             work.sweep(links, now + Duration::from_secs(3600));
             assert!(work.peers.is_empty());
         }

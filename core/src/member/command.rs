@@ -1,6 +1,6 @@
-//! Refuses events before they have an effect, and carries out the application's commands.
+//! Event admission and application commands.
 
-use super::Member;
+use super::Protocol;
 use crate::{
     api::event::{Command, Event, Refused},
     limits::{ADDRS_MAX, OUTBOX_HIGH_WATER, SEEDS_MAX, TAGS_MAX},
@@ -12,8 +12,8 @@ use crate::{
 };
 use alloc::sync::Arc;
 
-impl Member {
-    /// Refuses an event before it has any effect.
+impl Protocol {
+    /// Checks whether an event can be accepted, before it has any effect.
     pub(super) fn admit(&self, event: &Event<'_>, now: Mono) -> Result<(), Refused> {
         match event {
             Event::Wake
@@ -24,27 +24,27 @@ impl Member {
             | Event::PeerAlive { .. }
             | Event::Written { .. }
             | Event::Persisted { .. } => Ok(()),
-            Event::Datagram { .. } | Event::LinkUp { .. } | Event::SeedUp { .. } => self.has_room(),
+            Event::Datagram { .. } | Event::LinkUp { .. } | Event::SeedUp { .. } => self.check_capacity(),
             Event::Will { bytes } => {
-                self.has_room()?;
-                self.wanted_will(bytes, now).map(|_| ()).ok_or(Refused::Backpressure)
+                self.check_capacity()?;
+                self.screen_will(bytes, now).map(|_| ()).ok_or(Refused::Backpressure)
             }
             Event::Frame { from, .. } => {
-                self.has_room()?;
-                // R11: a peer that caused too much work is not read for a while.
-                if self.work.is_over(from, self.links.len(), now) || self.inboxes.is_full(from) {
+                self.check_capacity()?;
+                // R11: stop reading from a peer that has caused too much work.
+                if self.work.is_exhausted(from, self.links.len(), now) || self.inboxes.is_full(from) {
                     return Err(Refused::Backpressure);
                 }
                 Ok(())
             }
             Event::Command(command) => {
-                self.has_room()?;
+                self.check_capacity()?;
                 if self.own.is_leaving() { Err(Refused::Left) } else { self.admit_command(command) }
             }
         }
     }
 
-    fn has_room(&self) -> Result<(), Refused> {
+    fn check_capacity(&self) -> Result<(), Refused> {
         if self.out.bytes() > OUTBOX_HIGH_WATER { Err(Refused::Backpressure) } else { Ok(()) }
     }
 
@@ -58,9 +58,9 @@ impl Member {
                 Err(Refused::TooLarge { limit: SEEDS_MAX })
             }
             Command::SetValues(changes) => self.values.check(changes),
-            Command::SetCertificate(der) => self.renewed(der).map(|_| ()),
-            Command::SetRevocations(list) => self.list_of(list).map(|_| ()),
-            Command::SetRoot(bundle) => self.successor(bundle).map(|_| ()),
+            Command::SetCertificate(der) => self.validate_renewal(der).map(|_| ()),
+            Command::SetRevocations(list) => self.validate_revocations(list).map(|_| ()),
+            Command::SetRoot(bundle) => self.validate_root(bundle).map(|_| ()),
             Command::Leave
             | Command::SetTags(_)
             | Command::SetAddrs(_)
@@ -69,13 +69,13 @@ impl Member {
         }
     }
 
-    /// R14: a renewed certificate keeps id and key, and is not older, unless it is the next root's.
-    fn renewed(&self, der: &[u8]) -> Result<Certificate, Refused> {
+    /// Validates a renewed certificate (R14). It must have the same id and key, and must not be older unless it was issued by the next root.
+    fn validate_renewal(&self, der: &[u8]) -> Result<Certificate, Refused> {
         let root = self.trust.root();
         let certificate = Certificate::parse(der, root).map_err(|_| Refused::WrongCertificate)?;
-        let held = &self.membership.peer(self.my_ix).certificate;
-        let is_same = certificate.id == self.me && certificate.key() == held.key();
-        let is_newer = certificate.not_before >= held.not_before || certificate.supersedes(held);
+        let stored = &self.membership.peer(self.my_ix).certificate;
+        let is_same = certificate.id == self.me && certificate.key() == stored.key();
+        let is_newer = certificate.not_before >= stored.not_before || certificate.supersedes(stored);
         if is_same && is_newer && certificate.verify(root, self.trust.verifier()) {
             Ok(certificate)
         } else {
@@ -83,19 +83,21 @@ impl Member {
         }
     }
 
-    /// R14: the old root signed for the new one.
-    fn successor(&self, bundle: &[u8]) -> Result<Root, Refused> {
+    /// Validates a successor root, which must be cross-signed by the current root (R14).
+    fn validate_root(&self, bundle: &[u8]) -> Result<Root, Refused> {
         let root = self.trust.root().successor(bundle, self.trust.verifier());
         root.ok_or(Refused::WrongCertificate)
     }
 
-    /// R14: a revocation list of the network's CA, and the root to trust after it.
-    fn list_of(&self, bytes: &[u8]) -> Result<(Revocations, Root), Refused> {
+    /// Validates a revocation list from the network's CA (R14). Returns the list and the root to trust afterwards.
+    fn validate_revocations(&self, bytes: &[u8]) -> Result<(Revocations, Root), Refused> {
         let list = Revocations::parse(bytes, self.trust.network()).map_err(|_| Refused::WrongRevocations)?;
         let root = list.root_after(self.trust.root(), self.trust.verifier());
         match root {
             Some(root) => Ok((list, root)),
-            None if list.is_of_later_root(self.trust.root(), self.trust.verifier()) => Err(Refused::Later),
+            None if list.has_unsupported_root(self.trust.root(), self.trust.verifier()) => {
+                Err(Refused::Later)
+            }
             None => Err(Refused::WrongRevocations),
         }
     }
@@ -112,8 +114,8 @@ impl Member {
                 self.own.set_addrs(addrs, now.mono);
             }
             Command::SetCertificate(der) => {
-                let certificate = self.renewed(&der)?;
-                // Of two certificates with the same start, everybody keeps the same one.
+                let certificate = self.validate_renewal(&der)?;
+                // If two certificates have the same start time, all members keep the same one.
                 if certificate.supersedes(&self.membership.peer(self.my_ix).certificate) {
                     self.membership.replace_certificate(self.my_ix, Arc::new(certificate), now);
                     self.handshakes.on_renewed();
@@ -122,15 +124,15 @@ impl Member {
             }
             Command::SetSeeds(seeds) => self.bootstrap.set_seeds(seeds, now.mono),
             Command::SetRevocations(list) => {
-                let (list, root) = self.list_of(&list)?;
+                let (list, root) = self.validate_revocations(&list)?;
                 self.apply_list(list, root, None, now);
             }
             Command::SetRoot(bundle) => {
-                let root = self.successor(&bundle)?;
+                let root = self.validate_root(&bundle)?;
                 self.rotate_root(root, now);
             }
             Command::SetValues(changes) => self.set_values(changes, now.mono),
-            Command::SetProtocolMinor(minor) => self.handshakes.speak(minor),
+            Command::SetProtocolMinor(minor) => self.handshakes.set_minor(minor),
         }
         Ok(())
     }

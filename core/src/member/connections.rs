@@ -1,6 +1,6 @@
-//! Opens and closes links, and informs all parts that keep something about a peer.
+//! Opens and closes links, and notifies the components that keep per-peer state.
 
-use super::Member;
+use super::Protocol;
 use crate::{
     api::action::{DisconnectReason, Misbehaviour, Notification},
     id::MemberId,
@@ -10,7 +10,7 @@ use crate::{
 };
 use alloc::{sync::Arc, vec::Vec};
 
-impl Member {
+impl Protocol {
     pub(super) fn on_link_up(&mut self, member: MemberId, der: &[u8], now: Now) {
         let dialed = self.dialer.completed(&member);
         if dialed {
@@ -28,18 +28,18 @@ impl Member {
             }
         };
         let is_crowded = !dialed && self.links.is_crowded_for(&member, self.detector.neighbours());
-        if is_crowded && !self.make_room(now.mono) {
+        if is_crowded && !self.evict_link(now.mono) {
             return self.out.push(Out::Disconnect { member, reason: DisconnectReason::Crowded });
         }
-        // The driver may replace a link without ending the old one first. What was kept for the old one is dropped.
-        self.forget_link(&member);
+        // The driver may replace a link without closing the old one first, so drop any state kept for it.
+        self.remove_link(&member);
         let was_down = self.membership.ix(&member).is_some_and(|ix| !self.membership.is_live(ix));
         self.links.open(member, certificate, dialed, self.membership.params(), now);
         self.out.link_up(member);
         self.handshakes.on_link_up(member);
         self.remembered.on_change(member);
         if self.bootstrap.is_known(&member) {
-            self.down_reports.on_own_contact(member);
+            self.down_reports.on_direct_contact(member);
         }
 
         self.sync.on_link_up(member, now.mono);
@@ -57,55 +57,54 @@ impl Member {
             self.start_sync(member, now.mono);
         }
         if self.bootstrap.has_joined() {
-            self.ask_for_down(member);
+            self.request_down_report(member);
         } else {
             self.bootstrap.wake(now.mono);
         }
     }
 
-    /// Checks the certificate of a new link. TLS has checked it before. The error is what the peer did wrong, or `None`
-    /// if it is only no longer a member (R14).
+    /// Validates the certificate of a new link, which TLS has already checked. On failure, returns the peer's misbehaviour, or `None` if the peer is simply no longer a member (R14).
     fn check_link(
         &mut self,
         member: &MemberId,
         der: &[u8],
         now: Now,
     ) -> Result<Arc<Certificate>, Option<Misbehaviour>> {
-        let held = self.membership.by_id(member).map(|peer| &peer.certificate);
-        let certificate = match held.filter(|held| held.der() == der) {
-            Some(held) => Arc::clone(held),
+        let stored = self.membership.by_id(member).map(|peer| &peer.certificate);
+        let certificate = match stored.filter(|stored| stored.der() == der) {
+            Some(stored) => Arc::clone(stored),
             None => {
                 let certificate = Certificate::parse(der, self.trust.root())
                     .map_err(|_| Some(Misbehaviour::ForeignCertificate))?;
                 if certificate.id != *member || !self.trust.verify_certificate(&certificate) {
                     return Err(Some(Misbehaviour::BadSignature));
                 }
-                self.trust.keep_certificate(certificate)
+                self.trust.intern_certificate(certificate)
             }
         };
         if self.is_revoked(member) {
             self.lists.send_last(*member, &self.membership, &mut self.out, now.mono);
             return Err(None);
         }
-        let is_current = certificate.is_current(now.wall, self.membership.params().allowance);
+        let is_current = certificate.is_current(now.wall, self.membership.params().max_clock_skew);
         is_current.then_some(certificate).ok_or(None)
     }
 
     fn greet(&mut self, member: MemberId, now: Mono) {
         let Self { handshakes, lists, membership, out, .. } = self;
-        handshakes.say_hello(member, membership, out);
-        lists.show(member, membership, out);
-        handshakes.show_records(member, self.my_ix, membership, out, now);
+        handshakes.send_hello(member, membership, out);
+        lists.advertise(member, membership, out);
+        handshakes.send_records(member, self.my_ix, membership, out, now);
     }
 
-    /// R16: closes the link of the stranger that needs it least. Returns whether there was one.
-    fn make_room(&mut self, now: Mono) -> bool {
+    /// Evicts the non-neighbour that least needs its link (R16). Returns `true` if a link was closed.
+    fn evict_link(&mut self, now: Mono) -> bool {
         let silence = self.membership.delta() / 8;
         let is_served = |peer: &MemberId, is_silent: bool| {
             self.out.is_drained(peer)
-                && !self.requests.is_asked(peer)
-                && self.inboxes.is_empty_of(peer)
-                && (is_silent || self.referrals.knows_others(peer, now - silence))
+                && !self.requests.has_in_flight(peer)
+                && self.inboxes.is_empty_for(peer)
+                && (is_silent || self.referrals.was_referred(peer, now - silence))
         };
         let least_needed = self.links.least_needed(self.detector.neighbours(), is_served, silence, now);
         least_needed.map(|member| self.disconnect(member, DisconnectReason::Crowded)).is_some()
@@ -115,11 +114,11 @@ impl Member {
         if self.dialer.failed(&member) {
             self.detector.on_dial_failed(&member, self.now.mono);
         }
-        self.forget_link(&member);
+        self.remove_link(&member);
         self.bootstrap.on_link_down(&member, &self.membership, &mut self.rng, self.now.mono);
     }
 
-    fn forget_link(&mut self, member: &MemberId) {
+    fn remove_link(&mut self, member: &MemberId) {
         if !self.links.close(member) {
             return;
         }
@@ -143,10 +142,12 @@ impl Member {
     }
 
     pub(super) fn disconnect_all(&mut self, members: Vec<MemberId>, reason: DisconnectReason) {
-        members.into_iter().for_each(|member| self.disconnect(member, reason));
+        for member in members {
+            self.disconnect(member, reason);
+        }
     }
 
-    /// R10: ends the link, and does not dial the member for a while. Only for what cannot be an accident.
+    /// Closes the link and backs off from dialling the peer (R10). Used only for behaviour that cannot be accidental.
     pub(super) fn on_misbehaviour(&mut self, peer: MemberId, kind: Misbehaviour, now: Mono) {
         self.blame(peer, kind);
         self.disconnect(peer, DisconnectReason::Misbehaviour);
@@ -160,7 +161,7 @@ impl Member {
 
     pub(super) fn on_seed_up(&mut self, seed: u16, member: MemberId, now: Mono) {
         if self.bootstrap.on_seed_up(seed, member, now) && self.links.contains(&member) {
-            self.down_reports.on_own_contact(member);
+            self.down_reports.on_direct_contact(member);
             self.links.adopt(&member, now);
             self.bootstrap.on_sync(now);
             self.start_sync(member, now);

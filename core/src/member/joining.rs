@@ -1,6 +1,6 @@
-//! Joins the network, and reaches members that are down (R16).
+//! Joins the network and reconnects to members that are down (R16).
 
-use super::Member;
+use super::Protocol;
 use crate::{
     api::{
         action::{DisconnectReason, Notification},
@@ -15,7 +15,7 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// What [`Bootstrap`] needs to know about the exchange of records with contacts.
+/// Builds the record exchange state that [`Bootstrap`] needs.
 macro_rules! exchange {
     ($member:ident) => {
         &Exchange {
@@ -28,7 +28,7 @@ macro_rules! exchange {
     };
 }
 
-impl Member {
+impl Protocol {
     pub(super) fn poll_bootstrap(&mut self, now: Mono) {
         if self.bootstrap.next().is_none_or(|at| at > now) {
             return;
@@ -52,7 +52,7 @@ impl Member {
         self.bootstrap.sleep(next.into_iter().flatten().min());
     }
 
-    /// Continues to join. Returns when to check again.
+    /// Advances the join. Returns the time of the next check.
     fn join(&mut self, now: Mono) -> Option<Mono> {
         self.sync_with_contacts(now);
         if let Some(joined) = self.bootstrap.poll_join(exchange!(self), now) {
@@ -65,7 +65,7 @@ impl Member {
         let Self { bootstrap, dialer, membership, out, .. } = self;
         bootstrap.dial_contacts(dialer, membership, out, now);
         bootstrap.dial_referred(dialer, membership, out, now);
-        // A new link wakes it. Members that wait for a busy seed must not take the CPU time from those that are joining.
+        // A new link triggers a wake-up. Members waiting for a busy seed must not take CPU time from members that are joining.
         let checks_per_delta = if self.links.is_empty() { 2 } else { 16 };
         Some(now + self.membership.delta() / checks_per_delta)
     }
@@ -77,31 +77,31 @@ impl Member {
         }
         self.remembered.presume(&doubts, self.my_ix, &mut self.membership, self.now);
         self.membership.end_joining(now);
-        // If this member crashes soon, it must still know its contacts.
+        // Persist promptly, so that the contacts survive an early crash.
         self.persistence.save_soon(now);
         self.out.notify(Notification::Joined { unconfirmed: !joined.is_confirmed });
         self.heal.start(self.membership.params().heal_period, now);
-        // Contacts announce this member to their neighbours. It dials its own when it first watches them.
+        // Contacts announce this member to their neighbours. It dials its own neighbours when it starts monitoring them.
         self.announcements.add(self.me, None);
     }
 
-    /// Asks a peer which members are down, if its report is wanted.
-    pub(super) fn ask_for_down(&mut self, peer: MemberId) {
+    /// Requests a peer's list of down members, if that report is still needed.
+    pub(super) fn request_down_report(&mut self, peer: MemberId) {
         if self.down_reports.wants(&peer, self.bootstrap.is_contact(&peer)) {
             self.out.send(peer, Lane::Sync, Frame::DownAsk.encode());
         }
     }
 
-    pub(super) fn on_down_ask(&mut self, from: MemberId, now: Mono) {
+    pub(super) fn on_down_request(&mut self, from: MemberId, now: Mono) {
         // An empty report would count as a vote.
         if !self.bootstrap.has_joined() {
             return;
         }
         self.grant_supply(from, now);
-        if self.out.quota().left(&from, Purpose::Other, now) == 0 {
-            return self.put_off(from, now);
+        if self.out.quota().remaining(&from, Purpose::Other, now) == 0 {
+            return self.reply_busy(from, now);
         }
-        // R11: the report takes a pass over all members.
+        // R11: building the report requires a pass over all members.
         self.work.charge(from, self.membership.len() as u64, self.links.len(), now);
         send_down_report(from, &self.membership, &self.remembered, &mut self.out, now);
     }
@@ -110,7 +110,7 @@ impl Member {
         self.down_reports.on_page(from, self.bootstrap.is_contact(&from), page);
     }
 
-    /// R16: settles the state of members that were presumed dead when this one joined.
+    /// Resolves the state of members that were presumed dead when the local member joined (R16).
     pub(super) fn review_presumed(&mut self, now: Mono) {
         if self.remembered.is_review_due(now) {
             self.decide_reports(now);
@@ -120,7 +120,7 @@ impl Member {
         }
     }
 
-    /// R16: puts members down that all contacts report, once no correct contact can be missing.
+    /// Marks down the members that all contacts report as down, once no correct contact can be missing (R16).
     fn decide_reports(&mut self, now: Mono) {
         if !self.down_reports.is_collecting() {
             return;
@@ -130,36 +130,38 @@ impl Member {
         {
             self.adopt_down(down, now);
         }
-        // For second opinions, and for the reports of contacts that were joining or busy.
+        // Request second opinions, and retry contacts that were joining or busy.
         for peer in self.links.peers().copied().collect::<Vec<_>>() {
-            self.ask_for_down(peer);
+            self.request_down_report(peer);
         }
     }
 
-    /// Puts members down that others have reported, unless this member knows better.
+    /// Marks down the members that peers reported as down, unless there is local evidence to the contrary.
     fn adopt_down(&mut self, mut down: Vec<Ix>, now: Mono) {
         down.retain(|ix| {
             let id = self.membership.id(*ix);
             id != self.me && !self.links.contains(&id) && self.remembered.is_unannounced(&id)
         });
-        down.iter().for_each(|ix| self.remembered.on_change(self.membership.id(*ix)));
+        for ix in &down {
+            self.remembered.on_change(self.membership.id(*ix));
+        }
         self.membership.adopt_down(&down, now);
     }
 
-    /// A member that joined with too few contacts keeps trying. Returns when to check again.
+    /// Keeps looking for contacts after joining with too few. Returns the time of the next check.
     fn confirm(&mut self, now: Mono) -> Option<Mono> {
         self.sync_with_contacts(now);
         if self.bootstrap.poll_confirmation() {
             self.out.notify(Notification::Joined { unconfirmed: false });
             return None;
         }
-        let has_more = self.bootstrap.draw_more(exchange!(self), &mut self.rng, now);
+        let has_more = self.bootstrap.sample_more(exchange!(self), &mut self.rng, now);
         if has_more {
             let Self { bootstrap, dialer, membership, out, .. } = self;
             bootstrap.dial_contacts(dialer, membership, out, now);
         }
-        let goes_on = has_more || self.bootstrap.waits_for_contacts(&self.links);
-        goes_on.then(|| now + self.membership.delta() / 4)
+        let should_retry = has_more || self.bootstrap.waits_for_contacts(&self.links);
+        should_retry.then(|| now + self.membership.delta() / 4)
     }
 
     fn sync_with_contacts(&mut self, now: Mono) {
@@ -167,9 +169,9 @@ impl Member {
             if !self.links.contains(&contact) {
                 continue;
             }
-            // A member may have had a link before it was drawn as a contact.
+            // A member may already have been connected when it was selected as a contact.
             if self.bootstrap.is_known(&contact) {
-                self.down_reports.on_own_contact(contact);
+                self.down_reports.on_direct_contact(contact);
             }
             match self.bootstrap.poll_contact(&contact, exchange!(self), now) {
                 Some(ContactStep::Compare) => self.start_sync(contact, now),
@@ -179,21 +181,25 @@ impl Member {
         }
     }
 
-    /// Tries to reach members that are down. Returns when to try again.
+    /// Tries to reach members that are down. Returns the time of the next attempt.
     fn reach_down(&mut self, now: Mono) -> Option<Mono> {
         let (attempts, next) = self.heal.poll(&self.membership, &self.out, &mut self.rng, now);
         if let Some(member) = attempts.dial {
             self.dialer.dial(member, &self.membership, &mut self.out, now);
         }
-        attempts.ping.into_iter().for_each(|member| self.ping(member, now));
+        if let Some(member) = attempts.ping {
+            self.ping(member, now);
+        }
         next
     }
 
-    /// Compares views with a member that was down and answers again. Meanwhile no accusation ages (R4).
+    /// Syncs with a member that was down and is responding again. Accusation ages are paused during the sync (R4).
     pub(super) fn sync_after_heal(&mut self, member: MemberId, now: Mono) {
         if self.bootstrap.has_joined() && self.heal.pause(member, self.membership.delta(), now) {
             self.membership.pause_ages(now);
-            self.heal.paused_until().into_iter().for_each(|until| self.bootstrap.wake_by(until));
+            if let Some(until) = self.heal.paused_until() {
+                self.bootstrap.wake_by(until);
+            }
         }
         self.start_sync(member, now);
     }

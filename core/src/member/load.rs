@@ -1,50 +1,50 @@
-//! How much a member holds for its peers. Each value has a bound in [`limits`](crate::limits).
+//! Resources that a member holds on behalf of its peers. Each value is bounded by a constant in [`limits`](crate::limits).
 
 use crate::{
     limits::{
-        FAILED_MEMORY, FRAME_MAX, INBOX_BYTES_MAX, LANE_QUEUE_MAX, OUTBOX_HIGH_WATER, PULLS_MAX,
-        QUEUE_PER_LINK, STRANGER_LINKS_MAX, VALUES_ASKED_MAX, VALUES_MAX, VALUES_REMOVED_MAX,
+        FAILED_MEMORY, FRAME_MAX, INBOX_BYTES_MAX, LANE_QUEUE_MAX, NON_NEIGHBOUR_LINKS_MAX,
+        OUTBOX_HIGH_WATER, PULLS_MAX, QUEUE_PER_LINK, VALUES_ASKED_MAX, VALUES_MAX, VALUES_REMOVED_MAX,
         WAITING_NOTES_MAX, WANTS_WAITING,
     },
-    member::Member,
+    member::Protocol,
 };
 
-/// The smallest bundle of records in a frame: an id.
+/// Minimum size of a record bundle in a frame, which is just an id.
 const BUNDLE_MIN: usize = 32;
 
-/// The amount held. Values per link or lane are those of the fullest.
+/// Current resource usage. Per-link and per-lane values are the maximum over all links or lanes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Load {
-    /// Links to members that are not ring neighbours.
-    pub strangers: usize,
-    /// Records on a link that wait for their signature check.
+    /// Number of links to members that are not ring neighbours.
+    pub non_neighbours: usize,
+    /// Number of records on a link awaiting signature verification.
     pub inbox: usize,
-    /// Bytes of these records.
+    /// Size in bytes of the records on a link awaiting signature verification.
     pub inbox_bytes: usize,
-    /// Records still to be requested on a link.
+    /// Number of record requests queued for a link.
     pub wants: usize,
-    /// Bytes queued on a lane.
+    /// Number of bytes queued on a lane.
     pub lane: usize,
-    /// Notes that wait for their owners' limits (R12).
+    /// Number of notes deferred by their owners' rate limits (R12).
     pub waiting_notes: usize,
-    /// Records requested and not received yet.
+    /// Number of in-flight record requests.
     pub pulls: usize,
-    /// Remembered wrong signatures (R10).
+    /// Number of cached invalid signatures (R10).
     pub failed: usize,
-    /// Sets of values requested and not processed yet (R22).
+    /// Number of value sets requested but not yet processed (R22).
     pub value_sets: usize,
-    /// Bytes of these.
+    /// Size in bytes of the value sets awaiting processing.
     pub value_bytes: usize,
-    /// Bytes of actions that are not drained yet.
+    /// Size in bytes of the undrained actions.
     pub outbox: usize,
 }
 
 impl Load {
-    /// The bound of each value: its limit, plus what one event can add.
+    /// Upper bound of each value: its limit plus the amount that one event can add.
     pub const MAX: Self = Self {
         // Links to former neighbours are kept for a while.
-        strangers: 2 * STRANGER_LINKS_MAX,
+        non_neighbours: 2 * NON_NEIGHBOUR_LINKS_MAX,
         inbox: QUEUE_PER_LINK + FRAME_MAX / BUNDLE_MIN,
         inbox_bytes: INBOX_BYTES_MAX + FRAME_MAX,
         wants: WANTS_WAITING,
@@ -57,11 +57,11 @@ impl Load {
         outbox: 2 * OUTBOX_HIGH_WATER,
     };
 
-    /// Names, values and bounds.
+    /// Returns the name, current value and upper bound of each resource.
     pub fn each(&self) -> [(&'static str, usize, usize); 11] {
         let max = Self::MAX;
         [
-            ("links of strangers", self.strangers, max.strangers),
+            ("links of strangers", self.non_neighbours, max.non_neighbours),
             ("records in an inbox", self.inbox, max.inbox),
             ("bytes in an inbox", self.inbox_bytes, max.inbox_bytes),
             ("records to ask of one link", self.wants, max.wants),
@@ -76,19 +76,19 @@ impl Load {
     }
 }
 
-impl Member {
+impl Protocol {
     pub(super) fn load(&self) -> Load {
         let (inbox, inbox_bytes) = self.inboxes.fullest();
         let (value_sets, value_bytes) = self.values.load();
         Load {
-            strangers: self.links.strangers(self.detector.neighbours()),
+            non_neighbours: self.links.non_neighbours(self.detector.neighbours()),
             inbox,
             inbox_bytes,
             wants: self.requests.longest_queue(),
             lane: self.out.fullest_lane(),
             waiting_notes: self.notes.len(),
             pulls: self.requests.pending(),
-            failed: self.trust.remembered(),
+            failed: self.trust.cached_failures(),
             value_sets,
             value_bytes,
             outbox: self.out.bytes(),

@@ -1,7 +1,6 @@
-//! The state machine. It passes events, records and changes between the parts; the rules are in the parts.
+//! The top-level state machine. It routes events, records and changes between the components that implement the rules.
 //!
-//! One turn follows each event: received records are processed, timers fire, then each part looks at what changed. This
-//! module decides the order.
+//! Each event is followed by one turn: received records are processed, timers fire, and each component then reacts to the changes. This module defines the order.
 
 mod clocks;
 mod command;
@@ -33,7 +32,7 @@ use crate::{
     intake::{Inboxes, NoteFloods, NoteLimiter},
     join_burst::JoinBurst,
     limits::{CHECK_WORK, SIGNS_PER_EVENT},
-    links::{Dialer, Links, Out, Outbox, Tally, WorkBudget},
+    links::{Dialer, LinkTable, Out, Outbox, Tally, WorkBudget},
     membership::{
         AccusationCheck, Ix, Membership,
         shared::{NoInterning, RecordInterner, SharedView},
@@ -41,7 +40,7 @@ use crate::{
     persistence::Persistence,
     rebuttal::{LocalNote, Reservation},
     records::{accusation, note::Note},
-    seed::{Rng, Seed},
+    seed::{Rng, RngSeed},
     stalls::Stalls,
     time::{Mono, Now},
     trust::Trust,
@@ -51,9 +50,9 @@ use crate::{
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use view::View;
 
-/// One member of the network.
+/// The protocol state machine for one member of the network.
 ///
-/// # The call contract
+/// # Calling contract
 ///
 /// ```text
 ///   packets, frames, links, commands, Wake          datagrams, frames, dials, notifications
@@ -62,19 +61,16 @@ use view::View;
 ///   handle(now, event) ──► rules R1-R25 over records ──► poll_action() … until Wait { until }
 /// ```
 ///
-/// - Only [`Member::handle`] changes the member. If `now` goes back, it counts as unchanged.
-/// - Then call [`Member::poll_action`] until it returns [`Action::Wait`], which names the next deadline. If you stop
-///   earlier, no action is lost: later ones are appended.
-/// - At that deadline, send [`Event::Wake`]. An early one does nothing, and the member allows for a late one (R4).
-/// - If too much waits, packets and commands are refused with [`Refused::Backpressure`], and nothing changes: keep the
-///   bytes, drain the actions, and stop reading that lane for a while. `Wake`, `Dialing` and `LinkDown` are never
-///   refused.
-/// - No event makes the member panic, and peers can cause no other error.
+/// - Only [`Protocol::handle`] mutates the member. If `now` goes backwards, it is treated as unchanged.
+/// - After each event, call [`Protocol::poll_action`] until it returns [`Action::Wait`], which carries the next deadline. Stopping early loses no actions: later ones are appended to the queue.
+/// - At that deadline, send [`Event::Wake`]. An early wake has no effect, and the member compensates for a late one (R4).
+/// - If the queues are full, packets and commands are rejected with [`Refused::Backpressure`] and have no effect. Keep the bytes, drain the actions, and stop reading that lane for a while. `Wake`, `Dialing` and `LinkDown` are never rejected.
+/// - No event causes a panic, and peers cannot cause any other error.
 ///
-/// The same configuration, identity, stored state, seed and events give the same actions, bit for bit.
-pub struct Member {
+/// The same configuration, identity, persisted state, seed and events produce the same actions, bit for bit.
+pub struct Protocol {
     me: MemberId,
-    /// This member's index in the view, which holds its records like all others.
+    /// Index of the local member in the view, which stores its records like any other member's.
     my_ix: Ix,
     signer: Box<dyn Signer>,
     rng: Rng,
@@ -85,7 +81,7 @@ pub struct Member {
     health: Health,
     own: LocalNote,
 
-    links: Links,
+    links: LinkTable,
     out: Outbox,
     dialer: Dialer,
     work: WorkBudget,
@@ -113,82 +109,83 @@ pub struct Member {
     persistence: Persistence,
 
     counters: Counters,
-    /// Records that were new here so far.
-    news: u64,
-    /// Accusations that may still be signed during this event.
+    /// Number of new records seen so far.
+    new_records: u64,
+    /// Number of accusations that may still be signed during the current event.
     signs_left: u32,
-    /// The digest of the view after the last turn, and when it last changed.
+    /// Digest of the view after the last turn, and the time at which it last changed.
     digest: Hash,
     digest_since: Mono,
     next_sweep: Mono,
-    /// When this member closes its links because it leaves.
-    leaves: Option<Mono>,
-    /// The time of the last event.
+    /// Time at which this member closes its links after leaving.
+    leave_deadline: Option<Mono>,
+    /// Time of the last event.
     now: Now,
-    /// The end of the last `Wait`, and its reason.
+    /// Deadline and reason of the last `Wait`.
     wake: (Option<Mono>, WaitReason),
-    /// The driver has received that `Wait`, and nothing has changed since.
+    /// Whether the driver has received the last `Wait` and nothing has changed since.
     is_waiting: bool,
 }
 
-impl core::fmt::Debug for Member {
+impl core::fmt::Debug for Protocol {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("Member")
+        f.debug_struct("Protocol")
             .field("me", &self.me)
             .field("epoch", &self.own.epoch())
             .finish_non_exhaustive()
     }
 }
 
-impl Member {
-    /// Creates a member, and signs its first note.
+impl Protocol {
+    /// Creates a member and signs its first note.
     ///
     /// # Errors
-    /// If certificate, key and network do not belong together, the certificate is out of date, or addresses or tags
-    /// are over their limits.
+    /// Returns an error if the certificate, key and network do not match, if the certificate is outside its validity period, or if the addresses or tags exceed their limits.
     pub fn new(
         config: Config,
         me: LocalIdentity,
         stored: PersistedState,
-        seed: Seed,
+        seed: RngSeed,
         now: Now,
     ) -> Result<Self, ConfigError> {
         let membership = Membership::new(&config.root.params, now.mono);
-        Self::make(config, me, stored, (membership, Arc::new(NoInterning)), seed, now)
+        Self::build(config, me, stored, (membership, Arc::new(NoInterning)), seed, now)
     }
 
-    /// Like [`Member::new`], but starts from `view`, whose times must be on the same monotonic clock. A view of another
-    /// network is ignored.
+    /// Like [`Protocol::new`], but starts from `view`, whose timestamps must use the same monotonic clock. A view of a different network is ignored.
     ///
     /// # Errors
-    /// Those of [`Member::new`].
+    /// Returns the same errors as [`Protocol::new`].
     pub fn sharing(
         config: Config,
         me: LocalIdentity,
         stored: PersistedState,
         view: &SharedView,
-        seed: Seed,
+        seed: RngSeed,
         now: Now,
     ) -> Result<Self, ConfigError> {
         let network = config.root.params;
         let membership =
             view.membership(&network, now.mono).unwrap_or_else(|| Membership::new(&network, now.mono));
-        Self::make(config, me, stored, (membership, view.store()), seed, now)
+        Self::build(config, me, stored, (membership, view.store()), seed, now)
     }
 
-    fn make(
+    fn build(
         mut config: Config,
         me: LocalIdentity,
         stored: PersistedState,
         (mut membership, store): (Membership, Arc<dyn RecordInterner>),
-        seed: Seed,
+        seed: RngSeed,
         now: Now,
     ) -> Result<Self, ConfigError> {
         let configured = config.root.clone();
         let (certificate, list) = config.check(&me, &stored, now)?;
         let Config { root, addrs, tags, seeds, recovery, verifier } = config;
         let (id, network, mono) = (certificate.id, root.params, now.mono);
-        let rotated = root.former().filter(|_| root != configured).map(|former| former.until);
+        let rotated = match root.former() {
+            Some(former) if root != configured => Some(former.until),
+            _ => None,
+        };
         if network != configured.params {
             membership.change_patience(&network, mono);
         }
@@ -213,7 +210,7 @@ impl Member {
             detector: Detector::new(id, is_reachable, mono),
             health: Health::new(recovery),
             own,
-            links: Links::default(),
+            links: LinkTable::default(),
             out: Outbox::default(),
             dialer: Dialer::default(),
             work: WorkBudget::default(),
@@ -235,12 +232,12 @@ impl Member {
             stalls: Stalls::new(mono),
             persistence: Persistence::new(mono),
             counters: Counters { signed: 1, ..Counters::default() },
-            news: 0,
+            new_records: 0,
             signs_left: SIGNS_PER_EVENT - 1,
             digest: [0; 32],
             digest_since: mono,
             next_sweep: mono,
-            leaves: None,
+            leave_deadline: None,
             now,
             wake: (Some(mono), WaitReason::Idle),
             is_waiting: false,
@@ -251,7 +248,7 @@ impl Member {
         }
         // The members of a shared view are known to be live.
         if member.membership.len() > 1 {
-            member.remembered = Remembered::nobody();
+            member.remembered = Remembered::empty();
         }
         if let Some(until) = rotated {
             member.out.notify(Notification::RootRotated { until });
@@ -264,10 +261,10 @@ impl Member {
         Ok(member)
     }
 
-    /// Handles an event. Nothing else changes the member, so every change has one recorded cause.
+    /// Handles an event. This is the only way to mutate the member, so every change has a single recorded cause.
     ///
     /// # Errors
-    /// [`Refused`]; then nothing has changed. Peers can only cause [`Refused::Backpressure`].
+    /// Returns [`Refused`] if the event was rejected, in which case nothing has changed. Peers can only cause [`Refused::Backpressure`].
     pub fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
         let now = Now { mono: now.mono.max(self.now.mono), wall: now.wall };
         if let Err(refused) = self.admit(&event, now.mono) {
@@ -275,10 +272,10 @@ impl Member {
             return Err(refused);
         }
         self.on_time(now);
-        // Events that cause no work before the deadline.
-        let mut says_little = matches!(event, Event::Written { .. });
+        // Set for events that cause no work before the next deadline.
+        let mut can_skip_turn = matches!(event, Event::Written { .. });
         self.signs_left = SIGNS_PER_EVENT - 1;
-        // Only wakes work on a backlog. Otherwise each ping that arrives meanwhile would wait for a part of it.
+        // Only wakes process a backlog. Otherwise, every ping that arrives in the meantime would wait for part of it.
         if self.inboxes.is_empty() || event == Event::Wake {
             self.trust.refill();
         }
@@ -294,42 +291,44 @@ impl Member {
             Event::SeedDown { seed } => self.on_seed_down(seed, now.mono),
             Event::SendFailed { token } => self.detector.on_unsent(token, now.mono, self.membership.params()),
             Event::PeerAlive { member, round_trip } => {
-                says_little = !self.on_acked(member, round_trip, now);
+                can_skip_turn = !self.on_acked(member, round_trip, now);
             }
             Event::Written { member, lane, bytes } => self.out.on_written(&member, lane, bytes as usize),
             Event::Persisted { seq } => {
-                let ceiling = self.persistence.on_persisted(seq);
-                ceiling.into_iter().for_each(|ceiling| self.own.on_persisted(ceiling));
+                if let Some(ceiling) = self.persistence.on_persisted(seq) {
+                    self.own.on_persisted(ceiling);
+                }
             }
             Event::Will { bytes } => self.on_will(bytes, now),
             Event::Wake => {}
             Event::Command(command) => self.on_command(command, now)?,
         }
         let is_early = self.wake.0.is_none_or(|at| now.mono < at);
-        if !(says_little && self.is_waiting && is_early) {
+        if !(can_skip_turn && self.is_waiting && is_early) {
             self.turn(now);
         }
         Ok(())
     }
 
-    /// The next action. Call it until it returns [`Action::Wait`], which names the next deadline.
+    /// Returns the next action. Call this until it returns [`Action::Wait`], which carries the next deadline.
     pub fn poll_action(&mut self) -> Action<'_> {
         if !self.out.is_empty() {
             return self.out.poll(None, WaitReason::Idle);
         }
         if !self.is_waiting {
-            (self.wake, self.is_waiting) = (self.deadline(), true);
+            self.wake = self.deadline();
+            self.is_waiting = true;
         }
         let (until, reason) = self.wake;
         self.out.poll(until, reason)
     }
 
-    /// Read-only queries.
+    /// Returns a read-only view of the membership state.
     pub fn view(&self) -> View<'_> {
         View(self)
     }
 
-    /// What happened so far.
+    /// Returns the cumulative counters.
     pub fn counters(&self) -> Counters {
         let Tally { sent, notifications, disconnects, dropped } = self.out.tally();
         let (verified, failed) = self.trust.counts();
@@ -347,20 +346,19 @@ impl Member {
         }
     }
 
-    /// Work for frames and signature checks so far, in units of about 20 ns. A driver can read frames until this has
-    /// grown by its budget, and then return to its socket.
+    /// Returns the total work spent on frames and signature verification, in units of about 20 ns. A driver can read frames until this value has grown by its budget, and then return to its socket.
     pub fn work_done(&self) -> u64 {
         self.work.total() + self.trust.counts().0 * CHECK_WORK
     }
 
-    /// The signatures made since the last call, if the signer keeps them for the recorder.
+    /// Takes the signatures created since the last call, if the signer logs them for the recorder.
     pub(crate) fn take_signatures(&mut self) -> Vec<Signature> {
         self.signer.take_log()
     }
 
-    // ---- one turn -------------------------------------------------------------------------------------------------
+    // ---- turns ----
 
-    /// Processes what an event changed, and what is due by now.
+    /// Processes the effects of an event and any work that is now due.
     fn turn(&mut self, now: Now) {
         self.is_waiting = false;
         self.process_inboxes(now);
@@ -368,46 +366,45 @@ impl Member {
         self.membership.add_newcomers(now.mono);
         self.run_timers(now);
         self.poll_health(now.mono);
-        self.follow_changes(now);
-        self.watch(now);
+        self.propagate_changes(now);
+        self.poll_detector(now);
         self.poll_dissemination(now.mono);
         self.poll_bootstrap(now.mono);
         self.review_presumed(now.mono);
         self.poll_values(now);
         self.sweep(now);
         if self.membership.has_changed() {
-            // This member accused somebody, or has joined: whom it watches changes now, not at the next event.
-            self.follow_changes(now);
-            self.watch(now);
+            // This member has just made an accusation or joined. Update the monitored set now rather than at the next event.
+            self.propagate_changes(now);
+            self.poll_detector(now);
         }
         self.report();
         self.flush(now.mono);
     }
 
-    /// Looks for a stall of this process (R4), and for a jump of the wall clock (R9).
+    /// Detects process stalls (R4) and wall-clock jumps (R9).
     fn on_time(&mut self, now: Now) {
         let expected = self.wake.0.unwrap_or(now.mono).max(self.now.mono);
         let delta = self.membership.delta();
-        if let Some(stretch) = self.stalls.stood_still(self.now.mono, expected, delta, now.mono) {
+        if let Some(stall) = self.stalls.loop_stall(self.now.mono, expected, delta, now.mono) {
             mark!(R4Late);
             self.counters.stalls += 1;
-            self.membership.reduce_ages(self.stalls.count(stretch, now.mono), now.mono);
-            self.detector.on_stall(stretch);
-            self.detector.on_lag(stretch, self.membership.params(), now.mono);
+            self.membership.reduce_ages(self.stalls.count(stall, now.mono), now.mono);
+            self.detector.on_stall(stall);
+            self.detector.on_lag(stall, self.membership.params(), now.mono);
         }
-        if ClockCheck::has_jumped(self.now, now, self.membership.params().allowance) {
+        if ClockCheck::has_jumped(self.now, now, self.membership.params().max_clock_skew) {
             planted!(ClockExpires => {
                 self.membership.expire(self.my_ix, now.mono + now.wall.since(self.now.wall));
             });
             self.clock_check.on_jump();
-            self.ask_for_time(now.mono);
+            self.query_clocks(now.mono);
             self.is_waiting = false;
         }
         self.now = now;
     }
 
-    /// Fires timers: leases, then accusations and quarantines. Before, everything received about the member is
-    /// processed (R4).
+    /// Fires timers: leases first, then accusations and quarantines. All queued records about a member are processed before its timer fires (R4).
     fn run_timers(&mut self, now: Now) {
         self.membership.expire(self.my_ix, now.mono);
         let mut processed = None;
@@ -425,11 +422,11 @@ impl Member {
         }
     }
 
-    /// Members changed: updates the parts that depend on them.
-    fn follow_changes(&mut self, now: Now) {
+    /// Propagates membership changes to the components that depend on them.
+    fn propagate_changes(&mut self, now: Now) {
         if self.own.is_leaving() {
             self.membership.take_changes();
-            self.detector.take_owed();
+            self.detector.take_pending_accusations();
         }
         while let Some(changes) = self.membership.take_changes() {
             self.own.wake(now.mono);
@@ -438,7 +435,7 @@ impl Member {
             if self.bootstrap.has_joined() {
                 self.detector.on_changes(&changes, &self.membership, now);
                 self.out.quota().set_neighbours(self.detector.neighbours());
-                self.sign_owed(now);
+                self.sign_pending(now);
                 if self.membership.down().len() > 0 {
                     let period = self.membership.params().heal_period;
                     self.bootstrap.wake_by(self.heal.on_down(period, now.mono));
@@ -446,18 +443,22 @@ impl Member {
             }
         }
         if self.signs_left > 0 {
-            self.sign_owed(now);
+            self.sign_pending(now);
         }
         self.sign_note(now);
     }
 
-    /// Sends what the turn has collected.
+    /// Sends the messages accumulated during this turn.
     fn flush(&mut self, now: Mono) {
         let has_joined = self.bootstrap.has_joined();
-        for accusation in self.membership.take_pushes().into_iter().filter(|_| has_joined) {
+        let mut pushes = self.membership.take_pushes();
+        if !has_joined {
+            pushes.clear();
+        }
+        for accusation in pushes {
             let accused = accusation.accused;
             self.detector.on_accused(&accused, &self.membership, self.now);
-            // R7: otherwise a few liars that sign notes all the time make everybody push.
+            // R7: otherwise a few Byzantine members that constantly sign notes could make every member push.
             if self.notes.is_frequent(&accused, now) {
                 self.announcements.add(accused, None);
             } else {
@@ -476,12 +477,12 @@ impl Member {
         }
     }
 
-    /// Cleans up from time to time: closes links, saves the view, forgets old limits.
+    /// Performs periodic housekeeping: closes links, saves the view, and drops stale rate-limiter state.
     fn sweep(&mut self, now: Now) {
-        if self.leaves.is_some_and(|at| at <= now.mono) {
+        if self.leave_deadline.is_some_and(|at| at <= now.mono) {
             self.disconnect_all(self.links.peers().copied().collect(), DisconnectReason::Leaving);
         }
-        self.persistence.poll(self.news, &mut self.out, now.mono);
+        self.persistence.poll(self.new_records, &mut self.out, now.mono);
         if now.mono < self.next_sweep {
             return;
         }
@@ -493,7 +494,7 @@ impl Member {
         self.notes.sweep(now.mono);
         self.floods.sweep(now.mono);
         self.values.sweep(now.mono);
-        // Links to members that are down help to heal a partition. Dead links end by themselves.
+        // Links to down members help to heal a partition. Dead links close on their own.
         let is_needed = |id: &MemberId| self.detector.is_neighbour(id) || self.membership.is_down(id);
         let idle = self.links.idle(is_needed, now.mono);
         if self.bootstrap.has_joined() {
@@ -503,24 +504,26 @@ impl Member {
         self.disconnect_all(expired, DisconnectReason::Expired);
     }
 
-    /// When there is work even if no event comes before, and why.
+    /// Returns the next deadline at which there is work even without an event, and its reason.
     fn deadline(&mut self) -> (Option<Mono>, WaitReason) {
-        if !self.inboxes.is_empty() || self.detector.owes() {
+        if !self.inboxes.is_empty() || self.detector.has_pending_accusations() {
             return (Some(self.now.mono), WaitReason::Backlog);
         }
-        if self.leaves.is_some() && self.links.is_empty() {
+        if self.leave_deadline.is_some() && self.links.is_empty() {
             return (None, WaitReason::Idle);
         }
-        let (watches, values) = (self.watches(), self.next_values());
+        let (is_monitoring, values) = (self.is_monitoring(), self.next_values());
+        let next_ping = self.detector.next();
+        let next_dial = self.detector.next_dial(&self.out);
         let params = self.membership.params();
         let deadlines = [
-            (self.leaves, WaitReason::OwnNote),
+            (self.leave_deadline, WaitReason::OwnNote),
             (self.clock_check.next(), WaitReason::OwnNote),
             (self.own.next(), WaitReason::OwnNote),
             (self.health.next(), WaitReason::OwnNote),
             (self.membership.next_timer(), WaitReason::Suspicion),
-            (self.detector.next().filter(|_| watches), WaitReason::Monitor),
-            (self.detector.next_dial(&self.out).filter(|_| watches), WaitReason::Monitor),
+            (if is_monitoring { next_ping } else { None }, WaitReason::Monitor),
+            (if is_monitoring { next_dial } else { None }, WaitReason::Monitor),
             (self.announcements.next(), WaitReason::Gossip),
             (self.requests.next(), WaitReason::Gossip),
             (self.inquiries.next(), WaitReason::Gossip),
@@ -529,23 +532,23 @@ impl Member {
             (values, WaitReason::Gossip),
             (self.bootstrap.next(), WaitReason::Contact),
             (self.membership.next_expiry(), WaitReason::Lease),
-            (Some(self.next_sweep).filter(|_| !self.links.is_empty()), WaitReason::Idle),
-            (self.persistence.next(self.news), WaitReason::Idle),
+            ((!self.links.is_empty()).then_some(self.next_sweep), WaitReason::Idle),
+            (self.persistence.next(self.new_records), WaitReason::Idle),
         ];
         let times = deadlines.into_iter().filter_map(|(at, reason)| at.map(|at| (at, reason)));
         times.min_by_key(|(at, _)| *at).map_or((None, WaitReason::Idle), |(at, reason)| (Some(at), reason))
     }
 
-    // ---- crashes --------------------------------------------------------------------------------------------------
+    // ---- failure detection ----
 
-    /// Whether this member watches others: after it has joined, and until it leaves.
-    fn watches(&self) -> bool {
+    /// Returns `true` if this member monitors other members, which it does from joining until leaving.
+    fn is_monitoring(&self) -> bool {
         self.bootstrap.has_joined() && !self.own.is_leaving()
     }
 
-    /// Pings the members that this one watches, and accuses those that are silent.
-    fn watch(&mut self, now: Now) {
-        if !self.watches() {
+    /// Pings the monitored members and accuses those that do not respond.
+    fn poll_detector(&mut self, now: Now) {
+        if !self.is_monitoring() {
             return;
         }
         while let Some(step) = self.detector.poll(self.membership.params(), now) {
@@ -571,8 +574,7 @@ impl Member {
     fn ping(&mut self, member: MemberId, now: Mono) {
         let token = self.detector.on_ping(&member, now, self.membership.params());
         self.counters.pings += 1;
-        // A newcomer counts pongs to know when it has all values (R22). A member that is down here gets a hello after its
-        // pong, and learns from it that it is down (R3).
+        // A newcomer counts pongs to determine when it has all values (R22). A member that is down in the local view receives a hello after its pong, from which it learns that it is down (R3).
         let is_acked = self.detector.is_acked(&member)
             && !self.membership.is_down(&member)
             && self.view().has_all_values();
@@ -581,77 +583,84 @@ impl Member {
         self.out.push(Out::Datagram { to: member, token, bytes });
     }
 
-    /// A ping or a pong, with this member's digests and a report on its own links (R8).
+    /// Builds a ping or pong with the local digests and a report on local link health (R8).
     fn datagram(&self, to: &MemberId, kind: Kind, token: u64) -> Datagram {
-        let strain = health::report(&self.detector, to, self.membership.params(), self.now.mono);
+        let late_percent = health::report(&self.detector, to, self.membership.params(), self.now.mono);
         let values = self.values.digest(token);
-        Datagram { kind, token, digest: self.digest.into(), strain, values }
+        Datagram { kind, token, digest: self.digest.into(), late_percentage: late_percent, values }
     }
 
     fn encode(&self, datagram: &Datagram) -> Vec<u8> {
         let mut bytes = datagram.encode();
         if self.handshakes.speaks_later_version() {
             bytes.resize(DATAGRAM_LEN, 0);
-            bytes.extend([0xff; 4]); // what a later version may append
+            bytes.extend([0xff; 4]); // simulates fields appended by a later version
         }
         bytes
     }
 
-    /// Signs the accusations that this member owes (R6), while its budget lasts.
-    fn sign_owed(&mut self, now: Now) {
-        for (accused, ring) in self.detector.take_owed() {
+    /// Signs pending accusations (R6) until the signing budget is exhausted.
+    fn sign_pending(&mut self, now: Now) {
+        for (accused, ring) in self.detector.take_pending_accusations() {
             mark!(R6Duty);
             self.accuse(accused, ring, now);
         }
     }
 
-    /// Signs an accusation, unless this member is degraded (R8) or has signed it already.
+    /// Signs an accusation, unless this member is degraded (R8) or has already signed it.
     fn accuse(&mut self, accused: Ix, ring: u8, now: Now) {
         if self.health.is_degraded() || self.membership.is_accused_by(&self.me, accused, ring) {
             return;
         }
         if self.signs_left == 0 {
-            return self.detector.owe(accused, ring);
+            return self.detector.defer_accusation(accused, ring);
         }
         self.signs_left -= 1;
         self.counters.signed += 1;
         self.counters.accusations += 1;
         let note = &self.membership.peer(accused).note;
-        let fields = accusation::Fields { accused: note.id(), epoch: note.epoch(), ring, accuser: self.me };
+        let fields =
+            accusation::AccusationFields { accused: note.id(), epoch: note.epoch(), ring, accuser: self.me };
         let accusation = fields.sign(self.trust.network(), &mut *self.signer);
         if self.membership.check(&accusation, now.mono) != AccusationCheck::Fresh {
             return;
         }
-        self.news += 1;
-        self.membership.accuse(self.trust.keep_accusation(accusation.clone()), now.mono);
-        // R7: the accuser also sends its accusation to the accused, with all records on which it depends, even if
-        // another accuser's is pushed. A member that is down is informed when it answers again.
+        self.new_records += 1;
+        self.membership.accuse(self.trust.intern_accusation(accusation.clone()), now.mono);
+        // R7: the accuser also sends the accusation and all its dependencies to the accused, even if another accuser's accusation is being pushed. A member that is down is notified when it responds again.
         if self.membership.is_live(accused) {
             self.push().send_to_accused(&accusation, now.mono);
         }
         self.announcements.add_later(accusation.accused, self.membership.delta(), now.mono);
     }
 
-    // ---- what this member says of itself --------------------------------------------------------------------------
+    // ---- local note ----
 
-    /// Signs and spreads a new note, if one is due.
+    /// Signs and disseminates a new note if one is due.
     fn sign_note(&mut self, now: Now) {
         let Some(draft) = self.own.poll(&self.membership, now, &mut self.rng) else { return };
-        if draft.fields.answers {
+        if draft.fields.rebuttal {
             mark!(R3Answer);
             self.counters.rebuttals += 1;
         }
         self.counters.signed += 1;
         let later = self.handshakes.speaks_later_version();
-        let note = self.trust.keep_note(draft.fields.sign_as(later, self.trust.network(), &mut *self.signer));
+        let note =
+            self.trust.intern_note(draft.fields.sign_as(later, self.trust.network(), &mut *self.signer));
         let certificate = Arc::clone(&self.membership.peer(self.my_ix).certificate);
         self.membership.apply_note(certificate, Arc::clone(&note), now);
         self.reserve(draft.reservation);
-        self.spread_note(self.my_ix, &note, note.answers() || note.leaving() || note.degraded(), None, now);
+        self.spread_note(
+            self.my_ix,
+            &note,
+            note.is_rebuttal() || note.leaving() || note.degraded(),
+            None,
+            now,
+        );
         let Self { handshakes, membership, out, .. } = self;
-        handshakes.show_note_to_all(draft.previous, self.my_ix, membership, out, now.mono);
+        handshakes.send_note_to_all(draft.previous, self.my_ix, membership, out, now.mono);
         if note.leaving() {
-            self.leaves = Some(now.mono + self.membership.delta() / 2);
+            self.leave_deadline = Some(now.mono + self.membership.delta() / 2);
             self.own.end();
         }
         self.own.schedule(&self.membership, now.mono);
@@ -666,7 +675,7 @@ impl Member {
         }
     }
 
-    /// R7: urgent notes are pushed whole, all others are announced.
+    /// Disseminates a note: urgent notes are pushed in full, and all other notes are announced (R7).
     fn spread_note(&mut self, ix: Ix, note: &Note, is_urgent: bool, from: Option<MemberId>, now: Now) {
         if is_urgent {
             self.push().note(ix, from, now.mono);
@@ -685,29 +694,29 @@ impl Member {
         }
     }
 
-    /// R8: checks this member's own links. If it became degraded or recovered, its next note says so.
+    /// Checks local link health (R8). If this member became degraded or recovered, its next note reflects that.
     fn poll_health(&mut self, now: Mono) {
         self.own.set_isolated(self.detector.is_isolated(), now);
-        let must_answer = || self.own.must_answer(&self.membership, now);
-        if self.health.poll(self.detector.isolation(), must_answer, self.membership.params(), now) {
+        let must_rebut = || self.own.must_rebut(&self.membership, now);
+        if self.health.poll(self.detector.isolation(), must_rebut, self.membership.params(), now) {
             let is_degraded = self.health.is_degraded();
             self.counters.degradations += u64::from(is_degraded);
             self.own.set_degraded(is_degraded, now);
-            // After its recovery it signs the accusations that it held back.
+            // After recovering, the member signs the accusations that it withheld.
             self.membership.mark_all_changed();
         }
     }
 
-    // ---- the application ------------------------------------------------------------------------------------------
+    // ---- notifications ----
 
-    /// Notifies the application of what has changed since the last turn.
+    /// Notifies the application of the changes since the last turn.
     fn report(&mut self) {
         let mut notifications = self.membership.take_notifications();
-        // The application itself made its member change its tags or addresses, or leave.
+        // Skip local tag updates, address updates and leaves, which the application itself requested.
         notifications.retain(|notification| {
             !matches!(notification, Notification::Updated { member, .. } | Notification::Left { member } if *member == self.me)
         });
-        self.forget_values(&notifications);
+        self.remove_values(&notifications);
         let is_alone = || self.bootstrap.is_alone() && !self.sync.is_any_complete();
         let is_alone = self.bootstrap.has_joined().then_some(is_alone);
         self.remembered.report(

@@ -1,7 +1,6 @@
-//! Received records: [`intake`](crate::intake) checks each, [`membership`](crate::membership) applies it, and it is
-//! forwarded.
+//! Handles received records: [`intake`](crate::intake) validates each record, [`membership`](crate::membership) applies it, and it is then forwarded.
 
-use super::Member;
+use super::Protocol;
 use crate::{
     api::{
         action::{Misbehaviour, Notification},
@@ -9,7 +8,7 @@ use crate::{
     },
     dissemination::frames::{self, want_newer},
     id::MemberId,
-    intake::{Intake, NewNote, PendingBundle, Refusal, is_too_large, stranger_filter},
+    intake::{Intake, NewNote, PendingBundle, Rejection, is_too_large, unsolicited_filter},
     limits::RECORD_MAX,
     membership::Adopted,
     rebuttal::Reaction,
@@ -33,19 +32,20 @@ macro_rules! intake {
     };
 }
 
-impl Member {
-    /// Queues records until there is time to check their signatures (R11).
+impl Protocol {
+    /// Queues records for signature verification (R11).
     pub(super) fn on_records(&mut self, from: MemberId, mut bundles: Vec<Bundle<'_>>, now: Mono) {
         if is_too_large(&bundles, self.trust.network().rings) {
             return self.on_misbehaviour(from, Misbehaviour::TooLarge, now);
         }
-        let is_welcome = self.detector.is_neighbour(&from)
+        let is_expected = self.detector.is_neighbour(&from)
             || !self.bootstrap.has_joined()
-            || self.requests.is_asked(&from)
+            || self.requests.has_in_flight(&from)
             || self.sync.is_running(&from);
         let received = bundles.len();
-        if !is_welcome {
-            let filter = stranger_filter(&bundles, (from, self.me), &self.membership, self.trust.network());
+        if !is_expected {
+            let filter =
+                unsolicited_filter(&bundles, (from, self.me), &self.membership, self.trust.network());
             bundles.retain(filter);
         }
         self.inboxes.put(from, &bundles, &self.me, &self.membership, now);
@@ -54,48 +54,48 @@ impl Member {
         }
     }
 
-    /// Processes what was queued, the most important first, while the budget lasts.
+    /// Processes queued records in priority order until the verification budget is exhausted.
     pub(super) fn process_inboxes(&mut self, now: Now) {
         let limit = self.membership.params().note_limit();
-        while !self.trust.is_spent()
+        while !self.trust.is_exhausted()
             && let Some((from, bundle)) = self.notes.pop_due(limit, now.mono)
         {
-            self.process_waiting_note(from, &bundle, false, now);
+            self.process_deferred_note(from, &bundle, false, now);
         }
-        while !self.trust.is_spent()
+        while !self.trust.is_exhausted()
             && let Some((from, bundle)) = self.inboxes.pop()
         {
             self.process(from, &bundle, now);
         }
     }
 
-    /// R4: processes everything queued about a member now, even beyond the budget.
+    /// Immediately processes all queued records about a member, ignoring the budget (R4).
     pub(super) fn process_all_about(&mut self, subject: MemberId, now: Now) {
         for (from, bundle) in self.inboxes.take_about(&subject) {
-            // If a peer misbehaves, its link ends, and what it sent is dropped.
+            // If a peer misbehaves, its link is closed and its remaining records are dropped.
             if self.links.contains(&from) {
                 self.process(from, &bundle, now);
             }
         }
         for (from, bundle) in self.notes.take_about(&subject) {
             mark!(R12OutOfTurn);
-            self.process_waiting_note(from, &bundle, true, now);
+            self.process_deferred_note(from, &bundle, true, now);
         }
     }
 
-    fn process_waiting_note(&mut self, from: MemberId, bundle: &PendingBundle, is_urgent: bool, now: Now) {
-        if let Err(refusal) = self.on_note(from, bundle, is_urgent, now) {
-            self.on_refusal(from, refusal, now.mono);
+    fn process_deferred_note(&mut self, from: MemberId, bundle: &PendingBundle, is_urgent: bool, now: Now) {
+        if let Err(rejection) = self.on_note(from, bundle, is_urgent, now) {
+            self.on_rejection(from, rejection, now.mono);
         }
     }
 
-    /// Processes one bundle: certificate and note, then accusations.
+    /// Processes one bundle: first the certificate and note, then the accusations.
     fn process(&mut self, from: MemberId, bundle: &PendingBundle, now: Now) {
-        self.on_waited(&from, bundle.at, now.mono);
-        let mut news = 0;
-        let mut is_over = false;
+        self.on_queue_delay(&from, bundle.at, now.mono);
+        let mut new_records = 0;
+        let mut is_disconnected = false;
         let first = if self.is_revoked(&bundle.id) {
-            Some(Err(Refusal::Refused))
+            Some(Err(Rejection::Unacceptable))
         } else if bundle.id == self.me {
             Some(self.on_own_records(from, bundle, now))
         } else if bundle.note.is_some() {
@@ -103,73 +103,75 @@ impl Member {
         } else {
             bundle.certificate.as_ref().map(|der| self.on_certificate(from, &bundle.id, der, now))
         };
-        let mut count = |member: &mut Self, outcome: Result<(), Refusal>| match outcome {
+        let mut count = |member: &mut Self, outcome: Result<(), Rejection>| match outcome {
             Ok(()) => {
-                news += 1;
+                new_records += 1;
                 false
             }
-            Err(refusal) => {
-                member.count_refusal(&refusal);
-                member.on_refusal(from, refusal, now.mono)
+            Err(rejection) => {
+                member.count_rejection(&rejection);
+                member.on_rejection(from, rejection, now.mono)
             }
         };
         if let Some(outcome) = first {
-            is_over = count(self, outcome);
+            is_disconnected = count(self, outcome);
         }
         for bytes in &bundle.accusations {
-            if is_over || self.membership.is_revoked(&bundle.id) {
+            if is_disconnected || self.membership.is_revoked(&bundle.id) {
                 break;
             }
             let outcome = self.on_accusation(bundle.id, bytes, now);
-            is_over = count(self, outcome);
+            is_disconnected = count(self, outcome);
         }
-        self.on_answered(&bundle.id.prefix(), &from, news > 0, now.mono);
-        self.counters.new_records += news;
-        self.news += news;
-        if news > 0 {
+        self.on_records_response(&bundle.id.prefix(), &from, new_records > 0, now.mono);
+        self.counters.new_records += new_records;
+        self.new_records += new_records;
+        if new_records > 0 {
             self.links.on_useful(&from, now.mono);
         }
     }
 
-    /// R14: all records of a revoked member are ignored.
+    /// Returns `true` if the member is revoked, in which case all its records are ignored (R14).
     pub(super) fn is_revoked(&self, id: &MemberId) -> bool {
         planted!(RevokedHeard => return false);
         self.membership.is_revoked(id)
     }
 
-    /// R4: accusations do not age while input waits here, unless its sender is over its work budget.
-    fn on_waited(&mut self, from: &MemberId, since: Mono, now: Mono) {
+    /// Discounts the time that input spent queued from accusation ages, unless its sender is over its work budget (R4).
+    fn on_queue_delay(&mut self, from: &MemberId, since: Mono, now: Mono) {
         let delta = self.membership.delta();
-        if self.work.is_over(from, self.links.len(), now) {
+        if self.work.is_exhausted(from, self.links.len(), now) {
             planted!(FloodSetsBack => self.membership.reduce_ages(self.stalls.count(delta, now), now));
             return;
         }
-        if let Some(stretch) = Stalls::waited(since, delta, now) {
-            let lag = self.stalls.count(stretch, now);
+        if let Some(delay) = Stalls::queue_delay(since, delta, now) {
+            let lag = self.stalls.count(delay, now);
             self.membership.reduce_ages_for_waiting(lag, now);
             self.detector.on_lag(lag, self.membership.params(), now);
         }
     }
 
-    fn count_refusal(&mut self, refusal: &Refusal) {
-        match refusal {
-            Refusal::Duplicate | Refusal::OwnerIsBehind => self.counters.duplicates += 1,
-            Refusal::Refused | Refusal::Needs(_) | Refusal::NeedsNewer(_) => self.counters.refusals += 1,
-            Refusal::Waits | Refusal::Misbehaviour(_) => {}
+    fn count_rejection(&mut self, rejection: &Rejection) {
+        match rejection {
+            Rejection::Duplicate | Rejection::OwnerIsBehind => self.counters.duplicates += 1,
+            Rejection::Unacceptable | Rejection::Needs(_) | Rejection::NeedsNewer(_) => {
+                self.counters.refusals += 1
+            }
+            Rejection::Deferred | Rejection::Misbehaviour(_) => {}
         }
     }
 
-    /// Reacts to a record that was not accepted. Returns whether the link has ended.
-    fn on_refusal(&mut self, from: MemberId, refusal: Refusal, now: Mono) -> bool {
-        match refusal {
-            Refusal::Duplicate | Refusal::Refused | Refusal::Waits => {}
-            Refusal::OwnerIsBehind => {
+    /// Handles a rejected record. Returns `true` if the link was closed.
+    fn on_rejection(&mut self, from: MemberId, rejection: Rejection, now: Mono) -> bool {
+        match rejection {
+            Rejection::Duplicate | Rejection::Unacceptable | Rejection::Deferred => {}
+            Rejection::OwnerIsBehind => {
                 mark!(R15ShowOwn);
-                self.handshakes.show_own_note(from, &self.membership, &mut self.out, now);
+                self.handshakes.echo_note(from, &self.membership, &mut self.out, now);
             }
-            Refusal::Needs(want) => self.want(from, want, None),
-            Refusal::NeedsNewer(ix) => self.want(from, want_newer(&self.membership, ix), None),
-            Refusal::Misbehaviour(kind) => {
+            Rejection::Needs(want) => self.want(from, want, None),
+            Rejection::NeedsNewer(ix) => self.want(from, want_newer(&self.membership, ix), None),
+            Rejection::Misbehaviour(kind) => {
                 mark!(R10Blamed);
                 self.on_misbehaviour(from, kind, now);
                 return true;
@@ -178,12 +180,18 @@ impl Member {
         false
     }
 
-    /// A certificate without a note: the renewal of a known member. An unknown member needs a note too.
-    fn on_certificate(&mut self, from: MemberId, id: &MemberId, der: &[u8], now: Now) -> Result<(), Refusal> {
-        let ix = self.membership.ix(id).ok_or(Refusal::Refused)?;
+    /// Handles a certificate without a note, which renews a known member. An unknown member also needs a note.
+    fn on_certificate(
+        &mut self,
+        from: MemberId,
+        id: &MemberId,
+        der: &[u8],
+        now: Now,
+    ) -> Result<(), Rejection> {
+        let ix = self.membership.ix(id).ok_or(Rejection::Unacceptable)?;
         let certificate = intake!(self, now).certificate(id, der)?;
         if Arc::ptr_eq(&certificate, &self.membership.peer(ix).certificate) {
-            return Err(Refusal::Duplicate);
+            return Err(Rejection::Duplicate);
         }
         self.membership.replace_certificate(ix, certificate, now);
         self.announcements.add(*id, Some(from));
@@ -196,71 +204,70 @@ impl Member {
         bundle: &PendingBundle,
         is_urgent: bool,
         now: Now,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let intake = intake!(self, now);
-        if let Some(held) = intake.held_note(bundle) {
-            if intake.shows_other_clock(&from, held) {
-                self.on_other_clock(from, now);
+        if let Some(stored) = intake.stored_note(bundle) {
+            if intake.reveals_clock_skew(&from, stored) {
+                self.on_clock_skew(from, now);
             }
-            let der = bundle.certificate.as_ref().ok_or(Refusal::Duplicate)?;
+            let der = bundle.certificate.as_ref().ok_or(Rejection::Duplicate)?;
             return self.on_certificate(from, &bundle.id, der, now);
         }
         let note = intake.screen_note(&from, bundle)?;
-        if intake.shows_other_clock(&from, &note) {
-            self.on_other_clock(from, now);
+        if intake.reveals_clock_skew(&from, &note) {
+            self.on_clock_skew(from, now);
         }
         let new =
             intake!(self, now).note(from, bundle, note, is_urgent, self.detector.is_neighbour(&from))?;
         self.apply_note(from, new, now)
     }
 
-    fn apply_note(&mut self, from: MemberId, new: NewNote, now: Now) -> Result<(), Refusal> {
+    fn apply_note(&mut self, from: MemberId, new: NewNote, now: Now) -> Result<(), Rejection> {
         let NewNote { certificate, note, is_pushed } = new;
         self.count_note(&note, now.mono);
         let (member, epoch) = (note.id(), note.epoch());
-        let held = self.membership.by_id(&member).map(|peer| Arc::clone(&peer.note));
-        if let Some(held) = held.as_ref().filter(|held| held.epoch() == epoch) {
-            // R12: two different notes with one epoch are reported, but prove no lie. The lower hash counts everywhere.
+        let stored = self.membership.by_id(&member).map(|peer| Arc::clone(&peer.note));
+        if let Some(stored) = stored.as_ref().filter(|stored| stored.epoch() == epoch) {
+            // R12: two different notes with the same epoch are reported, but do not prove malice. All members keep the lower hash.
             mark!(R12Equivocation);
             self.membership.notify(Notification::Equivocation { member, epoch });
-            if note.hash() > held.hash() {
-                return Err(Refusal::Duplicate);
+            if note.hash() > stored.hash() {
+                return Err(Rejection::Duplicate);
             }
         }
         self.dialer.renewed(&member);
-        // R6: this note may come before any pong, and begins the quarantines of others.
-        if note.answers() && self.membership.is_cut_off(&member) && self.links.contains(&member) {
-            self.on_network_back(member, now.mono);
+        // R6: this note may arrive before any pong, and it starts the quarantine of other members.
+        if note.is_rebuttal() && self.membership.is_cut_off(&member) && self.links.contains(&member) {
+            self.on_connectivity_restored(member, now.mono);
         }
         let is_last_will = self.membership.is_last_will(&note);
-        let note = self.trust.keep_note(note);
+        let note = self.trust.intern_note(note);
         let (ix, adopted) = self.membership.apply_note(certificate, Arc::clone(&note), now);
         self.remembered.on_change(member);
-        if held.is_none() {
-            self.burst.came(now.mono, self.membership.delta());
+        if stored.is_none() {
+            self.burst.on_new_member(now.mono, self.membership.delta());
         }
-        if adopted == Adopted::Rebutted && note.answers() {
+        if adopted == Adopted::Rebutted && note.is_rebuttal() {
             self.detector.on_rebuttal(self.membership.params(), now.mono);
         }
         let is_urgent = adopted == Adopted::Rebutted || is_pushed;
         self.spread_note(ix, &note, is_urgent, Some(from), now);
         if is_last_will {
-            // R25: if its owner lives, it must learn of the will to answer it.
+            // R25: if the owner is still alive, it must receive the will in order to rebut it.
             let frame = frames::note(&self.membership, ix, now.mono);
             self.out.send(member, Lane::Urgent, frame);
         }
         Ok(())
     }
 
-    fn on_accusation(&mut self, accused: MemberId, bytes: &[u8], now: Now) -> Result<(), Refusal> {
+    fn on_accusation(&mut self, accused: MemberId, bytes: &[u8], now: Now) -> Result<(), Rejection> {
         let accusation = intake!(self, now).parse_accusation(&accused, bytes)?;
         self.membership.add_newcomers(now.mono);
         if accused == self.me {
-            return self.on_accusation_of_me(accusation, now);
+            return self.on_accusation_against_self(accusation, now);
         }
         let accusation = intake!(self, now).accusation(accusation)?;
-        // R7: the first accusation is pushed. Further ones have waited at their accusers. If they waited Δ at each hop, views
-        // would differ for seconds, and comparisons would bring them at several times the cost.
+        // R7: the first accusation is pushed. Later ones were already delayed by their accusers. Delaying them by Δ at every hop would leave views inconsistent for seconds, and syncs would deliver them at several times the cost.
         if self.membership.ix(&accused).is_some_and(|ix| self.membership.is_suspected(ix)) {
             self.announcements.add_to_batch(accused);
         } else {
@@ -270,23 +277,23 @@ impl Member {
         Ok(())
     }
 
-    /// R12: reports a note flood. Nothing is counted while this member joins, and receives a note of every member.
+    /// Counts a note and reports floods (R12). Notes are not counted while joining, when one arrives from every member.
     fn count_note(&mut self, note: &Note, now: Mono) {
         if !self.bootstrap.has_joined() {
             return;
         }
         let suspicion = self.membership.ix(&note.id()).and_then(|ix| self.membership.suspicion(ix));
         let slots = suspicion.into_iter().flat_map(|suspicion| &suspicion.slots);
-        let accusers = note.answers().then(|| slots.map(|slot| slot.accusation.accuser));
+        let accusers = note.is_rebuttal().then(|| slots.map(|slot| slot.accusation.accuser));
         if let Some(flood) = self.floods.on_note(note.id(), accusers, now) {
             self.out.notify(flood);
         }
     }
 
-    fn on_accusation_of_me(&mut self, accusation: Accusation, now: Now) -> Result<(), Refusal> {
-        let checked = intake!(self, now).accusation_of_me(accusation, &self.own);
-        if matches!(checked, Err(Refusal::Duplicate)) {
-            // R3: an accusation that is held may need an answer by now, only because time has passed.
+    fn on_accusation_against_self(&mut self, accusation: Accusation, now: Now) -> Result<(), Rejection> {
+        let checked = intake!(self, now).accusation_against_self(accusation, &self.own);
+        if matches!(checked, Err(Rejection::Duplicate)) {
+            // R3: a stored accusation may now require a rebuttal simply because time has passed.
             self.own.wake(now.mono);
         }
         let (accusation, reaction) = checked?;
@@ -295,30 +302,28 @@ impl Member {
             self.out.notify(flood);
         }
         self.own.on_accusation(accusation, reaction);
-        if reaction == Reaction::Keep {
+        if reaction == Reaction::Store {
             self.membership.mark_self_changed();
         }
         Ok(())
     }
 
-    /// R25: the will in these bytes, if its signature is worth a check. Anybody can send such bytes, so what fails here
-    /// causes no work, and is not recorded.
-    pub(super) fn wanted_will(&self, bytes: &[u8], now: Mono) -> Option<Note> {
+    /// Parses a will and returns it if its signature is worth verifying (R25). Anyone can send these bytes, so input that is rejected here causes no work and is not recorded.
+    pub(super) fn screen_will(&self, bytes: &[u8], now: Mono) -> Option<Note> {
         if bytes.len() > RECORD_MAX || !self.notes.admits_will(now) {
             return None;
         }
         let note = Note::parse(bytes, self.trust.network()).ok()?;
-        let held = self.membership.by_id(&note.id())?;
-        (note.epoch() > held.note.epoch() && self.membership.is_last_will(&note)).then_some(note)
+        let stored = self.membership.by_id(&note.id())?;
+        (note.epoch() > stored.note.epoch() && self.membership.is_last_will(&note)).then_some(note)
     }
 
-    /// R25: a will, from a process without a key. Nobody is blamed, because anybody may have sent it, and the sender gets no
-    /// answer.
+    /// Handles a will from a process that has no key (R25). Anyone could have sent it, so no peer is blamed and no response is sent.
     pub(super) fn on_will(&mut self, bytes: &[u8], now: Now) {
-        let Some(note) = self.wanted_will(bytes, now.mono) else { return };
+        let Some(note) = self.screen_will(bytes, now.mono) else { return };
         let id = note.id();
         self.notes.on_will(now.mono);
-        let bundle = PendingBundle::of_note(id, bytes, now.mono);
+        let bundle = PendingBundle::from_note(id, bytes, now.mono);
         let outcome = if id == self.me {
             self.on_own_note(&bundle, now)
         } else {
@@ -327,21 +332,21 @@ impl Member {
         };
         let is_accepted = u64::from(outcome.is_ok());
         self.counters.new_records += is_accepted;
-        self.news += is_accepted;
+        self.new_records += is_accepted;
     }
 
-    /// R14: after a restart from a backup, others may hold a newer certificate of this member. Without it, digests differ for ever.
-    fn on_own_records(&mut self, from: MemberId, bundle: &PendingBundle, now: Now) -> Result<(), Refusal> {
+    /// Handles records about the local member (R14). After a restore from backup, peers may store a newer certificate for this member, and digests would never converge unless it is adopted.
+    fn on_own_records(&mut self, from: MemberId, bundle: &PendingBundle, now: Now) -> Result<(), Rejection> {
         match bundle.certificate.as_ref().map(|der| self.on_certificate(from, &bundle.id, der, now)) {
             Some(Ok(())) => self.handshakes.on_renewed(),
-            Some(Err(misbehaviour @ Refusal::Misbehaviour(_))) => return Err(misbehaviour),
+            Some(Err(misbehaviour @ Rejection::Misbehaviour(_))) => return Err(misbehaviour),
             Some(Err(_)) | None => {}
         }
         self.on_own_note(bundle, now)
     }
 
-    /// R15: a note with this member's id that it did not sign itself, or a will of it that somebody has sent (R25).
-    fn on_own_note(&mut self, bundle: &PendingBundle, now: Now) -> Result<(), Refusal> {
+    /// Handles a note with the local id that this member did not sign (R15), or one of its wills sent by a third party (R25).
+    fn on_own_note(&mut self, bundle: &PendingBundle, now: Now) -> Result<(), Rejection> {
         let key = self.signer.public_key();
         let note = intake!(self, now).foreign_note(bundle, &self.own, &key)?;
         let epoch = note.epoch();

@@ -1,37 +1,43 @@
-//! Values: frames go to [`values`](crate::values), signatures are made and checked here.
+//! Routes value frames to [`values`](crate::values), and signs and verifies value sets.
 
-use super::Member;
+use super::Protocol;
 use crate::{
     api::{
         action::{Misbehaviour, Notification},
         event::SetValue,
     },
     id::MemberId,
-    merkle::walk::{Ask, Tell},
+    merkle::walk::{WalkRequest, WalkResponse},
     records::values::Change,
     time::{Mono, Now},
-    values::{Surroundings, Values},
-    wire::{Datagram, ShownSet},
+    values::{Values, ValuesContext},
+    wire::{AdvertisedSet, Datagram},
 };
 use alloc::vec::Vec;
 
-impl Member {
-    /// Values, and what they see of the other parts.
-    fn values(&mut self, now: Mono) -> (&mut Values, Surroundings<'_>) {
+impl Protocol {
+    /// Returns the values component together with the context it needs from other components.
+    fn values(&mut self, now: Mono) -> (&mut Values, ValuesContext<'_>) {
         let Self { me, values, membership: members, detector, out, rng, .. } = self;
-        (values, Surroundings { me: *me, members, neighbours: detector.neighbours(), out, rng, now })
+        (values, ValuesContext { me: *me, members, neighbours: detector.neighbours(), out, rng, now })
     }
 
     pub(super) fn set_values(&mut self, changes: Vec<SetValue>, now: Mono) {
         self.values.set(self.me, changes, now);
     }
 
-    // A member takes part when it has joined: before, it has no neighbours.
+    // A member exchanges values only after joining, because it has no neighbours until then.
 
-    pub(super) fn on_values_shown(&mut self, from: MemberId, sets: &[ShownSet], wants: bool, now: Mono) {
-        if self.watches() {
-            let (values, mut around) = self.values(now);
-            values.on_shown(from, sets, wants, &mut around);
+    pub(super) fn on_values_advertised(
+        &mut self,
+        from: MemberId,
+        sets: &[AdvertisedSet],
+        wants: bool,
+        now: Mono,
+    ) {
+        if self.is_monitoring() {
+            let (values, mut context) = self.values(now);
+            values.on_advertised(from, sets, wants, &mut context);
         }
     }
 
@@ -41,53 +47,53 @@ impl Member {
         }
     }
 
-    pub(super) fn on_values_ask(&mut self, from: MemberId, ask: &Ask, now: Mono) {
-        let (values, mut around) = self.values(now);
-        values.on_ask(from, ask, &mut around);
+    pub(super) fn on_values_ask(&mut self, from: MemberId, ask: &WalkRequest, now: Mono) {
+        let (values, mut context) = self.values(now);
+        values.on_walk_request(from, ask, &mut context);
     }
 
-    pub(super) fn on_values_tell(&mut self, from: MemberId, tell: &Tell, bytes: usize, now: Mono) {
-        let (values, mut around) = self.values(now);
-        values.on_tell(from, tell, bytes, &mut around);
+    pub(super) fn on_values_tell(&mut self, from: MemberId, tell: &WalkResponse, bytes: usize, now: Mono) {
+        let (values, mut context) = self.values(now);
+        values.on_walk_response(from, tell, bytes, &mut context);
     }
 
-    /// The answer to a ping of this member.
+    /// Handles the values digest in a pong that responds to a local ping.
     pub(super) fn on_values_digest(&mut self, from: MemberId, pong: &Datagram, now: Mono) {
-        if self.watches() {
-            let (values, mut around) = self.values(now);
-            values.on_pong(from, pong.token, pong.values, &mut around);
+        if self.is_monitoring() {
+            let (values, mut context) = self.values(now);
+            values.on_pong(from, pong.token, pong.values, &mut context);
         }
     }
 
-    /// R22: after all else, and only while no record waits.
+    /// Processes values at the lowest priority, and only while no records are queued (R22).
     pub(super) fn poll_values(&mut self, now: Now) {
-        if !self.watches() {
+        if !self.is_monitoring() {
             return;
         }
-        while self.inboxes.is_empty() && !self.trust.is_spent() {
-            let (values, mut around) = self.values(now.mono);
-            match values.next_received(&mut around) {
+        while self.inboxes.is_empty() && !self.trust.is_exhausted() {
+            let (values, mut context) = self.values(now.mono);
+            match values.next_received(&mut context) {
                 Some(Ok(received)) => self.on_value_set(received, now.mono),
                 Some(Err((from, kind))) => self.on_misbehaviour(from, kind, now.mono),
                 None => break,
             }
         }
         self.publish_values(now.mono);
-        let (values, mut around) = self.values(now.mono);
-        values.poll(&mut around);
+        let (values, mut context) = self.values(now.mono);
+        values.poll(&mut context);
     }
 
     fn on_value_set(&mut self, received: crate::values::Received, now: Mono) {
         let (from, id) = (received.from, received.set.head().owner());
         let Some(key) = self.membership.by_id(&id).map(|peer| peer.certificate.key()) else { return };
         if !self.trust.verify(&key, received.set.head().signed()) {
-            let (values, mut around) = self.values(now);
-            values.on_forged(received, &mut around);
+            let (values, mut context) = self.values(now);
+            values.on_forged(received, &mut context);
             return self.on_misbehaviour(from, Misbehaviour::BadSignature, now);
         }
         let hash = *received.set.head().hash();
-        let (values, around) = self.values(now);
-        if values.take(received.set, &around) {
+        let (values, context) = self.values(now);
+        if values.accept(received.set, &context) {
             let to = self.push().targets(&hash, Some(from));
             self.values.announce(&id, to, &mut self.out);
         }
@@ -96,28 +102,28 @@ impl Member {
     fn publish_values(&mut self, now: Mono) {
         let epoch = self.own.epoch();
         let Self { me, values, membership: members, detector, out, rng, trust, signer, .. } = self;
-        let around = Surroundings { me: *me, members, neighbours: detector.neighbours(), out, rng, now };
-        if let Some(hash) = values.publish(epoch, trust.network(), &mut **signer, &around) {
+        let context = ValuesContext { me: *me, members, neighbours: detector.neighbours(), out, rng, now };
+        if let Some(hash) = values.publish(epoch, trust.network(), &mut **signer, &context) {
             self.counters.signed += 1;
             let to = self.push().targets(&hash, None);
             self.values.announce(&self.me, to, &mut self.out);
         }
     }
 
-    /// When values need a wake-up.
+    /// Returns the next deadline of the values component.
     pub(super) fn next_values(&mut self) -> Option<Mono> {
-        if !self.watches() {
+        if !self.is_monitoring() {
             return None;
         }
-        let (values, around) = self.values(self.now.mono);
-        values.next(&around)
+        let (values, context) = self.values(self.now.mono);
+        values.next(&context)
     }
 
-    /// R24: values go with their owner's note.
-    pub(super) fn forget_values(&mut self, notifications: &[Notification]) {
+    /// Removes the values of members whose notes were removed (R24).
+    pub(super) fn remove_values(&mut self, notifications: &[Notification]) {
         for notification in notifications {
             if let Notification::Expired { member } | Notification::Revoked { member } = notification {
-                self.values.forget(member);
+                self.values.remove(member);
             }
         }
     }

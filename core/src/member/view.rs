@@ -3,7 +3,7 @@
 use crate::{
     crypto::{Hash, PublicKey, ShortHash},
     id::MemberId,
-    member::{Member, load::Load},
+    member::{Protocol, load::Load},
     membership::{Ix, Standing, shared::Snapshot},
     params::Params,
     records::{accusation::Accusation, cause::Cause, certificate::Root, mask::Mask, revocation::Revocations},
@@ -13,33 +13,32 @@ use alloc::{sync::Arc, vec::Vec};
 use core::{fmt, net::SocketAddr};
 use serde::{Deserialize, Serialize};
 
-pub use crate::detector::{RoundTrip, Watched};
+pub use crate::detector::{Monitored, RoundTrip};
 
-/// The state of a member in a view. Printed, and written by serde, as one word in lower case.
+/// The state of a member in a view. Displayed and serialised as a single lower-case word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// Alive, without a valid accusation.
+    /// The member is alive and has no valid accusation against it.
     Live,
-    /// Alive, with a valid accusation.
+    /// The member is alive but has a valid accusation against it.
     Accused,
-    /// Did not answer a valid accusation in time (R4), or its process has ended (R25).
+    /// The member did not rebut a valid accusation in time (R4), or its process has terminated (R25).
     Down,
-    /// Says that it is degraded (R8).
+    /// The member has declared itself degraded (R8).
     Degraded,
-    /// Has left.
+    /// The member has left the network.
     Left,
-    /// Its certificate has expired.
+    /// The member's certificate has expired.
     Expired,
-    /// Revoked by the CA (R14).
+    /// The member was revoked by the CA (R14).
     Revoked,
-    /// Known only from disk or from others since before this member joined, without a sign of life yet. Until this
-    /// member has joined, all others are in this state.
+    /// The member was loaded from disk or learned from peers before the local member joined, and has shown no sign of life yet. All other members are in this state until the local member has joined.
     Remembered,
 }
 
 impl State {
-    /// All of them.
+    /// All states.
     pub const ALL: [Self; 8] = [
         Self::Live,
         Self::Accused,
@@ -51,7 +50,7 @@ impl State {
         Self::Remembered,
     ];
 
-    /// The state in one word.
+    /// Returns the lower-case name of the state.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Live => "live",
@@ -65,12 +64,12 @@ impl State {
         }
     }
 
-    /// Whether it is live, suspected or not.
+    /// Returns `true` if the member is live, whether or not it is suspected.
     pub fn is_live(self) -> bool {
         matches!(self, Self::Live | Self::Accused)
     }
 
-    /// Whether accusations may pass over it (R1): it is down, degraded, or no longer a member.
+    /// Returns `true` if accusations may skip a member in this state (R1): it is down, degraded, or no longer a member.
     pub fn is_out(self) -> bool {
         !self.is_live() && self != Self::Remembered
     }
@@ -85,115 +84,115 @@ impl fmt::Display for State {
 /// A member in a view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberView {
-    /// Its id.
+    /// The member's id.
     pub id: MemberId,
-    /// Its state.
+    /// The member's current state.
     pub state: State,
-    /// Why its process ended, if its host has said so (R25).
+    /// Reason why the member's process terminated, if its host reported one (R25).
     pub cause: Option<Cause>,
-    /// When the state began, on this member's clock.
+    /// Time at which the member entered this state, on the local clock.
     pub since: Mono,
-    /// The epoch of its note.
+    /// Epoch of the member's note.
     pub epoch: u64,
-    /// Its ring mask.
+    /// The member's ring mask.
     pub mask: Mask,
-    /// Its addresses.
+    /// The member's advertised addresses.
     pub addrs: Vec<SocketAddr>,
-    /// Its tags.
+    /// The member's advertised tags.
     pub tags: Vec<u8>,
 }
 
-/// The accusations of a member.
+/// The accusations against a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Suspicion {
-    /// The member.
+    /// The accused member.
     pub member: MemberView,
-    /// Until when it stays down without a valid accusation (R6); `None` if it has one or is not down.
+    /// Time until which the member stays down without a valid accusation (R6), or `None` if it has one or is not down.
     pub quarantined_until: Option<Mono>,
-    /// When it goes down unless it answers.
+    /// Time at which the member is marked down unless it sends a rebuttal.
     pub deadline: Option<Mono>,
-    /// All accusations held for its epoch.
-    pub accusations: Vec<HeldAccusation>,
+    /// All stored accusations for the member's current epoch.
+    pub accusations: Vec<StoredAccusation>,
 }
 
-/// Everything that explains a member's state.
+/// The evidence behind a member's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
-    /// The member and its accusations.
+    /// The member and the accusations against it.
     pub suspicion: Suspicion,
-    /// Its monitors: the closest live predecessor on each enabled ring.
+    /// The member's monitors: its closest live predecessor on each enabled ring.
     pub monitors: Vec<(u8, MemberId)>,
-    /// Its minor version of the wire protocol; `None` without a link to it.
+    /// The member's minor protocol version, or `None` if it is not connected.
     pub minor: Option<u16>,
 }
 
-/// An accusation in a view.
+/// An accusation stored in a view.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HeldAccusation {
+pub struct StoredAccusation {
     /// The signed accusation.
     pub accusation: Arc<Accusation>,
-    /// Whether it is valid now (R1).
+    /// Whether the accusation is currently valid (R1).
     pub valid: bool,
-    /// The start of its age (R4), which may be in the future; `None` while that does not count.
+    /// Time from which the accusation's age is measured (R4), possibly in the future, or `None` while it is not ageing.
     pub since: Option<Mono>,
 }
 
-/// Read-only queries on a [`Member`].
+/// Read-only queries on a [`Protocol`].
 #[derive(Clone, Copy, Debug)]
-pub struct View<'a>(pub(crate) &'a Member);
+pub struct View<'a>(pub(crate) &'a Protocol);
 
 impl View<'_> {
-    /// This member's id.
+    /// Returns the local member's id.
     pub fn me(&self) -> MemberId {
         self.0.me
     }
 
-    /// The root that is trusted now. It may be a successor of the one in [`Config`](crate::config::Config).
+    /// Returns the currently trusted root, which may be a successor of the root in [`Config`](crate::config::Config).
     pub fn root(&self) -> &Root {
         self.0.trust.root()
     }
 
-    /// The epoch of this member's newest note.
+    /// Returns the epoch of the local member's newest note.
     pub fn epoch(&self) -> u64 {
         self.0.own.epoch()
     }
 
-    /// Whether it has joined (R16).
+    /// Returns `true` if the local member has joined (R16).
     pub fn joined(&self) -> bool {
         self.0.bootstrap.has_joined()
     }
 
-    /// Whether it joined with fewer contacts than the promise needs (R16).
+    /// Returns `true` if the local member joined with fewer contacts than the guarantees require (R16).
     pub fn unconfirmed(&self) -> bool {
         self.0.bootstrap.is_unconfirmed()
     }
 
-    /// All parameters of the network.
+    /// Returns the network parameters.
     pub fn params(&self) -> &Params {
         self.0.membership.params()
     }
 
-    /// The view's digest. Equal views have equal digests (R13).
+    /// Returns the view's digest. Equal views have equal digests (R13).
     pub fn digest(&self) -> Hash {
         self.0.digest
     }
 
-    /// When the digest last changed, on this member's clock. In a quiet network that was the last renewal of a note.
+    /// Returns the local time at which the digest last changed. In an idle network, this is the last note renewal.
     pub fn digest_since(&self) -> Mono {
         self.0.digest_since
     }
 
-    /// The number of live members, with this one.
+    /// Returns the number of live members, including the local member.
     pub fn live(&self) -> usize {
         self.0.remembered.live(&self.0.membership)
     }
 
-    /// The number of members with a valid lease, with this one.
+    /// Returns the number of members with a valid lease, including the local member.
     pub fn known(&self) -> usize {
         self.0.membership.len()
     }
 
-    /// The number of members in each of [`State::ALL`], with this one. O(N), no allocation.
+    /// Returns the number of members in each of [`State::ALL`], including the local member. O(N), no allocation.
     pub fn tally(&self) -> [usize; State::ALL.len()] {
         self.0.membership.iter().fold([0; State::ALL.len()], |mut tally, (_, ix)| {
             tally[self.standing(ix) as usize] += 1;
@@ -201,106 +200,102 @@ impl View<'_> {
         })
     }
 
-    /// All members with a valid lease, with this one, by id. O(N).
+    /// Returns all members with a valid lease, including the local member, ordered by id. O(N).
     pub fn members(&self) -> impl Iterator<Item = MemberView> + '_ {
-        self.0.membership.iter().map(|(_, ix)| self.show(ix))
+        self.0.membership.iter().map(|(_, ix)| self.member_view(ix))
     }
 
-    /// The ids of all live members, with this one. O(N), no allocation.
+    /// Returns the ids of all live members, including the local member. O(N), no allocation.
     pub fn live_members(&self) -> impl Iterator<Item = MemberId> + '_ {
         self.0.membership.iter().filter(|(_, ix)| self.standing(*ix).is_live()).map(|(id, _)| *id)
     }
 
-    /// One member. O(log N).
+    /// Looks up a member by id. O(log N).
     ///
-    /// A revoked one has epoch 0 and no addresses, because its records are gone.
+    /// A revoked member has epoch 0 and no addresses, because its records have been removed.
     pub fn member(&self, id: &MemberId) -> Option<MemberView> {
-        let known = self.0.membership.ix(id).map(|ix| self.show(ix));
-        known.or_else(|| self.0.membership.is_revoked(id).then(|| self.show_revoked(*id)))
+        let known = self.0.membership.ix(id).map(|ix| self.member_view(ix));
+        known.or_else(|| self.0.membership.is_revoked(id).then(|| self.revoked_member_view(*id)))
     }
 
-    /// The values that a member publishes, by key (R18). This member's own are those that it set, also if others do not have them yet.
-    /// Members that are not live keep theirs until they are forgotten: look at [`View::state_of`].
+    /// Returns the values that a member publishes, ordered by key (R18). For the local member, these are the values it has set, even if peers have not received them yet. Members that are not live keep their values until they are removed from the view; use [`View::state_of`] to check.
     pub fn values(&self, id: &MemberId) -> impl Iterator<Item = (&str, &[u8])> {
         self.0.values.of(id, &self.0.me)
     }
 
-    /// Whether this member has compared its values with enough others since it joined (R22): then it has what the network held at that time.
+    /// Returns `true` once the local member has synced values with enough peers since joining (R22). It then has all values that the network stored at that time.
     pub fn has_all_values(&self) -> bool {
-        let watched = self.watched().count();
-        self.joined() && self.0.values.agreeing() >= self.params().contacts.min(watched)
+        let monitored = self.monitored().count();
+        self.joined() && self.0.values.agreeing() >= self.params().contacts.min(monitored)
     }
 
-    /// The number of the set of values that a member signed last; 0 if there is none. It grows with every change.
+    /// Returns the sequence number of a member's latest value set, or 0 if there is none. It increases with every change.
     pub fn values_number(&self, id: &MemberId) -> u64 {
         self.0.values.number(id)
     }
 
-    /// The newest revocation list of the CA (R14).
+    /// Returns the CA's newest revocation list (R14).
     pub fn revocations(&self) -> Option<&Revocations> {
         self.0.membership.revocations().map(|list| &**list)
     }
 
-    /// A member's state. O(log N), no allocation.
+    /// Returns a member's state. O(log N), no allocation.
     pub fn state_of(&self, id: &MemberId) -> Option<State> {
         let known = self.0.membership.ix(id).map(|ix| self.standing(ix));
         known.or_else(|| self.0.membership.is_revoked(id).then_some(State::Revoked))
     }
 
-    /// A member's signed note, as sent.
+    /// Returns a member's signed note in wire format.
     pub fn note(&self, id: &MemberId) -> Option<&[u8]> {
         self.0.membership.by_id(id).map(|peer| peer.note.signed().bytes())
     }
 
-    /// A member's certificate, DER.
+    /// Returns a member's DER-encoded certificate.
     pub fn certificate(&self, id: &MemberId) -> Option<&[u8]> {
         self.0.membership.by_id(id).map(|peer| peer.certificate.der())
     }
 
-    /// When a member's certificate expires. O(log N).
-    pub fn certificate_end(&self, id: &MemberId) -> Option<Wall> {
+    /// Returns the expiry time of a member's certificate. O(log N).
+    pub fn certificate_expiry(&self, id: &MemberId) -> Option<Wall> {
         self.0.membership.by_id(id).map(|peer| peer.certificate.not_after)
     }
 
-    /// A member's public key. O(log N).
+    /// Returns a member's public key. O(log N).
     pub fn key(&self, id: &MemberId) -> Option<PublicKey> {
         self.0.membership.by_id(id).map(|peer| peer.certificate.key())
     }
 
-    /// The live successors and predecessors of this member, with which it gossips.
+    /// Returns the local member's live successors and predecessors, which are its gossip partners.
     pub fn neighbours(&self) -> impl Iterator<Item = &MemberId> {
         self.0.detector.neighbours().iter()
     }
 
-    /// The closest live members before and after this one on a ring. One if they are the same. None if this one is
-    /// alone or the ring does not exist.
-    pub fn beside(&self, ring: u8) -> Vec<MemberId> {
+    /// Returns the local member's closest live predecessor and successor on a ring. The result has one entry if they are the same member, and is empty if the local member is alone or the ring does not exist.
+    pub fn ring_neighbours(&self, ring: u8) -> Vec<MemberId> {
         let (members, me) = (&self.0.membership, &self.0.me);
         if ring >= members.params().rings {
             return Vec::new();
         }
         let before = members.predecessor(ring, me).map(|ix| members.id(ix)).filter(|id| id != me);
-        let mut beside: Vec<_> =
-            before.into_iter().chain(self.after(ring, |ix| members.is_live(*ix))).collect();
-        beside.dedup();
-        beside
+        let mut neighbours: Vec<_> =
+            before.into_iter().chain(self.find_successor(ring, |ix| members.is_live(*ix))).collect();
+        neighbours.dedup();
+        neighbours
     }
 
-    /// The closest member after this one on a ring that is live or degraded (R8). `None` if there is no other one, or no
-    /// such ring.
+    /// Returns the closest successor on a ring that is live or degraded (R8), or `None` if there is no such member or ring.
     pub fn successor(&self, ring: u8) -> Option<MemberId> {
         let members = &self.0.membership;
-        self.after(ring, |ix| members.is_live(*ix) || members.standing(*ix) == Standing::Degraded)
+        self.find_successor(ring, |ix| members.is_live(*ix) || members.standing(*ix) == Standing::Degraded)
     }
 
-    fn after(&self, ring: u8, fits: impl Fn(&Ix) -> bool) -> Option<MemberId> {
+    fn find_successor(&self, ring: u8, predicate: impl Fn(&Ix) -> bool) -> Option<MemberId> {
         let members = &self.0.membership;
         let mut after = (ring < members.params().rings).then(|| members.successors(ring, &self.0.me))?;
-        after.find(fits).map(|ix| members.id(ix))
+        after.find(predicate).map(|ix| members.id(ix))
     }
 
-    /// All members of a ring in order, starting with this one: id, state, and whether the member accepts accusations
-    /// there (R3). Empty if the ring does not exist. O(N).
+    /// Returns all members in ring order, starting with the local member. Each item holds the id, the state, and whether the member accepts accusations on this ring (R3). Empty if the ring does not exist. O(N).
     pub fn ring(&self, ring: u8) -> impl Iterator<Item = (MemberId, State, bool)> + '_ {
         let members = &self.0.membership;
         let mine = (ring < members.params().rings).then_some(self.0.my_ix);
@@ -311,24 +306,26 @@ impl View<'_> {
         })
     }
 
-    /// Whether a ring neighbour had an equal view at its last ping or pong. Views differ for a moment while records
-    /// spread. `None` for other members, whose last ping may be old, and before the first one.
+    /// Returns whether a ring neighbour's view matched the local view at its last ping or pong. Views differ briefly while records spread. Returns `None` before the first ping or pong, and for non-neighbours, whose last ping may be old.
     pub fn agrees_with(&self, id: &MemberId) -> Option<bool> {
-        let theirs = self.0.sync.digest(id).filter(|_| self.0.detector.is_neighbour(id))?;
+        let theirs = self.0.sync.digest(id)?;
+        if !self.0.detector.is_neighbour(id) {
+            return None;
+        }
         Some(theirs == ShortHash::from(self.digest()))
     }
 
-    /// The members that this one watches, with the results of their pings, by id.
-    pub fn watched(&self) -> impl Iterator<Item = Watched> + '_ {
-        self.0.detector.watched(self.0.membership.params().loss_ppm)
+    /// Returns the monitored members and their ping statistics, ordered by id.
+    pub fn monitored(&self) -> impl Iterator<Item = Monitored> + '_ {
+        self.0.detector.monitored(self.0.membership.params().loss_ppm)
     }
 
-    /// The members with a link.
+    /// Returns the connected members.
     pub fn links(&self) -> impl Iterator<Item = &MemberId> {
         self.0.links.peers()
     }
 
-    /// Explains a member's state. `None` if it is unknown.
+    /// Returns the evidence behind a member's state, or `None` if the member is unknown.
     pub fn explain(&self, id: &MemberId) -> Option<Explanation> {
         let members = &self.0.membership;
         let ix = members.ix(id)?;
@@ -340,53 +337,52 @@ impl View<'_> {
         Some(Explanation { suspicion: self.suspicion_of(ix), monitors, minor })
     }
 
-    /// A member's accusations; `None` if it is unknown. Cheaper than [`View::explain`], which searches the rings.
+    /// Returns the accusations against a member, or `None` if it is unknown. Cheaper than [`View::explain`], which searches the rings.
     pub fn suspicion(&self, id: &MemberId) -> Option<Suspicion> {
         self.0.membership.ix(id).map(|ix| self.suspicion_of(ix))
     }
 
-    /// All members with accusations, valid or not, and those that stay down without one (R6).
+    /// Returns all members with accusations against them, valid or not, and all quarantined members (R6).
     pub fn suspicions(&self) -> impl Iterator<Item = Suspicion> + '_ {
         self.0.membership.with_accusations().map(|ix| self.suspicion_of(ix))
     }
 
     fn suspicion_of(&self, ix: Ix) -> Suspicion {
         let case = self.0.membership.suspicion(ix);
-        let held = |slot: &crate::membership::Slot| HeldAccusation {
+        let stored = |slot: &crate::membership::Slot| StoredAccusation {
             accusation: Arc::clone(&slot.accusation),
             valid: slot.valid,
             since: slot.since,
         };
         Suspicion {
-            member: self.show(ix),
+            member: self.member_view(ix),
             quarantined_until: case.and_then(|case| case.quarantined_until),
             deadline: case.filter(|case| case.rank.is_none()).and_then(|case| case.timer),
-            accusations: case.map(|case| case.slots.iter().map(held).collect()).unwrap_or_default(),
+            accusations: case.map(|case| case.slots.iter().map(stored).collect()).unwrap_or_default(),
         }
     }
 
-    /// How much is held for peers.
+    /// Returns the resources currently held on behalf of peers.
     pub fn load(&self) -> Load {
         self.0.load()
     }
 
-    /// Whether to accept requests and streams of this member. Remembered members may send, because that shows
-    /// that they are alive.
-    pub fn accepts_messages_of(&self, id: &MemberId) -> bool {
+    /// Returns `true` if requests and streams from the given member should be accepted. Remembered members are accepted, because a message proves that they are alive.
+    pub fn accepts_messages_from(&self, id: &MemberId) -> bool {
         self.state_of(id).is_some_and(|state| !state.is_out())
     }
 
-    /// Appends the records to keep for the next run, for [`PersistedState`](crate::config::PersistedState). O(N).
+    /// Appends the records to persist for the next run (see [`PersistedState`](crate::config::PersistedState)). O(N).
     pub fn snapshot(&self, out: &mut Vec<u8>) {
         self.saved().snapshot(&self.0.me, out);
     }
 
-    /// The records of [`View::snapshot`], to be written later.
+    /// Captures the records of [`View::snapshot`] so that they can be written later.
     pub fn saved(&self) -> Snapshot {
         Snapshot::of(&self.0.membership, self.0.bootstrap.is_confirmed())
     }
 
-    fn show(&self, ix: Ix) -> MemberView {
+    fn member_view(&self, ix: Ix) -> MemberView {
         let members = &self.0.membership;
         let peer = members.peer(ix);
         MemberView {
@@ -404,7 +400,7 @@ impl View<'_> {
         }
     }
 
-    fn show_revoked(&self, id: MemberId) -> MemberView {
+    fn revoked_member_view(&self, id: MemberId) -> MemberView {
         MemberView {
             id,
             state: State::Revoked,

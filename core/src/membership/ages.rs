@@ -1,8 +1,6 @@
-//! When an accusation puts a member down (R4).
+//! Accusation ages and timeouts (R4).
 //!
-//! The *age* of an accusation starts when it is valid, and starts again when anything changes on which it depends. When
-//! the oldest accusation of a member reaches the answer time, [`Membership::on_timeout`] puts the member down. Time in
-//! which this member could not have received an answer does not count.
+//! An accusation's *age* starts when it becomes valid, and restarts whenever one of its dependencies changes. When the oldest accusation against a member reaches the rebuttal timeout, [`Membership::on_timeout`] marks the member down. Time during which the local member could not have received a rebuttal is not counted.
 
 use super::{Ix, Membership, Slot, Standing, Suspicion};
 use crate::{
@@ -14,18 +12,17 @@ use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
 impl Membership {
-    /// R4: the earliest start of an accusation's age. Rate limits (R12) may delay what follows a recent note:
-    /// * After a note of the accused, its next one waits for Δ/2, and accusations of it are announced, not pushed.
-    /// * A note of a member that the accusation is over may wait at every hop to the accused, and so may a newer one on
-    ///   the way back.
+    /// Returns the earliest time at which an accusation may start to age (R4). Rate limits (R12) can delay the records that follow a recent note:
+    /// * After a note from the accused, its next note is delayed by Δ/2, and accusations against it are announced rather than pushed.
+    /// * A note from a skipped member may be delayed at every hop to the accused, and so may a newer note on the way back.
     pub(super) fn earliest_age_start(&self, accused: Ix, slot: &Slot) -> Mono {
         let own = self.roster[accused].note_since + self.params.delta;
         planted!(AgesAtOnce => return Mono(0));
-        let over = self.between_slot(accused, slot).map(|ix| self.roster[ix].note_since).max();
-        over.map_or(own, |latest| own.max(latest + self.params.note_spread * 2))
+        let latest_skipped = self.between_slot(accused, slot).map(|ix| self.roster[ix].note_since).max();
+        latest_skipped.map_or(own, |latest| own.max(latest + self.params.note_spread * 2))
     }
 
-    /// Updates a member's timer after its accusations changed.
+    /// Updates a member's timer after the accusations against it have changed.
     pub(super) fn update_timer(&mut self, ix: Ix) {
         let Some(suspicion) = self.suspicions.get(&ix) else { return };
         let timer = self.timer_of(suspicion);
@@ -43,18 +40,18 @@ impl Membership {
         }
     }
 
-    /// When a suspected member goes down, or the quarantine of one that is down ends.
+    /// Returns the time at which a suspected member is marked down, or at which a down member's quarantine ends.
     pub(super) fn timer_of(&self, suspicion: &Suspicion) -> Option<Mono> {
         match suspicion.rank {
             Some(_) => suspicion.quarantined_until,
             None => {
                 let oldest = suspicion.oldest().and_then(|slot| slot.since);
-                oldest.map(|since| since + self.params.answer_time)
+                oldest.map(|since| since + self.params.rebuttal_timeout)
             }
         }
     }
 
-    /// When the next timer fires; `None` while ages are paused.
+    /// Returns the time at which the next timer fires, or `None` while ages are paused.
     pub(crate) fn next_timer(&self) -> Option<Mono> {
         if self.paused_since.is_some() {
             return None;
@@ -62,8 +59,7 @@ impl Membership {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// A member whose timer has fired, the earliest first. Process what was received about it before
-    /// [`Membership::on_timeout`].
+    /// Returns the member with the earliest expired timer. Process any queued records about it before calling [`Membership::on_timeout`].
     pub(crate) fn due(&self, now: Mono) -> Option<Ix> {
         if self.paused_since.is_some() {
             return None;
@@ -71,8 +67,7 @@ impl Membership {
         self.timers.first().filter(|(at, _)| *at <= now).map(|(_, ix)| *ix)
     }
 
-    /// **Decides that a member is down** (R4). If it is down already, ends its quarantine, and it is live again (R6).
-    /// Does nothing before the timer fires.
+    /// **Marks a member down** (R4). If it is already down, ends its quarantine and makes it live again (R6). Does nothing if the timer has not expired.
     pub(crate) fn on_timeout(&mut self, ix: Ix, now: Mono) {
         self.reopen_expiring_accusations(ix, now);
         let Some(suspicion) = self.suspicions.get_mut(&ix) else { return };
@@ -99,7 +94,7 @@ impl Membership {
         self.judge_pending(now);
     }
 
-    /// Judges accusations again whose accuser expires soon by now: they no longer age.
+    /// Re-evaluates accusations whose accuser is now close to expiry, so that they stop ageing.
     fn reopen_expiring_accusations(&mut self, ix: Ix, now: Mono) {
         let accusers = self.suspicion(ix).map(|suspicion| suspicion.slots.iter().map(|slot| slot.accuser));
         for accuser in accusers.into_iter().flatten().collect::<Vec<_>>() {
@@ -110,7 +105,7 @@ impl Membership {
         self.judge_pending(now);
     }
 
-    /// Removes a member's accusations, because a newer note answers them.
+    /// Removes the accusations against a member because a newer note rebuts them.
     pub(super) fn end_suspicion(&mut self, ix: Ix) -> Option<Suspicion> {
         planted!(TimerSurvives => return None);
         self.drop_suspicion(ix)
@@ -125,35 +120,36 @@ impl Membership {
         Some(suspicion)
     }
 
-    /// The start of the age of a live member's oldest valid accusation. It may be in the future.
+    /// Returns the time from which a live member's oldest valid accusation ages, which may be in the future.
     pub(crate) fn suspected_since(&self, ix: Ix) -> Option<Mono> {
-        let suspicion = self.suspicion(ix).filter(|_| self.suspects.contains(&ix))?;
+        let suspicion = self.suspicion(ix)?;
+        if !self.suspects.contains(&ix) {
+            return None;
+        }
         suspicion.oldest().and_then(|slot| slot.since)
     }
 
-    /// Whether everybody has received an accusation of this member by now, because it is older than the answer time.
-    /// Always false for members that left or are degraded: nobody accuses them.
-    pub(crate) fn is_old_news(&self, ix: Ix, now: Mono) -> bool {
+    /// Returns `true` if an accusation against the member is older than the rebuttal timeout, so all members have received it. Always `false` for members that have left or are degraded, since they are never accused.
+    pub(crate) fn is_accusation_propagated(&self, ix: Ix, now: Mono) -> bool {
         let since = self.suspicion(ix).and_then(Suspicion::oldest).and_then(|slot| slot.since);
-        since.is_some_and(|since| now.since(since) >= self.params.answer_time)
+        since.is_some_and(|since| now.since(since) >= self.params.rebuttal_timeout)
     }
 
-    /// R4: makes all accusations younger by the time in which this member could not have received an answer.
+    /// Reduces all accusation ages by a period during which no rebuttal could have been received (R4).
     pub(crate) fn reduce_ages(&mut self, by: Duration, now: Mono) {
         if !by.is_zero() {
             self.reduce_each_age(now, |_| by);
         }
     }
 
-    /// R4: the same for the time that input had to wait here, but at most 4Δ for each accusation. Otherwise a peer that
-    /// keeps this member busy keeps crashed members alive.
+    /// Reduces all accusation ages by the time that input spent queued, up to a total of 4Δ per accusation (R4). Without the cap, a peer could keep crashed members alive by keeping this member busy.
     pub(crate) fn reduce_ages_for_waiting(&mut self, by: Duration, now: Mono) {
         if by.is_zero() {
             return;
         }
-        let most = self.params.delta * 4;
+        let max_reduction = self.params.delta * 4;
         self.reduce_each_age(now, |waited| {
-            let by = by.min(most.saturating_sub(*waited));
+            let by = by.min(max_reduction.saturating_sub(*waited));
             *waited += by;
             by
         });
@@ -170,34 +166,36 @@ impl Membership {
     }
 
     fn update_all_timers(&mut self) {
-        let all: Vec<Ix> = self.suspicions.keys().copied().collect();
-        all.into_iter().for_each(|ix| self.update_timer(ix));
+        for ix in self.suspicions.keys().copied().collect::<Vec<_>>() {
+            self.update_timer(ix);
+        }
     }
 
-    /// R14: the CA has changed the patience, and others may not know that yet. So for two answer times, this member
-    /// answers as soon as the shorter patience demands, and waits for answers for as long as the longer one allows.
+    /// Applies a patience change by the CA, which peers may not have seen yet (R14). For two rebuttal timeouts, this member rebuts as quickly as the shorter patience requires, and waits for rebuttals as long as the longer patience allows.
     pub(crate) fn change_patience(&mut self, network: &NetworkParams, now: Mono) {
         let (old, new) = (self.params, Params::derive(network));
-        let (delta, answer_time) = (old.delta.min(new.delta), old.answer_time.max(new.answer_time));
-        self.params = Params { delta, answer_time, note_spread: old.note_spread.max(new.note_spread), ..new };
-        self.settles = Some((now + answer_time * 2, new));
+        let (delta, rebuttal_timeout) =
+            (old.delta.min(new.delta), old.rebuttal_timeout.max(new.rebuttal_timeout));
+        self.params =
+            Params { delta, rebuttal_timeout, note_spread: old.note_spread.max(new.note_spread), ..new };
+        self.pending_params = Some((now + rebuttal_timeout * 2, new));
         self.update_all_timers();
     }
 
-    /// Ends that time.
+    /// Ends the transition period after a patience change, once it has elapsed.
     pub(super) fn settle_patience(&mut self, now: Mono) {
-        if let Some((_, params)) = self.settles.take_if(|(at, _)| *at <= now) {
+        if let Some((_, params)) = self.pending_params.take_if(|(at, _)| *at <= now) {
             self.params = params;
             self.update_all_timers();
         }
     }
 
-    /// R4: pauses all ages.
+    /// Pauses the ageing of all accusations (R4).
     pub(crate) fn pause_ages(&mut self, now: Mono) {
         self.paused_since.get_or_insert(now);
     }
 
-    /// Continues all ages. The pause does not count.
+    /// Resumes the ageing of all accusations, excluding the time spent paused.
     pub(crate) fn resume_ages(&mut self, now: Mono) {
         if let Some(from) = self.paused_since.take() {
             self.reduce_ages(now.since(from), now);

@@ -1,10 +1,10 @@
-//! A small view for unit tests: seven members on three rings. Their records are signed by nobody.
+//! A small view for unit tests: seven members on three rings, with dummy signatures.
 
 use super::{Ix, Membership};
 use crate::{
     crypto::{PublicKey, Signature, Signer},
     id::{MemberId, NetworkId},
-    params::{NetworkParams, Wish},
+    params::{NetworkParams, NetworkSpec},
     records::{
         accusation::{self, Accusation},
         certificate::Certificate,
@@ -18,11 +18,11 @@ use alloc::{sync::Arc, vec::Vec};
 pub(crate) const MEMBERS: u8 = 7;
 pub(crate) const RINGS: u8 = 3;
 
-/// What is signed plays no part here: the state takes in records that were verified.
+/// A dummy signer. Signatures are irrelevant here, because the membership state only receives verified records.
 #[derive(Debug)]
-struct NoKey;
+struct DummySigner;
 
-impl Signer for NoKey {
+impl Signer for DummySigner {
     fn sign(&mut self, _message: &[u8]) -> Signature {
         Signature([1; 64])
     }
@@ -33,8 +33,8 @@ impl Signer for NoKey {
 }
 
 pub(crate) fn network(rings: u8) -> NetworkParams {
-    let wish = Wish { rings: Some(rings), ..Wish::default() };
-    NetworkParams::new(NetworkId([9; 32]), &wish).expect("legal")
+    let spec = NetworkSpec { rings: Some(rings), ..NetworkSpec::default() };
+    NetworkParams::new(NetworkId([9; 32]), &spec).expect("network spec should be valid")
 }
 
 pub(crate) fn id(member: u8) -> MemberId {
@@ -51,20 +51,28 @@ pub(crate) fn certificate(member: u8) -> Arc<Certificate> {
     Arc::new(Certificate::unsigned(id(member), Wall(u64::MAX / 2)))
 }
 
-pub(crate) fn note(network: &NetworkParams, member: u8, epoch: u64, off: &[u8], leaving: bool) -> Arc<Note> {
+pub(crate) fn note(
+    network: &NetworkParams,
+    member: u8,
+    epoch: u64,
+    disabled: &[u8],
+    leaving: bool,
+) -> Arc<Note> {
     let mut mask = Mask::all(network.rings);
-    off.iter().take(usize::from(network.tolerance())).for_each(|ring| mask.disable(ring % network.rings));
-    let fields = note::Fields {
+    for ring in disabled.iter().take(usize::from(network.tolerance())) {
+        mask.disable(ring % network.rings);
+    }
+    let fields = note::NoteFields {
         id: id(member),
         epoch,
         leaving,
         degraded: false,
-        answers: false,
+        rebuttal: false,
         mask,
         addrs: Vec::new(),
         tags: Vec::new(),
     };
-    Arc::new(fields.sign(network, &mut NoKey))
+    Arc::new(fields.sign(network, &mut DummySigner))
 }
 
 pub(crate) fn accuse(
@@ -74,8 +82,8 @@ pub(crate) fn accuse(
     ring: u8,
     epoch: u64,
 ) -> Arc<Accusation> {
-    let fields = accusation::Fields { accused: id(accused), epoch, ring, accuser: id(accuser) };
-    Arc::new(fields.sign(network, &mut NoKey))
+    let fields = accusation::AccusationFields { accused: id(accused), epoch, ring, accuser: id(accuser) };
+    Arc::new(fields.sign(network, &mut DummySigner))
 }
 
 pub(crate) fn world(network: &NetworkParams) -> Membership {
@@ -88,11 +96,11 @@ pub(crate) fn world(network: &NetworkParams) -> Membership {
     state
 }
 
-/// The closest predecessors of `accused` on `ring`, closest first.
+/// Returns the predecessors of `accused` on `ring`, closest first.
 pub(crate) fn before(state: &Membership, accused: u8, ring: u8) -> Vec<u8> {
     state.rings.predecessors(&state.roster, ring, &id(accused)).map(|ix| state.id(ix).0[0]).collect()
 }
 
 pub(crate) fn ix(state: &Membership, member: u8) -> Ix {
-    state.roster.ix(&id(member)).expect("in the roster")
+    state.roster.ix(&id(member)).expect("member should be in the roster")
 }

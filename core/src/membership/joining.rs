@@ -1,8 +1,6 @@
-//! Accusations while this member joins (R16).
+//! Handling of accusations while the local member is joining (R16).
 //!
-//! Most accusations that a newcomer receives are over members that are down elsewhere, but not here yet. It parks them all,
-//! and pushes none. When it has joined, the members that its contacts report as down go down together, and the accusations
-//! over them become valid.
+//! Most accusations that a newcomer receives skip members that are down in other views but not yet in its own. The newcomer parks all of them and pushes none. Once it has joined, the members that its contacts report as down are marked down together, and the accusations that skip them become valid.
 
 use super::{Ix, Membership, support::UNSUPPORTED};
 use crate::time::Mono;
@@ -17,8 +15,7 @@ impl Membership {
         self.is_joining = true;
     }
 
-    /// Puts live members down without an answer time and without a notification: the application has never seen them as
-    /// live. Those that no accusation keeps down are quarantined (R6).
+    /// Marks live members down without a rebuttal timeout or a notification, since the application has never seen them as live. Members without a supporting accusation are quarantined (R6).
     pub(crate) fn adopt_down(&mut self, members: &[Ix], now: Mono) {
         if members.is_empty() {
             return;
@@ -27,15 +24,18 @@ impl Membership {
         self.add_newcomers(now);
         for ix in members {
             let suspicion = self.suspicions.entry(*ix).or_default();
-            (suspicion.rank, suspicion.pushed_valid, suspicion.pushed_parked) =
-                (Some(UNSUPPORTED), true, true);
+            suspicion.rank = Some(UNSUPPORTED);
+            suspicion.pushed_valid = true;
+            suspicion.pushed_parked = true;
             self.downs.insert(*ix, now);
             self.doubts.insert(*ix, now);
             self.live -= 1;
         }
-        // One pass over all accusations costs less than a search along the rings for each member.
+        // One pass over all accusations is cheaper than a ring search for each member.
         for (ix, suspicion) in &mut self.suspicions {
-            suspicion.slots.iter_mut().for_each(|slot| slot.unjudged = true);
+            for slot in &mut suspicion.slots {
+                slot.unjudged = true;
+            }
             self.unjudged.insert(*ix);
         }
         self.support_lost = true;
@@ -43,9 +43,7 @@ impl Membership {
         self.judge_pending(now);
     }
 
-    /// The `candidates` that would go down if none of them answered, nor those `assumed` to be dead: the least fixpoint of
-    /// R2 over valid and parked accusations. A made-up chain of accusations collapses as soon as its first correct member
-    /// answers. Accusers could not know this member, `me`, so it does not count as being between.
+    /// Returns the `candidates` that would be marked down if neither they nor the members `assumed` dead sent a rebuttal. This is the least fixpoint of R2 over valid and parked accusations. A fabricated chain of accusations collapses as soon as its first correct member rebuts. The accusers could not have known the local member `me`, so it never blocks an accusation.
     pub(crate) fn condemned(
         &mut self,
         candidates: &BTreeSet<Ix>,
@@ -57,15 +55,18 @@ impl Membership {
         let (mut condemned, mut pending) = (assumed.clone(), candidates.iter().copied().collect::<Vec<_>>());
         let mut blocked_by: BTreeMap<Ix, BTreeSet<Ix>> = BTreeMap::new();
         while let Some(ix) = pending.pop() {
-            let Some(suspicion) = self.suspicions.get(&ix).filter(|_| !condemned.contains(&ix)) else {
+            let Some(suspicion) = self.suspicions.get(&ix) else { continue };
+            if condemned.contains(&ix) {
                 continue;
-            };
+            }
             let blocks = |other: &Ix| *other != me && self.is_live(*other) && !condemned.contains(other);
             let blockers = suspicion.slots.iter().map(|slot| self.between_slot(ix, slot).find(blocks));
             match blockers.collect::<Option<Vec<Ix>>>() {
-                Some(blockers) => blockers
-                    .into_iter()
-                    .for_each(|blocker| _ = blocked_by.entry(blocker).or_default().insert(ix)),
+                Some(blockers) => {
+                    for blocker in blockers {
+                        blocked_by.entry(blocker).or_default().insert(ix);
+                    }
+                }
                 None => {
                     condemned.insert(ix);
                     pending.extend(blocked_by.remove(&ix).into_iter().flatten());
@@ -75,12 +76,12 @@ impl Membership {
         condemned
     }
 
-    /// The live members with an accusation, valid or parked.
+    /// Returns the live members with a valid or parked accusation against them.
     pub(crate) fn accused(&self) -> impl Iterator<Item = Ix> {
         self.suspicions.keys().copied().filter(|ix| self.is_live(*ix))
     }
 
-    /// Drops the parked accusations of a live member: a contact may have made them up.
+    /// Drops the parked accusations against a live member, which a contact may have fabricated.
     pub(crate) fn drop_parked(&mut self, ix: Ix) {
         let Some(suspicion) = self.suspicions.get_mut(&ix).filter(|suspicion| suspicion.rank.is_none())
         else {
@@ -92,7 +93,7 @@ impl Membership {
         }
     }
 
-    /// This member has joined. Pushes an accusation of each suspected member, which may not have received one (R7).
+    /// Completes the join. Pushes one accusation against each suspected member, which may not have received any yet (R7).
     pub(crate) fn end_joining(&mut self, now: Mono) {
         self.is_joining = false;
         let first_valid = |ix: &Ix| self.suspicions[ix].slots.iter().find(|slot| slot.valid);

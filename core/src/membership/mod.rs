@@ -1,8 +1,6 @@
-//! Who is a member, and who is down: the records that this view holds, and everything that follows from them.
+//! Membership state: the records stored in this view and everything derived from them.
 //!
-//! Every change goes through [`Membership`]. [`verdict`] decides which accusations are valid (R1, R2), [`ages`] when
-//! they put a member down (R4), and [`support`] which members that are down stay down (R2, R6). In debug builds,
-//! [`oracle`] compares the result with a computation from scratch.
+//! All changes go through [`Membership`]. [`verdict`] decides which accusations are valid (R1, R2), [`ages`] decides when they mark a member down (R4), and [`support`] decides which down members stay down (R2, R6). In debug builds, [`oracle`] checks the result against a full recomputation.
 
 mod ages;
 #[cfg(test)]
@@ -31,7 +29,7 @@ use crate::{
     limits::{BULK, NEWCOMER_TIME, OUTAGE_SHARE},
     merkle::{
         Trie,
-        walk::{self, Ask, Differences, Tell},
+        walk::{self, Differences, WalkRequest, WalkResponse},
     },
     params::{NetworkParams, Params},
     records::{
@@ -52,84 +50,83 @@ use alloc::{
 };
 use core::time::Duration;
 
-/// The records held, and everything that follows from them. A clone shares members, rings and hash tree until one
-/// changes.
+/// The stored records and all state derived from them. Clones share the roster, rings and hash tree copy-on-write.
 #[derive(Clone, Debug)]
 pub(crate) struct Membership {
     params: Params,
-    /// R14: the parameters after a change of the patience, and from when on they are valid.
-    settles: Option<(Mono, Params)>,
+    /// Parameters that apply after a patience change, and the time at which they take effect (R14).
+    pending_params: Option<(Mono, Params)>,
     roster: Roster,
     rings: Rings,
     tree: Trie,
-    /// What members of this process share.
+    /// Record interner shared by the members in this process.
     store: Arc<dyn RecordInterner>,
-    /// The CA's latest revocation list (R14). None of its members is in the roster, except this member itself.
+    /// The CA's latest revocation list (R14). No listed member is in the roster, except possibly the local member.
     revoked: Option<Arc<Revocations>>,
-    /// When each of them was first revoked here.
+    /// Time at which each revocation was first applied locally.
     revoked_since: BTreeMap<MemberId, Mono>,
     suspicions: BTreeMap<Ix, Suspicion>,
-    /// The rings on which an accusation may be over somebody. On the others, none depends on who is live.
+    /// Rings on which an accusation may skip a member. On all other rings, validity does not depend on which members are live.
     spanned: Mask,
-    /// Live members with a valid accusation. They follow from `suspicions`, and are read often.
+    /// Live members with a valid accusation. Derived from `suspicions` and cached because it is read often.
     suspects: BTreeSet<Ix>,
-    /// Members that are down, and since when.
+    /// Members that are down, with the time at which they were marked down.
     downs: BTreeMap<Ix, Mono>,
-    /// Those of them that went down within the last detection bound, by time.
+    /// Members marked down within the last detection bound, ordered by time.
     recent_downs: BTreeSet<(Mono, Ix)>,
-    /// When members were last accused or not live (R3).
+    /// Time at which each member was last accused or not live (R3).
     doubts: BTreeMap<Ix, Mono>,
-    /// When lease or certificate of each member ends.
+    /// Expiry time of each member's lease or certificate.
     expiries: Sorted<(Mono, Ix)>,
-    /// When a suspected member goes down, or the quarantine of one that is down ends.
+    /// Times at which suspected members are marked down or quarantines end.
     timers: BTreeSet<(Mono, Ix)>,
-    /// New members that are not on the rings yet: they are added as one batch.
+    /// New members waiting to be added to the rings in one batch.
     newcomers: Vec<Ix>,
-    /// Members whose accusations must be judged again.
+    /// Members whose accusations must be re-evaluated.
     unjudged: BTreeSet<Ix>,
-    /// Members that have or lost a valid accusation since [`Membership::take_notifications`].
+    /// Members that gained or lost a valid accusation since the last [`Membership::take_notifications`].
     rejudged: BTreeSet<Ix>,
-    /// Members whose leaf in the hash tree is outdated. Each is hashed once per turn.
+    /// Members whose hash tree leaf is stale. Each leaf is rehashed once per turn.
     stale_leaves: BTreeSet<Ix>,
-    /// The highest rank so far (R2, see [`support`]).
+    /// Highest rank assigned so far (R2, see [`support`]).
     rank: u64,
     /// Whether a member that is down may have lost its support (R2).
     support_lost: bool,
-    /// Since when the ages of accusations are paused (R4).
+    /// Time since which accusation ages have been paused (R4).
     paused_since: Option<Mono>,
-    /// When a member that was down was last reached (R6).
+    /// Time at which a down member was last reached (R6).
     reconnected: Option<Mono>,
-    /// When a member that was down last signed a note, and since when it or another recent one had been down (R6).
+    /// Time at which a down member last signed a note, and the earliest time at which any recently returned member went down (R6).
     returned: Option<(Mono, Mono)>,
-    /// Whether accusations are parked even if live members are between (see [`joining`]).
+    /// Whether the local member is joining, in which case accusations that skip live members are parked too (see [`joining`]).
     is_joining: bool,
     live: usize,
-    /// What debug builds may spend on [`oracle`].
+    /// Remaining budget for [`oracle`] checks in debug builds.
     oracle_credit: usize,
-    /// Members whose note, standing or accusations changed since [`Membership::take_changes`].
+    /// Members whose note, standing or accusations changed since the last [`Membership::take_changes`].
     changes: Option<Touched>,
     notifications: Vec<Notification>,
-    /// First valid and first parked accusations, to be pushed (R7).
+    /// Accusations to push: the first valid and the first parked one against each member (R7).
     pushes: Vec<Arc<Accusation>>,
 }
 
-/// What a new note changed.
+/// The effect of applying a new note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Adopted {
-    /// The member was unknown or not live, and is live now.
+    /// The member was unknown or not live, and is now live.
     Up,
-    /// It ended valid accusations.
+    /// The note rebutted valid accusations.
     Rebutted,
-    /// Neither: its standing is the same, or it is no longer live.
+    /// The member's standing is unchanged, or it is no longer live.
     Updated,
 }
 
 impl Membership {
-    /// An empty view. Ages are paused until [`Membership::resume_ages`].
+    /// Creates an empty view. Ages are paused until [`Membership::resume_ages`] is called.
     pub(crate) fn new(network: &NetworkParams, now: Mono) -> Self {
         Self {
             params: Params::derive(network),
-            settles: None,
+            pending_params: None,
             roster: Roster::default(),
             rings: Rings::new(network.id, network.rings),
             tree: Trie::default(),
@@ -162,48 +159,49 @@ impl Membership {
         }
     }
 
-    /// The same view, for members that share what they can through `store`.
+    /// Returns this view configured to share records through `store`.
     fn sharing(self, store: Arc<dyn RecordInterner>) -> Self {
         Self { store, ..self }
     }
 
-    /// A copy for a member that starts from this view now. Ages are paused until it has joined.
+    /// Returns a copy for a member that starts from this view. Ages are paused until that member has joined.
     pub(crate) fn fork(&self, now: Mono) -> Self {
         Self { paused_since: paused_at(now), ..self.clone() }
     }
 
-    // ---- what is held ---------------------------------------------------------------------------------------------
+    // ---- accessors ----
 
     pub(crate) fn params(&self) -> &Params {
         &self.params
     }
 
-    /// Δ: the time within which a message of a correct member reaches all correct members.
+    /// Returns Δ, the time within which a message from a correct member reaches all correct members.
     pub(crate) fn delta(&self) -> Duration {
         self.params.delta
     }
 
     #[cfg(ifrit_bug)]
     pub(crate) fn set_delta(&mut self, delta: Duration) {
-        (self.params.delta, self.params.answer_time) = (delta, delta * 2);
+        self.params.delta = delta;
+        self.params.rebuttal_timeout = delta * 2;
     }
 
-    /// The number of members with a valid lease.
+    /// Returns the number of members with a valid lease.
     pub(crate) fn len(&self) -> usize {
         self.roster.len()
     }
 
-    /// About how many bytes their records take on the wire.
+    /// Returns the approximate wire size of all members' records in bytes.
     pub(crate) fn wire_size(&self) -> u64 {
         self.roster.len() as u64 * 1024
     }
 
-    /// How many of the live members may lie; at least one.
-    pub(crate) fn liars(&self) -> u64 {
+    /// Returns the assumed maximum number of Byzantine live members, which is at least one.
+    pub(crate) fn byzantine_max(&self) -> u64 {
         (self.live as u64 * u64::from(self.params.byzantine_ppm) / 1_000_000).max(1)
     }
 
-    /// How many of them are live.
+    /// Returns the number of live members.
     pub(crate) fn live(&self) -> usize {
         self.live
     }
@@ -228,12 +226,12 @@ impl Membership {
         self.roster[ix].certificate.id
     }
 
-    /// All members, by id.
+    /// Returns all members, ordered by id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&MemberId, Ix)> {
         self.roster.iter()
     }
 
-    /// Whether it is neither down nor degraded, and has not left. A suspected member is live until its timer fires.
+    /// Returns `true` if the member is not down, is not degraded, and has not left. A suspected member is live until its timer fires.
     pub(crate) fn is_live(&self, ix: Ix) -> bool {
         self.standing(ix).is_live()
     }
@@ -246,25 +244,23 @@ impl Membership {
         if self.downs.contains_key(&ix) { Standing::Down } else { self.roster[ix].declared }
     }
 
-    /// When this standing began.
+    /// Returns the time at which the member entered its current standing.
     pub(crate) fn standing_since(&self, ix: Ix) -> Mono {
         self.downs.get(&ix).copied().unwrap_or_else(|| self.roster[ix].since)
     }
 
-    /// Members that are down.
+    /// Returns the members that are down.
     pub(crate) fn down(&self) -> impl ExactSizeIterator<Item = Ix> + '_ {
         self.downs.keys().copied()
     }
 
-    /// R6: whether more members have just gone down than [`BULK`], and more than one in [`OUTAGE_SHARE`]: then this member is
-    /// probably cut off itself. One accusation keeps each of them down. More would be useless when the network is
-    /// back.
+    /// Returns `true` if more than [`BULK`] members, and more than one in [`OUTAGE_SHARE`], have just gone down, which suggests that the local member is partitioned (R6). One accusation then keeps each of them down; more would be wasted once connectivity returns.
     pub(crate) fn is_outage(&self) -> bool {
         let recent = self.recent_downs.len();
         recent > BULK && recent * OUTAGE_SHARE > self.live + recent
     }
 
-    /// R6: members that have been down for a detection bound no longer count for an outage.
+    /// Stops counting members towards an outage once they have been down for a detection bound (R6).
     pub(crate) fn sweep(&mut self, now: Mono) {
         let was_outage = self.is_outage();
         self.recent_downs = self.recent_downs.split_off(&(now - self.params.detection, 0));
@@ -280,36 +276,35 @@ impl Membership {
         }
     }
 
-    /// R25: whether a note is the will of a member that has not said goodbye otherwise.
+    /// Returns `true` if the note is the will of a member that has not already left (R25).
     pub(crate) fn is_last_will(&self, note: &Note) -> bool {
         note.cause().is_some() && self.by_id(&note.id()).is_some_and(|peer| !peer.note.leaving())
     }
 
-    // ---- rings ----------------------------------------------------------------------------------------------------
+    // ---- rings ----
 
-    /// All members before `of` on `ring`, closest first, live or not.
+    /// Returns all predecessors of `of` on `ring`, live or not, closest first.
     pub(crate) fn predecessors(&self, ring: u8, of: &MemberId) -> impl Iterator<Item = Ix> {
         self.rings.predecessors(&self.roster, ring, of)
     }
 
-    /// All members after `of` on `ring`, closest first, live or not.
+    /// Returns all successors of `of` on `ring`, live or not, closest first.
     pub(crate) fn successors(&self, ring: u8, of: &MemberId) -> impl Iterator<Item = Ix> {
         self.rings.successors(&self.roster, ring, of)
     }
 
-    /// The closest live member before `of` on `ring`.
+    /// Returns the closest live predecessor of `of` on `ring`.
     pub(crate) fn predecessor(&self, ring: u8, of: &MemberId) -> Option<Ix> {
         self.predecessors(ring, of).find(|ix| self.is_live(*ix))
     }
 
-    /// The closest live member before `of` on each ring, each once, by id.
+    /// Returns the closest live predecessor of `of` on each ring, deduplicated and ordered by id.
     pub(crate) fn all_predecessors(&self, of: &MemberId) -> BTreeSet<MemberId> {
         let rings = 0..self.params.rings;
         rings.filter_map(|ring| self.predecessor(ring, of)).map(|ix| self.id(ix)).collect()
     }
 
-    /// R13: the members from which `of` can get the whole view once per hour: its closest live successors on the first rings,
-    /// as many as a newcomer has contacts. Nobody chooses them, so one of them is very probably correct (R16).
+    /// Returns the members from which `of` may fetch the whole view once per hour (R13): its closest live successors on the first rings, as many as a newcomer has contacts. An attacker cannot choose them, so at least one is very likely correct (R16).
     pub(crate) fn suppliers(&self, of: &MemberId) -> Vec<Ix> {
         let mut suppliers = Vec::new();
         let successor = |ring| self.successors(ring, of).find(|ix| self.is_live(*ix));
@@ -324,31 +319,30 @@ impl Membership {
         suppliers
     }
 
-    /// R13: whether a member has just become known, with a new note, after this one had `joined`. It stays known for
-    /// the lease of that note, so it cannot be a newcomer again and again.
+    /// Returns `true` if the member was discovered recently, with a recent note, and after the local member `joined` (R13). It stays known for the lease of that note, so it cannot repeatedly become a newcomer.
     pub(crate) fn is_newcomer(&self, id: &MemberId, joined: Mono, now: Now) -> bool {
         self.by_id(id).is_some_and(|peer| {
             peer.known_since > joined
                 && now.mono.since(peer.known_since) < NEWCOMER_TIME
-                && now.wall.since(peer.note.issued()) < NEWCOMER_TIME + self.params.allowance
+                && now.wall.since(peer.note.issued()) < NEWCOMER_TIME + self.params.max_clock_skew
         })
     }
 
-    /// Whether `a` is a closer predecessor of `of` on `ring` than `b`.
+    /// Returns `true` if `a` is a closer predecessor of `of` on `ring` than `b`.
     pub(crate) fn is_closer(&self, ring: u8, of: &MemberId, a: &MemberId, b: &MemberId) -> bool {
         self.rings.is_closer(ring, of, a, b)
     }
 
-    // ---- certificates and notes -----------------------------------------------------------------------------------
+    // ---- certificates and notes ----
 
-    /// Adds this member's own first note. A shared view may contain it already; then nothing is copied.
+    /// Inserts the local member's first note. Nothing is copied if a shared view already contains it.
     pub(crate) fn insert_self(&mut self, certificate: Certificate, note: Note, now: Now) -> Ix {
-        let held = self.roster.ix(&certificate.id);
+        let stored = self.roster.ix(&certificate.id);
         let same = |ix: &Ix| {
             let peer = &self.roster[*ix];
             peer.note.hash() == note.hash() && peer.certificate.hash == certificate.hash
         };
-        let ix = match held.filter(same) {
+        let ix = match stored.filter(same) {
             Some(ix) => ix,
             None => self.apply_note(Arc::new(certificate), Arc::new(note), now).0,
         };
@@ -356,14 +350,13 @@ impl Membership {
         ix
     }
 
-    /// Adds the first records of a member as if they had been received at `since`.
+    /// Inserts a member's first records as if they had been received at `since`.
     fn insert_known(&mut self, certificate: Arc<Certificate>, note: Arc<Note>, now: Now, since: Mono) {
         let until = self.expiry(&certificate, &note, now);
         self.insert_newcomer(certificate, note, until, since);
     }
 
-    /// Applies a certificate and a note that were verified. The note is newer than the one held, or has the same epoch
-    /// and a lower hash.
+    /// Applies a verified certificate and note. The note must be newer than the stored one, or have the same epoch and a lower hash.
     pub(crate) fn apply_note(
         &mut self,
         certificate: Arc<Certificate>,
@@ -380,25 +373,25 @@ impl Membership {
         }
     }
 
-    /// R14: replaces the certificate of a known member by a later one.
+    /// Replaces a known member's certificate with a later one (R14).
     pub(crate) fn replace_certificate(&mut self, ix: Ix, certificate: Arc<Certificate>, now: Now) {
         let until = self.expiry(&certificate, &self.roster[ix].note.clone(), now);
         mark!(R14Renewed);
         let peer = &mut self.roster[ix];
         peer.certificate = certificate;
-        (peer.certificate_since, peer.renewed) = (now.mono, true);
+        peer.certificate_since = now.mono;
+        peer.renewed = true;
         self.set_expiry(ix, until, now.mono);
         self.judge_pending(now.mono);
         self.stale_leaves.insert(ix);
     }
 
-    /// R14: marks certificates as issued by the former root, which is trusted until `until`: all of them, or those that
-    /// were marked before. O(N), once in years.
+    /// Marks certificates as issued by the former root, which is trusted until `until` (R14). Applies to every certificate if `all` is set, and otherwise only to those already marked. O(N), but runs only once every few years.
     pub(crate) fn rotate_root(&mut self, until: Wall, all: bool, now: Now) {
-        let is_its = |ix: &Ix| all || self.roster[*ix].certificate.is_of_former();
-        let all: Vec<Ix> = self.roster.iter().map(|(_, ix)| ix).filter(is_its).collect();
+        let is_affected = |ix: &Ix| all || self.roster[*ix].certificate.is_issued_by_former();
+        let all: Vec<Ix> = self.roster.iter().map(|(_, ix)| ix).filter(is_affected).collect();
         for ix in all {
-            let certificate = Arc::new(self.roster[ix].certificate.of_former(until));
+            let certificate = Arc::new(self.roster[ix].certificate.with_former_issuer(until));
             let until = self.expiry(&certificate, &self.roster[ix].note.clone(), now);
             self.roster[ix].certificate = certificate;
             self.set_expiry(ix, until, now.mono);
@@ -428,27 +421,28 @@ impl Membership {
         self.newcomers.push(ix);
         self.expiries.insert((until, ix));
         self.live += usize::from(standing.is_live());
-        self.mark_all_changed(); // it will change the rings
+        self.mark_all_changed(); // the newcomer will change the rings
         self.stale_leaves.insert(ix);
         match standing {
             Standing::Live => self.notifications.push(Notification::Up { member, epoch }),
             Standing::Degraded => self.notifications.push(Notification::Degraded { member }),
-            Standing::Left => self.notifications.push(ended(&self.roster[ix].note)),
-            Standing::Down => unreachable!("no note says that its owner is down"),
+            Standing::Left => self.notifications.push(departure_notification(&self.roster[ix].note)),
+            Standing::Down => unreachable!("a note cannot declare its owner down"),
         }
         ix
     }
 
-    /// Adds the newcomers to the rings. They are one batch, so a page of records costs each ring only one merge. Call
-    /// this before any query on rings.
+    /// Adds the newcomers to the rings in one batch, so that a page of records costs only one merge per ring. Must be called before any ring query.
     pub(crate) fn add_newcomers(&mut self, now: Mono) {
         if self.newcomers.is_empty() {
             return;
         }
         let newcomers = core::mem::take(&mut self.newcomers);
         self.rings.insert_batch(&self.roster, &newcomers);
-        // They may stand between accusers and accused now.
-        newcomers.into_iter().for_each(|ix| self.invalidate_on(Mask::all(self.params.rings), ix));
+        // The newcomers may now lie between accusers and their accused.
+        for ix in newcomers {
+            self.invalidate_on(Mask::all(self.params.rings), ix);
+        }
         self.judge_pending(now);
     }
 
@@ -469,20 +463,21 @@ impl Membership {
         let changed = note.addrs() != peer.note.addrs() || note.tags() != peer.note.tags();
         let (member, epoch, standing) = (note.id(), note.epoch(), Standing::from_note(&note));
         if certificate.der() != peer.certificate.der() {
-            (peer.certificate_since, peer.renewed) = (now, true);
+            peer.certificate_since = now;
+            peer.renewed = true;
         }
-        (peer.certificate, peer.note, peer.note_since) = (certificate, note, now);
+        peer.certificate = certificate;
+        peer.note = note;
+        peer.note_since = now;
         self.set_expiry(ix, until, now);
         if self.is_in_doubt(ix, now) {
             self.doubts.insert(ix, now);
         }
-        // A newer note answers every accusation of older epochs.
-        let answered = self.end_suspicion(ix);
-        let accused = newer && answered.as_ref().is_some_and(Suspicion::is_valid);
-        let is_reported = newer && answered.as_ref().is_some_and(|suspicion| suspicion.is_reported);
-        // R4: if a member signs a new note, the age of every accusation over it starts again. So the member counts as
-        // live for a moment, which makes these accusations invalid. If the new note says that it is not live, they
-        // become valid again below.
+        // A newer note rebuts all accusations for older epochs.
+        let rebutted = self.end_suspicion(ix);
+        let accused = newer && rebutted.as_ref().is_some_and(Suspicion::is_valid);
+        let is_reported = newer && rebutted.as_ref().is_some_and(|suspicion| suspicion.is_reported);
+        // R4: a new note restarts the age of every accusation that skips its owner. To achieve this, treat the member as live for a moment, which invalidates those accusations. If the new note declares it not live, they become valid again below.
         self.set_standing(ix, planted!(AgesStand => standing, else Standing::Live), now);
         self.judge_pending(now);
         self.set_standing(ix, standing, now);
@@ -491,14 +486,14 @@ impl Membership {
         }
         if !newer
             && standing.is_live()
-            && let Some(suspicion) = answered
+            && let Some(suspicion) = rebutted
         {
-            // The epoch is the same, so its accusations still count, unless the new mask excludes them.
+            // The epoch is unchanged, so the accusations still apply unless the new mask excludes them.
             self.suspicions.insert(ix, suspicion.restarted());
             self.rejudged.insert(ix);
         }
         self.unjudged.insert(ix);
-        self.mark_changed(ix); // the mask decides who watches whom
+        self.mark_changed(ix); // the mask determines the member's monitors
         self.stale_leaves.insert(ix);
         let adopted = match (was.is_live(), standing.is_live()) {
             (false, true) => Adopted::Up,
@@ -513,9 +508,9 @@ impl Membership {
             }
             (Adopted::Updated, Standing::Left) if was != standing => {
                 mark!(Left);
-                Some(ended(&self.roster[ix].note))
+                Some(departure_notification(&self.roster[ix].note))
             }
-            // Its accusations had ceased to count in this turn.
+            // The accusations against the member became invalid earlier in this turn.
             (Adopted::Updated, Standing::Live) if is_reported => Some(Notification::Cleared { member }),
             (Adopted::Updated, Standing::Live) if changed => Some(Notification::Updated { member, epoch }),
             (Adopted::Updated, _) => None,
@@ -525,7 +520,7 @@ impl Membership {
         adopted
     }
 
-    /// Changes a member's standing. [`Membership::judge_pending`] then judges what depends on it.
+    /// Sets a member's standing. Call [`Membership::judge_pending`] afterwards to re-evaluate dependent accusations.
     fn set_standing(&mut self, ix: Ix, standing: Standing, now: Mono) {
         let was = self.standing(ix);
         if was == standing {
@@ -539,7 +534,8 @@ impl Membership {
         } else {
             self.remove_down(ix);
             let peer = &mut self.roster[ix];
-            (peer.declared, peer.since) = (standing, now);
+            peer.declared = standing;
+            peer.since = now;
         }
         if !is_live {
             self.suspects.remove(&ix);
@@ -551,34 +547,32 @@ impl Membership {
         }
     }
 
-    /// R3: when others may last have seen a member as down: it was accused, not live or unknown here.
+    /// Returns the last time at which peers may have considered the member down, because it was accused, not live or unknown in the local view (R3).
     fn last_doubt(&self, ix: Ix) -> Mono {
         self.doubts.get(&ix).copied().unwrap_or_else(|| self.roster[ix].known_since)
     }
 
-    // ---- leases and revocation ------------------------------------------------------------------------------------
+    // ---- leases and revocation ----
 
-    /// R9: whether the lease of a note has ended. A newer note never ends sooner, so nobody is refused while an older
-    /// note of it counts elsewhere. A note with a future date is accepted. Otherwise its owner could choose, by the
-    /// date, who refuses it (see [`verdict`]).
-    pub(crate) fn is_lease_over(&self, note: &Note, wall: Wall) -> bool {
-        planted!(DatesDecide => if note.issued() > wall + self.params.allowance { return true });
-        let is_over = self.lease_end(note) < wall;
-        if is_over {
+    /// Returns `true` if a note's lease has expired (R9). A newer note never expires sooner, so a member is never rejected while one of its older notes is valid elsewhere. Future-dated notes are accepted; otherwise the owner could use the date to choose which members reject the note (see [`verdict`]).
+    pub(crate) fn is_lease_expired(&self, note: &Note, wall: Wall) -> bool {
+        planted!(DatesDecide => if note.issued() > wall + self.params.max_clock_skew { return true });
+        let is_expired = self.lease_end(note) < wall;
+        if is_expired {
             mark!(R9OutOfLease);
         }
-        is_over
+        is_expired
     }
 
-    /// When a note's lease ends, by the wall clock.
+    /// Returns the wall-clock time at which a note's lease expires.
     fn lease_end(&self, note: &Note) -> Wall {
         planted!(PastLease => return note.issued() + self.params.lease * 1000);
         note.issued() + self.params.lease
     }
 
-    /// R9: when a member expires. The wall clock decides that on arrival; from then on the monotonic clock counts.
+    /// Returns the time at which a member expires (R9). The wall clock is read on arrival, and the monotonic clock is used from then on.
     fn expiry(&self, certificate: &Certificate, note: &Note, now: Now) -> Mono {
-        let end = self.lease_end(note).min(certificate.not_after + self.params.allowance);
+        let end = self.lease_end(note).min(certificate.not_after + self.params.max_clock_skew);
         now.mono + end.since(now.wall)
     }
 
@@ -592,21 +586,19 @@ impl Membership {
         }
     }
 
-    /// R9: whether a member's lease or certificate may have ended by the clock of another correct member, or will soon.
-    /// For short certificates the margin is a quarter of their life. Otherwise their owners would always expire soon,
-    /// and their accusations would never count.
+    /// Returns `true` if the member's lease or certificate may have expired, or is about to, on another correct member's clock (R9). For short-lived certificates, the margin is a quarter of their lifetime. Otherwise their owners would always be close to expiry, and their accusations would never count.
     fn expires_soon(&self, ix: Ix, now: Mono) -> bool {
         let Peer { certificate, until, .. } = &self.roster[ix];
-        let life = certificate.not_after.since(certificate.not_before);
-        *until <= now + (self.params.allowance * 2).min(life / 4)
+        let lifetime = certificate.not_after.since(certificate.not_before);
+        *until <= now + (self.params.max_clock_skew * 2).min(lifetime / 4)
     }
 
-    /// When the next lease or certificate ends.
+    /// Returns the time at which the next lease or certificate expires.
     pub(crate) fn next_expiry(&self) -> Option<Mono> {
         self.expiries.first().map(|(until, _)| until)
     }
 
-    /// R9: removes the members whose lease or certificate has ended, except `me`. Nothing about them is kept.
+    /// Removes all state for members whose lease or certificate has expired, except `me` (R9).
     pub(crate) fn expire(&mut self, me: Ix, now: Mono) {
         self.add_newcomers(now);
         while let Some((until, ix)) = self.expiries.first() {
@@ -616,31 +608,31 @@ impl Membership {
             self.expiries.remove(&(until, ix));
             if ix != me {
                 let member = self.id(ix);
-                self.forget(ix, Notification::Expired { member }, now);
+                self.remove_member(ix, Notification::Expired { member }, now);
             }
         }
     }
 
-    /// R14: removes the members in the list, except `me`, which only the others remove.
+    /// Removes the members on the revocation list (R14), except `me`, which is removed only by its peers.
     pub(crate) fn revoke(&mut self, list: Arc<Revocations>, me: Ix, now: Mono) {
         self.add_newcomers(now);
         let revoked = list.entries().filter_map(|entry| self.roster.ix(&entry.id)).filter(|ix| *ix != me);
         for ix in revoked.collect::<Vec<_>>() {
             self.expiries.remove(&(self.roster[ix].until, ix));
             let member = self.id(ix);
-            self.forget(ix, Notification::Revoked { member }, now);
+            self.remove_member(ix, Notification::Revoked { member }, now);
         }
         let since = |id| (id, self.revoked_since.get(&id).copied().unwrap_or(now));
         self.revoked_since = list.entries().map(|entry| since(entry.id)).collect();
         self.revoked = Some(list);
     }
 
-    /// The CA's latest revocation list.
+    /// Returns the CA's latest revocation list.
     pub(crate) fn revocations(&self) -> Option<&Arc<Revocations>> {
         self.revoked.as_ref()
     }
 
-    /// The version of that list; the lowest one if there is none.
+    /// Returns the version of the revocation list, or the lowest version if there is no list.
     pub(crate) fn list_version(&self) -> ListVersion {
         self.revoked.as_ref().map(|list| list.version()).unwrap_or_default()
     }
@@ -653,10 +645,10 @@ impl Membership {
         self.revoked_since.get(id).copied()
     }
 
-    fn forget(&mut self, ix: Ix, notification: Notification, now: Mono) {
+    fn remove_member(&mut self, ix: Ix, notification: Notification, now: Mono) {
         self.drop_suspicion(ix);
         self.unjudged.remove(&ix);
-        // Its accusations do not count any more (R1).
+        // Accusations made by this member no longer count (R1).
         let mut changed = Vec::new();
         for (accused, suspicion) in &mut self.suspicions {
             let before = suspicion.slots.len();
@@ -681,32 +673,32 @@ impl Membership {
         self.judge_pending(now);
     }
 
-    // ---- digests (R13) --------------------------------------------------------------------------------------------
+    // ---- digests (R13) ----
 
-    /// The digest of the view: records and revocation list.
+    /// Returns the digest of the view, which covers the records and the revocation list.
     pub(crate) fn digest(&mut self) -> Hash {
         let root = self.rehash();
         self.revoked.as_ref().map_or(root, |list| crypto::hash(HASH_VIEW, &[&root, list.hash()]))
     }
 
-    /// The digest of the records alone.
+    /// Returns the digest of the records only.
     pub(crate) fn tree_root(&mut self) -> ShortHash {
         self.rehash().into()
     }
 
-    /// Answers a question about the hash tree.
-    pub(crate) fn answer(&mut self, ask: &Ask) -> Tell {
+    /// Responds to a hash tree query.
+    pub(crate) fn answer(&mut self, ask: &WalkRequest) -> WalkResponse {
         self.rehash();
-        walk::answer(&self.tree, &self.roster, ask)
+        walk::respond(&self.tree, &self.roster, ask)
     }
 
-    /// Compares a peer's hash tree with this one.
-    pub(crate) fn compare(&mut self, tell: &Tell) -> Differences {
+    /// Compares a peer's hash tree nodes with the local tree.
+    pub(crate) fn compare(&mut self, tell: &WalkResponse) -> Differences {
         self.rehash();
         walk::compare(&self.tree, &self.roster, tell)
     }
 
-    /// Hashes the leaves that changed, and the tree over them. Returns its root.
+    /// Rehashes the changed leaves and their ancestors. Returns the root hash.
     fn rehash(&mut self) -> Hash {
         for ix in core::mem::take(&mut self.stale_leaves) {
             let leaf = self.leaf_hash(ix);
@@ -715,15 +707,18 @@ impl Membership {
         self.tree.settle_with(&self.roster, &*self.store)
     }
 
-    /// The hash of a member's records, as the hash tree holds it after [`Membership::rehash`].
+    /// Returns the hash of a member's records, as stored in the hash tree after [`Membership::rehash`].
     pub(crate) fn leaf(&self, ix: Ix) -> Hash {
         let hashed = self.tree.leaf(&self.roster, &self.roster[ix].certificate.id);
-        let leaf = hashed.filter(|_| !self.stale_leaves.contains(&ix)).copied();
-        debug_assert!(leaf.is_none_or(|leaf| leaf == self.leaf_hash(ix)), "a leaf changed unnoticed");
+        let leaf = if self.stale_leaves.contains(&ix) { None } else { hashed.copied() };
+        debug_assert!(
+            leaf.is_none_or(|leaf| leaf == self.leaf_hash(ix)),
+            "leaf changed without being marked stale"
+        );
         leaf.unwrap_or_else(|| self.leaf_hash(ix))
     }
 
-    /// Covers certificate, note and valid accusations, but no ages.
+    /// Hashes a member's certificate, note and valid accusations. Ages are not included.
     fn leaf_hash(&self, ix: Ix) -> Hash {
         let peer = &self.roster[ix];
         let mut parts: Vec<&[u8]> =
@@ -733,56 +728,56 @@ impl Membership {
         crypto::hash(HASH_LEAF, &parts)
     }
 
-    // ---- what changed ---------------------------------------------------------------------------------------------
+    // ---- change tracking ----
 
     fn mark_changed(&mut self, ix: Ix) {
         self.changes.get_or_insert_default().add(ix);
     }
 
-    /// Any member may have changed: all parts look at everything again.
+    /// Marks all members as changed, so that every component re-examines the whole view.
     pub(crate) fn mark_all_changed(&mut self) {
         self.changes = Some(Touched::all());
     }
 
-    /// Something about this member itself changed, and nothing about the others.
+    /// Records a change that affects only the local member.
     pub(crate) fn mark_self_changed(&mut self) {
         self.changes.get_or_insert_default();
     }
 
-    /// Whether anything changed since [`Membership::take_changes`].
+    /// Returns `true` if anything changed since the last [`Membership::take_changes`].
     pub(crate) fn has_changed(&self) -> bool {
         self.changes.is_some()
     }
 
-    /// The members whose note, standing or accusations changed since the last call.
+    /// Takes the members whose note, standing or accusations changed since the last call.
     pub(crate) fn take_changes(&mut self) -> Option<Touched> {
         self.changes.take()
     }
 
-    /// Notifies the application, in order with the changes here.
+    /// Queues a notification for the application, ordered with the membership changes.
     pub(crate) fn notify(&mut self, notification: Notification) {
         self.notifications.push(notification);
     }
 
-    /// The notifications for the application since the last call.
+    /// Takes the notifications queued for the application since the last call.
     pub(crate) fn take_notifications(&mut self) -> Vec<Notification> {
         self.report_rejudged();
         core::mem::take(&mut self.notifications)
     }
 
-    /// Accusations to push (R7).
+    /// Takes the accusations to push (R7).
     pub(crate) fn take_pushes(&mut self) -> Vec<Arc<Accusation>> {
         core::mem::take(&mut self.pushes)
     }
 }
 
-/// What a last note says of its owner.
-fn ended(note: &Note) -> Notification {
+/// Returns the notification for a member's final note.
+fn departure_notification(note: &Note) -> Notification {
     let member = note.id();
     note.cause().map_or(Notification::Left { member }, |cause| Notification::Died { member, cause })
 }
 
-/// Ages are paused from the start, because a member that has not joined may not receive an answer.
+/// Returns the initial pause time. Ages start paused because a member that has not joined may miss a rebuttal.
 fn paused_at(now: Mono) -> Option<Mono> {
     planted!(AgesBeforeJoin => return None);
     Some(now)

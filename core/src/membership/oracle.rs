@@ -1,14 +1,14 @@
-//! In debug builds, compares the state, which is updated step by step, with a computation from scratch.
+//! Debug-build check of the incrementally updated state against a full recomputation.
 
 use super::{Ix, Membership};
 use crate::time::Mono;
 use alloc::collections::BTreeSet;
 
-/// Ring comparisons that each change adds to the budget. So large views are checked less often, but not never.
+/// Number of ring comparisons that each change adds to the budget, so large views are still checked, only less often.
 const CREDIT: usize = 100;
 
 impl Membership {
-    /// Asserts that validity, least fixpoint and timers are the same as if computed from scratch.
+    /// Asserts that validity, the least fixpoint and the timers match a full recomputation.
     pub(super) fn compare_with_oracle(&mut self, now: Mono) {
         if !cfg!(debug_assertions) || self.suspicions.is_empty() {
             return;
@@ -28,26 +28,29 @@ impl Membership {
                 assert_eq!(
                     slot.accusation.epoch,
                     self.roster[*ix].note.epoch(),
-                    "accusations of other epochs fall"
+                    "accusations for other epochs must be dropped"
                 );
-                assert_eq!(slot.valid, self.valid_from_nothing(*ix, slot.accusation.ring), "R1");
-                let held = self.between(&slot.accusation).any(|ix| self.is_quarantined(ix));
-                let ages = slot.valid && !held;
-                assert!(slot.since.is_none() || ages, "R6: no accusation over a quarantined member ages");
+                assert_eq!(slot.valid, self.recompute_validity(*ix, slot.accusation.ring), "R1");
+                let skips_quarantined = self.between(&slot.accusation).any(|ix| self.is_quarantined(ix));
+                let ages = slot.valid && !skips_quarantined;
+                assert!(
+                    slot.since.is_none() || ages,
+                    "R6: accusations that skip a quarantined member must not age"
+                );
                 assert!(
                     slot.since.is_some() || !ages || self.expires_soon(slot.accuser, now),
-                    "R4: all other valid ones age"
+                    "R4: all other valid accusations must age"
                 );
             }
             assert_eq!(case.timer, self.timer_of(case), "R4: the timer is a function of the accusations");
             assert_eq!(case.rank.is_some(), self.standing(*ix) == super::Standing::Down);
             assert!(
                 case.rank.is_some() || case.quarantined_until.is_none(),
-                "only members that are down are quarantined"
+                "only down members may be quarantined"
             );
         }
         let listed = |ix: &&Ix| self.suspicions[*ix].is_valid() && self.is_live(**ix);
-        assert!(self.suspicions.keys().filter(listed).eq(self.suspects.iter()), "the accused are listed");
+        assert!(self.suspicions.keys().filter(listed).eq(self.suspects.iter()), "`suspects` is out of date");
         assert!(
             self.suspicions.keys().filter(|ix| self.suspicions[*ix].rank.is_some()).eq(self.downs.keys())
         );
@@ -56,8 +59,8 @@ impl Membership {
         assert_eq!(supported, self.least_fixpoint(), "R2: no circular support");
     }
 
-    fn valid_from_nothing(&self, accused: Ix, ring: u8) -> bool {
-        let slot = self.suspicions[&accused].slot(ring).expect("asked only for slots that exist");
+    fn recompute_validity(&self, accused: Ix, ring: u8) -> bool {
+        let slot = self.suspicions[&accused].slot(ring).expect("slot should exist");
         let accused = &self.roster[accused].note;
         let between = |id| {
             self.rings.is_closer(ring, &accused.id(), id, &slot.accusation.accuser)
@@ -67,8 +70,7 @@ impl Membership {
         accused.mask().enabled(ring) && self.roster.iter().all(|(id, ix)| !between(id) || !self.is_live(ix))
     }
 
-    /// R2's definition: the smallest set with every member that is down and has a valid accusation over
-    /// nobody but members of this set and members that left or are degraded.
+    /// Computes the least fixpoint as defined by R2: the smallest set that contains every down member with a valid accusation that skips only members of the set, members that have left, and degraded members.
     fn least_fixpoint(&self) -> BTreeSet<Ix> {
         let candidates: BTreeSet<Ix> = self.down().collect();
         let mut least = BTreeSet::new();

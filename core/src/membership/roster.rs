@@ -1,4 +1,4 @@
-//! Members with a valid certificate and a valid lease, by index.
+//! Indexed storage for members with a valid certificate and lease.
 
 use super::Sorted;
 use crate::{
@@ -10,10 +10,10 @@ use crate::{
 use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
-/// A member's index in the roster. It is used again after the member was removed.
+/// A member's index in the roster. Indices are reused after a member is removed.
 pub(crate) type Ix = u32;
 
-/// A member's standing follows from its own note, unless it is down. A suspected member is live until its timer fires.
+/// A member's standing, derived from its own note unless it is down. A suspected member is live until its timer fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     Live,
@@ -27,7 +27,7 @@ impl Standing {
         self == Self::Live
     }
 
-    /// What the owner's note says.
+    /// Returns the standing declared by a note.
     pub(crate) fn from_note(note: &Note) -> Self {
         match (note.leaving(), note.degraded()) {
             (true, _) => Self::Left,
@@ -37,46 +37,45 @@ impl Standing {
     }
 }
 
-/// One member: what follows from its own records. What others say about it is kept elsewhere, so that views stay the
-/// same here when members crash, and share this.
+/// The state derived from a member's own records. Accusations are stored separately, so that crashes do not modify this state and views can keep sharing it.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     pub(crate) certificate: Arc<Certificate>,
     pub(crate) note: Arc<Note>,
-    /// What the note says. [`Membership::standing`](super::Membership::standing) is another one if the member is down.
+    /// Standing declared by the note. Differs from [`Membership::standing`](super::Membership::standing) if the member is down.
     pub(super) declared: Standing,
-    /// When this standing began.
+    /// Time at which the member entered the declared standing.
     pub(super) since: Mono,
-    /// When lease or certificate end (R9).
+    /// Time at which the lease or certificate expires (R9).
     pub(crate) until: Mono,
-    /// When it became known here.
+    /// Time at which the member was discovered.
     pub(super) known_since: Mono,
-    /// When its note was received.
+    /// Time at which the note was received.
     pub(crate) note_since: Mono,
-    /// When its certificate was received.
+    /// Time at which the certificate was received.
     pub(crate) certificate_since: Mono,
-    /// Whether the certificate replaced another one (R14): peers that have all other records may lack it.
+    /// Whether the certificate replaced an earlier one (R14), in which case peers that have all other records may lack it.
     pub(crate) renewed: bool,
 }
 
-/// Members in a chunk. If a roster is shared, a change copies one chunk.
+/// Number of members per chunk. Modifying a shared roster copies one chunk.
 const CHUNK: usize = 16;
 
 type Chunk = [Option<Peer>; CHUNK];
 
-/// All members, by the indices that ring tables use. A clone shares everything; a change copies one chunk.
+/// All members, addressed by the indices used in the ring tables. Clones share all data, and a change copies one chunk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Roster {
     chunks: Arc<Vec<Arc<Chunk>>>,
-    /// The lowest index that was never used.
-    fresh: Ix,
+    /// Lowest index that has never been used.
+    next_index: Ix,
     free: Vec<Ix>,
-    /// The first bytes of each id, with its index.
+    /// Leading bytes of each id, paired with the member's index.
     by_id: Sorted<(u64, Ix)>,
 }
 
-/// The part of an id that `by_id` is sorted by.
-fn lead(id: &MemberId) -> u64 {
+/// Returns the id prefix by which `by_id` is sorted.
+fn sort_key(id: &MemberId) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = id.0;
     u64::from_be_bytes([a, b, c, d, e, f, g, h])
 }
@@ -88,26 +87,26 @@ impl Roster {
 
     pub(crate) fn insert(&mut self, peer: Peer) -> Ix {
         let id = peer.certificate.id;
-        debug_assert!(self.ix(&id).is_none(), "{id:?} was in the roster");
+        debug_assert!(self.ix(&id).is_none(), "{id:?} is already in the roster");
         let ix = self.free.pop().unwrap_or_else(|| self.grow());
-        *self.place(ix) = Some(peer);
-        self.by_id.insert((lead(&id), ix));
+        *self.entry_mut(ix) = Some(peer);
+        self.by_id.insert((sort_key(&id), ix));
         ix
     }
 
-    /// All indices so far are below this.
-    pub(super) fn places(&self) -> Ix {
-        self.fresh
+    /// Returns an exclusive upper bound on all indices allocated so far.
+    pub(super) fn index_bound(&self) -> Ix {
+        self.next_index
     }
 
     pub(super) fn get(&self, ix: Ix) -> Option<&Peer> {
         self.chunks[ix as usize / CHUNK][ix as usize % CHUNK].as_ref()
     }
 
-    /// Adds an index. The list of chunks grows by an eighth instead of doubling, because it is kept for long.
+    /// Allocates a new index. The chunk list is long-lived, so it grows by an eighth instead of doubling.
     fn grow(&mut self) -> Ix {
-        let ix = self.fresh;
-        self.fresh += 1;
+        let ix = self.next_index;
+        self.next_index += 1;
         if ix as usize == self.chunks.len() * CHUNK {
             let chunks = Arc::make_mut(&mut self.chunks);
             if chunks.len() == chunks.capacity() {
@@ -118,36 +117,36 @@ impl Roster {
         ix
     }
 
-    fn place(&mut self, ix: Ix) -> &mut Option<Peer> {
+    fn entry_mut(&mut self, ix: Ix) -> &mut Option<Peer> {
         let chunk = &mut Arc::make_mut(&mut self.chunks)[ix as usize / CHUNK];
         &mut Arc::make_mut(chunk)[ix as usize % CHUNK]
     }
 
     pub(crate) fn remove(&mut self, ix: Ix) -> Peer {
-        let peer = self.place(ix).take().expect("only indices of members are kept");
-        self.by_id.remove(&(lead(&peer.certificate.id), ix));
+        let peer = self.entry_mut(ix).take().expect("index should refer to a member");
+        self.by_id.remove(&(sort_key(&peer.certificate.id), ix));
         self.free.push(ix);
         peer
     }
 
     pub(crate) fn ix(&self, id: &MemberId) -> Option<Ix> {
-        let lead = lead(id);
-        let alike = self.by_id.from((lead, 0)).take_while(|(other, _)| *other == lead);
-        alike.map(|(_, ix)| ix).find(|ix| self.id(*ix) == id)
+        let sort_key = sort_key(id);
+        let candidates = self.by_id.from((sort_key, 0)).take_while(|(other, _)| *other == sort_key);
+        candidates.map(|(_, ix)| ix).find(|ix| self.id(*ix) == id)
     }
 
     pub(crate) fn by_id(&self, id: &MemberId) -> Option<&Peer> {
         self.ix(id).map(|ix| &self[ix])
     }
 
-    /// The member whose id starts with `prefix`.
+    /// Returns the member whose id starts with `prefix`.
     pub(crate) fn by_prefix(&self, prefix: &IdPrefix) -> Option<Ix> {
         let prefix = u64::from_be_bytes(*prefix);
-        let (lead, ix) = self.by_id.from((prefix, 0)).next()?;
-        (lead == prefix).then_some(ix)
+        let (sort_key, ix) = self.by_id.from((prefix, 0)).next()?;
+        (sort_key == prefix).then_some(ix)
     }
 
-    /// Ids and indices, by id. Ids with the same first eight bytes are ordered by index.
+    /// Returns all ids and indices, ordered by id. Ids that share their first eight bytes are ordered by index.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&MemberId, Ix)> {
         self.by_id.iter().map(|(_, ix)| (self.id(ix), ix))
     }
@@ -157,13 +156,13 @@ impl core::ops::Index<Ix> for Roster {
     type Output = Peer;
 
     fn index(&self, ix: Ix) -> &Peer {
-        self.get(ix).expect("only indices of members are kept")
+        self.get(ix).expect("index should refer to a member")
     }
 }
 
 impl core::ops::IndexMut<Ix> for Roster {
     fn index_mut(&mut self, ix: Ix) -> &mut Peer {
-        self.place(ix).as_mut().expect("only indices of members are kept")
+        self.entry_mut(ix).as_mut().expect("index should refer to a member")
     }
 }
 
@@ -173,43 +172,43 @@ impl Ids for Roster {
     }
 }
 
-/// The accusations of one member at its current epoch.
+/// The accusations against one member at its current epoch.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Suspicion {
-    /// At most one per ring, by ring.
+    /// At most one slot per ring, ordered by ring.
     pub(crate) slots: Vec<Slot>,
-    /// `Some` if the member is down: its place in the order of derivation (R2, see [`support`](super::support)).
+    /// Position in the derivation order if the member is down, or `None` otherwise (R2, see [`support`](super::support)).
     pub(crate) rank: Option<u64>,
-    /// Until when the member stays down without a supporting accusation (R6).
+    /// Time until which the member stays down without a supporting accusation (R6).
     pub(crate) quarantined_until: Option<Mono>,
-    /// Whether its quarantine began when others returned that may have been cut off with it (R6).
-    pub(crate) may_be_back: bool,
-    /// When the member goes down, or its quarantine ends.
+    /// Whether the quarantine began with the return of members that may have been in the same partition (R6).
+    pub(crate) may_have_returned: bool,
+    /// Time at which the member is marked down or its quarantine ends.
     pub(crate) timer: Option<Mono>,
-    /// The first valid accusation was pushed (R7).
+    /// Whether the first valid accusation has been pushed (R7).
     pub(super) pushed_valid: bool,
-    /// The first parked accusation was pushed (R7).
+    /// Whether the first parked accusation has been pushed (R7).
     pub(super) pushed_parked: bool,
-    /// Whether the application knows this live member as accused.
+    /// Whether this live member has been reported to the application as accused.
     pub(super) is_reported: bool,
 }
 
-/// The closest accusation of one member on one ring (R2).
+/// The accusation from the closest accuser against one member on one ring (R2).
 #[derive(Clone, Debug)]
 pub(crate) struct Slot {
-    /// The accusation's ring, copied here because it is what slots are searched by.
+    /// The accusation's ring, duplicated here because it is the lookup key.
     pub(crate) ring: u8,
     pub(crate) accuser: Ix,
     pub(crate) accusation: Arc<Accusation>,
-    /// When it was received.
+    /// Time at which the accusation was received.
     pub(crate) received: Mono,
-    /// Valid by R1. If not, it is *parked*: kept because it may become valid.
+    /// Whether the accusation is valid under R1. If not, it is *parked*: kept because it may become valid.
     pub(crate) valid: bool,
-    /// Whether `valid` must be computed again.
+    /// Whether `valid` must be recomputed.
     pub(super) unjudged: bool,
-    /// When its age started (R4); `None` while it does not age.
+    /// Time from which the age is measured (R4), or `None` while the accusation is not ageing.
     pub(crate) since: Option<Mono>,
-    /// How much younger it was made because input waited here.
+    /// Total amount by which the age has been reduced for input queueing delays.
     pub(super) waited: Duration,
 }
 
@@ -229,7 +228,7 @@ impl Suspicion {
         self.slots.iter_mut().find(|slot| slot.ring == ring)
     }
 
-    /// The accusation with the greatest age (R4).
+    /// Returns the oldest ageing accusation (R4).
     pub(crate) fn oldest(&self) -> Option<&Slot> {
         self.slots.iter().filter(|slot| slot.since.is_some()).min_by_key(|slot| slot.since)
     }
@@ -238,7 +237,7 @@ impl Suspicion {
         self.slots.iter().any(|slot| slot.valid)
     }
 
-    /// The same accusations, to be judged from scratch.
+    /// Resets the accusations so that they are re-evaluated from scratch.
     pub(super) fn restarted(self) -> Self {
         let restarted = |slot: Slot| Slot::new(slot.accuser, slot.accusation, slot.received);
         let is_reported = self.is_reported && self.rank.is_none();

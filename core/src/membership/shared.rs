@@ -1,4 +1,4 @@
-//! A view that many members of one process share.
+//! A view shared by many members in one process.
 
 use crate::{
     crypto::Verifier,
@@ -18,19 +18,19 @@ use crate::{
 };
 use alloc::{sync::Arc, vec::Vec};
 
-/// Keeps one copy of equal records for all members of a process. It can also keep parts of their hash trees.
+/// Deduplicates records across all members in a process. It can also intern parts of their hash trees.
 ///
-/// Each method returns the copy that equals `new`, or keeps `new` as that copy.
+/// Each method returns the interned record that equals `new`, interning `new` if there is none.
 pub trait RecordInterner: RunStore + core::fmt::Debug + Send + Sync {
-    /// A certificate.
+    /// Interns a certificate.
     fn certificate(&self, new: Certificate) -> Arc<Certificate>;
-    /// A note.
+    /// Interns a note.
     fn note(&self, new: Note) -> Arc<Note>;
-    /// An accusation.
+    /// Interns an accusation.
     fn accusation(&self, new: Accusation) -> Arc<Accusation>;
 }
 
-/// Keeps no copies: each member has its own.
+/// A no-op interner: each member keeps its own copy of every record.
 #[derive(Clone, Copy, Debug)]
 pub struct NoInterning;
 
@@ -50,10 +50,9 @@ impl RecordInterner for NoInterning {
     }
 }
 
-/// Checked records of members, with their rings and hash tree.
+/// Verified member records, with their rings and hash tree.
 ///
-/// This is for many members in one process, as in the simulator. Otherwise each of them would hold and check every
-/// record. A real process has no use for it. What a member changes later is copied; the rest stays shared.
+/// Intended for running many members in one process, as the simulator does, so that they need not each store and verify every record. Production processes do not need it. The state is shared copy-on-write.
 #[derive(Clone, Debug)]
 pub struct SharedView {
     network: NetworkParams,
@@ -62,17 +61,15 @@ pub struct SharedView {
 }
 
 impl SharedView {
-    /// An empty view. Members that start from it share their records through `store`.
-    pub fn nobody(network: NetworkParams, store: Arc<dyn RecordInterner>) -> Self {
+    /// Creates an empty view. Members that start from it share their records through `store`.
+    pub fn empty(network: NetworkParams, store: Arc<dyn RecordInterner>) -> Self {
         let members = Membership::new(&network, Mono(0)).sharing(Arc::clone(&store));
         Self { network, members: Arc::new(members), store }
     }
 
-    /// This view with more records: a certificate and a note for each member. Leaves out those that a member would
-    /// refuse at `now`.
+    /// Returns this view extended with `records`, one certificate and note per member. Records that a member would reject at `now` are skipped.
     ///
-    /// All times are on one monotonic clock, which members that start from this view must use too. The new members
-    /// count as known since `since`.
+    /// All times use one monotonic clock, which members that start from this view must also use. The new members are treated as known since `since`.
     pub fn with<'a>(
         &self,
         root: &Root,
@@ -84,8 +81,8 @@ impl SharedView {
         let mut members = Membership::clone(&self.members);
         for (der, note) in records {
             if let Some((certificate, note)) = check(root, verifier, der, note)
-                && certificate.is_current(now.wall, members.params.allowance)
-                && !members.is_lease_over(&note, now.wall)
+                && certificate.is_current(now.wall, members.params.max_clock_skew)
+                && !members.is_lease_expired(&note, now.wall)
                 && members.roster.ix(&note.id()).is_none()
             {
                 members.insert_known(self.store.certificate(certificate), self.store.note(note), now, since);
@@ -97,22 +94,22 @@ impl SharedView {
         Self { members: Arc::new(members), ..self.clone() }
     }
 
-    /// The number of members.
+    /// Returns the number of members.
     pub fn len(&self) -> usize {
         self.members.roster.len()
     }
 
-    /// Whether there are none.
+    /// Returns `true` if the view has no members.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The snapshot that a member which starts from this view saves.
+    /// Returns the snapshot that a member starting from this view would save.
     pub fn saved(&self) -> Snapshot {
         Snapshot::of(&self.members, true)
     }
 
-    /// The state of a new member that starts from this view; `None` if `network` is another one.
+    /// Returns the initial state for a member that starts from this view, or `None` if `network` does not match.
     pub(crate) fn membership(&self, network: &NetworkParams, now: Mono) -> Option<Membership> {
         (self.network == *network).then(|| self.members.fork(now))
     }
@@ -122,13 +119,13 @@ impl SharedView {
     }
 }
 
-/// What a member saves of its view for the next run.
+/// The part of a member's view that is persisted for the next run.
 ///
-/// It shares the records with the view. Accusations are not saved, nor anything that follows from them.
+/// A snapshot shares its records with the view. It excludes accusations and any state derived from them.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     roster: Roster,
-    /// Members that are down, sorted.
+    /// Sorted indices of the members that are down.
     down: Vec<Ix>,
     revoked: Option<Arc<Revocations>>,
     is_confirmed: bool,
@@ -159,12 +156,12 @@ impl Snapshot {
         out.extend(Frame::Records(others.map(bundle).collect()).encode());
     }
 
-    /// All indices are below this.
-    pub(crate) fn places(&self) -> Ix {
-        self.roster.places()
+    /// Returns an exclusive upper bound on all indices.
+    pub(crate) fn index_bound(&self) -> Ix {
+        self.roster.index_bound()
     }
 
-    /// The member at an index, if there is one and it is live.
+    /// Returns the id of the member at `ix`, if it exists and is live.
     pub(crate) fn live(&self, ix: Ix) -> Option<&MemberId> {
         let peer = self.roster.get(ix).filter(|peer| peer.declared.is_live())?;
         self.down.binary_search(&ix).is_err().then_some(&peer.certificate.id)
@@ -172,8 +169,7 @@ impl Snapshot {
 }
 
 impl Membership {
-    /// Restores the records that an earlier run saved. That run checked their signatures. Leaves out members whose
-    /// lease has ended by the wall clock. Returns whether the earlier run had enough contacts.
+    /// Restores the records saved by an earlier run, which already verified their signatures. Skips members whose lease has expired according to the wall clock. Returns `true` if the earlier run had enough contacts.
     pub(crate) fn restore(
         &mut self,
         saved: &[u8],
@@ -182,7 +178,7 @@ impl Membership {
         store: &dyn RecordInterner,
         now: Now,
     ) -> bool {
-        // A shared view has other members even if nothing was saved.
+        // A shared view contains other members even if nothing was saved.
         let Ok(saved) = Frame::decode_saved(saved) else { return self.roster.len() > 1 };
         for bundle in saved.bundles {
             let (Some(der), Some(bytes)) = (bundle.certificate, bundle.note) else { continue };
@@ -192,8 +188,8 @@ impl Membership {
                 continue;
             };
             let is_other = certificate.id == note.id() && note.id() != *me && !self.is_revoked(&note.id());
-            let is_current = certificate.is_current(now.wall, self.params.allowance);
-            if is_other && is_current && !self.is_lease_over(&note, now.wall) {
+            let is_current = certificate.is_current(now.wall, self.params.max_clock_skew);
+            if is_other && is_current && !self.is_lease_expired(&note, now.wall) {
                 self.apply_note(store.certificate(certificate), store.note(note), now);
             }
         }
@@ -201,12 +197,12 @@ impl Membership {
     }
 }
 
-/// Checks a newcomer's records: their form, that they belong together, and both signatures.
+/// Checks that a newcomer's certificate and note are well-formed, match each other, and have valid signatures.
 fn check(root: &Root, verifier: &dyn Verifier, der: &[u8], note: &[u8]) -> Option<(Certificate, Note)> {
     let certificate = Certificate::parse(der, root).ok()?;
     let note = Note::parse(note, &root.params).ok()?;
-    let good = certificate.id == note.id()
+    let is_valid = certificate.id == note.id()
         && certificate.verify(root, verifier)
         && note.signed().verify(verifier, &certificate.key());
-    good.then_some((certificate, note))
+    is_valid.then_some((certificate, note))
 }

@@ -1,23 +1,23 @@
-//! A sorted set of small keys with cheap clones: a change copies only a part.
+//! A sorted set of small keys that is cheap to clone. A change copies only part of the set.
 
 use alloc::{sync::Arc, vec::Vec};
 
-/// A longer run is split. A change in a shared set copies one run and the list of runs.
+/// Maximum run length; longer runs are split. Modifying a shared set copies one run and the list of runs.
 const RUN_MAX: usize = if cfg!(test) { 8 } else { 64 };
-/// A shorter run is merged with the next one.
+/// Minimum run length; shorter runs are merged with the next run.
 const RUN_MIN: usize = RUN_MAX / 4;
 
-/// Keys in order, in runs behind `Arc`: a clone is one pointer.
+/// A sorted set stored as runs behind `Arc`s, so that a clone copies a single pointer.
 #[derive(Clone, Debug)]
 pub(crate) struct Sorted<T> {
     runs: Arc<Vec<Run<T>>>,
     len: usize,
 }
 
-/// Never empty.
+/// A non-empty run of sorted keys.
 #[derive(Clone, Debug)]
 struct Run<T> {
-    /// A copy of the first key, so that the search among runs reads only one array.
+    /// Copy of the first key, so that searching the runs reads only one array.
     first: T,
     keys: Arc<Vec<T>>,
 }
@@ -43,12 +43,12 @@ impl<T: Copy + Ord> Sorted<T> {
         self.runs.first().map(|run| run.first)
     }
 
-    /// The run where `key` is or belongs; 0 if there is none yet.
+    /// Returns the index of the run that contains or should contain `key`, or 0 if there are no runs.
     fn run_of(&self, key: &T) -> usize {
         self.runs.partition_point(|run| run.first <= *key).saturating_sub(1)
     }
 
-    /// Returns whether the key is new.
+    /// Inserts a key. Returns `true` if it was not already present.
     pub(crate) fn insert(&mut self, key: T) -> bool {
         let at = self.run_of(&key);
         let Some(run) = self.runs.get(at) else {
@@ -56,12 +56,12 @@ impl<T: Copy + Ord> Sorted<T> {
             self.len = 1;
             return true;
         };
-        let Err(place) = run.keys.binary_search(&key) else { return false };
+        let Err(index) = run.keys.binary_search(&key) else { return false };
         self.len += 1;
         let runs = Arc::make_mut(&mut self.runs);
         let run = &mut runs[at];
         let keys = Arc::make_mut(&mut run.keys);
-        keys.insert(place, key);
+        keys.insert(index, key);
         run.first = keys[0];
         if keys.len() > RUN_MAX {
             let half = keys.split_off(keys.len() / 2);
@@ -71,14 +71,14 @@ impl<T: Copy + Ord> Sorted<T> {
         true
     }
 
-    /// Returns whether the key was in the set.
+    /// Removes a key. Returns `true` if it was present.
     pub(crate) fn remove(&mut self, key: &T) -> bool {
         let at = self.run_of(key);
-        let Some(Ok(place)) = self.runs.get(at).map(|run| run.keys.binary_search(key)) else { return false };
+        let Some(Ok(index)) = self.runs.get(at).map(|run| run.keys.binary_search(key)) else { return false };
         self.len -= 1;
         let runs = Arc::make_mut(&mut self.runs);
         let keys = Arc::make_mut(&mut runs[at].keys);
-        keys.remove(place);
+        keys.remove(index);
         match keys.first() {
             Some(first) => runs[at].first = *first,
             None => drop(runs.remove(at)),
@@ -92,17 +92,17 @@ impl<T: Copy + Ord> Sorted<T> {
         true
     }
 
-    /// All keys, in order.
+    /// Returns all keys in ascending order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = T> + '_ {
         self.runs.iter().flat_map(|run| run.keys.iter().copied())
     }
 
-    /// The keys from `from` on, in order.
+    /// Returns the keys greater than or equal to `from`, in ascending order.
     pub(crate) fn from(&self, from: T) -> impl Iterator<Item = T> + '_ {
         let at = self.run_of(&from);
-        let place = self.runs.get(at).map_or(0, |run| run.keys.partition_point(|key| *key < from));
+        let index = self.runs.get(at).map_or(0, |run| run.keys.partition_point(|key| *key < from));
         let mut runs = self.runs.get(at..).unwrap_or_default().iter();
-        let first = runs.next().map_or(&[][..], |run| &run.keys[place..]);
+        let first = runs.next().map_or(&[][..], |run| &run.keys[index..]);
         first.iter().chain(runs.flat_map(|run| run.keys.iter())).copied()
     }
 }
@@ -115,7 +115,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_sorted_set_and_clones_keep_theirs(
+        fn matches_btree_set_and_clones_are_independent(
             ops in prop::collection::vec((any::<bool>(), 0..200u32), 1..400),
             cloned_at in 0..400usize,
         ) {

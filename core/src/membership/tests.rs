@@ -7,10 +7,10 @@ use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use core::time::Duration;
 use proptest::prelude::*;
 
-/// A time in ms from which on the first notes delay the age of no accusation.
+/// Time in ms after which the initial notes no longer delay the ageing of accusations.
 const SETTLED: u64 = 10_000;
 
-/// One record as it may reach a view.
+/// A record that may be delivered to a view.
 #[derive(Clone, Debug)]
 enum Record {
     Note { member: u8, epoch: u64, off: Vec<u8>, leaving: bool },
@@ -21,7 +21,7 @@ fn record() -> impl Strategy<Value = Record> {
     prop_oneof![
         1 => (0..MEMBERS, 2..4u64, prop::collection::vec(0..RINGS, 0..2), prop::bool::weighted(0.1))
             .prop_map(|(member, epoch, off, leaving)| Record::Note { member, epoch, off, leaving }),
-        8 => (0..MEMBERS, 0..MEMBERS, 0..RINGS, 1..3u64).prop_filter("oneself", |(a, b, _, _)| a != b)
+        8 => (0..MEMBERS, 0..MEMBERS, 0..RINGS, 1..3u64).prop_filter("self-accusation", |(a, b, _, _)| a != b)
             .prop_map(|(accuser, accused, ring, epoch)| Record::Accusation { accuser, accused, ring, epoch }),
     ]
 }
@@ -30,8 +30,8 @@ fn offer(state: &mut Membership, network: &NetworkParams, record: &Record, at: N
     match record {
         Record::Note { member, epoch, off, leaving } => {
             let new = note(network, *member, *epoch, off, *leaving);
-            let held = state.roster.by_id(&new.id()).map(|peer| (peer.note.epoch(), *peer.note.hash()));
-            let better = held.is_none_or(|(epoch, hash)| {
+            let stored = state.roster.by_id(&new.id()).map(|peer| (peer.note.epoch(), *peer.note.hash()));
+            let better = stored.is_none_or(|(epoch, hash)| {
                 (new.epoch(), hash) > (epoch, *new.hash()) && *new.hash() != hash
             });
             if better {
@@ -48,10 +48,12 @@ fn offer(state: &mut Membership, network: &NetworkParams, record: &Record, at: N
     }
 }
 
-/// Offers all, again and again, until nothing changes.
+/// Offers all records repeatedly until the state converges.
 fn offer_all(state: &mut Membership, network: &NetworkParams, records: &[Record], at: Now) {
     for _ in 0..records.len() + 2 {
-        records.iter().for_each(|record| offer(state, network, record, at));
+        for record in records {
+            offer(state, network, record, at);
+        }
     }
 }
 
@@ -61,21 +63,21 @@ fn fire_all(state: &mut Membership, at: Now) {
     }
 }
 
-type Shown = (crate::crypto::Hash, BTreeMap<MemberId, (bool, bool)>);
+type Observed = (crate::crypto::Hash, BTreeMap<MemberId, (bool, bool)>);
 
-fn shown(state: &mut Membership) -> Shown {
+fn observe(state: &mut Membership) -> Observed {
     let root = state.rehash();
-    let stands =
+    let standings =
         state.roster.iter().map(|(id, ix)| (*id, (!state.is_live(ix), state.is_suspected(ix)))).collect();
-    (root, stands)
+    (root, standings)
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
-    /// R2: the same records in any order, with repeats, give the same state and the same root, at rest.
+    /// R2: the same records, in any order and with duplicates, converge to the same state and root hash.
     #[test]
-    fn r2_same_records_in_any_order_same_state(
+    fn r2_state_is_independent_of_record_order(
         first in prop::collection::vec(record(), 1..30),
         second in prop::collection::vec(record(), 0..12),
         shuffle in any::<u64>(),
@@ -83,37 +85,36 @@ proptest! {
         let network = network(RINGS);
         let shuffled = |records: &[Record]| {
             let mut records = records.to_vec();
-            let mut rng = crate::seed::Seed([shuffle as u8; 32]).child(&alloc::format!("{shuffle}")).rng();
+            let mut rng = crate::seed::RngSeed([shuffle as u8; 32]).child(&alloc::format!("{shuffle}")).rng();
             for at in (1..records.len()).rev() {
                 records.swap(at, rng.below(at as u64 + 1) as usize);
             }
             records
         };
         let (mut a, mut b) = (world(&network), world(&network));
-        // Goes on until no timer is left.
-        let rest = |state: &mut Membership, records: &[Record], from: u64| {
+        // Runs until no timers remain.
+        let converge = |state: &mut Membership, records: &[Record], from: u64| {
             let mut step = 0;
             while step < 6 || state.next_timer().is_some() {
                 let at = now(from + step * 5_000);
                 fire_all(state, at);
                 offer_all(state, &network, records, at);
                 step += 1;
-                assert!(step < 100, "never at rest");
+                assert!(step < 100, "state did not converge");
             }
         };
-        rest(&mut a, &first, 1);
-        rest(&mut b, &shuffled(&first), 1);
-        prop_assert_eq!(shown(&mut a), shown(&mut b));
+        converge(&mut a, &first, 1);
+        converge(&mut b, &shuffled(&first), 1);
+        prop_assert_eq!(observe(&mut a), observe(&mut b));
         let all: Vec<Record> = first.iter().chain(&second).cloned().collect();
-        rest(&mut a, &all, 600_000);
-        rest(&mut b, &shuffled(&all), 600_000);
-        prop_assert_eq!(shown(&mut a), shown(&mut b));
+        converge(&mut a, &all, 600_000);
+        converge(&mut b, &shuffled(&all), 600_000);
+        prop_assert_eq!(observe(&mut a), observe(&mut b));
     }
 
-    /// R4: at every step of a random sequence, the timers follow from the accusations held. The oracle asserts this
-    /// after every change, with R1 and the least fixpoint.
+    /// R4: at every step of a random sequence, the timers are determined by the stored accusations. The oracle asserts this after every change, along with R1 and the least fixpoint.
     #[test]
-    fn r4_timers_are_a_function_of_the_accusations_held(
+    fn r4_timers_are_derived_from_stored_accusations(
         steps in prop::collection::vec((record(), 0..1500u64), 1..60),
     ) {
         let network = network(RINGS);
@@ -134,9 +135,9 @@ proptest! {
         }
     }
 
-    /// Whoever follows the notifications knows the state of each member after every turn.
+    /// The notifications are sufficient to reconstruct every member's state after each turn.
     #[test]
-    fn every_change_of_state_is_reported(
+    fn every_state_change_is_reported(
         steps in prop::collection::vec((record(), 0..1500u64), 1..60),
     ) {
         let network = network(RINGS);
@@ -151,7 +152,7 @@ proptest! {
                 }
                 let is_live = !matches!(notification, Notification::Down { .. } | Notification::Left { .. });
                 let standing = (is_live, matches!(notification, Notification::Accused { .. }));
-                reported.insert(notification.subject().expect("a member"), standing);
+                reported.insert(notification.subject().expect("notification should have a subject"), standing);
             }
             for (id, ix) in state.iter() {
                 let is_live = state.is_live(ix);
@@ -162,13 +163,13 @@ proptest! {
     }
 }
 
-/// Half of the answer time, in ms.
+/// Returns half the rebuttal timeout in ms.
 fn half(network: &NetworkParams) -> u64 {
-    network.answer_time().as_millis() as u64 / 2
+    network.rebuttal_timeout().as_millis() as u64 / 2
 }
 
 #[test]
-fn r1_an_accusation_is_valid_iff_all_between_are_out() {
+fn r1_accusation_is_valid_iff_it_skips_no_live_member() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
@@ -179,34 +180,34 @@ fn r1_an_accusation_is_valid_iff_all_between_are_out() {
     assert_eq!(state.check(&accuse(&network, 99, 0, 0, 1), now(5).mono), AccusationCheck::UnknownAccuser);
     assert_eq!(state.check(&accuse(&network, near, 99, 0, 1), now(5).mono), AccusationCheck::NotAccusable);
     state.apply_note(certificate(near), note(&network, near, 2, &[], true), now(5));
-    let over_left = accuse(&network, far, 0, 0, 1);
-    assert_eq!(state.check(&over_left, now(5).mono), AccusationCheck::Fresh);
-    state.accuse(Arc::clone(&over_left), now(5).mono);
+    let skips_departed = accuse(&network, far, 0, 0, 1);
+    assert_eq!(state.check(&skips_departed, now(5).mono), AccusationCheck::Fresh);
+    state.accuse(Arc::clone(&skips_departed), now(5).mono);
     assert!(state.is_suspected(ix(&state, 0)));
-    assert_eq!(state.check(&over_left, now(5).mono), AccusationCheck::Duplicate);
-    // The accuser's own state never matters (R2).
+    assert_eq!(state.check(&skips_departed, now(5).mono), AccusationCheck::Duplicate);
+    // The accuser's own state is irrelevant (R2).
     state.apply_note(certificate(far), note(&network, far, 2, &[], true), now(6));
     assert!(state.is_suspected(ix(&state, 0)));
-    // A disabled ring.
+    // Accusations on a disabled ring are rejected.
     state.apply_note(certificate(0), note(&network, 0, 2, &[0], false), now(7));
     assert_eq!(state.check(&accuse(&network, far, 0, 0, 2), now(5).mono), AccusationCheck::RingDisabled);
 }
 
 #[test]
-fn r1_a_merely_accused_member_is_not_skipped() {
+fn r1_suspected_member_cannot_be_skipped() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
     let (near, far) = (chain[0], chain[1]);
     state.accuse(accuse(&network, far, near, 0, 1), now(SETTLED + 1).mono);
     assert!(state.is_suspected(ix(&state, near)));
-    // Parked: held and pushed, but neither valid nor hashed.
+    // The accusation is parked: stored and pushed, but neither valid nor hashed.
     let root = state.rehash();
     state.accuse(accuse(&network, far, 0, 0, 1), now(SETTLED + 1).mono);
     assert!(!state.is_suspected(ix(&state, 0)));
     assert_eq!(state.rehash(), root);
     assert_eq!(state.pushes.len(), 2);
-    // It becomes valid when the member between is down.
+    // The accusation becomes valid once the skipped member is down.
     let later = now(SETTLED + 1 + 2 * half(&network));
     fire_all(&mut state, later);
     assert!(!state.is_live(ix(&state, near)));
@@ -214,38 +215,38 @@ fn r1_a_merely_accused_member_is_not_skipped() {
 }
 
 #[test]
-fn r4_a_member_goes_down_after_the_answer_time_and_not_before() {
+fn r4_member_goes_down_exactly_at_rebuttal_timeout() {
     let network = network(RINGS);
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
-    let answer = 2 * half(&network);
+    let timeout = 2 * half(&network);
     state.accuse(accuse(&network, near, 0, 0, 1), now(SETTLED + 10).mono);
-    fire_all(&mut state, now(SETTLED + 10 + answer - 1));
+    fire_all(&mut state, now(SETTLED + 10 + timeout - 1));
     assert!(state.is_live(ix(&state, 0)));
-    state.reduce_ages(Duration::from_millis(50), now(SETTLED + 10 + answer - 1).mono);
-    fire_all(&mut state, now(SETTLED + 10 + answer));
-    assert!(state.is_live(ix(&state, 0)), "set back");
-    fire_all(&mut state, now(SETTLED + 60 + answer));
+    state.reduce_ages(Duration::from_millis(50), now(SETTLED + 10 + timeout - 1).mono);
+    fire_all(&mut state, now(SETTLED + 10 + timeout));
+    assert!(state.is_live(ix(&state, 0)), "age should have been reduced");
+    fire_all(&mut state, now(SETTLED + 60 + timeout));
     assert!(!state.is_live(ix(&state, 0)));
-    // A newer note brings it back at once.
-    state.apply_note(certificate(0), note(&network, 0, 2, &[], false), now(SETTLED + 61 + answer));
+    // A newer note immediately makes the member live again.
+    state.apply_note(certificate(0), note(&network, 0, 2, &[], false), now(SETTLED + 61 + timeout));
     assert!(state.is_live(ix(&state, 0)));
     assert_eq!(state.next_timer(), None);
 }
 
-/// Otherwise a pause that begins while the accused waits for its rate limit would have less than the patience.
+/// Without this delay, a pause that starts while the accused is rate-limited would be allowed less than the full patience.
 #[test]
-fn r4_accusation_ages_from_delta_after_the_last_note() {
+fn r4_ageing_starts_delta_after_last_note() {
     let network = network(RINGS);
     let mut state = world(&network);
     state.accuse(accuse(&network, before(&state, 0, 0)[0], 0, 0, 1), now(10).mono);
     state.reduce_ages(Duration::from_millis(5), now(20).mono);
-    assert_eq!(state.next_timer(), Some(now(0).mono + state.delta() + state.params.answer_time));
+    assert_eq!(state.next_timer(), Some(now(0).mono + state.delta() + state.params.rebuttal_timeout));
 }
 
-/// Otherwise a peer that keeps this member busy keeps the crashed alive.
+/// Without the cap, a peer could keep crashed members alive by keeping this member busy.
 #[test]
-fn r4_input_that_waits_sets_an_age_back_by_four_delta_at_most() {
+fn r4_queueing_delay_reduces_age_by_at_most_four_delta() {
     let network = network(RINGS);
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
@@ -254,25 +255,25 @@ fn r4_input_that_waits_sets_an_age_back_by_four_delta_at_most() {
     for round in 1..10 {
         state.reduce_ages_for_waiting(delta, now(10).mono + delta * round);
     }
-    assert_eq!(state.next_timer(), Some(now(10).mono + state.params.answer_time + delta * 4));
+    assert_eq!(state.next_timer(), Some(now(10).mono + state.params.rebuttal_timeout + delta * 4));
 }
 
-/// Otherwise the closer one, which the accused has not seen yet, could count at once.
+/// Without a restart, the closer accusation could take effect immediately, before the accused has seen it.
 #[test]
-fn r4_a_closer_accusation_begins_anew() {
+fn r4_closer_accusation_restarts_age() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
     state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], true), now(5));
     state.accuse(accuse(&network, chain[1], 0, 0, 1), now(10).mono);
     state.accuse(accuse(&network, chain[0], 0, 0, 1), now(900).mono);
-    assert_eq!(state.next_timer(), Some(now(900).mono + state.params.answer_time));
-    assert_eq!(state.suspicion(ix(&state, 0)).expect("accused").slots.len(), 1);
+    assert_eq!(state.next_timer(), Some(now(900).mono + state.params.rebuttal_timeout));
+    assert_eq!(state.suspicion(ix(&state, 0)).expect("member should be accused").slots.len(), 1);
 }
 
-/// Nobody knows what a liar says to others. So an accusation over it counts only an answer time after its last note.
+/// A Byzantine member may send different notes to different peers, so an accusation that skips it takes effect only one rebuttal timeout after its last note.
 #[test]
-fn r4_an_age_begins_anew_when_a_member_that_it_reaches_over_speaks_again() {
+fn r4_new_note_from_skipped_member_restarts_age() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
@@ -287,65 +288,69 @@ fn r4_an_age_begins_anew_when_a_member_that_it_reaches_over_speaks_again() {
     assert!(state.is_live(ix(&state, 0)) && state.is_suspected(ix(&state, 0)));
     let spread = 2 * state.params.note_spread.as_millis() as u64;
     fire_all(&mut state, now(9 + 21 * half + spread));
-    assert!(state.is_live(ix(&state, 0)), "its note may still be on its way");
+    assert!(state.is_live(ix(&state, 0)), "the note may still be in flight");
     fire_all(&mut state, now(10 + 21 * half + spread));
-    assert!(!state.is_live(ix(&state, 0)), "now it was silent for an answer time");
+    assert!(!state.is_live(ix(&state, 0)), "skipped member was silent for a rebuttal timeout");
 }
 
-/// The same where the liar keeps another member down, and a third one has an accusation over that one on another ring.
+/// Ages also restart transitively: an accusation that skips the attacker keeps a second member down, and an accusation on another ring skips that second member.
 #[test]
-fn r4_an_age_begins_anew_with_all_that_it_rests_on() {
+fn r4_transitive_dependency_change_restarts_age() {
     let network = network(RINGS);
     let mut state = world(&network);
     let half = half(&network);
-    let (liar, middle, victim, ring) = (0..RINGS)
+    let (attacker, middle, victim, ring) = (0..RINGS)
         .flat_map(|ring| (0..MEMBERS).map(move |victim| (ring, victim)))
         .find_map(|(ring, victim)| {
             let middle = before(&state, victim, ring)[0];
-            let liar = before(&state, middle, 0)[0];
-            (ring > 0 && liar != victim && liar != before(&state, victim, ring)[1])
-                .then_some((liar, middle, victim, ring))
+            let attacker = before(&state, middle, 0)[0];
+            (ring > 0 && attacker != victim && attacker != before(&state, victim, ring)[1])
+                .then_some((attacker, middle, victim, ring))
         })
-        .expect("seven members");
+        .expect("seven members should yield such a layout");
     let (far, farther) = (before(&state, middle, 0)[1], before(&state, victim, ring)[1]);
-    state.apply_note(certificate(liar), note(&network, liar, 2, &[], true), now(5));
+    state.apply_note(certificate(attacker), note(&network, attacker, 2, &[], true), now(5));
     state.accuse(accuse(&network, far, middle, 0, 1), now(SETTLED + 6).mono);
     fire_all(&mut state, now(SETTLED + 6 + 2 * half));
     state.accuse(accuse(&network, farther, victim, ring, 1), now(SETTLED + 7 + 2 * half).mono);
     assert!(!state.is_live(ix(&state, middle)) && state.is_suspected(ix(&state, victim)));
-    state.apply_note(certificate(liar), note(&network, liar, 3, &[], true), now(SETTLED + 6 + 4 * half));
+    state.apply_note(
+        certificate(attacker),
+        note(&network, attacker, 3, &[], true),
+        now(SETTLED + 6 + 4 * half),
+    );
     fire_all(&mut state, now(SETTLED + 7 + 4 * half));
-    assert!(!state.is_live(ix(&state, middle)), "it stays down, and nobody is told otherwise");
+    assert!(!state.is_live(ix(&state, middle)), "middle member should stay down throughout");
     assert!(
         state.is_live(ix(&state, victim)),
-        "what is held against this one rests on the liar's last word, too"
+        "the accusation against the victim also depends on the attacker's last note"
     );
     fire_all(&mut state, now(2 * SETTLED + 6 + 6 * half));
     assert!(!state.is_live(ix(&state, victim)));
 }
 
-/// By its own clock, the accused may have removed its accuser already.
+/// The accused may already have removed its accuser, according to its own clock.
 #[test]
-fn r4_an_accuser_whose_lease_ends_soon_puts_nobody_down() {
+fn r4_accusation_by_expiring_accuser_does_not_age() {
     let network = network(RINGS);
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
-    let (lease, allowance) =
-        (state.params.lease.as_millis() as u64, state.params.allowance.as_millis() as u64);
-    let soon = lease - allowance * 2 + 1;
-    (0..MEMBERS).filter(|member| *member != near).for_each(|member| {
+    let (lease, max_clock_skew) =
+        (state.params.lease.as_millis() as u64, state.params.max_clock_skew.as_millis() as u64);
+    let soon = lease - max_clock_skew * 2 + 1;
+    for member in (0..MEMBERS).filter(|member| *member != near) {
         state.apply_note(certificate(member), note(&network, member, soon, &[], false), now(soon));
-    });
+    }
     state.accuse(accuse(&network, near, 0, 0, soon), now(soon).mono);
     fire_all(&mut state, now(soon + 60_000));
     assert!(state.is_suspected(ix(&state, 0)) && state.is_live(ix(&state, 0)));
     state.apply_note(certificate(near), note(&network, near, soon + 60_000, &[], false), now(soon + 60_000));
     fire_all(&mut state, now(soon + 60_000 + 2 * half(&network)));
-    assert!(!state.is_live(ix(&state, 0)), "it has renewed its lease");
+    assert!(!state.is_live(ix(&state, 0)), "accuser has renewed its lease");
 }
 
 #[test]
-fn r6_a_down_member_without_support_is_held_and_then_returns() {
+fn r6_unsupported_member_is_quarantined_then_returns() {
     let network = network(RINGS);
     let half = half(&network);
     for is_healing in [false, true] {
@@ -356,23 +361,26 @@ fn r6_a_down_member_without_support_is_held_and_then_returns() {
         state.accuse(accuse(&network, chain[1], 0, 0, 1), now(SETTLED + 2 + 2 * half).mono);
         fire_all(&mut state, now(SETTLED + 2 + 4 * half));
         assert!(!state.is_live(ix(&state, 0)));
-        // The member between returns, so the accusation is over a live member now.
+        // The skipped member returns, so the accusation now skips a live member.
         let back = now(SETTLED + 3 + 4 * half);
         if is_healing {
             state.on_reconnected(back.mono);
         }
         state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], false), back);
-        let held = state.suspicion(ix(&state, 0)).and_then(|case| case.quarantined_until).expect("held");
+        let quarantine_end = state
+            .suspicion(ix(&state, 0))
+            .and_then(|case| case.quarantined_until)
+            .expect("member should be quarantined");
         let (compared, pinged) = (state.params.delta * 4, state.params.detection + state.params.delta * 2);
-        assert_eq!(held.since(back.mono), if is_healing { compared } else { pinged });
+        assert_eq!(quarantine_end.since(back.mono), if is_healing { compared } else { pinged });
         assert!(!state.is_live(ix(&state, 0)));
-        fire_all(&mut state, Now { mono: held, ..back });
+        fire_all(&mut state, Now { mono: quarantine_end, ..back });
         assert!(state.is_live(ix(&state, 0)));
     }
 }
 
 #[test]
-fn r9_whatever_is_out_of_lease_is_forgotten_with_its_accusations() {
+fn r9_expired_members_are_removed_with_their_accusations() {
     let network = network(RINGS);
     let mut state = world(&network);
     let near = before(&state, 0, 0)[0];
@@ -384,9 +392,9 @@ fn r9_whatever_is_out_of_lease_is_forgotten_with_its_accusations() {
     assert_eq!(state.next_timer(), None);
 }
 
-/// R2: of two notes with one epoch the lower hash counts, whether it came before or after the accused went down.
+/// R2: of two notes with the same epoch, the lower hash wins, whether it arrives before or after the accused is marked down.
 #[test]
-fn r2_a_leave_at_an_equal_epoch_counts_before_and_after_the_timer() {
+fn r2_leave_at_same_epoch_applies_before_and_after_timeout() {
     let network = network(RINGS);
     let (stays, leaves) = (note(&network, 0, 2, &[], false), note(&network, 0, 2, &[], true));
     let (mut late, mut early) = (world(&network), world(&network));
@@ -399,16 +407,16 @@ fn r2_a_leave_at_an_equal_epoch_counts_before_and_after_the_timer() {
     late.apply_note(certificate(0), Arc::clone(&leaves), end);
     early.apply_note(certificate(0), leaves, end);
     assert_eq!(late.standing(ix(&late, 0)), super::Standing::Left);
-    assert_eq!(shown(&mut late), shown(&mut early));
+    assert_eq!(observe(&mut late), observe(&mut early));
 }
 
 #[test]
-fn r6_ages_run_over_a_held_member_once_it_has_left() {
+fn r6_accusation_ages_once_quarantined_member_leaves() {
     let network = network(RINGS);
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
     let half = half(&network);
-    // chain[0] goes down by an accusation over chain[1], and is quarantined when chain[1] is back.
+    // chain[0] is marked down by an accusation that skips chain[1], and is quarantined when chain[1] returns.
     state.accuse(accuse(&network, chain[2], chain[1], 0, 1), now(SETTLED + 1).mono);
     fire_all(&mut state, now(SETTLED + 1 + 2 * half));
     state.accuse(accuse(&network, chain[2], chain[0], 0, 1), now(SETTLED + 2 + 2 * half).mono);
@@ -416,7 +424,7 @@ fn r6_ages_run_over_a_held_member_once_it_has_left() {
     let back = now(SETTLED + 3 + 4 * half);
     state.apply_note(certificate(chain[1]), note(&network, chain[1], 2, &[], false), back);
     assert!(state.suspicion(ix(&state, chain[0])).is_some_and(|case| case.quarantined_until.is_some()));
-    // An accusation over it is valid, but does not age. When it leaves, the accusation ages.
+    // An accusation that skips chain[0] is valid, but does not age until chain[0] leaves.
     state.accuse(accuse(&network, chain[1], 0, 0, 1), back.mono);
     assert!(state.is_suspected(ix(&state, 0)));
     let age = |state: &Membership| state.suspicion(ix(state, 0)).and_then(|case| case.oldest()).is_some();

@@ -1,37 +1,36 @@
-//! Which members changed. Whom to watch depends on few members, so after most changes the rings need no new look.
+//! Tracks which members have changed. The monitored set depends on only a few members, so most changes need no ring scan.
 
 use super::Ix;
 use alloc::vec::Vec;
 
-/// After more changes, all members count as changed. This bounds the memory, and a nearby member is probably among
-/// them.
-const SOME_MAX: usize = 256;
+/// Maximum number of individually tracked changes, above which all members count as changed. This bounds memory use, and that many changes probably include a nearby member anyway.
+const TRACKED_MAX: usize = 256;
 
-/// The members whose note, standing or accusations changed since the last look.
+/// The members whose note, standing or accusations changed since the last check.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Touched {
     all: bool,
-    some: Vec<Ix>,
+    members: Vec<Ix>,
 }
 
 impl Touched {
-    /// All members may have changed.
+    /// Returns a set in which all members count as changed.
     pub(crate) fn all() -> Self {
-        Self { all: true, some: Vec::new() }
+        Self { all: true, members: Vec::new() }
     }
 
     pub(super) fn add(&mut self, ix: Ix) {
-        if self.all || self.some.last() == Some(&ix) {
+        if self.all || self.members.last() == Some(&ix) {
             return;
         }
-        self.some.push(ix);
-        if self.some.len() > SOME_MAX {
+        self.members.push(ix);
+        if self.members.len() > TRACKED_MAX {
             *self = Self::all();
         }
     }
 
-    /// Whether one of `members`, which are sorted, may have changed.
+    /// Returns `true` if any of `members` may have changed. `members` must be sorted.
     pub(crate) fn any_of(&self, members: &[Ix]) -> bool {
-        self.all || self.some.iter().any(|ix| members.binary_search(ix).is_ok())
+        self.all || self.members.iter().any(|ix| members.binary_search(ix).is_ok())
     }
 }

@@ -1,45 +1,23 @@
-//! Which accusations are valid (R1), and which one counts on each ring (R2).
+//! Decides which accusations are valid (R1) and which one is kept for each ring (R2).
 //!
-//! An accusation is *over* the members between accuser and accused. It *depends on* itself, on the last note of every
-//! member that it is over, and on what keeps those of them down that are down.
+//! An accusation *skips* (is *over*) the members between the accuser and the accused. Its *dependencies* are the accusation itself, the latest note of every skipped member, and the records that keep any skipped member down.
 //!
-//! # Why liars remove no correct member
-//! Liars choose who gets which of these records, and when. Three rules make sure that correct members still judge by
-//! the same ones:
-//! * **Judges wait (R4).** An accusation is no older than the newest record on which it depends. When a member that is
-//!   not live signs a new note and is still not live, the age of every accusation over it starts again.
-//! * **A newer record never ends sooner (R9).** Epochs are dates, and a lease counts from them. Of one member's notes
-//!   everybody takes the newest, whatever its date. The CA does the same for certificates.
-//! * **Near the end of a lease, nobody relies on it.** Correct clocks differ by at most the allowance. While less than
-//!   twice that is left of a lease, its owner's accusations do not age, and the accused answers accusations over the
-//!   owner.
+//! # Why Byzantine members cannot remove a correct member
+//! Byzantine members control which peers receive these records, and when. Three rules ensure that correct members still base their decisions on the same records:
+//! * **Ages restart (R4).** An accusation is no older than its newest dependency. When a member that is not live signs a new note and is still not live, the age of every accusation that skips it restarts.
+//! * **A newer record never expires sooner (R9).** Epochs are timestamps, and leases are measured from them. Every member keeps each owner's newest note, whatever its timestamp. The CA does the same for certificates.
+//! * **A lease is not relied on near its expiry.** Correct clocks differ by at most the max clock skew. While less than twice that remains of a lease, the owner's accusations do not age, and the accused rebuts accusations that skip the owner.
 //!
-//! *Claim*: a correct member v that is connected does not go down at a correct member A. *Assumptions*: without rate
-//! limits, a record that a correct member holds, or a newer one of its owner, is everywhere within Δ/2. PROTOCOL.md ("The
-//! delay budget") lists what each limit adds. Only the note limit (R12) adds more than a few milliseconds: a note of a
-//! Byzantine member may wait Δ/2 at every hop, so it is everywhere within S
-//! ([`Params::note_spread`](crate::params::Params::note_spread)). The simulator's invariant `spread` checks both times.
+//! *Claim*: a correct, connected member v is never marked down by a correct member A. *Assumptions*: in the absence of rate limits, any record stored by a correct member, or a newer record from the same owner, reaches all members within Δ/2. PROTOCOL.md ("The delay budget") lists the delay added by each limit. Only the note limit (R12) adds more than a few milliseconds: a Byzantine member's note may be delayed by Δ/2 at every hop, so it reaches all members within S ([`Params::note_spread`](crate::params::Params::note_spread)). The simulator's `spread` invariant checks both bounds.
 //!
-//! *Proof*: suppose that v goes down at A at time T, by an accusation of accuser L. W is the answer time, at least 2Δ.
-//! Since T - W, nothing on which the accusation depends has changed at A. A has had the notes of the members between L
-//! and v since T - W - 2S (`earliest_age_start`).
-//! 1. At T - W - S, v has had each of these notes, or a newer one. It has had no newer one by T - S: that would have
-//!    reached A by T, and would have restarted the age. So the accusations spread unhindered, and v has them at T - W + Δ.
-//! 2. So v has seen what A sees. Take a member m between L and v. If m is down at A, it was accused by T - 2W, and v
-//!    has known that for W. So at v, m is not live either, or it is suspected and v's timer is only behind A's, or an
-//!    accusation of m has been parked for long, because the same is true for the members that this one is over. Or m
-//!    expires soon. v also knows L, whose lease does not end soon. R3 answers in all these cases, and for 2W after
-//!    them, or for S if that is longer: so long may a note that ends them be on its way to A.
-//! 3. v's last note is at least Δ old at T - W, so v may sign at once. Its notes are Δ/2 apart, so they wait nowhere. The
-//!    answer is at A by T. A processes it before the timer fires (R4), and it ends the accusation. ∎
+//! *Proof*: suppose that A marks v down at time T, based on an accusation by L. Let W be the rebuttal timeout, which is at least 2Δ. None of the accusation's dependencies has changed at A since T - W, and A has stored the notes of the members between L and v since T - W - 2S (`earliest_age_start`).
+//! 1. By T - W - S, v has received each of these notes or a newer one. It has received no newer note by T - S, because that note would have reached A by T and restarted the age. The accusations therefore spread unhindered, and v has them by T - W + Δ.
+//! 2. Hence v has seen the same records as A. Consider a member m between L and v. If m is down at A, it was accused by T - 2W, and v has known this for W. At v, one of the following holds: m is not live either; m is suspected and v's timer merely lags behind A's; an accusation against m has long been parked, because the same argument applies to the members it skips; or m is close to expiry. v also knows L, whose lease is not close to expiry. R3 requires a rebuttal in all these cases, and for a further 2W or S, whichever is longer, since a note that ends such a case may take that long to reach A.
+//! 3. v's last note is at least Δ old at T - W, so v may sign immediately. Its notes are Δ/2 apart, so they are never deferred. The rebuttal reaches A by T, is processed before the timer fires (R4), and supersedes the accusation. ∎
 //!
-//! *Pauses*: v may stand still for the network's patience, which is W without the time of a push, after it has run for Δ.
-//! All that was sent to it meanwhile waits for it, so it answers as soon as it continues. The accusation's way to v and
-//! the answer's way back share the time of a push.
+//! *Pauses*: after running for Δ, v may stall for the network's patience, which is W minus the duration of a push. Everything sent to v in the meantime is queued, so v rebuts as soon as it resumes. The accusation's path to v and the rebuttal's path back together take the duration of one push.
 //!
-//! The proof does not need the limit of t liars directly before v. That limit bounds how often v must answer
-//! ([`rebuttal`](crate::rebuttal)). It also makes sure that v is reported down when it has crashed: on at least one
-//! ring no liar can restart the age.
+//! The proof does not depend on the limit of t Byzantine members directly preceding v. That limit bounds how often v must rebut ([`rebuttal`](crate::rebuttal)). It also ensures that v is reported down after a crash, because there is at least one ring on which no Byzantine member can restart the age.
 
 use super::{Ix, Membership, Slot, Standing, Suspicion};
 use crate::{
@@ -50,31 +28,31 @@ use crate::{
 };
 use alloc::{collections::BTreeSet, sync::Arc};
 
-/// The result of all checks on an accusation before that of its signature.
+/// The result of checking everything about an accusation except its signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AccusationCheck {
-    /// Held already.
+    /// The accusation is already stored.
     Duplicate,
-    /// A closer one is held.
+    /// An accusation from a closer accuser is already stored.
     Farther,
-    /// Of an older epoch.
+    /// The accusation is for an older epoch.
     Stale,
-    /// Of a newer epoch: its note is asked for.
+    /// The accusation is for a newer epoch, so the corresponding note is requested.
     Future,
     /// The accused disabled this ring.
     RingDisabled,
     /// The accused is unknown, has left or is degraded.
     NotAccusable,
-    /// The accuser is unknown: its records are asked for.
+    /// The accuser is unknown, so its records are requested.
     UnknownAccuser,
-    /// A live member that nobody accuses is between accuser and accused.
+    /// The accusation skips a live member that is not accused.
     Blocked,
-    /// Worth a signature check.
+    /// The accusation is new and its signature should be verified.
     Fresh,
 }
 
 impl Membership {
-    /// R1 and R2, all but the signature.
+    /// Checks an accusation against R1 and R2, without verifying its signature.
     pub(crate) fn check(&self, accusation: &Accusation, now: Mono) -> AccusationCheck {
         let Some(accused) = self.roster.ix(&accusation.accused) else {
             return AccusationCheck::NotAccusable;
@@ -99,10 +77,10 @@ impl Membership {
             mark!(R1UnknownAccuser);
             return AccusationCheck::UnknownAccuser;
         };
-        if let Some(held) = self.suspicion(accused).and_then(|suspicion| suspicion.slot(accusation.ring))
-            && let Some(why) = self.is_no_better(accusation, &held.accusation)
+        if let Some(stored) = self.suspicion(accused).and_then(|suspicion| suspicion.slot(accusation.ring))
+            && let Some(reason) = self.reason_to_discard(accusation, &stored.accusation)
         {
-            return why;
+            return reason;
         }
         let mut between = self.between_members(accusation.ring, accuser, accused);
         if self.is_joining || between.all(|ix| !self.is_live(ix) || self.is_in_doubt(ix, now)) {
@@ -113,49 +91,48 @@ impl Membership {
         }
     }
 
-    /// R2: keeps the accusation of the closest accuser; of two by one accuser, the one with the lower hash. Says why
-    /// the new one is not better, if so.
-    fn is_no_better(&self, new: &Accusation, held: &Accusation) -> Option<AccusationCheck> {
-        if new.accuser == held.accuser {
-            return (new.hash() >= held.hash()).then_some(AccusationCheck::Duplicate);
+    /// Returns the reason why `new` does not replace `stored`, or `None` if it does (R2). The closest accuser wins; between two accusations by the same accuser, the lower hash wins.
+    fn reason_to_discard(&self, new: &Accusation, stored: &Accusation) -> Option<AccusationCheck> {
+        if new.accuser == stored.accuser {
+            return (new.hash() >= stored.hash()).then_some(AccusationCheck::Duplicate);
         }
         planted!(LastAccuser => return None);
-        let closer = self.is_closer(new.ring, &new.accused, &new.accuser, &held.accuser);
+        let closer = self.is_closer(new.ring, &new.accused, &new.accuser, &stored.accuser);
         (!closer).then_some(AccusationCheck::Farther)
     }
 
-    /// R1: the members strictly between accuser and accused. These two may be unknown.
+    /// Returns the members strictly between the accuser and the accused, either of which may be unknown (R1).
     pub(crate) fn between(&self, accusation: &Accusation) -> impl Iterator<Item = Ix> {
         let between =
             self.rings.between(&self.roster, accusation.ring, &accusation.accuser, &accusation.accused);
         between.take(planted!(NonPredecessor => 0, else usize::MAX))
     }
 
-    /// The same for two members on the rings. It walks back from the accused, which costs one search instead of two.
+    /// Like `between`, for two members that are on the rings. Walks back from the accused, which takes one search instead of two.
     fn between_members(&self, ring: u8, accuser: Ix, accused: Ix) -> impl Iterator<Item = Ix> {
-        debug_assert!(self.newcomers.is_empty(), "an accuser that is not on the ring would be missed");
+        debug_assert!(self.newcomers.is_empty(), "newcomers must be added to the rings first");
         let before = self.predecessors(ring, &self.roster[accused].certificate.id);
         let between = before.take_while(move |ix| *ix != accuser);
         between.take(planted!(NonPredecessor => 0, else usize::MAX))
     }
 
-    /// The same for an accusation that is held.
+    /// Like `between`, for a stored accusation.
     pub(super) fn between_slot(&self, accused: Ix, slot: &Slot) -> impl Iterator<Item = Ix> {
         self.between_members(slot.ring, slot.accuser, accused)
     }
 
-    /// R1 for an accusation of this member itself.
+    /// Returns `true` if an accusation against the local member skips no live member (R1).
     pub(crate) fn is_valid_against_me(&self, accusation: &Accusation) -> bool {
         self.between(accusation).all(|ix| !self.is_live(ix))
     }
 
-    /// R1: whether the newest note of a member accepts accusations on `ring`.
+    /// Returns `true` if the member's newest note accepts accusations on `ring` (R1).
     fn is_ring_enabled(&self, accused: Ix, ring: u8) -> bool {
         planted!(IgnoredMask => return true);
         self.roster[accused].note.mask().enabled(ring)
     }
 
-    /// R1 for an accusation that is held: accuser and accused are known, and the epoch is current.
+    /// Returns `true` if a stored accusation is valid (R1). The accuser and accused must be known, and the epoch must be current.
     fn is_valid(&self, accused: Ix, slot: &Slot) -> bool {
         debug_assert_eq!(slot.accusation.epoch, self.roster[accused].note.epoch());
         planted!(AccuserMatters => if !self.is_live(slot.accuser) || self.is_suspected(slot.accuser) {
@@ -167,15 +144,13 @@ impl Membership {
             && self.between_slot(accused, slot).all(|ix| !self.is_live(ix))
     }
 
-    /// R4, R6: whether a valid accusation ages. It does not while it is over a quarantined member. Otherwise two silent
-    /// members with accusations over each other would be quarantined and put down in turns, forever. Nor does it while
-    /// the accuser expires soon: the accused may have removed its accuser already, and could not answer.
+    /// Returns `true` if a valid accusation is ageing (R4, R6). It does not age while it skips a quarantined member; otherwise two unresponsive members with accusations that skip each other would alternate between quarantined and down forever. Nor does it age while the accuser is close to expiry, because the accused may already have removed the accuser and be unable to rebut.
     fn is_ageing(&self, accused: Ix, slot: &Slot, now: Mono) -> bool {
         !self.expires_soon(slot.accuser, now)
             && !self.between_slot(accused, slot).any(|ix| self.is_quarantined(ix))
     }
 
-    /// Adds an accusation that is [`AccusationCheck::Fresh`] and has a good signature.
+    /// Stores an accusation that is [`AccusationCheck::Fresh`] and has a valid signature.
     pub(crate) fn accuse(&mut self, accusation: Arc<Accusation>, now: Mono) {
         debug_assert_eq!(self.check(&accusation, now), AccusationCheck::Fresh);
         let (Some(accused), Some(accuser)) =
@@ -190,15 +165,15 @@ impl Membership {
         let ring = accusation.ring;
         let at = suspicion.slots.partition_point(|slot| slot.ring < ring);
         let mut slot = Slot::new(accuser, accusation, now);
-        match suspicion.slots.get_mut(at).filter(|held| held.ring == ring) {
-            Some(held) => {
-                // R2: the closer one counts. R4: its age starts now, because the accused has not seen it yet.
+        match suspicion.slots.get_mut(at).filter(|stored| stored.ring == ring) {
+            Some(stored) => {
+                // R2: the closer accuser wins. R4: the age restarts, because the accused has not seen this accusation yet.
                 mark!(R2Closer);
-                slot.valid = held.valid;
-                *held = slot;
+                slot.valid = stored.valid;
+                *stored = slot;
             }
             None => {
-                suspicion.slots.reserve_exact(1); // few follow, and they are kept for long
+                suspicion.slots.reserve_exact(1); // slots are few and long-lived
                 suspicion.slots.insert(at, slot);
             }
         }
@@ -207,7 +182,7 @@ impl Membership {
         self.push_parked(accused);
     }
 
-    /// R7: pushes the first parked accusation of a member and epoch too.
+    /// Pushes the first parked accusation for each member and epoch (R7).
     fn push_parked(&mut self, accused: Ix) {
         planted!(ParkedKept => return);
         let Some(suspicion) = self.suspicions.get_mut(&accused) else { return };
@@ -221,13 +196,12 @@ impl Membership {
         }
     }
 
-    /// Marks the accusations whose validity depends on whether `ix` is live: on each ring, those that are over it. A
-    /// valid accusation is only over members that are not live, so the search ends at the first live one.
+    /// Marks for re-evaluation the accusations that skip `ix` on any ring, since their validity depends on whether `ix` is live. A valid accusation skips no live member, so the search stops at the first live one.
     pub(super) fn invalidate_dependents(&mut self, ix: Ix) {
         self.invalidate_on(self.spanned, ix);
     }
 
-    /// The same on these rings.
+    /// Like `invalidate_dependents`, restricted to `rings`.
     pub(super) fn invalidate_on(&mut self, rings: Mask, ix: Ix) {
         if self.suspicions.is_empty() {
             return;
@@ -235,7 +209,7 @@ impl Membership {
         let id = self.id(ix);
         let mut nearer = BTreeSet::new();
         for ring in (0..self.params.rings).filter(|ring| rings.enabled(*ring)) {
-            // The accusations of these members are not over `ix`: they are `ix` itself, or between it and the accused.
+            // Accusers whose accusations do not skip `ix`: `ix` itself, and the members between it and the accused.
             nearer.clear();
             nearer.insert(ix);
             for next in self.rings.successors(&self.roster, ring, &id) {
@@ -254,7 +228,7 @@ impl Membership {
         }
     }
 
-    /// Marks all accusations by `accuser`, to judge them again.
+    /// Marks all accusations by `accuser` for re-evaluation.
     pub(super) fn reopen_accusations_by(&mut self, accuser: Ix) {
         for (accused, suspicion) in &mut self.suspicions {
             for slot in suspicion.slots.iter_mut().filter(|slot| slot.accuser == accuser) {
@@ -264,7 +238,7 @@ impl Membership {
         }
     }
 
-    /// Judges everything that is marked, until nothing changes any more.
+    /// Re-evaluates all marked accusations until the state converges.
     pub(super) fn judge_pending(&mut self, now: Mono) {
         loop {
             while let Some(ix) = self.unjudged.pop_first() {
@@ -302,9 +276,10 @@ impl Membership {
                 self.stale_leaves.insert(ix);
             }
             if slot.valid && !valid {
-                self.mark_changed(ix); // R6: somebody owes an accusation on that ring again
+                self.mark_changed(ix); // R6: this ring needs a new accusation
             }
-            (slot.valid, slot.since) = (valid, since);
+            slot.valid = valid;
+            slot.since = since;
         }
         let is_valid = suspicion.is_valid();
         if was_valid != is_valid {
@@ -323,7 +298,7 @@ impl Membership {
         self.update_timer(ix);
     }
 
-    /// R7: pushes the first valid accusation of a member and epoch, and notifies the application.
+    /// Pushes the first valid accusation for each member and epoch, and notifies the application (R7).
     fn push_first_valid(&mut self, suspicion: &mut Suspicion) {
         let first = suspicion.slots.iter().find(|slot| slot.valid);
         let Some(accusation) = first.map(|slot| Arc::clone(&slot.accusation)) else { return };
@@ -343,7 +318,7 @@ impl Membership {
         }
     }
 
-    /// Reports live members whose accusations do not count any more, or count again, without a new note.
+    /// Reports live members whose accusations became invalid, or valid again, without a new note.
     pub(super) fn report_rejudged(&mut self) {
         for ix in core::mem::take(&mut self.rejudged) {
             let is_suspected = self.suspects.contains(&ix);
@@ -352,7 +327,7 @@ impl Membership {
                 continue;
             }
             suspicion.is_reported = is_suspected;
-            let first = suspicion.slots.iter().find(|slot| slot.valid).filter(|_| is_suspected);
+            let first = if is_suspected { suspicion.slots.iter().find(|slot| slot.valid) } else { None };
             let notification = match first.map(|slot| Arc::clone(&slot.accusation)) {
                 Some(accusation) => Notification::Accused { accusation },
                 None => Notification::Cleared { member: self.id(ix) },
@@ -361,13 +336,13 @@ impl Membership {
         }
     }
 
-    // ---- accusations held -----------------------------------------------------------------------------------------
+    // ---- stored accusations ----
 
     pub(crate) fn suspicion(&self, ix: Ix) -> Option<&Suspicion> {
         self.suspicions.get(&ix)
     }
 
-    /// All members with accusations, valid or parked.
+    /// Returns all members with a valid or parked accusation against them.
     pub(crate) fn with_accusations(&self) -> impl Iterator<Item = Ix> + '_ {
         self.suspicions.keys().copied()
     }
@@ -376,42 +351,41 @@ impl Membership {
         !self.suspicions.is_empty()
     }
 
-    /// Whether the accusation that is held for `ring` is by `accuser`.
+    /// Returns `true` if the accusation stored for `ring` was made by `accuser`.
     pub(crate) fn is_accused_by(&self, accuser: &MemberId, accused: Ix, ring: u8) -> bool {
-        let held = self.suspicion(accused).and_then(|suspicion| suspicion.slot(ring));
-        held.is_some_and(|slot| slot.accusation.accuser == *accuser)
+        let stored = self.suspicion(accused).and_then(|suspicion| suspicion.slot(ring));
+        stored.is_some_and(|slot| slot.accusation.accuser == *accuser)
     }
 
-    /// The valid accusations of a member.
+    /// Returns the valid accusations against a member.
     pub(crate) fn valid_accusations(&self, ix: Ix) -> impl Iterator<Item = &Accusation> {
         let slots = self.suspicion(ix).map_or(&[][..], |suspicion| &suspicion.slots);
         slots.iter().filter(|slot| slot.valid).map(|slot| &*slot.accusation)
     }
 
-    /// Live members with a valid accusation.
+    /// Returns the live members with a valid accusation against them.
     pub(crate) fn suspects(&self) -> impl ExactSizeIterator<Item = Ix> + '_ {
         self.suspects.iter().copied()
     }
 
-    /// Whether a member has a valid accusation. It may be down already.
+    /// Returns `true` if there is a valid accusation against the member, which may already be down.
     pub(crate) fn is_suspected(&self, ix: Ix) -> bool {
         self.suspicion(ix).is_some_and(Suspicion::is_valid)
     }
 
-    /// R3: whether others may see the member as down, as far as is known here: it has a valid accusation, or a parked
-    /// one that it would have answered by now.
+    /// Returns `true` if the stored accusations suggest that peers may consider the member down (R3): there is a valid accusation, or a parked one that the member should have rebutted by now.
     pub(crate) fn is_in_doubt(&self, ix: Ix, now: Mono) -> bool {
         let unanswered = self.params.delta * 3 / 2;
         let counts = |slot: &Slot| slot.valid || now.since(slot.received) >= unanswered;
         self.suspicion(ix).is_some_and(|suspicion| suspicion.slots.iter().any(counts))
     }
 
-    /// R3: whether others may see the member as down: it is not live here, or in doubt, or was within the last two
-    /// answer times, or expires soon.
+    /// Returns `true` if peers may consider the member down (R3): it is not live or is in doubt in the local view, was so within the last two rebuttal timeouts, or is close to expiry.
     pub(crate) fn may_be_down_elsewhere(&self, ix: Ix, now: Mono) -> bool {
         !self.is_live(ix)
             || self.is_in_doubt(ix, now)
-            || now.since(self.last_doubt(ix)) <= (self.params.answer_time * 2).max(self.params.note_spread)
+            || now.since(self.last_doubt(ix))
+                <= (self.params.rebuttal_timeout * 2).max(self.params.note_spread)
             || self.expires_soon(ix, now)
     }
 }

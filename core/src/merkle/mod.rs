@@ -1,10 +1,6 @@
-//! A Merkle trie over member ids (R13). Views with the same records have the same digest; [`walk`] finds the
-//! differences between others.
+//! A Merkle trie over member ids (R13). Views with the same records have the same digest, and [`walk`] finds the differences between views whose digests differ.
 //!
-//! A [`Prefix`] of ids names each node. A node with up to 16 members is a bucket: it hashes their ids and leaf
-//! hashes, ordered by id. A larger one is an inner node: it hashes the digests of its 16 children. An empty one has
-//! 32 zero bytes. So a digest depends only on the members and leaves under the prefix, not on the order of changes.
-//! Every prefix has one, even inside a bucket, so two sides can always compare the same node.
+//! Each node is identified by an id [`Prefix`]. A node with up to 16 members is a bucket, which hashes their ids and leaf hashes in id order. A larger node is an inner node, which hashes the digests of its 16 children. An empty node's digest is 32 zero bytes. A digest therefore depends only on the members and leaves under the prefix, not on the order of updates. Every prefix has a digest, even inside a bucket, so two peers can always compare the same node.
 
 mod node;
 mod prefix;
@@ -18,28 +14,25 @@ pub use prefix::Prefix;
 use crate::{crypto::Hash, id::MemberId, rings::Ids};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use core::fmt;
-use node::{BUCKET, EMPTY, Entry, Node, Under};
+use node::{BUCKET, EMPTY, Entry, Node, Subtree};
 
-/// A leaf hash per member, and digests over all of them.
+/// A Merkle trie with one leaf hash per member.
 ///
-/// Pass the same table `ids` to every call, as with [`Rings`](crate::rings::Rings). Each member takes 38 to 48 bytes,
-/// nodes included, with 1,000 to 10⁵ members (`cargo bench --bench trie`). Clones share all nodes, and a change
-/// copies the path to it.
+/// Pass the same `ids` table to every call, as with [`Rings`](crate::rings::Rings). With 1,000 to 10⁵ members, each member takes 38 to 48 bytes, including nodes (`cargo bench --bench trie`). Clones share all nodes, and an update copies only the path to the modified leaf.
 #[derive(Clone, Default)]
 pub struct Trie {
     root: Node,
 }
 
-/// Keeps one copy of equal runs for all members of a process, so that each is hashed once. The leaves must depend on the
-/// ids. By default it keeps none.
+/// Deduplicates runs across all members in a process, so that each run is hashed once. Leaf hashes must depend on the ids. The default implementation stores nothing.
 pub trait RunStore {
-    /// The run that is kept and equals `run`, if there is one.
+    /// Returns the stored run that equals `run`, if any.
     fn find_run(&self, _run: &Run) -> Option<Arc<Run>> {
         None
     }
 
-    /// Keeps a run that was not found.
-    fn keep_run(&self, _run: &Arc<Run>) {}
+    /// Stores a run that was not found.
+    fn store_run(&self, _run: &Arc<Run>) {}
 }
 
 impl RunStore for () {}
@@ -47,32 +40,31 @@ impl RunStore for () {}
 /// The contents of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeView {
-    /// No members.
+    /// A node without members.
     Empty,
-    /// At most 16 members with their leaf hashes, by id.
+    /// Up to 16 members with their leaf hashes, ordered by id.
     Bucket(Vec<(MemberId, Hash)>),
-    /// The digests of 16 children.
+    /// The digests of the node's 16 children.
     Inner(Box<[Hash; 16]>),
 }
 
 impl Trie {
-    /// A trie without members.
+    /// Creates an empty trie.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The number of members with a leaf.
+    /// Returns the number of members with a leaf.
     pub fn len(&self) -> usize {
         self.root.count()
     }
 
-    /// Whether no member has a leaf.
+    /// Returns `true` if the trie has no leaves.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Sets or removes the leaf hash of the member at `index`. Returns whether that changed anything. O(log N),
-    /// without hashing: [`Trie::settle`] then hashes each changed node once.
+    /// Sets or removes the leaf hash of the member at `index`. Returns `true` if the trie changed. O(log N); hashing is deferred to [`Trie::settle`], which hashes each changed node once.
     pub fn set<I: Ids + ?Sized>(&mut self, ids: &I, index: u32, leaf: Option<Hash>) -> bool {
         let id = ids.id(index);
         let new = leaf.map(|leaf| Entry { index, leaf });
@@ -83,7 +75,7 @@ impl Trie {
         true
     }
 
-    /// A member's leaf hash.
+    /// Returns a member's leaf hash.
     pub fn leaf<I: Ids + ?Sized>(&self, ids: &I, id: &MemberId) -> Option<&Hash> {
         self.entry(ids, id).map(|entry| &entry.leaf)
     }
@@ -92,58 +84,57 @@ impl Trie {
         self.root.get(ids, id)
     }
 
-    /// Computes the digests that changed, and returns the root's. Call it before cloning, so that clones share the
-    /// work.
+    /// Recomputes stale digests and returns the root digest. Call this before cloning, so that clones share the work.
     pub fn settle<I: Ids + ?Sized>(&mut self, ids: &I) -> Hash {
         self.settle_with(ids, &())
     }
 
-    /// The same, with runs that other members of this process have hashed.
+    /// Like [`Trie::settle`], but reuses runs that other members in this process have already hashed.
     pub fn settle_with<I: Ids + ?Sized>(&mut self, ids: &I, store: &dyn RunStore) -> Hash {
         self.root.settle(ids, 0, store)
     }
 
-    /// Whether all digests are up to date.
+    /// Returns `true` if all digests are up to date.
     pub fn is_settled(&self) -> bool {
         self.root.digest().is_some()
     }
 
-    /// The root's digest. Call [`Trie::settle`] after the last change first.
+    /// Returns the root digest. [`Trie::settle`] must have been called since the last change.
     pub fn root(&self) -> Hash {
-        debug_assert!(self.is_settled(), "settle first");
+        debug_assert!(self.is_settled(), "trie must be settled");
         self.root.digest().unwrap_or(EMPTY)
     }
 
-    /// The digest of any node of a settled trie. O(log N), plus hashing at most 128 members.
+    /// Returns the digest of any node in a settled trie. O(log N), plus hashing at most 128 members.
     pub fn digest<I: Ids + ?Sized>(&self, ids: &I, prefix: &Prefix) -> Hash {
-        debug_assert!(self.is_settled(), "settle first");
-        self.root.under(ids, prefix).digest(ids, prefix.depth()).unwrap_or(EMPTY)
+        debug_assert!(self.is_settled(), "trie must be settled");
+        self.root.subtree(ids, prefix).digest(ids, prefix.depth()).unwrap_or(EMPTY)
     }
 
-    /// The contents of any node of a settled trie. O(log N), plus hashing at most 128 members.
+    /// Returns the contents of any node in a settled trie. O(log N), plus hashing at most 128 members.
     pub fn node<I: Ids + ?Sized>(&self, ids: &I, prefix: &Prefix) -> NodeView {
-        debug_assert!(self.is_settled(), "settle first");
-        let under = self.root.under(ids, prefix);
+        debug_assert!(self.is_settled(), "trie must be settled");
+        let under = self.root.subtree(ids, prefix);
         match bucket(ids, &under) {
             Some(list) if list.is_empty() => NodeView::Empty,
             Some(list) => NodeView::Bucket(list),
-            // A bucket would hold all members with a whole id, so the prefix is shorter and has children.
+            // A full-length prefix always fits in a bucket, so this prefix is shorter and has children.
             None => NodeView::Inner(Box::new(under.children(ids, prefix.depth()))),
         }
     }
 
-    /// The digests of a node's 16 children, found with one search. A whole id has none.
+    /// Returns the digests of a node's 16 children using a single search. A full-length prefix has no children.
     fn children<I: Ids + ?Sized>(&self, ids: &I, prefix: &Prefix) -> [Hash; 16] {
-        self.root.under(ids, prefix).children(ids, prefix.depth())
+        self.root.subtree(ids, prefix).children(ids, prefix.depth())
     }
 
-    /// The members under `prefix`; `None` if a bucket cannot hold them.
+    /// Returns the members under `prefix`, or `None` if they do not fit in a bucket.
     fn bucket<I: Ids + ?Sized>(&self, ids: &I, prefix: &Prefix) -> Option<Vec<(MemberId, Hash)>> {
-        bucket(ids, &self.root.under(ids, prefix))
+        bucket(ids, &self.root.subtree(ids, prefix))
     }
 }
 
-fn bucket<I: Ids + ?Sized>(ids: &I, under: &Under<'_>) -> Option<Vec<(MemberId, Hash)>> {
+fn bucket<I: Ids + ?Sized>(ids: &I, under: &Subtree<'_>) -> Option<Vec<(MemberId, Hash)>> {
     let entries = under.entries().filter(|entries| entries.len() <= BUCKET)?;
     Some(entries.iter().map(|entry| (*ids.id(entry.index), entry.leaf)).collect())
 }

@@ -1,7 +1,6 @@
-//! The trie in memory: 16-way nodes down to runs of at most [`RUN_MAX`] entries, all behind `Arc`.
+//! In-memory trie: 16-way inner nodes above runs of at most [`RUN_MAX`] entries, all shared through `Arc`.
 //!
-//! Runs are longer than buckets, which saves nodes. Hashes inside a run are computed on demand. Digests do not depend
-//! on where runs begin.
+//! Runs are longer than buckets, which reduces the node count. Hashes inside a run are computed on demand. Digests are independent of run boundaries.
 
 use super::{Prefix, RunStore, prefix::nibble};
 use crate::{
@@ -12,15 +11,13 @@ use crate::{
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
-/// Members in a bucket. Part of the wire format, because digests depend on it.
+/// Maximum number of members in a bucket. Part of the wire format, because digests depend on it.
 pub(super) const BUCKET: usize = 16;
-/// Entries in a run before it is split. Rehashing a run takes less than 10 µs, and the smallest runs after a split
-/// hold 8 entries on average, so their overhead stays small. Tests split early.
+/// Maximum number of entries in a run. Rehashing a run takes less than 10 µs, and the smallest runs after a split average 8 entries, which keeps the overhead low. Tests use a lower limit.
 pub(super) const RUN_MAX: usize = if cfg!(test) { 34 } else { 128 };
-/// A node with this many entries left becomes a run again. Well below [`RUN_MAX`], so that one member that comes and
-/// goes does not split and join it each time.
+/// Entry count at which an inner node collapses into a run. Well below [`RUN_MAX`], so that a flapping member does not cause repeated splits and merges.
 const RUN_JOIN: usize = RUN_MAX / 2;
-const _: () = assert!(RUN_JOIN >= BUCKET, "a node with children in memory has children in the format");
+const _: () = assert!(RUN_JOIN >= BUCKET, "an in-memory inner node must also be an inner node on the wire");
 
 /// The digest of an empty node.
 pub(super) const EMPTY: Hash = [0; 32];
@@ -39,16 +36,16 @@ pub(super) enum Node {
     Inner(Arc<Inner>),
 }
 
-/// Neighbouring leaves of a trie, at least one, ordered by id. Members of one process can share it: see [`RunStore`].
+/// A non-empty sequence of adjacent leaves, sorted by id. Members in one process can share runs through a [`RunStore`].
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// `None` after a change.
+    /// Cached digest, or `None` if the run was modified.
     digest: Option<Hash>,
     depth: u8,
     entries: Box<[Entry]>,
 }
 
-/// Digests follow from the rest.
+/// Ignores the digest, which is derived from the other fields.
 impl PartialEq for Run {
     fn eq(&self, other: &Self) -> bool {
         self.depth == other.depth && self.entries == other.entries
@@ -56,8 +53,7 @@ impl PartialEq for Run {
 }
 
 impl Run {
-    /// A number that is the same for equal runs, and rarely for others. Leaves are hashes, so their first bytes tell
-    /// them apart.
+    /// Returns a cheap hash of the run that rarely collides. Leaves are hashes already, so their first bytes suffice.
     pub fn fingerprint(&self) -> u64 {
         let add = |sum: u64, entry: &Entry| {
             let [a, b, c, d, e, f, g, h, ..] = entry.leaf;
@@ -67,10 +63,10 @@ impl Run {
     }
 }
 
-/// At least [`RUN_JOIN`] entries, divided by their next nibble.
+/// An inner node with at least [`RUN_JOIN`] entries, partitioned by their next nibble.
 #[derive(Clone)]
 pub(super) struct Inner {
-    /// `None` after a change.
+    /// Cached digest, or `None` if the subtree was modified.
     digest: Option<Hash>,
     count: usize,
     pub(super) children: [Node; 16],
@@ -96,7 +92,7 @@ impl Node {
         }
     }
 
-    /// `None` after a change.
+    /// Returns the cached digest, or `None` if it is stale.
     pub(super) fn digest(&self) -> Option<Hash> {
         match self {
             Self::Empty => Some(EMPTY),
@@ -105,7 +101,7 @@ impl Node {
         }
     }
 
-    /// Computes the digests that changed.
+    /// Recomputes stale digests and returns the digest of this node.
     pub(super) fn settle<I: Ids + ?Sized>(&mut self, ids: &I, depth: u8, store: &dyn RunStore) -> Hash {
         if let Some(digest) = self.digest() {
             return digest;
@@ -121,7 +117,7 @@ impl Node {
                 }
                 let new = Arc::make_mut(run);
                 let digest = *new.digest.insert(digest(ids, &new.entries, depth));
-                store.keep_run(run);
+                store.store_run(run);
                 digest
             }
             Self::Inner(inner) => {
@@ -132,7 +128,7 @@ impl Node {
         }
     }
 
-    /// Replaces the entry of `id` by `new`, or removes it. The caller has checked that this changes something.
+    /// Replaces the entry for `id` with `new`, or removes it. The caller must ensure that this is not a no-op.
     pub(super) fn put<I: Ids + ?Sized>(&mut self, ids: &I, depth: u8, id: &MemberId, new: Option<Entry>) {
         match self {
             Self::Empty => *self = Self::new(ids, new.as_slice(), depth),
@@ -168,7 +164,11 @@ impl Node {
         match self {
             Self::Empty => {}
             Self::Run(run) => out.extend_from_slice(&run.entries),
-            Self::Inner(inner) => inner.children.iter().for_each(|child| child.collect(out)),
+            Self::Inner(inner) => {
+                for child in &inner.children {
+                    child.collect(out);
+                }
+            }
         }
     }
 
@@ -184,7 +184,7 @@ impl Node {
         }
     }
 
-    pub(super) fn under<I: Ids + ?Sized>(&self, ids: &I, prefix: &Prefix) -> Under<'_> {
+    pub(super) fn subtree<I: Ids + ?Sized>(&self, ids: &I, prefix: &Prefix) -> Subtree<'_> {
         let (mut node, mut path) = (self, prefix.path());
         while let Self::Inner(inner) = node
             && let Some(nibble) = path.next()
@@ -192,31 +192,31 @@ impl Node {
             node = &inner.children[usize::from(nibble)];
         }
         match node {
-            Self::Empty => Under::Entries(&[]),
-            Self::Inner(inner) => Under::Inner(inner),
-            Self::Run(run) if path.next().is_none() => Under::Run(run),
+            Self::Empty => Subtree::Entries(&[]),
+            Self::Inner(inner) => Subtree::Inner(inner),
+            Self::Run(run) if path.next().is_none() => Subtree::Run(run),
             Self::Run(run) => {
-                let side = |entry: &Entry| prefix.side(ids.id(entry.index));
+                let side = |entry: &Entry| prefix.cmp_id(ids.id(entry.index));
                 let from = run.entries.partition_point(|entry| side(entry).is_lt());
                 let to = run.entries.partition_point(|entry| side(entry).is_le());
-                Under::Entries(&run.entries[from..to])
+                Subtree::Entries(&run.entries[from..to])
             }
         }
     }
 }
 
-/// The contents under a prefix.
-pub(super) enum Under<'a> {
+/// The part of the trie under a prefix.
+pub(super) enum Subtree<'a> {
     /// Part of a run.
     Entries(&'a [Entry]),
     /// A whole run.
     Run(&'a Run),
-    /// More than a run can hold.
+    /// An inner node, which is too large for a run.
     Inner(&'a Inner),
 }
 
-impl<'a> Under<'a> {
-    /// All entries; `None` if a run cannot hold them.
+impl<'a> Subtree<'a> {
+    /// Returns all entries, or `None` for an inner node.
     pub(super) fn entries(&self) -> Option<&'a [Entry]> {
         match self {
             Self::Entries(entries) => Some(entries),
@@ -225,7 +225,7 @@ impl<'a> Under<'a> {
         }
     }
 
-    /// `depth` is that of the prefix.
+    /// Returns the digest of the subtree. `depth` is the depth of its prefix.
     pub(super) fn digest<I: Ids + ?Sized>(&self, ids: &I, depth: u8) -> Option<Hash> {
         match self {
             Self::Entries(entries) => Some(digest(ids, entries, depth)),
@@ -234,7 +234,7 @@ impl<'a> Under<'a> {
         }
     }
 
-    /// The digests of the children; `depth` is below 64.
+    /// Returns the digests of the children. `depth` must be less than 64.
     pub(super) fn children<I: Ids + ?Sized>(&self, ids: &I, depth: u8) -> [Hash; 16] {
         let digests = |entries| split(ids, entries, depth).map(|part| digest(ids, part, depth + 1));
         match self {
@@ -245,24 +245,24 @@ impl<'a> Under<'a> {
     }
 }
 
-/// The position of `id`, or where to insert it.
+/// Returns the position of `id`, or its insertion point.
 pub(super) fn find<I: Ids + ?Sized>(ids: &I, entries: &[Entry], id: &MemberId) -> Result<usize, usize> {
     entries.binary_search_by(|entry| ids.id(entry.index).cmp(id))
 }
 
-/// Divides entries with the same first `depth` nibbles by the next one.
+/// Partitions entries that share their first `depth` nibbles by the next nibble.
 fn split<'a, I: Ids + ?Sized>(ids: &I, mut entries: &'a [Entry], depth: u8) -> [&'a [Entry]; 16] {
     core::array::from_fn(|child| {
-        let of = |entry: &Entry| usize::from(nibble(&ids.id(entry.index).0, depth));
+        let child_of = |entry: &Entry| usize::from(nibble(&ids.id(entry.index).0, depth));
         // Runs are short: one pass is cheaper than 16 searches.
-        let len = entries.iter().take_while(|entry| of(entry) <= child).count();
+        let len = entries.iter().take_while(|entry| child_of(entry) <= child).count();
         let (part, rest) = entries.split_at(len);
         entries = rest;
         part
     })
 }
 
-/// The digest of these entries, which share their first `depth` nibbles.
+/// Computes the digest of `entries`, which must share their first `depth` nibbles.
 fn digest<I: Ids + ?Sized>(ids: &I, entries: &[Entry], depth: u8) -> Hash {
     match entries.len() {
         0 => EMPTY,

@@ -1,4 +1,4 @@
-//! Prefixes of member ids, which name the trie's nodes.
+//! Member id prefixes, which identify trie nodes.
 
 use crate::id::MemberId;
 use core::{cmp::Ordering, fmt};
@@ -8,24 +8,23 @@ use serde::{
     ser::SerializeTuple,
 };
 
-/// The first 0 to 64 nibbles of member ids. Names a trie node, whether it exists or not.
+/// The first 0 to 64 nibbles of a member id. Identifies a trie node, which need not exist.
 ///
-/// On the wire: the number of nibbles, then ⌈number / 2⌉ bytes, high nibble first, with 0 in an unused last nibble.
-/// Other encodings are refused, so each node has one name.
+/// Encoded as the nibble count followed by ⌈count / 2⌉ bytes, high nibble first and zero-padded. All other encodings are rejected, so the encoding is canonical.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Prefix {
-    /// Two per byte; 0 from `len` on.
+    /// Two nibbles per byte, zero-padded after `len`.
     nibbles: [u8; 32],
     len: u8,
 }
 
 impl Prefix {
-    /// The root: every id begins with it.
+    /// The empty prefix, which identifies the root and matches every id.
     pub const ROOT: Self = Self { nibbles: [0; 32], len: 0 };
-    /// Nibbles in an id.
+    /// Number of nibbles in an id.
     pub const MAX: u8 = 64;
 
-    /// The first `len` nibbles of `id`, at most all of them.
+    /// Returns the first `len` nibbles of `id`. `len` is capped at [`Self::MAX`].
     pub fn of(id: &MemberId, len: u8) -> Self {
         let len = len.min(Self::MAX);
         let mut nibbles = id.0;
@@ -36,7 +35,7 @@ impl Prefix {
         Self { nibbles, len }
     }
 
-    /// The child for the low half of `nibble`; `None` if this is a whole id.
+    /// Appends the low four bits of `nibble`. Returns `None` if the prefix is already a full id.
     pub fn child(&self, nibble: u8) -> Option<Self> {
         let mut child = *self;
         let byte = child.nibbles.get_mut(usize::from(self.len / 2))?;
@@ -45,23 +44,23 @@ impl Prefix {
         Some(child)
     }
 
-    /// The number of nibbles.
+    /// Returns the number of nibbles.
     pub fn depth(&self) -> u8 {
         self.len
     }
 
-    /// Whether `id` starts with this prefix.
-    pub fn holds(&self, id: &MemberId) -> bool {
-        self.side(id).is_eq()
+    /// Returns `true` if `id` starts with this prefix.
+    pub fn contains(&self, id: &MemberId) -> bool {
+        self.cmp_id(id).is_eq()
     }
 
-    /// The nibbles from the root on.
+    /// Iterates over the nibbles, starting at the root.
     pub(super) fn path(&self) -> impl Iterator<Item = u8> {
         (0..self.len).map(|depth| nibble(&self.nibbles, depth))
     }
 
-    /// Whether `id` sorts before, under or after this prefix.
-    pub(super) fn side(&self, id: &MemberId) -> Ordering {
+    /// Returns whether `id` sorts before, within or after the range of this prefix.
+    pub(super) fn cmp_id(&self, id: &MemberId) -> Ordering {
         Self::of(id, self.len).nibbles.cmp(&self.nibbles)
     }
 
@@ -70,7 +69,7 @@ impl Prefix {
     }
 }
 
-/// Nibble number `depth` of an id; `depth` is below 64.
+/// Returns the nibble at index `depth`, which must be less than 64.
 pub(super) fn nibble(bytes: &[u8; 32], depth: u8) -> u8 {
     let byte = bytes[usize::from(depth / 2)];
     if depth & 1 == 0 { byte >> 4 } else { byte & 15 }
@@ -84,7 +83,7 @@ impl fmt::Debug for Prefix {
 }
 
 impl Serialize for Prefix {
-    /// A tuple, whose length follows from the first byte.
+    /// Serialises as a tuple whose length is determined by the first byte.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut tuple = serializer.serialize_tuple(1 + self.bytes().len())?;
         tuple.serialize_element(&self.len)?;
@@ -95,13 +94,13 @@ impl Serialize for Prefix {
 
 impl<'de> Deserialize<'de> for Prefix {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(33, Strict)
+        deserializer.deserialize_tuple(33, PrefixVisitor)
     }
 }
 
-struct Strict;
+struct PrefixVisitor;
 
-impl<'de> Visitor<'de> for Strict {
+impl<'de> Visitor<'de> for PrefixVisitor {
     type Value = Prefix;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -109,7 +108,7 @@ impl<'de> Visitor<'de> for Strict {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Prefix, A::Error> {
-        let mut next = || seq.next_element::<u8>()?.ok_or_else(|| A::Error::custom("too short"));
+        let mut next = || seq.next_element::<u8>()?.ok_or_else(|| A::Error::custom("truncated prefix"));
         let len = next()?;
         if len > Prefix::MAX {
             return Err(A::Error::custom("more than 64 nibbles"));
@@ -120,7 +119,7 @@ impl<'de> Visitor<'de> for Strict {
         }
         let prefix = Prefix::of(&MemberId(nibbles), len);
         if prefix.nibbles != nibbles {
-            return Err(A::Error::custom("unused nibble set"));
+            return Err(A::Error::custom("non-zero padding nibble"));
         }
         Ok(prefix)
     }

@@ -1,5 +1,5 @@
 use super::{
-    walk::{Ask, Differences, Shown, Tell, answer, compare},
+    walk::{Differences, RemoteNode, WalkRequest, WalkResponse, compare, respond},
     *,
 };
 use crate::{
@@ -13,7 +13,7 @@ use alloc::{
 };
 use proptest::{collection, prelude::*, sample::Index};
 
-/// One third random ids, one third with a long common prefix, one third that differ only in the last byte.
+/// Generates ids: a third are random, a third share a long prefix, and a third differ only in the last byte.
 fn ids(count: u32) -> Vec<MemberId> {
     let id = |i: u32| {
         let mut id = hash(b"test id", &[&i.to_be_bytes()]);
@@ -38,12 +38,14 @@ fn leaf(version: u8) -> Hash {
 
 fn trie(ids: &[MemberId], leaves: &BTreeMap<u32, u8>) -> Trie {
     let mut trie = Trie::new();
-    leaves.iter().for_each(|(index, version)| assert!(trie.set(ids, *index, Some(leaf(*version)))));
+    for (index, version) in leaves {
+        assert!(trie.set(ids, *index, Some(leaf(*version))));
+    }
     trie.settle(ids);
     trie
 }
 
-/// The digest by the definition of the format.
+/// Reference implementation of the digest, taken directly from the format definition.
 fn oracle(ids: &[MemberId], leaves: &BTreeMap<u32, u8>, prefix: &Prefix) -> Hash {
     let under: BTreeMap<MemberId, Hash> = leaves
         .iter()
@@ -57,29 +59,32 @@ fn oracle(ids: &[MemberId], leaves: &BTreeMap<u32, u8>, prefix: &Prefix) -> Hash
             hash(HASH_BUCKET, &[&bytes])
         }
         _ => {
-            let child = |nibble| oracle(ids, leaves, &prefix.child(nibble).expect("not a whole id"));
+            let child =
+                |nibble| oracle(ids, leaves, &prefix.child(nibble).expect("prefix is shorter than an id"));
             let bytes: Vec<u8> = (0..16).flat_map(child).collect();
             hash(HASH_NODE, &[&bytes])
         }
     }
 }
 
-/// Walks until nothing is left. Returns the members found and the bytes of all messages.
-fn walk(mine: &Trie, theirs: &Trie, ids: &[MemberId]) -> (BTreeSet<MemberId>, usize) {
+/// Runs a walk to completion. Returns the differing members and the total size of all messages.
+fn walk(local: &Trie, remote: &Trie, ids: &[MemberId]) -> (BTreeSet<MemberId>, usize) {
     let (mut found, mut bytes) = (BTreeSet::new(), 0);
-    let mut todo = Ask::root(mine).nodes;
+    let mut todo = WalkRequest::root(local).nodes;
     while !todo.is_empty() {
-        let ask = Ask { nodes: todo.split_off(todo.len().saturating_sub(WALK_MAX)) };
-        let tell = answer(theirs, ids, &Ask::decode(&ask.encode()).expect("own message"));
-        assert_eq!(tell.nodes.len(), ask.nodes.len());
-        let useless = |(prefix, shown): &(Prefix, Shown)| *prefix != Prefix::ROOT && *shown == Shown::Same;
-        assert!(!tell.nodes.iter().any(useless), "only differing branches are walked");
-        bytes += ask.encode().len() + tell.encode().len();
+        let request = WalkRequest { nodes: todo.split_off(todo.len().saturating_sub(WALK_MAX)) };
+        let response =
+            respond(remote, ids, &WalkRequest::decode(&request.encode()).expect("request round-trips"));
+        assert_eq!(response.nodes.len(), request.nodes.len());
+        let useless =
+            |(prefix, shown): &(Prefix, RemoteNode)| *prefix != Prefix::ROOT && *shown == RemoteNode::Same;
+        assert!(!response.nodes.iter().any(useless), "only differing branches are walked");
+        bytes += request.encode().len() + response.encode().len();
         let Differences { deeper, members, .. } =
-            compare(mine, ids, &Tell::decode(&tell.encode()).expect("own message"));
+            compare(local, ids, &WalkResponse::decode(&response.encode()).expect("response round-trips"));
         todo.extend(deeper);
         for id in members {
-            assert!(found.insert(id), "found twice");
+            assert!(found.insert(id), "member reported twice");
         }
     }
     (found, bytes)
@@ -96,19 +101,19 @@ fn leaves(count: u32) -> impl Strategy<Value = BTreeMap<u32, u8>> {
 
 fn prefixes(ids: &[MemberId]) -> impl Strategy<Value = Prefix> + use<> {
     let ids = ids.to_vec();
-    (any::<Index>(), 0u8..=64, prop::option::of(any::<u8>())).prop_map(move |(id, len, astray)| {
+    (any::<Index>(), 0u8..=64, prop::option::of(any::<u8>())).prop_map(move |(id, len, extra_nibble)| {
         let prefix = Prefix::of(id.get(&ids), len);
-        astray.and_then(|nibble| prefix.child(nibble)).unwrap_or(prefix)
+        extra_nibble.and_then(|nibble| prefix.child(nibble)).unwrap_or(prefix)
     })
 }
 
-fn shown(ids: &[MemberId]) -> impl Strategy<Value = Shown> + use<> {
+fn remote_node(ids: &[MemberId]) -> impl Strategy<Value = RemoteNode> + use<> {
     let id = prop_oneof![prop::sample::select(ids.to_vec()), any::<[u8; 32]>().prop_map(MemberId)];
     let short = prop_oneof![Just([0; 16]), any::<[u8; 16]>()].prop_map(ShortHash);
     prop_oneof![
-        Just(Shown::Same),
-        collection::vec((id, short.clone()), 0..40).prop_map(Shown::Bucket),
-        prop::array::uniform16(short).prop_map(|children| Shown::Inner(Box::new(children))),
+        Just(RemoteNode::Same),
+        collection::vec((id, short.clone()), 0..40).prop_map(RemoteNode::Bucket),
+        prop::array::uniform16(short).prop_map(|children| RemoteNode::Inner(Box::new(children))),
     ]
 }
 
@@ -116,15 +121,15 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn trie_digests_are_a_function_of_the_set(
+    fn trie_digests_depend_only_on_contents(
         operations in collection::vec((0u32..120, prop::option::of(0u8..3), 0u8..8), 0..400),
         asked in collection::vec(prefixes(&ids(120)), 8),
     ) {
-        let (ids, mut trie, mut held) = (ids(120), Trie::new(), BTreeMap::new());
+        let (ids, mut trie, mut model) = (ids(120), Trie::new(), BTreeMap::new());
         for (index, version, settle) in operations {
             let before = match version {
-                Some(version) => held.insert(index, version),
-                None => held.remove(&index),
+                Some(version) => model.insert(index, version),
+                None => model.remove(&index),
             };
             prop_assert_eq!(trie.set(&ids, index, version.map(leaf)), before != version);
             prop_assert_eq!(trie.leaf(&ids, &ids[index as usize]).copied(), version.map(leaf));
@@ -132,32 +137,34 @@ proptest! {
                 trie.settle(&ids);
             }
         }
-        prop_assert_eq!(trie.settle(&ids), oracle(&ids, &held, &Prefix::ROOT));
+        prop_assert_eq!(trie.settle(&ids), oracle(&ids, &model, &Prefix::ROOT));
         prop_assert_eq!(trie.root(), trie.digest(&ids, &Prefix::ROOT));
-        prop_assert_eq!(trie.len(), held.len());
+        prop_assert_eq!(trie.len(), model.len());
         for prefix in asked {
-            prop_assert_eq!(trie.digest(&ids, &prefix), oracle(&ids, &held, &prefix));
-            check_node(&trie, &ids, &held, &prefix);
+            prop_assert_eq!(trie.digest(&ids, &prefix), oracle(&ids, &model, &prefix));
+            check_node(&trie, &ids, &model, &prefix);
         }
-        held.keys().for_each(|index| assert!(trie.set(&ids, *index, None)));
+        for index in model.keys() {
+        assert!(trie.set(&ids, *index, None));
+        }
         prop_assert_eq!((trie.settle(&ids), trie.is_empty()), ([0; 32], true));
     }
 
     #[test]
-    fn trie_walk_finds_exactly_the_differences(a in leaves(150), b in leaves(150)) {
+    fn trie_walk_finds_exact_differences(a in leaves(150), b in leaves(150)) {
         let ids = ids(150);
         let (found, _) = walk(&trie(&ids, &a), &trie(&ids, &b), &ids);
         prop_assert_eq!(found, differences(&ids, &a, &b));
     }
 
     #[test]
-    fn trie_malformed_answers_are_harmless(
-        held in leaves(120),
-        nodes in collection::vec((prefixes(&ids(120)), shown(&ids(120))), 0..40),
+    fn trie_malformed_responses_are_harmless(
+        model in leaves(120),
+        nodes in collection::vec((prefixes(&ids(120)), remote_node(&ids(120))), 0..40),
     ) {
         let ids = ids(120);
-        let trie = trie(&ids, &held);
-        let Differences { deeper, members, .. } = compare(&trie, &ids, &Tell { nodes: nodes.clone() });
+        let trie = trie(&ids, &model);
+        let Differences { deeper, members, .. } = compare(&trie, &ids, &WalkResponse { nodes: nodes.clone() });
         prop_assert!(deeper.len() <= WALK_MAX * 16);
         prop_assert!(members.len() <= WALK_MAX * 272);
         for (prefix, digest) in &deeper {
@@ -166,52 +173,52 @@ proptest! {
             prop_assert!(nodes.iter().any(|(asked, _)| below(asked)));
         }
         for id in &members {
-            prop_assert!(nodes.iter().any(|(asked, _)| asked.holds(id)));
+            prop_assert!(nodes.iter().any(|(asked, _)| asked.contains(id)));
         }
-        let ask = Ask { nodes: deeper };
-        let tell = answer(&trie, &ids, &ask);
-        prop_assert!(tell.nodes.len() <= WALK_MAX && tell.nodes.iter().all(|(_, shown)| *shown == Shown::Same));
+        let request = WalkRequest { nodes: deeper };
+        let response = respond(&trie, &ids, &request);
+        prop_assert!(response.nodes.len() <= WALK_MAX && response.nodes.iter().all(|(_, shown)| *shown == RemoteNode::Same));
     }
 
     #[test]
-    fn trie_answers_fit_a_frame(asked in collection::vec(prefixes(&ids(255)), 0..80), held in leaves(255)) {
+    fn trie_responses_fit_in_one_frame(asked in collection::vec(prefixes(&ids(255)), 0..80), model in leaves(255)) {
         let ids = ids(255);
         let nodes = asked.into_iter().map(|prefix| (prefix, ShortHash([7; 16]))).collect();
-        let tell = answer(&trie(&ids, &held), &ids, &Ask { nodes });
-        prop_assert!(tell.is_well_formed() && tell.encode().len() < FRAME_MAX);
+        let response = respond(&trie(&ids, &model), &ids, &WalkRequest { nodes });
+        prop_assert!(response.is_well_formed() && response.encode().len() < FRAME_MAX);
     }
 
     #[test]
-    fn trie_messages_round_trip(nodes in collection::vec((prefixes(&ids(120)), shown(&ids(120))), 0..40)) {
+    fn trie_messages_round_trip(nodes in collection::vec((prefixes(&ids(120)), remote_node(&ids(120))), 0..40)) {
         let asks = nodes.iter().map(|(prefix, _)| (*prefix, ShortHash([1; 16]))).collect();
-        let ask = Ask { nodes: asks };
-        prop_assert_eq!(Ask::decode(&ask.encode()), Some(ask).filter(|_| nodes.len() <= WALK_MAX));
-        let tell = Tell { nodes };
-        let fits = |shown: &Shown| !matches!(shown, Shown::Bucket(list) if list.len() > BUCKET);
-        let legal = tell.is_well_formed() && tell.nodes.len() <= WALK_MAX && tell.nodes.iter().all(|(_, s)| fits(s));
-        prop_assert_eq!(Tell::decode(&tell.encode()), Some(tell).filter(|_| legal));
+        let request = WalkRequest { nodes: asks };
+        prop_assert_eq!(WalkRequest::decode(&request.encode()), (nodes.len() <= WALK_MAX).then_some(request));
+        let response = WalkResponse { nodes };
+        let fits = |shown: &RemoteNode| !matches!(shown, RemoteNode::Bucket(list) if list.len() > BUCKET);
+        let legal = response.is_well_formed() && response.nodes.len() <= WALK_MAX && response.nodes.iter().all(|(_, s)| fits(s));
+        prop_assert_eq!(WalkResponse::decode(&response.encode()), legal.then_some(response));
     }
 
     #[test]
-    fn trie_messages_of_any_bytes_decode_to_themselves_or_not(
+    fn trie_message_encoding_is_canonical(
         mut bytes in collection::vec(any::<u8>(), 0..400), small in any::<bool>(),
-        nodes in collection::vec((prefixes(&ids(120)), shown(&ids(120))), 0..4), at in any::<Index>(), flip in any::<u8>(),
+        nodes in collection::vec((prefixes(&ids(120)), remote_node(&ids(120))), 0..4), at in any::<Index>(), flip in any::<u8>(),
     ) {
         if small {
-            bytes = Tell { nodes }.encode();
+            bytes = WalkResponse { nodes }.encode();
             let at = at.index(bytes.len());
             bytes[at] ^= flip;
         }
-        prop_assert!(Ask::decode(&bytes).is_none_or(|ask| ask.encode() == bytes));
-        prop_assert!(Tell::decode(&bytes).is_none_or(|tell| tell.encode() == bytes));
+        prop_assert!(WalkRequest::decode(&bytes).is_none_or(|request| request.encode() == bytes));
+        prop_assert!(WalkResponse::decode(&bytes).is_none_or(|response| response.encode() == bytes));
         if let Ok((prefix, rest)) = postcard::take_from_bytes::<Prefix>(&bytes) {
-            let own = postcard::to_allocvec(&prefix).expect("fits");
+            let own = postcard::to_allocvec(&prefix).expect("prefix serialises");
             prop_assert_eq!([&own, rest].concat(), bytes);
         }
     }
 
     #[test]
-    fn trie_clone_keeps_its_own_leaves(a in leaves(120), b in leaves(120)) {
+    fn trie_clone_is_independent(a in leaves(120), b in leaves(120)) {
         let ids = ids(120);
         let original = trie(&ids, &a);
         let mut clone = original.clone();
@@ -223,15 +230,15 @@ proptest! {
     }
 }
 
-fn check_node(trie: &Trie, ids: &[MemberId], held: &BTreeMap<u32, u8>, prefix: &Prefix) {
-    let under = held.iter().map(|(index, version)| (ids[*index as usize], leaf(*version)));
-    let mut under: Vec<_> = under.filter(|(id, _)| prefix.holds(id)).collect();
+fn check_node(trie: &Trie, ids: &[MemberId], model: &BTreeMap<u32, u8>, prefix: &Prefix) {
+    let under = model.iter().map(|(index, version)| (ids[*index as usize], leaf(*version)));
+    let mut under: Vec<_> = under.filter(|(id, _)| prefix.contains(id)).collect();
     under.sort_unstable();
     let expected = match under.len() {
         0 => NodeView::Empty,
         1..=16 => NodeView::Bucket(under),
         _ => NodeView::Inner(Box::new(core::array::from_fn(|nibble| {
-            oracle(ids, held, &prefix.child(nibble as u8).expect("not a whole id"))
+            oracle(ids, model, &prefix.child(nibble as u8).expect("prefix is shorter than an id"))
         }))),
     };
     assert_eq!(trie.node(ids, prefix), expected);
@@ -240,8 +247,7 @@ fn check_node(trie: &Trie, ids: &[MemberId], held: &BTreeMap<u32, u8>, prefix: &
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
-    /// Each record costs a path of inner nodes and a bucket: 300 bytes per level (digest asked, 16 shown), 800 for
-    /// the bucket.
+    /// Each differing record costs one path of inner nodes plus a bucket: 300 bytes per level (one digest in the request, 16 in the response) and 800 bytes for the bucket.
     #[test]
     fn trie_difference_of_d_records_costs_d_log_n_bytes(
         count in 1u32..4000, changes in collection::vec((any::<Index>(), 0u8..3), 1..20),
@@ -274,15 +280,15 @@ fn trie_equal_views_cost_one_digest() {
     let all: BTreeMap<u32, u8> = (0..1000).map(|index| (index, 0)).collect();
     let (mine, theirs) = (trie(&ids, &all), trie(&ids, &all));
     assert_eq!(mine.root(), theirs.root());
-    let ask = Ask::root(&mine);
-    assert_eq!(ask.encode().len(), 18);
-    let tell = answer(&theirs, &ids, &ask);
-    assert_eq!(tell, Tell { nodes: vec![(Prefix::ROOT, Shown::Same)] });
-    assert_eq!(compare(&mine, &ids, &tell), Differences::default());
+    let request = WalkRequest::root(&mine);
+    assert_eq!(request.encode().len(), 18);
+    let response = respond(&theirs, &ids, &request);
+    assert_eq!(response, WalkResponse { nodes: vec![(Prefix::ROOT, RemoteNode::Same)] });
+    assert_eq!(compare(&mine, &ids, &response), Differences::default());
 }
 
 #[test]
-fn trie_empty_side_learns_of_everybody_within_bounded_messages() {
+fn trie_walk_with_empty_side_finds_all_members() {
     let ids = random_ids(3000);
     let all: BTreeMap<u32, u8> = (0..3000).map(|index| (index, 0)).collect();
     let (full, empty) = (trie(&ids, &all), Trie::new());
@@ -291,22 +297,22 @@ fn trie_empty_side_learns_of_everybody_within_bounded_messages() {
 }
 
 #[test]
-fn trie_settles_only_what_changed() {
+fn trie_rehashes_only_modified_subtrees() {
     let ids = random_ids(500);
     let all: BTreeMap<u32, u8> = (0..500).map(|index| (index, 0)).collect();
     let mut trie = trie(&ids, &all);
-    assert!(!trie.set(&ids, 3, Some(leaf(0))), "the same leaf");
+    assert!(!trie.set(&ids, 3, Some(leaf(0))), "setting an identical leaf is a no-op");
     assert!(trie.is_settled());
     assert!(trie.set(&ids, 3, Some(leaf(1))));
     assert!(!trie.is_settled());
-    let Node::Inner(root) = &trie.root else { panic!("500 members do not fit a run") };
+    let Node::Inner(root) = &trie.root else { panic!("root should be an inner node with 500 members") };
     assert_eq!(root.children.iter().filter(|child| child.digest().is_none()).count(), 1);
     trie.settle(&ids);
     assert!(trie.is_settled());
 }
 
 #[test]
-fn trie_prefix_of_illegal_length_is_refused() {
+fn trie_prefix_with_invalid_length_is_rejected() {
     let decode = |bytes: &[u8]| postcard::from_bytes::<Prefix>(bytes).ok();
     assert_eq!(decode(&[0]), Some(Prefix::ROOT));
     assert_eq!(

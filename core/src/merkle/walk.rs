@@ -1,9 +1,6 @@
-//! Finds the differences between two views (R13). One side sends its digests ([`Ask`]), the other returns its nodes
-//! where they differ ([`Tell`]), and [`compare`] gives the members that differ and the nodes to ask for next.
+//! Finds the differences between two views (R13). One side sends its digests in a [`WalkRequest`], and the peer returns the nodes that differ in a [`WalkResponse`]. [`compare`] then yields the differing members and the nodes to request next.
 //!
-//! Digests are sent in their short form. A message covers at most [`WALK_MAX`] nodes, which bounds the work. A liar
-//! can still lead a walk nowhere: the caller must notice and limit that. Ask for the last nodes in
-//! [`Differences::deeper`] first, [`WALK_MAX`] at a time: depth first keeps the list short.
+//! Digests are sent truncated. A message covers at most [`WALK_MAX`] nodes, which bounds the work per message. A Byzantine peer can still make a walk fruitless, so the caller must detect and limit such walks. Request nodes from the end of [`Differences::deeper`], [`WALK_MAX`] at a time: a depth-first walk keeps the list short.
 
 use super::{NodeView, Prefix, Trie, node::BUCKET};
 use crate::{
@@ -19,102 +16,102 @@ use serde::{
     de::{DeserializeOwned, Error, SeqAccess, Visitor},
 };
 
-/// Most bytes of one node in a [`Tell`]: name, kind, count and a full bucket.
-const SHOWN_MAX: usize = 33 + 1 + 1 + BUCKET * (32 + 16);
-const _: () = assert!(1 + WALK_MAX * SHOWN_MAX < FRAME_MAX, "a full answer fits a frame");
+/// Maximum encoded size of a node in a [`WalkResponse`]: prefix, kind, count and a full bucket.
+const NODE_LEN_MAX: usize = 33 + 1 + 1 + BUCKET * (32 + 16);
+const _: () = assert!(1 + WALK_MAX * NODE_LEN_MAX < FRAME_MAX, "a full response must fit in a frame");
 
-/// Asks for the nodes that differ from these digests. At most [`WALK_MAX`] nodes.
+/// A request for the nodes that differ from the given digests. Covers at most [`WALK_MAX`] nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ask {
-    /// Nodes, and the sender's digests of them.
+pub struct WalkRequest {
+    /// Node prefixes, each with the sender's digest.
     #[serde(deserialize_with = "bounded::<WALK_MAX, _, _>")]
     pub nodes: Vec<(Prefix, ShortHash)>,
 }
 
-/// Answers an [`Ask`], node by node.
+/// The response to a [`WalkRequest`], with one entry per requested node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tell {
+pub struct WalkResponse {
     /// The sender's nodes.
     #[serde(deserialize_with = "bounded::<WALK_MAX, _, _>")]
-    pub nodes: Vec<(Prefix, Shown)>,
+    pub nodes: Vec<(Prefix, RemoteNode)>,
 }
 
-/// A node of the sender.
+/// A trie node as reported in a [`WalkResponse`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Shown {
+pub enum RemoteNode {
     /// The digests are equal.
     Same,
-    /// All members under the node with their leaf hashes, by id; may be empty.
+    /// All members under the node with their leaf hashes, sorted by id. May be empty.
     Bucket(#[serde(deserialize_with = "bounded::<BUCKET, _, _>")] Vec<(MemberId, ShortHash)>),
-    /// More than 16 members: the digests of the children.
+    /// Child digests of a node with more than 16 members.
     Inner(Box<[ShortHash; 16]>),
 }
 
 /// The result of [`compare`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Differences {
-    /// Nodes that differ, with our digests: ask for these next.
+    /// Differing nodes to request next, with their local digests.
     pub deeper: Vec<(Prefix, ShortHash)>,
-    /// Members that differ or that one side lacks, by id, without duplicates.
+    /// Members that differ or are missing on either side, sorted by id and deduplicated.
     pub members: Vec<MemberId>,
-    /// Those among them that the peer lacks, so that there is nothing to request.
-    pub lacked: Vec<MemberId>,
+    /// The subset of `members` that the peer does not have, and which therefore need not be requested.
+    pub local_only: Vec<MemberId>,
 }
 
-impl Ask {
-    /// Asks for the root, which starts a walk.
+impl WalkRequest {
+    /// Creates a request for the root, which starts a walk.
     pub fn root(trie: &Trie) -> Self {
         Self { nodes: [(Prefix::ROOT, trie.root().into())].into() }
     }
 
-    /// Encodes the message for [`Ask::decode`].
+    /// Encodes the request. Inverse of [`WalkRequest::decode`].
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
     }
 
-    /// Accepts only the exact output of [`Ask::encode`].
+    /// Decodes a request. Accepts only the canonical encoding produced by [`WalkRequest::encode`].
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         decode(bytes)
     }
 }
 
-impl Tell {
-    /// Encodes the message for [`Tell::decode`].
+impl WalkResponse {
+    /// Encodes the response. Inverse of [`WalkResponse::decode`].
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
     }
 
-    /// Accepts only the exact output of [`Tell::encode`], with ordered buckets of members that belong to their node.
+    /// Decodes a response. Accepts only the canonical encoding produced by [`WalkResponse::encode`]. Buckets must be sorted and contain only members under their prefix.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         decode(bytes).filter(Self::is_well_formed)
     }
 
-    /// Whether a correct peer could have sent it.
+    /// Returns `true` if a correct peer could have sent this response.
     pub fn is_well_formed(&self) -> bool {
-        self.nodes.iter().all(|(prefix, shown)| match shown {
-            Shown::Same => true,
-            Shown::Inner(_) => prefix.depth() < Prefix::MAX,
-            Shown::Bucket(list) => {
-                list.is_sorted_by(|a, b| a.0 < b.0) && list.iter().all(|(id, _)| prefix.holds(id))
+        self.nodes.iter().all(|(prefix, node)| match node {
+            RemoteNode::Same => true,
+            RemoteNode::Inner(_) => prefix.depth() < Prefix::MAX,
+            RemoteNode::Bucket(list) => {
+                list.is_sorted_by(|a, b| a.0 < b.0) && list.iter().all(|(id, _)| prefix.contains(id))
             }
         })
     }
 }
 
-/// Answers with the nodes of a settled trie. Ignores those beyond [`WALK_MAX`].
-pub fn answer<I: Ids + ?Sized>(trie: &Trie, ids: &I, ask: &Ask) -> Tell {
-    let show = |(prefix, theirs): &(Prefix, ShortHash)| (*prefix, show(trie, ids, prefix, theirs));
-    Tell { nodes: ask.nodes.iter().take(WALK_MAX).map(show).collect() }
+/// Builds the response to a request from a settled trie. Ignores nodes beyond the first [`WALK_MAX`].
+pub fn respond<I: Ids + ?Sized>(trie: &Trie, ids: &I, request: &WalkRequest) -> WalkResponse {
+    let describe = |(prefix, remote): &(Prefix, ShortHash)| (*prefix, describe(trie, ids, prefix, remote));
+    WalkResponse { nodes: request.nodes.iter().take(WALK_MAX).map(describe).collect() }
 }
 
-fn show<I: Ids + ?Sized>(trie: &Trie, ids: &I, prefix: &Prefix, theirs: &ShortHash) -> Shown {
-    if ShortHash::from(trie.digest(ids, prefix)) == *theirs {
-        return Shown::Same;
+fn describe<I: Ids + ?Sized>(trie: &Trie, ids: &I, prefix: &Prefix, remote: &ShortHash) -> RemoteNode {
+    if ShortHash::from(trie.digest(ids, prefix)) == *remote {
+        return RemoteNode::Same;
     }
     match trie.node(ids, prefix) {
-        NodeView::Empty => Shown::Bucket(Vec::new()),
-        NodeView::Bucket(list) => Shown::Bucket(short(list).collect()),
-        NodeView::Inner(children) => Shown::Inner(Box::new(children.map(ShortHash::from))),
+        NodeView::Empty => RemoteNode::Bucket(Vec::new()),
+        NodeView::Bucket(list) => RemoteNode::Bucket(short(list).collect()),
+        NodeView::Inner(children) => RemoteNode::Inner(Box::new(children.map(ShortHash::from))),
     }
 }
 
@@ -122,21 +119,21 @@ fn short(list: Vec<(MemberId, Hash)>) -> impl Iterator<Item = (MemberId, ShortHa
     list.into_iter().map(|(id, leaf)| (id, leaf.into()))
 }
 
-/// Compares a settled trie with a peer's nodes. Every difference under these is either in `members` or under a node
-/// in `deeper`: at most 16 nodes and 272 members per node shown.
-pub fn compare<I: Ids + ?Sized>(trie: &Trie, ids: &I, tell: &Tell) -> Differences {
+/// Compares a settled trie with a peer's nodes. Every difference under those nodes is either listed in `members` or covered by a node in `deeper`. Each received node yields at most 16 nodes and 272 members.
+pub fn compare<I: Ids + ?Sized>(trie: &Trie, ids: &I, response: &WalkResponse) -> Differences {
     let mut found = Differences::default();
-    for (prefix, shown) in tell.nodes.iter().take(WALK_MAX) {
-        match shown {
-            Shown::Same => {}
-            Shown::Inner(theirs) => found.children(trie, ids, prefix, theirs),
-            Shown::Bucket(theirs) => {
-                let theirs = theirs.iter().take(BUCKET).filter(|(id, _)| prefix.holds(id)).copied().collect();
-                found.bucket(trie, ids, prefix, theirs);
+    for (prefix, node) in response.nodes.iter().take(WALK_MAX) {
+        match node {
+            RemoteNode::Same => {}
+            RemoteNode::Inner(remote) => found.compare_children(trie, ids, prefix, remote),
+            RemoteNode::Bucket(remote) => {
+                let remote =
+                    remote.iter().take(BUCKET).filter(|(id, _)| prefix.contains(id)).copied().collect();
+                found.compare_bucket(trie, ids, prefix, remote);
             }
         }
     }
-    for list in [&mut found.members, &mut found.lacked] {
+    for list in [&mut found.members, &mut found.local_only] {
         list.sort_unstable();
         list.dedup();
     }
@@ -144,72 +141,77 @@ pub fn compare<I: Ids + ?Sized>(trie: &Trie, ids: &I, tell: &Tell) -> Difference
 }
 
 impl Differences {
-    /// The peer sent the digests of its children.
-    fn children<I: Ids + ?Sized>(&mut self, trie: &Trie, ids: &I, prefix: &Prefix, theirs: &[ShortHash; 16]) {
-        if prefix.depth() == Prefix::MAX {
-            return;
-        }
-        let mine = trie.children(ids, prefix).map(ShortHash::from);
-        let children = (0..16).filter_map(|nibble| prefix.child(nibble));
-        for (child, (mine, theirs)) in children.zip(mine.into_iter().zip(theirs)) {
-            if mine == *theirs {
-                continue;
-            }
-            let they_lack = *theirs == ShortHash::default();
-            match trie.bucket(ids, &child).filter(|_| they_lack) {
-                Some(only_mine) => self.list(only_mine, BTreeMap::new()),
-                None => self.deeper.push((child, mine)),
-            }
-        }
-    }
-
-    /// The peer sent all its members. If we have more than a bucket there, we ask for the children, because the list
-    /// of members that it lacks could have any length.
-    fn bucket<I: Ids + ?Sized>(
+    /// Compares the child digests sent by the peer.
+    fn compare_children<I: Ids + ?Sized>(
         &mut self,
         trie: &Trie,
         ids: &I,
         prefix: &Prefix,
-        theirs: BTreeMap<MemberId, ShortHash>,
+        remote: &[ShortHash; 16],
     ) {
-        if let Some(mine) = trie.bucket(ids, prefix) {
-            return self.list(mine, theirs);
+        if prefix.depth() == Prefix::MAX {
+            return;
+        }
+        let local = trie.children(ids, prefix).map(ShortHash::from);
+        let children = (0..16).filter_map(|nibble| prefix.child(nibble));
+        for (child, (local, remote)) in children.zip(local.into_iter().zip(remote)) {
+            if local == *remote {
+                continue;
+            }
+            let is_remote_empty = *remote == ShortHash::default();
+            match trie.bucket(ids, &child) {
+                Some(only_mine) if is_remote_empty => self.compare_lists(only_mine, BTreeMap::new()),
+                _ => self.deeper.push((child, local)),
+            }
+        }
+    }
+
+    /// Compares a bucket sent by the peer. If the local subtree is larger than a bucket, descends into its children, because the list of members that the peer is missing would otherwise be unbounded.
+    fn compare_bucket<I: Ids + ?Sized>(
+        &mut self,
+        trie: &Trie,
+        ids: &I,
+        prefix: &Prefix,
+        remote: BTreeMap<MemberId, ShortHash>,
+    ) {
+        if let Some(local) = trie.bucket(ids, prefix) {
+            return self.compare_lists(local, remote);
         }
         for child in (0..16).filter_map(|nibble| prefix.child(nibble)) {
-            let theirs = theirs.iter().filter(|(id, _)| child.holds(id));
+            let remote = remote.iter().filter(|(id, _)| child.contains(id));
             match trie.bucket(ids, &child) {
-                Some(mine) => self.list(mine, theirs.map(|(id, leaf)| (*id, *leaf)).collect()),
+                Some(local) => self.compare_lists(local, remote.map(|(id, leaf)| (*id, *leaf)).collect()),
                 None => self.deeper.push((child, trie.digest(ids, &child).into())),
             }
         }
     }
 
-    /// Both sides are completely known.
-    fn list(&mut self, mine: Vec<(MemberId, Hash)>, mut theirs: BTreeMap<MemberId, ShortHash>) {
-        for (id, leaf) in short(mine) {
-            let shown = theirs.remove(&id);
-            if shown != Some(leaf) {
+    /// Compares the complete member lists of both sides.
+    fn compare_lists(&mut self, local: Vec<(MemberId, Hash)>, mut remote: BTreeMap<MemberId, ShortHash>) {
+        for (id, leaf) in short(local) {
+            let node = remote.remove(&id);
+            if node != Some(leaf) {
                 self.members.push(id);
             }
-            if shown.is_none() {
-                self.lacked.push(id);
+            if node.is_none() {
+                self.local_only.push(id);
             }
         }
-        self.members.extend(theirs.into_keys());
+        self.members.extend(remote.into_keys());
     }
 }
 
 fn encode<T: Serialize>(message: &T) -> Vec<u8> {
-    postcard::to_allocvec(message).expect("lengths are known and a Vec takes them all")
+    postcard::to_allocvec(message).expect("serialising to a Vec cannot fail")
 }
 
-/// postcard accepts over-long varints, so the message must encode to the same bytes again.
+/// Decodes a message and checks that it re-encodes to the same bytes, because postcard accepts overlong varints.
 fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let message = postcard::from_bytes(bytes).ok()?;
     (encode(&message) == bytes).then_some(message)
 }
 
-/// Decodes a list of at most `MAX` items. Allocates no more, whatever length it claims.
+/// Decodes a list of at most `MAX` items. The allocation is bounded regardless of the declared length.
 fn bounded<'de, const MAX: usize, T, D>(deserializer: D) -> Result<Vec<T>, D::Error>
 where
     T: Deserialize<'de>,
@@ -224,7 +226,7 @@ impl<'de, const MAX: usize, T: Deserialize<'de>> Visitor<'de> for Bounded<MAX, T
     type Value = Vec<T>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a list of at most {MAX}")
+        write!(f, "a list of at most {MAX} items")
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Vec<T>, A::Error> {

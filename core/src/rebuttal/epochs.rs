@@ -1,4 +1,4 @@
-//! Epochs never repeat (R15).
+//! Epoch allocation, which guarantees that epochs never repeat (R15).
 
 use crate::{
     limits::{EPOCH_BLOCK, RENEW_FOR_PEER},
@@ -12,28 +12,28 @@ use core::time::Duration;
 pub(super) struct Epochs {
     current: u64,
     previous: u64,
-    /// The highest epoch of a note with this member's id and signature that it did not sign.
+    /// Highest epoch seen in a validly signed note with this member's id that this process did not sign.
     foreign: u64,
-    /// Whether another note of the current epoch was seen: a copy of this member has reached the same epoch.
+    /// Whether a different note with the current epoch was seen, meaning that a clone of this member reached the same epoch.
     has_twin: bool,
     jump_next: Mono,
-    jump_wait: Duration,
-    /// Epochs below `persisted` are marked as used on disk. For those below `reserved`, that was requested.
+    jump_backoff: Duration,
+    /// Epochs below `persisted` are marked as used on disk. A write has been requested for epochs below `reserved`.
     persisted: u64,
     reserved: u64,
 }
 
-/// What the disk must store for a new epoch.
+/// The disk write required for a new epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reservation {
-    /// Epochs below this are to be marked as used.
+    /// New ceiling to persist. All epochs below it are marked as used.
     pub(crate) ceiling: Option<u64>,
-    /// The disk was too slow: this epoch is not marked yet.
+    /// Whether the epoch is not yet reserved on disk because the disk was too slow.
     pub(crate) is_overrun: bool,
 }
 
 impl Epochs {
-    /// Continues from the stored ceiling.
+    /// Resumes from the stored ceiling.
     pub(super) fn new(ceiling: u64, now: Mono) -> Self {
         Self {
             current: planted!(EpochRepeats => 0, else ceiling.saturating_sub(1 + Cause::WILLS)),
@@ -41,7 +41,7 @@ impl Epochs {
             foreign: 0,
             has_twin: false,
             jump_next: now,
-            jump_wait: Duration::ZERO,
+            jump_backoff: Duration::ZERO,
             persisted: ceiling,
             reserved: ceiling,
         }
@@ -55,7 +55,7 @@ impl Epochs {
         self.previous
     }
 
-    /// The highest epoch of a note of this member that is known to exist.
+    /// Returns the highest known epoch of any note with this member's id.
     pub(super) fn highest(&self) -> u64 {
         self.current.max(self.foreign)
     }
@@ -64,55 +64,52 @@ impl Epochs {
         self.has_twin
     }
 
-    /// A note has this member's id and key, but this member did not sign it. Returns whether to notify the application.
+    /// Handles a note signed with this member's key by another process. Returns `true` if the application should be notified.
     pub(super) fn on_foreign(&mut self, epoch: u64, delta: Duration) -> bool {
-        let is_news = epoch > self.highest() || epoch == self.current && !self.has_twin;
-        planted!(NoJump => return is_news);
+        let is_new = epoch > self.highest() || epoch == self.current && !self.has_twin;
+        planted!(NoJump => return is_new);
         self.has_twin |= epoch == self.current;
         self.foreign = self.foreign.max(epoch);
-        if is_news && self.jump_wait.is_zero() {
-            self.jump_wait = delta;
+        if is_new && self.jump_backoff.is_zero() {
+            self.jump_backoff = delta;
         }
-        is_news
+        is_new
     }
 
-    /// Whether a copy of this member has reached the same epoch or a higher one. Then the next epoch must be above the
-    /// copy's.
+    /// Returns `true` if a clone of this member has reached the current epoch or a higher one, which the next epoch must then exceed.
     pub(super) fn must_jump(&self) -> bool {
         self.has_twin || self.foreign > self.current
     }
 
-    /// R25: whether a note with this epoch is or may be a will of the current one. The next note is above them all.
+    /// Returns `true` if `epoch` is in the range reserved for the wills of the current note (R25). The next note skips this range.
     pub(super) fn is_will(&self, epoch: u64) -> bool {
         epoch > self.current && epoch <= self.current.saturating_add(Cause::WILLS)
     }
 
-    /// There is no epoch above the highest one, which only a thief of the key can have signed: this member signs no note any more, rather than
-    /// a second one with that epoch. The CA has to revoke it.
-    pub(super) fn are_used_up(&self) -> bool {
+    /// Returns `true` if the epoch space is exhausted, which only an attacker with a stolen key can cause. The member then stops signing notes rather than reuse an epoch, and the CA must revoke it.
+    pub(super) fn is_exhausted(&self) -> bool {
         self.highest() == u64::MAX
     }
 
-    /// When this member may next sign above a copy. Two copies would do that to each other forever, so each waits
-    /// longer each time.
+    /// Returns the earliest time at which this member may jump above a clone's epoch. Two clones would leapfrog each other forever, so jumps back off exponentially.
     pub(super) fn next_jump(&self) -> Option<Mono> {
         self.must_jump().then_some(self.jump_next)
     }
 
-    /// Begins the epoch of the next note.
+    /// Advances to the epoch of the next note.
     pub(super) fn advance(&mut self, now: Now, delta: Duration) -> Reservation {
         if self.must_jump() {
             mark!(R15Jump);
-            self.jump_wait = (self.jump_wait * 2).clamp(delta.min(RENEW_FOR_PEER), RENEW_FOR_PEER);
-            self.jump_next = now.mono + self.jump_wait;
+            self.jump_backoff = (self.jump_backoff * 2).clamp(delta.min(RENEW_FOR_PEER), RENEW_FOR_PEER);
+            self.jump_next = now.mono + self.jump_backoff;
         }
         self.previous = self.current;
-        self.current = self.highest().saturating_add(1 + Cause::WILLS).max(date(now.wall));
+        self.current = self.highest().saturating_add(1 + Cause::WILLS).max(clock_epoch(now.wall));
         self.has_twin = false;
         self.reserve()
     }
 
-    /// Blocks are reserved ahead of time, so that no rebuttal waits for a disk.
+    /// Reserves blocks of epochs in advance, so that a rebuttal never waits for the disk.
     fn reserve(&mut self) -> Reservation {
         let is_overrun = self.current >= self.reserved && self.persisted < self.reserved;
         let ceiling = (self.current.saturating_add(EPOCH_BLOCK / 2) >= self.reserved).then(|| {
@@ -127,8 +124,8 @@ impl Epochs {
     }
 }
 
-/// The date of a new epoch. If the clock stands still or goes back, the epoch is the first one above the last wills instead.
-fn date(wall: Wall) -> u64 {
+/// Returns the clock-based candidate for a new epoch. If the clock has stopped or gone backwards, the first epoch above the last wills is used instead.
+fn clock_epoch(wall: Wall) -> u64 {
     planted!(EpochRepeats => wall.0 & !0xff_ffff, else wall.0)
 }
 
@@ -143,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn r15_epochs_rise_where_the_clock_stands_still_and_after_a_restart() {
+    fn r15_epochs_increase_with_stopped_clock_and_after_restart() {
         let mut epochs = Epochs::new(0, Mono(0));
         let reservation = epochs.advance(at(1_000), DELTA);
         assert_eq!((epochs.current(), reservation.ceiling), (1_000, Some(1_000 + EPOCH_BLOCK)));
@@ -156,11 +153,14 @@ mod tests {
     }
 
     #[test]
-    fn r15_a_copy_of_this_member_is_jumped_above_less_and_less_often() {
+    fn r15_jumps_above_clone_back_off() {
         let mut epochs = Epochs::new(0, Mono(0));
         epochs.advance(at(1_000), DELTA);
-        assert!(epochs.on_foreign(5_000, DELTA) && !epochs.on_foreign(5_000, DELTA), "it is news once");
-        assert_eq!(epochs.next_jump(), Some(Mono(0)), "the first time at once");
+        assert!(
+            epochs.on_foreign(5_000, DELTA) && !epochs.on_foreign(5_000, DELTA),
+            "a foreign epoch is reported only once"
+        );
+        assert_eq!(epochs.next_jump(), Some(Mono(0)), "the first jump is immediate");
         epochs.advance(at(1_001), DELTA);
         assert_eq!(epochs.current(), 5_001 + Cause::WILLS);
         assert!(epochs.on_foreign(epochs.current(), DELTA) && epochs.has_twin());
@@ -168,16 +168,16 @@ mod tests {
     }
 
     #[test]
-    fn r15_after_the_last_epoch_there_is_no_other() {
+    fn r15_max_foreign_epoch_exhausts_epochs() {
         let mut epochs = Epochs::new(0, Mono(0));
         epochs.advance(at(1_000), DELTA);
-        assert!(!epochs.are_used_up());
+        assert!(!epochs.is_exhausted());
         epochs.on_foreign(u64::MAX, DELTA);
-        assert!(epochs.are_used_up());
+        assert!(epochs.is_exhausted());
     }
 
     #[test]
-    fn r15_a_disk_that_is_too_slow_is_reported() {
+    fn r15_slow_disk_is_reported_as_overrun() {
         let mut epochs = Epochs::new(0, Mono(0));
         epochs.advance(at(1_000), DELTA);
         assert!(!epochs.advance(at(1_000 + EPOCH_BLOCK - 1), DELTA).is_overrun);

@@ -1,44 +1,28 @@
-//! What this member says about itself: its note, and its answers to accusations (R3).
+//! The local member's note, and its rebuttals of accusations (R3).
 //!
-//! A rebuttal is a new note with a higher epoch. It answers every accusation with a good signature that may be valid
-//! for somebody else, even if it is not valid here: [`LocalNote::must_answer`] decides. [`rings`] decides which rings
-//! the note switches off, and [`epochs`] makes sure that no epoch repeats (R15). R12 limits how often a member signs
-//! notes: others accept [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) at once, and then one per Δ/2.
+//! A rebuttal is a new note with a higher epoch. The member rebuts every correctly signed accusation that may be valid in another view, even if it is not valid locally; see [`LocalNote::must_rebut`]. [`rings`] decides which rings the note disables, and [`epochs`] ensures that epochs never repeat (R15). R12 limits the signing rate: peers accept a burst of [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) notes, then one per Δ/2.
 //!
-//! **Late accusations.** A valid accusation of the previous epoch may arrive within Δ after the note that answers it.
-//! It switches off its ring too, with the next note. Otherwise a liar accuses this member on many rings, and the
-//! accusations that are over suspected members arrive first. They are answered, but switch off nothing, because they
-//! are not valid. The valid one arrives after the answer, too late to cost the liar anything, each time.
+//! **Late accusations.** A valid accusation for the previous epoch may arrive within Δ after its rebuttal. Its ring is still disabled, in the next note. Without this, an attacker could accuse the member on many rings and let the accusations over suspected members arrive first. Those are rebutted but disable nothing, because they are not valid. The valid accusation would always arrive after the rebuttal, at no cost to the attacker.
 //!
-//! **What liars can cause.** A rebuttal is one note, which each member pushes to at most `FAN_OUT` others: at most 4 ×
-//! 300 B = 1.2 kB per member. A ring of a member is *bad* if there is a liar before the member, with no correct live
-//! member between them. At most t rings are bad, except with probability ε. So a member does not answer without end, as
-//! long as no correct member comes or goes:
-//! * A liar's valid accusation is on a bad ring, and switches it off. If t rings are off, and all of them had a valid
-//!   accusation, these are all the bad ones. So no other valid accusation can bring one of them back. It comes back
-//!   after 10 min, and once earlier. That is 2 answers per bad ring at first, and then one each time that it is back.
-//! * An accusation over liars is on a bad ring too. Liars can stay suspected forever, so it may need answers forever,
-//!   but the second one switches off the ring. The ring may come back to make room for others. But there is room for
-//!   all bad rings: when no others are accused any more, all bad ones are off.
-//! * An accusation over a correct member counts within three answer times after a valid accusation of that member: one,
-//!   and two of doubt after it. There are as few of these as the first point says.
+//! **Cost of an attack.** A rebuttal is a single note, which each member pushes to at most `FAN_OUT` peers: at most 4 × 300 B = 1.2 kB per member. A ring is *bad* for a member if an attacker precedes it with no correct live member in between. At most t rings are bad, except with probability ε. The number of rebuttals is therefore bounded as long as no correct member joins or leaves:
+//! * An attacker's valid accusation is on a bad ring, and disables that ring. If t rings are disabled, all by valid accusations, they are exactly the bad rings, so no further valid accusation can re-enable one. A ring is re-enabled after 10 min, and at most once earlier than that. This costs 2 rebuttals per bad ring initially, then one each time the ring is re-enabled.
+//! * An accusation over attackers is also on a bad ring. Attackers can stay suspected forever, so such accusations could require rebuttals forever, but the second one disables the ring. The ring may be re-enabled to free a slot for another. There are enough slots for all bad rings, however, so all of them end up disabled once accusations on other rings stop.
+//! * An accusation over a correct member counts for three rebuttal timeouts after a valid accusation against that member: one for the timeout itself and two for the period of doubt that follows. The first point bounds the number of these.
 //!
-//! As long as fewer than t rings are off, this means 2 answers on each ring of each correct member in 10 min, 2·k·N in
-//! total: at k = 23, 0.09·N kB/s per member. The simulator checks this bound in every run without other faults. If more
-//! than t liars are directly before one victim, it answers once per Δ/2 without end: 1.2 kB per Δ/2 and victim.
+//! While fewer than t rings are disabled, this amounts to 2 rebuttals per ring and correct member every 10 min, or 2·k·N in total: 0.09·N kB/s per member at k = 23. The simulator checks this bound in every run without other faults. A victim that is directly preceded by more than t attackers rebuts once per Δ/2 indefinitely, which costs 1.2 kB per Δ/2 per victim.
 
 mod epochs;
 mod rings;
 
 use crate::{
     id::MemberId,
-    limits::{NOTE_BUCKET_REBUTTALS, RENEW_FOR_PEER, RENEWALS_AT_ONCE},
+    limits::{NOTE_BUCKET_REBUTTALS, RENEW_FOR_PEER, RENEWAL_BURST},
     membership::Membership,
     params::Params,
     rate_limit::TokenBucket,
     records::{
         accusation::Accusation,
-        note::{Fields, Note},
+        note::{Note, NoteFields},
     },
     seed::Rng,
     time::{Mono, Now},
@@ -51,60 +35,60 @@ use alloc::{
 use core::{net::SocketAddr, time::Duration};
 use epochs::Epochs;
 pub(crate) use epochs::Reservation;
-use rings::RingSwitches;
+use rings::DisabledRings;
 
-/// This member's note, and the accusations that it may have to answer.
+/// The local member's note, and the accusations that it may have to rebut.
 #[derive(Debug)]
 pub(crate) struct LocalNote {
     me: MemberId,
     addrs: Vec<SocketAddr>,
     tags: Vec<u8>,
     is_leaving: bool,
-    /// Whether the last note was signed: this member has left, or was revoked.
+    /// Whether the final note has been signed, because this member left or was revoked.
     has_ended: bool,
     is_degraded: bool,
     is_isolated: bool,
     epochs: Epochs,
-    rings: RingSwitches,
-    /// The closest accusation of the current epoch on each ring, whether it needs an answer or not.
+    rings: DisabledRings,
+    /// Closest accusation for the current epoch on each ring, whether or not it needs a rebuttal.
     accusations: BTreeMap<u8, Arc<Accusation>>,
-    /// Rings on which a valid accusation of the previous epoch came after the answer.
+    /// Rings on which a valid accusation for the previous epoch arrived after the rebuttal.
     late: BTreeSet<u8>,
-    /// Whether a new note is due for another reason than an accusation.
+    /// Whether a new note is needed for a reason other than an accusation.
     is_stale: bool,
-    /// Whether a peer sees this member as down. The next note answers it.
-    is_shown_down: bool,
-    /// When to check again whether a note is due.
+    /// Whether a peer has reported this member as down. The next note rebuts the report.
+    is_reported_down: bool,
+    /// Time of the next check for whether a note is due.
     next: Option<Mono>,
-    /// When the lease is renewed.
+    /// Time at which to renew the lease.
     renew_at: Mono,
-    /// Mirrors the rate limit that other members apply to its notes (R12).
+    /// Mirror of the rate limit that peers apply to this member's notes (R12).
     notes: TokenBucket,
-    last: Option<Mono>,
-    /// How often each peer that sees this member as down caused a new note, and until when that counts.
+    last_signed: Option<Mono>,
+    /// Number of notes triggered by each peer's down reports, and the time at which that count expires.
     renewals: BTreeMap<MemberId, (u8, Mono)>,
 }
 
-/// How to react to an accusation of this member.
+/// The action to take for an accusation against this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reaction {
-    /// Keep it, and answer it if [`LocalNote::must_answer`] says so.
-    Keep,
-    /// It came after the answer: switch off its ring with the next note.
-    SwitchOff,
+    /// Store the accusation, and rebut it if [`LocalNote::must_rebut`] returns `true`.
+    Store,
+    /// The accusation arrived after the rebuttal: disable its ring in the next note.
+    DisableRing,
 }
 
-/// A note that is to be signed.
+/// An unsigned note.
 #[derive(Debug)]
 pub(crate) struct Draft {
-    pub(crate) fields: Fields,
+    pub(crate) fields: NoteFields,
     pub(crate) reservation: Reservation,
     /// The epoch of the previous note.
     pub(crate) previous: u64,
 }
 
 impl LocalNote {
-    /// `ceiling`: an earlier run may have used all epochs below it (R15).
+    /// Creates the initial state. An earlier run may have used any epoch below `ceiling` (R15).
     pub(crate) fn new(
         me: MemberId,
         (addrs, tags): (Vec<SocketAddr>, Vec<u8>),
@@ -121,15 +105,15 @@ impl LocalNote {
             is_degraded: false,
             is_isolated: false,
             epochs: Epochs::new(ceiling, now),
-            rings: RingSwitches::new(k),
+            rings: DisabledRings::new(k),
             accusations: BTreeMap::new(),
             late: BTreeSet::new(),
             is_stale: true,
-            is_shown_down: false,
+            is_reported_down: false,
             next: Some(now),
             renew_at: Mono::NEVER,
             notes: TokenBucket::default(),
-            last: None,
+            last_signed: None,
             renewals: BTreeMap::new(),
         }
     }
@@ -142,7 +126,7 @@ impl LocalNote {
         self.is_leaving
     }
 
-    // ---- what it says ---------------------------------------------------------------------------------------------
+    // ---- note contents ----
 
     pub(crate) fn set_addrs(&mut self, addrs: Vec<SocketAddr>, now: Mono) {
         self.addrs = addrs;
@@ -159,8 +143,7 @@ impl LocalNote {
         self.renew(now);
     }
 
-    /// R8: an isolated member signs no note only to enable a ring. Its packets may still arrive, and each note would bring it
-    /// back for a moment.
+    /// Sets the isolation flag (R8). An isolated member does not sign a note just to re-enable a ring: its packets may still get through, and each note would briefly make it live again.
     pub(crate) fn set_isolated(&mut self, is_isolated: bool, now: Mono) {
         if core::mem::replace(&mut self.is_isolated, is_isolated) != is_isolated {
             self.wake(now);
@@ -172,18 +155,19 @@ impl LocalNote {
         self.renew(now);
     }
 
-    /// This member has left, or was revoked: it signs no further note.
+    /// Stops signing notes, because this member has left or was revoked.
     pub(crate) fn end(&mut self) {
-        (self.is_leaving, self.has_ended) = (true, true);
+        self.is_leaving = true;
+        self.has_ended = true;
     }
 
-    /// Something about this member changed: a new note is due.
+    /// Schedules a new note after a change to the local state.
     pub(crate) fn renew(&mut self, now: Mono) {
         self.is_stale = true;
         self.wake(now);
     }
 
-    /// Checks again whether a note is due.
+    /// Schedules an immediate check for whether a note is due.
     pub(crate) fn wake(&mut self, now: Mono) {
         self.next = Some(now);
     }
@@ -196,114 +180,107 @@ impl LocalNote {
         self.epochs.on_persisted(ceiling);
     }
 
-    // ---- what others say of it ------------------------------------------------------------------------------------
+    // ---- incoming accusations and reports ----
 
-    /// R3: how to react to an accusation of this member, if its signature is good. `None` if it changes nothing, so
-    /// that the signature need not be checked.
+    /// Returns the reaction to an accusation against this member, assuming that its signature is valid (R3). Returns `None` if it has no effect, in which case the signature need not be verified.
     pub(crate) fn check(&self, accusation: &Accusation, members: &Membership, now: Mono) -> Option<Reaction> {
         if self.is_late(accusation, members, now) {
-            return Some(Reaction::SwitchOff);
+            return Some(Reaction::DisableRing);
         }
         let is_current = accusation.epoch >= self.epoch() && accusation.epoch <= self.epochs.highest();
-        let is_better = |held: &Arc<Accusation>| {
-            if held.accuser == accusation.accuser {
-                held.epoch < accusation.epoch
+        let is_better = |stored: &Arc<Accusation>| {
+            if stored.accuser == accusation.accuser {
+                stored.epoch < accusation.epoch
             } else {
-                members.is_closer(accusation.ring, &self.me, &accusation.accuser, &held.accuser)
+                members.is_closer(accusation.ring, &self.me, &accusation.accuser, &stored.accuser)
             }
         };
-        let is_news = is_current
-            && self.rings.is_on(accusation.ring)
+        let is_new = is_current
+            && self.rings.is_enabled(accusation.ring)
             && self.accusations.get(&accusation.ring).is_none_or(is_better);
-        is_news.then_some(Reaction::Keep)
+        is_new.then_some(Reaction::Store)
     }
 
     fn is_late(&self, accusation: &Accusation, members: &Membership, now: Mono) -> bool {
         accusation.epoch == self.epochs.previous()
-            && self.last.is_some_and(|last| now.since(last) <= members.delta())
-            && self.rings.is_on(accusation.ring)
+            && self.last_signed.is_some_and(|last| now.since(last) <= members.delta())
+            && self.rings.is_enabled(accusation.ring)
             && !self.late.contains(&accusation.ring)
             && members.is_valid_against_me(accusation)
     }
 
-    /// Applies an accusation whose signature is good.
+    /// Applies an accusation whose signature has been verified.
     pub(crate) fn on_accusation(&mut self, accusation: Arc<Accusation>, reaction: Reaction) {
         match reaction {
-            Reaction::Keep => _ = self.accusations.insert(accusation.ring, accusation),
-            Reaction::SwitchOff => {
+            Reaction::Store => _ = self.accusations.insert(accusation.ring, accusation),
+            Reaction::DisableRing => {
                 mark!(R3Late);
                 self.late.insert(accusation.ring);
             }
         }
     }
 
-    /// R15: whether to check the signature of a note with this member's id: its epoch is higher than all known ones, or
-    /// it is another note of the current epoch. A known note costs nothing, however often it is repeated.
+    /// Returns `true` if a note with this member's id needs a signature check (R15): either its epoch is higher than any known epoch, or it is a different note with the current epoch. Replays of a known note cost nothing.
     pub(crate) fn is_foreign(&self, epoch: u64, is_same: bool) -> bool {
         epoch > self.epochs.highest() || epoch == self.epoch() && !is_same && !self.epochs.has_twin()
     }
 
-    /// R15: somebody else has this member's key. Returns whether to notify the application.
+    /// Handles evidence that another process has this member's key (R15). Returns `true` if the application should be notified.
     pub(crate) fn on_foreign(&mut self, epoch: u64, delta: Duration) -> bool {
-        let is_news = self.epochs.on_foreign(epoch, delta);
+        let is_new = self.epochs.on_foreign(epoch, delta);
         self.is_stale |= self.epochs.must_jump();
-        is_news
+        is_new
     }
 
-    /// R25: whether somebody has sent a will of this member's current note, although the member lives. If so, the next note
-    /// answers it like an accusation.
+    /// Returns `true` if `note` is a will for the current note, published while this member is still alive (R25). The next note then rebuts it like an accusation.
     pub(crate) fn on_will(&mut self, note: &Note, now: Mono) -> bool {
         let is_will = note.cause().is_some() && self.epochs.is_will(note.epoch());
         if is_will {
-            self.is_shown_down = true;
+            self.is_reported_down = true;
             self.renew(now);
         }
         is_will
     }
 
-    /// R3: a linked peer sees this member as down at `epoch`, so a new note is due. Each ring neighbour can cause only
-    /// a few of these, and all other peers together only as many: there may be many liars among them, and every member
-    /// has to process each note.
-    pub(crate) fn on_shown_down(&mut self, peer: MemberId, is_neighbour: bool, epoch: u64, now: Mono) {
-        // A degraded member says itself that it is not live.
+    /// Handles a linked peer's report that this member is down at `epoch` by scheduling a new note (R3). Each ring neighbour may trigger only a few notes, and all other peers share one such quota, because many of them may be Byzantine and every member has to process each note.
+    pub(crate) fn on_reported_down(&mut self, peer: MemberId, is_neighbour: bool, epoch: u64, now: Mono) {
+        // A degraded member has declared itself not live, so there is nothing to rebut.
         if epoch != self.epoch() || self.is_leaving || self.is_degraded {
             return;
         }
         self.renewals.retain(|_, (_, until)| *until > now);
         let peer = if is_neighbour { planted!(RenewalsShared => self.me, else peer) } else { self.me };
         let (count, until) = self.renewals.entry(peer).or_insert((0, now + RENEW_FOR_PEER));
-        if *count >= RENEWALS_AT_ONCE {
+        if *count >= RENEWAL_BURST {
             mark!(R3ShownOften);
             return;
         }
         *count += 1;
         *until = now + RENEW_FOR_PEER;
         mark!(R3ShownOut);
-        self.is_shown_down = true;
+        self.is_reported_down = true;
         self.wake(now);
     }
 
-    // ---- when a note is signed ------------------------------------------------------------------------------------
+    // ---- note scheduling ----
 
-    /// R3: whether an accusation may be valid for somebody else: it is of the current epoch, its ring is on, and others
-    /// may see all members between as down.
-    fn is_answerable(&self, accusation: &Accusation, members: &Membership, now: Mono) -> bool {
+    /// Returns `true` if an accusation may be valid in another view (R3): it is for the current epoch, its ring is enabled, and all members between accuser and accused may be down in that view.
+    fn needs_rebuttal(&self, accusation: &Accusation, members: &Membership, now: Mono) -> bool {
         planted!(NarrowAnswer => return accusation.epoch >= self.epoch()
-            && self.rings.is_on(accusation.ring)
+            && self.rings.is_enabled(accusation.ring)
             && members.is_valid_against_me(accusation));
         accusation.epoch >= self.epoch()
-            && self.rings.is_on(accusation.ring)
+            && self.rings.is_enabled(accusation.ring)
             && members.between(accusation).all(|ix| members.may_be_down_elsewhere(ix, now))
     }
 
-    /// R3: **decides whether this member must answer**: an accusation may be valid for somebody else, or a peer sees
-    /// this member as down. A degraded member answers nothing (R8).
-    pub(crate) fn must_answer(&self, members: &Membership, now: Mono) -> bool {
-        let is_accused = || self.accusations.values().any(|held| self.is_answerable(held, members, now));
-        !self.is_degraded && (self.is_shown_down || (!self.is_leaving && is_accused()))
+    /// **Decides whether this member must sign a rebuttal** (R3). Returns `true` if an accusation may be valid in another view, or if a peer has reported this member as down. A degraded member never rebuts (R8).
+    pub(crate) fn must_rebut(&self, members: &Membership, now: Mono) -> bool {
+        let is_accused = || self.accusations.values().any(|stored| self.needs_rebuttal(stored, members, now));
+        !self.is_degraded && (self.is_reported_down || (!self.is_leaving && is_accused()))
     }
 
-    /// The next note, if one is due.
+    /// Returns the next note if one is due.
     pub(crate) fn poll(&mut self, members: &Membership, now: Now, rng: &mut Rng) -> Option<Draft> {
         self.next.filter(|at| *at <= now.mono)?;
         self.schedule(members, now.mono);
@@ -311,77 +288,78 @@ impl LocalNote {
         Some(self.draft(members, now, rng))
     }
 
-    /// Decides when the next note is due.
+    /// Recomputes the time at which the next note is due.
     pub(crate) fn schedule(&mut self, members: &Membership, now: Mono) {
-        self.next = if self.has_ended || self.epochs.are_used_up() { None } else { self.due(members, now) };
+        self.next = if self.has_ended || self.epochs.is_exhausted() { None } else { self.due(members, now) };
     }
 
-    /// R12: notes are at least Δ/2 apart. Others accept only a few at once, so the last of these are kept for
-    /// rebuttals.
+    /// Returns the time at which the next note is due. Notes are at least Δ/2 apart (R12). Peers accept only a small burst, so its last tokens are reserved for rebuttals.
     fn due(&self, members: &Membership, now: Mono) -> Option<Mono> {
         let limit = members.params().note_limit();
-        let apart = planted!(SlowAnswer => limit.period * 8, else limit.period);
-        let free = self.last.map_or(now, |last| last + apart);
-        if self.must_answer(members, now) {
-            return Some(free.max(self.notes.ready_at(1, limit)));
+        let spacing = planted!(SlowAnswer => limit.period * 8, else limit.period);
+        let earliest = self.last_signed.map_or(now, |last| last + spacing);
+        if self.must_rebut(members, now) {
+            return Some(earliest.max(self.notes.ready_at(1, limit)));
         }
         let reserved = if self.is_leaving { 0 } else { u64::from(NOTE_BUCKET_REBUTTALS) };
-        let later = free.max(self.notes.ready_at(reserved + 1, limit));
+        let later = earliest.max(self.notes.ready_at(reserved + 1, limit));
         if self.is_stale {
             return Some(self.epochs.next_jump().map_or(later, |jump| later.max(jump)));
         }
         if !self.is_isolated && self.rings.due(&self.me, members, now).is_some() {
             return Some(later);
         }
-        let timed = self.rings.next().filter(|_| !self.is_isolated).into_iter().chain([self.renew_at]).min();
+        let next_enable = if self.is_isolated { None } else { self.rings.next() };
+        let timed = next_enable.into_iter().chain([self.renew_at]).min();
         timed.filter(|at| *at != Mono::NEVER).map(|at| at.max(later))
     }
 
-    /// Creates the next note. The caller signs it, applies it and spreads it.
+    /// Creates the next note. The caller must sign, apply and disseminate it.
     pub(crate) fn draft(&mut self, members: &Membership, now: Now, rng: &mut Rng) -> Draft {
         let previous = self.epoch();
-        let answered = self.answered(members, now.mono);
-        let answers = !answered.is_empty() || (self.is_shown_down && !self.is_degraded);
-        if answered.is_empty()
+        let rebutted = self.rebutted(members, now.mono);
+        let is_rebuttal = !rebutted.is_empty() || (self.is_reported_down && !self.is_degraded);
+        if rebutted.is_empty()
             && let Some(at) = self.rings.due(&self.me, members, now.mono)
         {
             mark!(R3RingBack);
-            self.rings.switch_on(at);
+            self.rings.enable(at);
         }
         self.rings.enforce_limit(members);
-        for accusation in &answered {
-            self.rings.on_answered(accusation, &self.me, members, now.mono);
+        for accusation in &rebutted {
+            self.rings.on_rebutted(accusation, &self.me, members, now.mono);
         }
         for ring in core::mem::take(&mut self.late) {
-            if self.rings.is_on(ring) {
-                self.rings.switch_off(ring, true, &self.me, members, now.mono);
+            if self.rings.is_enabled(ring) {
+                self.rings.disable(ring, true, &self.me, members, now.mono);
             }
         }
         let reservation = self.epochs.advance(now, members.delta());
-        // Accusations of older epochs have been answered.
+        // The new note rebuts all accusations for older epochs.
         self.accusations.clear();
-        (self.is_stale, self.is_shown_down) = (false, false);
+        self.is_stale = false;
+        self.is_reported_down = false;
         self.notes.take(1, members.params().note_limit(), now.mono);
-        self.last = Some(now.mono);
-        self.renew_at = now.mono + renewal(members.params(), rng);
-        Draft { fields: self.fields(answers), reservation, previous }
+        self.last_signed = Some(now.mono);
+        self.renew_at = now.mono + renewal_delay(members.params(), rng);
+        Draft { fields: self.fields(is_rebuttal), reservation, previous }
     }
 
-    /// The accusations that the next note answers.
-    fn answered(&self, members: &Membership, now: Mono) -> Vec<Arc<Accusation>> {
+    /// Returns the accusations that the next note rebuts.
+    fn rebutted(&self, members: &Membership, now: Mono) -> Vec<Arc<Accusation>> {
         planted!(UnanswerableDisables => return self.accusations.values().cloned().collect());
-        let answerable =
-            |held: &&Arc<Accusation>| !self.is_degraded && self.is_answerable(held, members, now);
-        self.accusations.values().filter(answerable).cloned().collect()
+        let needs_rebuttal =
+            |stored: &&Arc<Accusation>| !self.is_degraded && self.needs_rebuttal(stored, members, now);
+        self.accusations.values().filter(needs_rebuttal).cloned().collect()
     }
 
-    fn fields(&self, answers: bool) -> Fields {
-        Fields {
+    fn fields(&self, is_rebuttal: bool) -> NoteFields {
+        NoteFields {
             id: self.me,
             epoch: self.epoch(),
             leaving: self.is_leaving,
             degraded: self.is_degraded,
-            answers,
+            rebuttal: is_rebuttal,
             mask: self.rings.mask(),
             addrs: self.addrs.clone(),
             tags: self.tags.clone(),
@@ -389,8 +367,8 @@ impl LocalNote {
     }
 }
 
-/// R9: a lease is renewed at a random moment between half and three quarters of it.
-fn renewal(params: &Params, rng: &mut Rng) -> Duration {
+/// Returns a random renewal delay between half and three quarters of the lease (R9).
+fn renewal_delay(params: &Params, rng: &mut Rng) -> Duration {
     let half = params.lease / 2;
     let spread = u64::try_from((half / 2).as_nanos()).unwrap_or(u64::MAX);
     half + Duration::from_nanos(rng.below(spread))

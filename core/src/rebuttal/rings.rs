@@ -1,18 +1,12 @@
-//! Which rings this member switches off (R3).
+//! Decides which rings this member disables (R3).
 //!
-//! A valid accusation switches off its ring. So do two accusations within 10 min that are not valid. At most t rings
-//! are off, and fewer while the cluster is small ([`Params::disabled_rings_max`](crate::params::Params::disabled_rings_max)).
-//! At that limit, the new one takes the place of the one that has been off for longest without a
-//! valid accusation. If all of them had a valid one, it takes the place of the one that has been off for longest, but
-//! only if the new one has a valid accusation too.
+//! A ring is disabled by one valid accusation, or by two invalid accusations within 10 min. At most t rings are disabled, and fewer in a small cluster ([`Params::disabled_rings_max`](crate::params::Params::disabled_rings_max)). At the limit, a newly disabled ring replaces the oldest ring that was disabled without a valid accusation. If there is no such ring, it replaces the oldest disabled ring, but only if its own accusation is valid.
 //!
-//! A ring comes back after 10 min, doubling to 24 h. The first time, it also comes back when its closest predecessor
-//! changes. Later it does not: two liars in a row could change that at will, if one of them declares itself degraded
-//! and live again.
+//! A ring is re-enabled after 10 min, a delay that doubles each time up to 24 h. The first time, it is also re-enabled when the closest predecessor changes. This does not apply later, because two adjacent attackers could change the predecessor at will by toggling the degraded flag.
 
 use crate::{
     id::MemberId,
-    limits::{RING_BACK_MAX, RING_BACK_MIN, RING_MEMORY},
+    limits::{RING_DISABLE_MAX, RING_DISABLE_MIN, RING_MEMORY},
     membership::Membership,
     records::{accusation::Accusation, mask::Mask},
     time::Mono,
@@ -20,128 +14,134 @@ use crate::{
 use alloc::{collections::BTreeMap, vec::Vec};
 
 #[derive(Debug)]
-pub(super) struct RingSwitches {
+pub(super) struct DisabledRings {
     mask: Mask,
-    /// The rings that are off, the longest first.
-    off: Vec<Off>,
-    /// How often each ring was switched off. Each time, it stays off twice as long.
+    /// Disabled rings, oldest first.
+    disabled: Vec<DisabledRing>,
+    /// Number of times each ring has been disabled. The duration doubles each time.
     relapses: BTreeMap<u8, u32>,
-    /// When each ring last had an accusation that was not valid.
-    unproved: BTreeMap<u8, Mono>,
+    /// Time of the last invalid accusation on each ring.
+    last_invalid: BTreeMap<u8, Mono>,
 }
 
 #[derive(Clone, Debug)]
-struct Off {
+struct DisabledRing {
     ring: u8,
-    /// Whether it was switched off for a valid accusation.
-    is_proved: bool,
+    /// Whether the ring was disabled by a valid accusation.
+    is_valid: bool,
     is_first: bool,
-    /// The closest predecessor when it was switched off.
+    /// Closest predecessor at the time the ring was disabled.
     predecessor: Option<MemberId>,
     until: Mono,
 }
 
-impl RingSwitches {
+impl DisabledRings {
     pub(super) fn new(k: u8) -> Self {
-        Self { mask: Mask::all(k), off: Vec::new(), relapses: BTreeMap::new(), unproved: BTreeMap::new() }
+        Self {
+            mask: Mask::all(k),
+            disabled: Vec::new(),
+            relapses: BTreeMap::new(),
+            last_invalid: BTreeMap::new(),
+        }
     }
 
     pub(super) fn mask(&self) -> Mask {
         self.mask
     }
 
-    pub(super) fn is_on(&self, ring: u8) -> bool {
+    pub(super) fn is_enabled(&self, ring: u8) -> bool {
         self.mask.enabled(ring)
     }
 
-    /// When the next ring comes back, if no predecessor changes before.
+    /// Returns the time at which the next ring is re-enabled, unless a predecessor changes first.
     pub(super) fn next(&self) -> Option<Mono> {
-        self.off.iter().map(|off| off.until).min()
+        self.disabled.iter().map(|disabled| disabled.until).min()
     }
 
-    /// The ring that comes back now, by its place among those that are off.
+    /// Returns the index of a disabled ring that is due to be re-enabled.
     pub(super) fn due(&self, me: &MemberId, members: &Membership, now: Mono) -> Option<usize> {
-        if !self.off.is_empty() && self.off.len() > limit(members) {
+        if !self.disabled.is_empty() && self.disabled.len() > limit(members) {
             return Some(0);
         }
-        let has_changed = |off: &Off| off.is_first && predecessor(members, off.ring, me) != off.predecessor;
-        self.off.iter().position(|off| off.until <= now || has_changed(off))
+        let has_changed = |disabled: &DisabledRing| {
+            disabled.is_first && predecessor(members, disabled.ring, me) != disabled.predecessor
+        };
+        self.disabled.iter().position(|disabled| disabled.until <= now || has_changed(disabled))
     }
 
-    /// Enables the rings that the cluster has become too small for.
+    /// Re-enables rings until the limit for the current cluster size is met.
     pub(super) fn enforce_limit(&mut self, members: &Membership) {
-        while !self.off.is_empty() && self.off.len() > limit(members) {
-            self.switch_on(0);
+        while !self.disabled.is_empty() && self.disabled.len() > limit(members) {
+            self.enable(0);
         }
     }
 
-    pub(super) fn switch_on(&mut self, at: usize) {
-        let back = self.off.remove(at);
-        self.mask.enable(back.ring);
+    pub(super) fn enable(&mut self, at: usize) {
+        let entry = self.disabled.remove(at);
+        self.mask.enable(entry.ring);
     }
 
-    /// An accusation is answered. Switches off its ring if the accusation is valid, or if it is the second one within
-    /// [`RING_MEMORY`] that is not.
-    pub(super) fn on_answered(
+    /// Handles a rebutted accusation. Disables its ring if the accusation is valid, or if it is the second invalid one within [`RING_MEMORY`].
+    pub(super) fn on_rebutted(
         &mut self,
         accusation: &Accusation,
         me: &MemberId,
         members: &Membership,
         now: Mono,
     ) {
-        let is_proved = members.is_valid_against_me(accusation);
-        if !is_proved {
+        let is_valid = members.is_valid_against_me(accusation);
+        if !is_valid {
             mark!(R3Wide);
-            let before = self.unproved.insert(accusation.ring, now);
+            let before = self.last_invalid.insert(accusation.ring, now);
             if before.is_none_or(|at| now.since(at) > RING_MEMORY) {
                 return;
             }
             mark!(R3DisableTwice);
         }
-        self.switch_off(accusation.ring, is_proved, me, members, now);
+        self.disable(accusation.ring, is_valid, me, members, now);
     }
 
-    pub(super) fn switch_off(
+    pub(super) fn disable(
         &mut self,
         ring: u8,
-        is_proved: bool,
+        is_valid: bool,
         me: &MemberId,
         members: &Membership,
         now: Mono,
     ) {
         planted!(NoDisabling => return);
-        if !self.make_room(is_proved, limit(members)) {
+        if !self.free_slot(is_valid, limit(members)) {
             return;
         }
         let relapses = self.relapses.entry(ring).or_insert(0);
-        let wait = RING_BACK_MIN.saturating_mul(1 << (*relapses).min(16)).min(RING_BACK_MAX);
+        let delay = RING_DISABLE_MIN.saturating_mul(1 << (*relapses).min(16)).min(RING_DISABLE_MAX);
         let is_first = *relapses == 0;
         *relapses += 1;
         mark!(R3Disable);
         self.mask.disable(ring);
         let predecessor = predecessor(members, ring, me);
-        self.off.push(Off { ring, is_proved, is_first, predecessor, until: now + wait });
+        self.disabled.push(DisabledRing { ring, is_valid, is_first, predecessor, until: now + delay });
     }
 
-    /// Makes room for one more ring to be off. Returns whether that is possible: never if `most` is 0.
-    fn make_room(&mut self, is_proved: bool, most: usize) -> bool {
-        if self.off.len() < most {
+    /// Frees a slot for one more disabled ring. Returns `false` if that is impossible, which is always the case if `max` is 0.
+    fn free_slot(&mut self, is_valid: bool, max: usize) -> bool {
+        if self.disabled.len() < max {
             return true;
         }
-        let unproved = self.off.iter().position(|off| !off.is_proved);
-        let longest = (is_proved && most > 0).then_some(0);
-        let Some(at) = unproved.or(longest) else { return false };
+        let oldest_invalid = self.disabled.iter().position(|disabled| !disabled.is_valid);
+        let oldest = (is_valid && max > 0).then_some(0);
+        let Some(at) = oldest_invalid.or(oldest) else { return false };
         mark!(R3Full);
-        self.switch_on(at);
+        self.enable(at);
         true
     }
 }
 
-/// How many rings may be off.
+/// Returns the maximum number of disabled rings.
 fn limit(members: &Membership) -> usize {
-    let most = usize::from(members.params().disabled_rings_max(members.live()));
-    planted!(ExtraRing => return most + 1);
-    most
+    let max = usize::from(members.params().disabled_rings_max(members.live()));
+    planted!(ExtraRing => return max + 1);
+    max
 }
 
 fn predecessor(members: &Membership, ring: u8, me: &MemberId) -> Option<MemberId> {
@@ -156,16 +156,16 @@ mod tests {
     const RING: u8 = 1;
 
     #[test]
-    fn r3_a_ring_comes_back_after_ten_minutes_and_the_next_time_after_twenty() {
+    fn r3_ring_is_reenabled_with_exponential_backoff() {
         let (me, members) = (id(0), world(&network(RINGS)));
-        let (mut rings, mut now) = (RingSwitches::new(RINGS), Mono(0));
-        for wait in [RING_BACK_MIN, RING_BACK_MIN * 2] {
-            rings.switch_off(RING, true, &me, &members, now);
-            assert!(!rings.is_on(RING) && rings.due(&me, &members, now + wait / 2).is_none());
-            now = now + wait;
-            let back = rings.due(&me, &members, now).expect("its time is over");
-            rings.switch_on(back);
-            assert!(rings.is_on(RING));
+        let (mut rings, mut now) = (DisabledRings::new(RINGS), Mono(0));
+        for delay in [RING_DISABLE_MIN, RING_DISABLE_MIN * 2] {
+            rings.disable(RING, true, &me, &members, now);
+            assert!(!rings.is_enabled(RING) && rings.due(&me, &members, now + delay / 2).is_none());
+            now = now + delay;
+            let entry = rings.due(&me, &members, now).expect("delay has elapsed");
+            rings.enable(entry);
+            assert!(rings.is_enabled(RING));
         }
     }
 }

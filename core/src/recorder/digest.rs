@@ -1,7 +1,6 @@
-//! The running digest: SHA-256 over all actions. The encoding is fixed, so that all builds compute the same.
+//! Running SHA-256 digest over all actions. The encoding is fixed, so every build computes the same digest.
 //!
-//! An action is one byte for its kind, then its fields in order: big-endian integers, plain ids, byte strings after
-//! their length as `u32`, addresses as `4` or `6`, IP and port. Numbers are never reused.
+//! An action is encoded as a one-byte kind followed by its fields in order. Integers are big-endian, ids are raw bytes, byte strings have a `u32` length prefix, and addresses are `4` or `6` followed by the IP and port. Kind numbers are never reused.
 
 use crate::{
     api::action::{Action, DisconnectReason, Misbehaviour, Notification, Persist, WaitReason},
@@ -11,27 +10,27 @@ use crate::{
 use core::net::{IpAddr, SocketAddr};
 use sha2::{Digest, Sha256};
 
-/// A shortened digest. Collisions do not matter: nobody attacks their own trace.
-pub(super) type Short = [u8; 16];
+/// A truncated digest. Collision resistance is not required, because traces are not adversarial.
+pub(super) type ShortDigest = [u8; 16];
 
 #[derive(Clone, Default)]
-pub(super) struct Running(Sha256);
+pub(super) struct RunningDigest(Sha256);
 
-impl core::fmt::Debug for Running {
+impl core::fmt::Debug for RunningDigest {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(f, "{:02x?}", self.value())
     }
 }
 
-impl Running {
-    pub(super) fn value(&self) -> Short {
-        let whole: Hash = self.0.clone().finalize().into();
+impl RunningDigest {
+    pub(super) fn value(&self) -> ShortDigest {
+        let full: Hash = self.0.clone().finalize().into();
         let mut short = [0; 16];
-        short.copy_from_slice(&whole[..16]);
+        short.copy_from_slice(&full[..16]);
         short
     }
 
-    /// Adds the view's digest after an event.
+    /// Hashes in the digest of the view after an event.
     pub(super) fn root(&mut self, root: &Hash) {
         self.put(&[0]).put(root);
     }
@@ -170,15 +169,17 @@ mod tests {
     use super::*;
     use crate::{api::event::Lane, id::MemberId, time::Mono};
 
-    fn digest(actions: &[Action<'_>]) -> Short {
-        let mut running = Running::default();
-        actions.iter().for_each(|action| running.action(action));
+    fn digest(actions: &[Action<'_>]) -> ShortDigest {
+        let mut running = RunningDigest::default();
+        for action in actions {
+            running.action(action);
+        }
         running.value()
     }
 
-    /// A new encoding makes all old traces differ: raise the format's version too.
+    /// Changing the encoding invalidates all existing traces, so the format version must be bumped as well.
     #[test]
-    fn the_digest_s_encoding_is_fixed() {
+    fn digest_encoding_is_stable() {
         let to = MemberId([7; 32]);
         let actions = [
             Action::Datagram { to, token: 1, bytes: b"ping" },
@@ -194,17 +195,17 @@ mod tests {
         ];
         let mut seen = alloc::collections::BTreeSet::new();
         for end in 0..=actions.len() {
-            assert!(seen.insert(digest(&actions[..end])), "action {end} counts");
+            assert!(seen.insert(digest(&actions[..end])), "action {end} must change the digest");
         }
-        assert_eq!(digest(&actions)[..4], FIXED);
+        assert_eq!(digest(&actions)[..4], EXPECTED_PREFIX);
     }
 
-    const FIXED: [u8; 4] = [225, 18, 148, 27];
+    const EXPECTED_PREFIX: [u8; 4] = [225, 18, 148, 27];
 
     #[test]
-    fn the_bounds_between_actions_count() {
+    fn action_boundaries_affect_digest() {
         let to = MemberId([7; 32]);
-        let one = |bytes| Action::Frame { to, lane: Lane::Sync, bytes };
-        assert_ne!(digest(&[one(b"ab"), one(b"c")]), digest(&[one(b"a"), one(b"bc")]));
+        let frame = |bytes| Action::Frame { to, lane: Lane::Sync, bytes };
+        assert_ne!(digest(&[frame(b"ab"), frame(b"c")]), digest(&[frame(b"a"), frame(b"bc")]));
     }
 }

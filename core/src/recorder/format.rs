@@ -1,6 +1,6 @@
-//! The encoding of a trace's records.
+//! Encoding of trace records.
 
-use super::digest::Short;
+use super::digest::ShortDigest;
 use crate::{
     api::{
         config::{Config, PersistedState, RecoveryPolicy, Seeds},
@@ -8,7 +8,7 @@ use crate::{
     },
     crypto::{Signature, hash},
     read::Reader,
-    seed::Seed,
+    seed::RngSeed,
     tags::HASH_TRACE,
     time::Now,
 };
@@ -17,9 +17,9 @@ use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 const MAGIC: [u8; 8] = *b"ifrit tr";
-/// A reader accepts only this version, which covers the encoding of events and digests too.
+/// Trace format version, which also covers the encoding of events and digests. Readers reject all other versions.
 pub(super) const VERSION: u8 = 4;
-/// Kind, length, checksum.
+/// Size of a record prefix: kind, length and checksum.
 const PREFIX: usize = 1 + 4 + CHECKSUM;
 const CHECKSUM: usize = 8;
 
@@ -30,11 +30,11 @@ const CHECK: u8 = 4;
 const GAP: u8 = 5;
 const END: u8 = 6;
 
-/// What a member was created from, without its key.
+/// The inputs from which a member was created, excluding its private key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Header<'a> {
     pub(super) version: &'a str,
-    /// The root's bundle.
+    /// The root certificate bundle.
     #[serde(borrow)]
     pub(super) root: Cow<'a, [u8]>,
     pub(super) addrs: Vec<SocketAddr>,
@@ -44,7 +44,7 @@ pub(super) struct Header<'a> {
     pub(super) certificate: &'a [u8],
     pub(super) epoch_ceiling: u64,
     pub(super) records: &'a [u8],
-    pub(super) seed: Seed,
+    pub(super) seed: RngSeed,
     pub(super) now: Now,
 }
 
@@ -53,7 +53,7 @@ impl<'a> Header<'a> {
         config: &'a Config,
         certificate: &'a [u8],
         stored: &'a PersistedState,
-        seed: Seed,
+        seed: RngSeed,
         now: Now,
     ) -> Self {
         Self {
@@ -77,24 +77,24 @@ impl<'a> Header<'a> {
 pub(super) enum Record<'a> {
     Event(Now, Event<'a>),
     Signature(Signature),
-    Check { drained: u32, digest: Short },
+    Check { drained: u32, digest: ShortDigest },
     Gap,
     End,
 }
 
-/// The start of a trace, with its header.
+/// Encodes the start of a trace, including the header.
 pub(super) fn begin(header: &Header<'_>) -> Vec<u8> {
     let mut out = Vec::new();
     out.extend(MAGIC);
     out.push(VERSION);
-    framed(HEADER, &mut out, |out| posted(header, out));
+    framed(HEADER, &mut out, |out| write_postcard(header, out));
     out
 }
 
 /// Appends one record.
 pub(super) fn write(record: &Record<'_>, out: &mut Vec<u8>) {
     match record {
-        Record::Event(now, event) => framed(EVENT, out, |out| posted(&(now, event), out)),
+        Record::Event(now, event) => framed(EVENT, out, |out| write_postcard(&(now, event), out)),
         Record::Signature(signature) => framed(SIGNATURE, out, |out| out.extend(signature.0)),
         Record::Check { drained, digest } => framed(CHECK, out, |out| {
             out.extend(drained.to_be_bytes());
@@ -109,7 +109,7 @@ fn framed(kind: u8, out: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.resize(start + PREFIX, 0);
     payload(out);
-    // The longest record is the header, with the stored view: far below 4 GiB.
+    // The largest record is the header with the stored view, which is far below 4 GiB.
     let len = ((out.len() - start - PREFIX) as u32).to_be_bytes();
     let sum = checksum(kind, len, &out[start + PREFIX..]);
     out[start] = kind;
@@ -117,9 +117,8 @@ fn framed(kind: u8, out: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
     out[start + 5..start + PREFIX].copy_from_slice(&sum);
 }
 
-fn posted(value: &impl Serialize, out: &mut Vec<u8>) {
-    let bytes = postcard::to_allocvec(value)
-        .expect("only memory could run out, and no map or set of unknown length is in it");
+fn write_postcard(value: &impl Serialize, out: &mut Vec<u8>) {
+    let bytes = postcard::to_allocvec(value).expect("values of known length always serialise to a Vec");
     out.extend_from_slice(&bytes);
 }
 
@@ -130,72 +129,72 @@ fn checksum(kind: u8, len: [u8; 4], payload: &[u8]) -> [u8; CHECKSUM] {
     short
 }
 
-/// Why no more records can be read.
+/// Error returned when a record cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stop {
-    /// The trace ends within a record.
-    Half,
-    /// Wrong checksum, or invalid content.
+pub(super) enum ReadError {
+    /// The trace ends in the middle of a record.
+    Truncated,
+    /// The checksum or the content is invalid.
     Damaged,
 }
 
-/// Reads a trace from the start.
+/// A sequential reader of trace records.
 #[derive(Clone, Debug)]
 pub(super) struct Records<'a> {
     rest: &'a [u8],
-    /// Number of the last record; the header is 0.
+    /// Index of the most recently read record. The header is record 0.
     pub(super) number: u64,
 }
 
-/// Why bytes are not a trace.
+/// Error returned when a trace cannot be opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NoTrace {
+pub(super) enum OpenError {
     Magic,
     Version(u8),
-    Header(Stop),
+    Header(ReadError),
 }
 
 impl<'a> Records<'a> {
-    pub(super) fn open(bytes: &'a [u8]) -> Result<(Header<'a>, Self), NoTrace> {
+    pub(super) fn open(bytes: &'a [u8]) -> Result<(Header<'a>, Self), OpenError> {
         let Some((start, rest)) = bytes.split_at_checked(MAGIC.len() + 1) else {
             return Err(if MAGIC.starts_with(&bytes[..bytes.len().min(MAGIC.len())]) {
-                NoTrace::Header(Stop::Half)
+                OpenError::Header(ReadError::Truncated)
             } else {
-                NoTrace::Magic
+                OpenError::Magic
             });
         };
         match start {
-            [magic @ .., _] if *magic != MAGIC => return Err(NoTrace::Magic),
-            [.., version] if *version != VERSION => return Err(NoTrace::Version(*version)),
+            [magic @ .., _] if *magic != MAGIC => return Err(OpenError::Magic),
+            [.., version] if *version != VERSION => return Err(OpenError::Version(*version)),
             _ => {}
         }
         let mut records = Self { rest, number: 0 };
-        let payload = match records.payload().map_err(NoTrace::Header)? {
+        let payload = match records.payload().map_err(OpenError::Header)? {
             Some((HEADER, payload)) => payload,
-            Some(_) => return Err(NoTrace::Header(Stop::Damaged)),
-            None => return Err(NoTrace::Header(Stop::Half)),
+            Some(_) => return Err(OpenError::Header(ReadError::Damaged)),
+            None => return Err(OpenError::Header(ReadError::Truncated)),
         };
-        let header = read(payload).ok_or(NoTrace::Header(Stop::Damaged))?;
+        let header = read(payload).ok_or(OpenError::Header(ReadError::Damaged))?;
         Ok((header, records))
     }
 
-    /// The next record; `None` at the end of the trace.
-    pub(super) fn next(&mut self) -> Result<Option<Record<'a>>, Stop> {
+    /// Returns the next record, or `None` at the end of the trace.
+    pub(super) fn next(&mut self) -> Result<Option<Record<'a>>, ReadError> {
         self.number += 1;
         let Some((kind, payload)) = self.payload()? else { return Ok(None) };
-        parse(kind, payload).map(Some).ok_or(Stop::Damaged)
+        parse(kind, payload).map(Some).ok_or(ReadError::Damaged)
     }
 
-    fn payload(&mut self) -> Result<Option<(u8, &'a [u8])>, Stop> {
+    fn payload(&mut self) -> Result<Option<(u8, &'a [u8])>, ReadError> {
         if self.rest.is_empty() {
             return Ok(None);
         }
         let mut reader = Reader::new(self.rest);
         let prefix = (|| Some((reader.u8()?, reader.array::<4>()?, reader.array::<CHECKSUM>()?)))();
-        let (kind, len, sum) = prefix.ok_or(Stop::Half)?;
-        let payload = reader.take(u32::from_be_bytes(len) as usize).ok_or(Stop::Half)?;
+        let (kind, len, sum) = prefix.ok_or(ReadError::Truncated)?;
+        let payload = reader.take(u32::from_be_bytes(len) as usize).ok_or(ReadError::Truncated)?;
         if checksum(kind, len, payload) != sum {
-            return Err(Stop::Damaged);
+            return Err(ReadError::Damaged);
         }
         self.rest = &self.rest[PREFIX + payload.len()..];
         Ok(Some((kind, payload)))
@@ -219,7 +218,7 @@ fn parse(kind: u8, payload: &[u8]) -> Option<Record<'_>> {
     Some(record)
 }
 
-/// Decodes the whole payload.
+/// Decodes a payload, rejecting trailing bytes.
 fn read<'a, T: Deserialize<'a>>(payload: &'a [u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes(payload).ok()?;
     rest.is_empty().then_some(value)

@@ -1,15 +1,13 @@
-//! Records a member's run, and replays it with [`replay`].
+//! Records a member's run so that it can be reproduced with [`replay`].
 //!
 //! ```text
 //!   driver ──► Recorder::handle(member, now, event) ──► Member::handle
 //!                 │ the event, new signatures, a digest of the result
 //!                 ▼
-//!              bytes ──► a file ──► replay() ──► the same Member again, record by record
+//!              bytes ──► a file ──► replay() ──► an identical Member, record by record
 //! ```
 //!
-//! A trace never contains the private key. It contains the signatures instead: the replay checks them with the
-//! certificate's key and passes them to the member. Everything else in it came from the member's peers and disk; the
-//! seed is not secret.
+//! A trace never contains the private key. It stores the signatures instead, which the replay verifies against the certificate's key and passes to the member. All other content came from the member's peers and disk. The seed is not secret.
 //!
 //! # Format
 //!
@@ -18,28 +16,28 @@
 //!
 //! | kind | payload |
 //! |---|---|
-//! | 1 header * | version of this crate, root, addresses, tags, seeds, recovery policy, certificate, persisted state, seed, start |
+//! | 1 header * | crate version, root, addresses, tags, seeds, recovery policy, certificate, persisted state, seed, start |
 //! | 2 event * | time, [`Event`] |
 //! | 3 signature | 64 bytes; follows the event that caused it |
 //! | 4 check | actions drained since the last check `u32`, running digest `[16]` |
-//! | 5 gap | empty; what follows was lost, and the replay ends here |
+//! | 5 gap | empty; later records were lost, so the replay ends here |
 //! | 6 end | empty; the run ended normally |
 //!
-//! The header comes first, then a check of what the member did when it was created. Each event is followed by its
-//! signatures and a check. The digest covers all actions drained so far, in the fixed encoding of `recorder::digest`,
-//! and the view's digest after each event. Refused events change nothing and are not recorded.
+//! The header comes first, followed by a check covering the member's creation. Each event is followed by its signatures and a check. The digest covers all actions drained so far, in the fixed encoding of `recorder::digest`, and the digest of the view after each event. Rejected events have no effect and are not recorded.
 //!
-//! A trace may be cut anywhere: the replay goes that far and reports what is missing.
+//! A trace may be truncated at any point. The replay runs up to that point and reports what is missing.
 
 mod digest;
 mod format;
 mod replay;
 mod words;
 
-pub use replay::{Difference, Ended, Mismatch, ReplayError, Replayed, Watch, replay, replay_watched};
+pub use replay::{
+    Difference, Ended, Mismatch, ReplayError, ReplayObserver, Replayed, replay, replay_observed,
+};
 
 use self::{
-    digest::Running,
+    digest::RunningDigest,
     format::{Header, Record},
 };
 use crate::{
@@ -49,29 +47,29 @@ use crate::{
         event::{Event, Refused},
     },
     crypto::{PublicKey, Signature, Signer},
-    member::Member,
-    seed::Seed,
+    member::Protocol,
+    seed::RngSeed,
     time::Now,
 };
 use alloc::{boxed::Box, vec::Vec};
 use core::mem;
 
-/// Records one member's run. After [`Recorder::start`], make every call to the member through it.
+/// Records the run of one member. After [`Recorder::start`], all calls to the member must go through the recorder.
 ///
-/// Costs one hash of all input and output, and one copy of the input.
+/// The overhead is one hash over all input and output, and one copy of the input.
 #[derive(Debug)]
 pub struct Recorder {
     out: Vec<u8>,
-    waiting_max: usize,
-    /// Header bytes not taken yet. The header contains the stored view, so `waiting_max` does not limit it.
+    buffered_max: usize,
+    /// Number of header bytes not yet taken. The header contains the stored view, so it is exempt from `buffered_max`.
     header: usize,
-    digest: Running,
-    /// Actions drained since the last check.
+    digest: RunningDigest,
+    /// Number of actions drained since the last check.
     drained: u32,
     /// Whether a check must be written before the next event.
-    unchecked: bool,
-    /// Whether the last action was a wait. Repeated ones are not recorded.
-    waits: bool,
+    needs_check: bool,
+    /// Whether the last action was a wait. Consecutive waits are recorded only once.
+    is_waiting: bool,
     state: State,
 }
 
@@ -83,63 +81,62 @@ enum State {
 }
 
 impl Recorder {
-    /// Creates a member like [`Member::new`], and records it from the start. If more than `waiting_max` bytes are
-    /// recorded but not taken, the recording ends with a gap.
+    /// Creates a member as [`Protocol::new`] does, and starts recording it. The recording ends with a gap if more than `buffered_max` bytes accumulate without being taken.
     ///
     /// # Errors
-    /// Those of [`Member::new`].
+    /// Returns the same errors as [`Protocol::new`].
     pub fn start(
         config: Config,
         me: LocalIdentity,
         stored: PersistedState,
-        seed: Seed,
+        seed: RngSeed,
         now: Now,
-        waiting_max: usize,
-    ) -> Result<(Member, Self), ConfigError> {
+        buffered_max: usize,
+    ) -> Result<(Protocol, Self), ConfigError> {
         let out = format::begin(&Header::of(&config, &me.certificate, &stored, seed, now));
-        let signer = Box::new(Logging { signer: me.signer, made: Vec::new() });
+        let signer = Box::new(LoggingSigner { signer: me.signer, signatures: Vec::new() });
         let me = LocalIdentity { certificate: me.certificate, signer };
-        let mut member = Member::new(config, me, stored, seed, now)?;
+        let mut member = Protocol::new(config, me, stored, seed, now)?;
         let mut recorder = Self {
             header: out.len(),
             out,
-            waiting_max,
-            digest: Running::default(),
+            buffered_max,
+            digest: RunningDigest::default(),
             drained: 0,
-            unchecked: false,
-            waits: false,
+            needs_check: false,
+            is_waiting: false,
             state: State::Running,
         };
-        recorder.after(&mut member);
+        recorder.record_results(&mut member);
         Ok((member, recorder))
     }
 
-    /// Records the event, then calls [`Member::handle`].
+    /// Records the event, then calls [`Protocol::handle`].
     ///
     /// # Errors
-    /// Those of [`Member::handle`]; such an event is not recorded.
-    pub fn handle(&mut self, member: &mut Member, now: Now, event: Event<'_>) -> Result<(), Refused> {
+    /// Returns the same errors as [`Protocol::handle`]. A rejected event is not recorded.
+    pub fn handle(&mut self, member: &mut Protocol, now: Now, event: Event<'_>) -> Result<(), Refused> {
         self.check();
         let mark = self.out.len();
         self.write(&Record::Event(now, event.clone()));
         let result = member.handle(now, event);
         match result {
-            Ok(()) => self.after(member),
+            Ok(()) => self.record_results(member),
             Err(_) if self.is_running() => self.out.truncate(mark),
             Err(_) => {}
         }
         result
     }
 
-    /// Calls [`Member::poll_action`] and records the action.
-    pub fn poll_action<'m>(&mut self, member: &'m mut Member) -> Action<'m> {
+    /// Calls [`Protocol::poll_action`] and records the action.
+    pub fn poll_action<'m>(&mut self, member: &'m mut Protocol) -> Action<'m> {
         let action = member.poll_action();
-        let waits = matches!(action, Action::Wait { .. });
-        if self.is_running() && !(waits && self.waits) {
-            self.waits = waits;
+        let is_waiting = matches!(action, Action::Wait { .. });
+        if self.is_running() && !(is_waiting && self.is_waiting) {
+            self.is_waiting = is_waiting;
             self.digest.action(&action);
             self.drained += 1;
-            self.unchecked = true;
+            self.needs_check = true;
         }
         action
     }
@@ -153,13 +150,13 @@ impl Recorder {
         }
     }
 
-    /// Takes the bytes recorded since the last call, to append to the file. May end within a record.
+    /// Returns the bytes recorded since the last call, to be appended to the file. They may end in the middle of a record.
     pub fn take(&mut self) -> Vec<u8> {
         self.header = 0;
         mem::take(&mut self.out)
     }
 
-    /// Whether the recording ended because too many bytes were waiting.
+    /// Returns `true` if the recording ended because the buffer overflowed.
     pub fn has_gap(&self) -> bool {
         self.state == State::Gap
     }
@@ -168,17 +165,18 @@ impl Recorder {
         self.state == State::Running
     }
 
-    /// Records the signatures and the view that an event caused.
-    fn after(&mut self, member: &mut Member) {
+    /// Records the signatures and the view that resulted from an event.
+    fn record_results(&mut self, member: &mut Protocol) {
         for signature in member.take_signatures() {
             self.write(&Record::Signature(signature));
         }
         self.digest.root(&member.view().digest());
-        (self.unchecked, self.waits) = (true, false);
+        self.needs_check = true;
+        self.is_waiting = false;
     }
 
     fn check(&mut self) {
-        if mem::take(&mut self.unchecked) {
+        if mem::take(&mut self.needs_check) {
             self.write(&Record::Check { drained: self.drained, digest: self.digest.value() });
             self.drained = 0;
         }
@@ -190,7 +188,7 @@ impl Recorder {
         }
         let mark = self.out.len();
         format::write(record, &mut self.out);
-        if self.out.len() - self.header > self.waiting_max {
+        if self.out.len() - self.header > self.buffered_max {
             self.out.truncate(mark);
             format::write(&Record::Gap, &mut self.out);
             self.state = State::Gap;
@@ -198,17 +196,17 @@ impl Recorder {
     }
 }
 
-/// Keeps new signatures until they are recorded.
+/// A signer that buffers its signatures until they are recorded.
 #[derive(Debug)]
-struct Logging {
+struct LoggingSigner {
     signer: Box<dyn Signer>,
-    made: Vec<Signature>,
+    signatures: Vec<Signature>,
 }
 
-impl Signer for Logging {
+impl Signer for LoggingSigner {
     fn sign(&mut self, message: &[u8]) -> Signature {
         let signature = self.signer.sign(message);
-        self.made.push(signature);
+        self.signatures.push(signature);
         signature
     }
 
@@ -217,6 +215,6 @@ impl Signer for Logging {
     }
 
     fn take_log(&mut self) -> Vec<Signature> {
-        mem::take(&mut self.made)
+        mem::take(&mut self.signatures)
     }
 }

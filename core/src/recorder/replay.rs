@@ -1,8 +1,8 @@
 //! Replays a trace and compares the results.
 
 use super::{
-    digest::{Running, Short},
-    format::{Header, NoTrace, Record, Records, Stop, VERSION},
+    digest::{RunningDigest, ShortDigest},
+    format::{Header, OpenError, ReadError, Record, Records, VERSION},
     words,
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     },
     crypto::{PublicKey, Signature, Signer, Verifier},
     id::MemberId,
-    member::{Member, view::View},
+    member::{Protocol, view::View},
     records::certificate::{Certificate, CertificateError, Root},
     time::Now,
 };
@@ -29,23 +29,23 @@ use core::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
-/// Actions shown in a [`Difference`].
-const SHOWN: usize = 32;
+/// Maximum number of actions listed in a [`Difference`].
+const LISTED_ACTIONS_MAX: usize = 32;
 
-/// The result of a replay without differences.
+/// The result of a replay that matched the recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replayed {
     /// The recorded member.
     pub member: MemberId,
     /// The version of this crate that recorded the trace.
     pub version: String,
-    /// Records read, with the header.
+    /// Number of records read, including the header.
     pub records: u64,
-    /// Events that gave the same results.
+    /// Number of events that were replayed with identical results.
     pub events: u64,
-    /// Actions that followed them.
+    /// Number of actions that those events produced.
     pub actions: u64,
-    /// The time of the last of these events, or of the start.
+    /// Time of the last replayed event, or the start time if there was none.
     pub end: Now,
     /// How the trace ends.
     pub ended: Ended,
@@ -55,169 +55,178 @@ pub struct Replayed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
     /// The run ended normally.
-    Whole,
-    /// The recorder ran out of space. The rest was lost.
+    Complete,
+    /// The recorder's buffer overflowed, and later records were lost.
     Gap,
-    /// The trace was cut, or its writer was killed. Actions after the last event may be missing.
-    Cut {
-        /// Whether it ends within a record.
-        half: bool,
+    /// The trace was truncated, or its writer was killed. Actions after the last event may be missing.
+    Truncated {
+        /// Whether the trace ends in the middle of a record.
+        mid_record: bool,
     },
 }
 
-/// Why a replay failed.
+/// Error returned when a replay fails.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplayError {
-    /// Not a trace.
-    #[error("this is not a trace of a member")]
-    NoTrace,
-    /// A trace of another format.
-    #[error("the trace has format {0}, and this version reads format {ours}: replay it with the version that recorded it", ours = VERSION)]
-    OtherFormat(u8),
+    /// The input is not a member trace.
+    #[error("not a member trace")]
+    NotATrace,
+    /// The trace has an unsupported format version.
+    #[error("unsupported trace format {0} (expected {ours}): replay the trace with the version that recorded it", ours = VERSION)]
+    UnsupportedFormat(u8),
     /// The trace ends before its first event.
-    #[error("the trace ends within its header")]
+    #[error("the trace header is truncated")]
     NoHeader,
-    /// A record is damaged. Everything before it gave the same results.
-    #[error("record {record} is damaged; the {events} events before it replay")]
+    /// A record is damaged. All earlier records were replayed successfully.
+    #[error("record {record} is damaged; the preceding {events} events replayed successfully")]
     Damaged {
-        /// The record's number; the header is 0.
+        /// Index of the damaged record. The header is record 0.
         record: u64,
-        /// Events before it.
+        /// Number of events before the damaged record.
         events: u64,
     },
     /// The root or certificate in the header is invalid.
-    #[error("a certificate in the header is invalid: {0}")]
+    #[error("invalid certificate in the trace header: {0}")]
     Certificate(#[from] CertificateError),
-    /// The member cannot be created.
-    #[error("the member in the header cannot be created: {0}")]
+    /// The member could not be created from the header.
+    #[error("failed to create the member from the trace header: {0}")]
     Config(#[from] ConfigError),
-    /// This version behaves differently from the recorded one.
+    /// The replay diverged from the recording.
     #[error(transparent)]
     Differs(Box<Difference>),
 }
 
-/// The first difference between this run and the recorded one.
+/// The first divergence between a replay and its recording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Difference {
-    /// The event's record number; 0 if the start differs.
+    /// Record index of the event, or 0 if the replay diverged at startup.
     pub record: u64,
-    /// Events before it, which gave the same results.
+    /// Number of preceding events, all of which matched.
     pub events: u64,
-    /// The event's time.
+    /// Time of the event.
     pub at: Now,
     /// A description of the event.
     pub event: String,
-    /// What differs.
+    /// Kind of mismatch.
     pub mismatch: Mismatch,
-    /// Descriptions of the first 32 actions that follow the event in this run.
+    /// Descriptions of the first 32 actions that followed the event in the replay.
     pub actions: Vec<String>,
-    /// How many actions the recorded run drained before its next event; `None` if unknown.
+    /// Number of actions that the recorded run drained before its next event, if known.
     pub recorded: Option<u32>,
     /// The version of this crate that recorded the trace.
     pub version: String,
 }
 
-/// What is different.
+/// The way in which a replay diverged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mismatch {
-    /// The actions, or the view.
+    /// The actions or the view differ.
     Actions,
-    /// This run refuses the event.
+    /// The replay rejected the event.
     Refused(Refused),
-    /// This run signs something else, or more.
-    SignsOther,
-    /// This run signs less.
-    SignsLess,
+    /// The replay signed different or additional messages.
+    UnexpectedSignature,
+    /// The replay signed fewer messages.
+    MissingSignature,
 }
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "this core differs from the recorded one at record {}", self.record)?;
-        writeln!(f, "  after {} equal events, at {} ns: {}", self.events, self.at.mono.0, self.event)?;
+        writeln!(f, "replay diverged from the recording at record {}", self.record)?;
+        writeln!(f, "  after {} matching events, at {} ns: {}", self.events, self.at.mono.0, self.event)?;
         match self.mismatch {
-            Mismatch::Actions => writeln!(f, "  what it does, or its view, is not what was recorded")?,
-            Mismatch::Refused(refused) => writeln!(f, "  it refuses the event: {refused}")?,
-            Mismatch::SignsOther => writeln!(f, "  it signs something that was not signed then")?,
-            Mismatch::SignsLess => writeln!(f, "  it does not sign what was signed then")?,
+            Mismatch::Actions => writeln!(f, "  the actions or the view differ from the recording")?,
+            Mismatch::Refused(refused) => writeln!(f, "  the event was rejected: {refused}")?,
+            Mismatch::UnexpectedSignature => {
+                writeln!(f, "  the replay signed a message that is not in the recording")?
+            }
+            Mismatch::MissingSignature => {
+                writeln!(f, "  the replay did not sign a message that is in the recording")?
+            }
         }
         if let Some(recorded) = self.recorded {
-            writeln!(f, "  the recorded run had {recorded} actions here")?;
+            writeln!(f, "  the recorded run produced {recorded} actions at this point")?;
         }
-        writeln!(f, "  this run's actions:")?;
+        writeln!(f, "  actions in the replay:")?;
         self.actions.iter().try_for_each(|action| writeln!(f, "    {action}"))?;
-        write!(f, "  the trace was made by version {}, this is {}", self.version, env!("CARGO_PKG_VERSION"))
+        write!(
+            f,
+            "  recorded with version {}, replayed with version {}",
+            self.version,
+            env!("CARGO_PKG_VERSION")
+        )
     }
 }
 
-/// Creates the recorded member again, sends it the same events, and compares the results.
+/// Recreates the recorded member, feeds it the recorded events, and compares the results.
 ///
-/// `verifier` must accept what the recorded member's did, as all correct verifiers do.
+/// `verifier` must accept the same signatures as the recorded member's verifier, which any correct verifier does.
 ///
 /// # Errors
-/// [`ReplayError`] at the first difference, or if the trace is damaged. A cut trace is no error: see [`Ended`].
+/// Returns a [`ReplayError`] at the first divergence, or if the trace is damaged. A truncated trace is not an error; see [`Ended`].
 pub fn replay(bytes: &[u8], verifier: Arc<dyn Verifier>) -> Result<Replayed, ReplayError> {
     match Run::new(bytes, Arc::clone(&verifier), None, false)?.run() {
-        // Descriptions cost time, so only a second run makes them.
+        // Formatting descriptions is slow, so it is only done in a second pass after a divergence.
         Err(ReplayError::Differs(_)) => Run::new(bytes, verifier, None, true)?.run(),
         result => result,
     }
 }
 
-/// [`replay`] with an observer.
+/// Like [`replay`], but reports events and actions to an observer.
 ///
 /// # Errors
-/// Those of [`replay`]. The observer has seen the event that differs too.
-pub fn replay_watched(
+/// Returns the same errors as [`replay`]. The observer also receives the event that diverged.
+pub fn replay_observed(
     bytes: &[u8],
     verifier: Arc<dyn Verifier>,
-    watch: &mut dyn Watch,
+    observer: &mut dyn ReplayObserver,
 ) -> Result<Replayed, ReplayError> {
-    match Run::new(bytes, Arc::clone(&verifier), Some(watch), false)?.run() {
+    match Run::new(bytes, Arc::clone(&verifier), Some(observer), false)?.run() {
         Err(ReplayError::Differs(_)) => Run::new(bytes, verifier, None, true)?.run(),
         result => result,
     }
 }
 
 /// Observes a replay.
-pub trait Watch {
-    /// The member has handled an event; `view` is the result.
+pub trait ReplayObserver {
+    /// Called after the member has handled an event, with the resulting view.
     fn event(&mut self, _now: Now, _event: &Event<'_>, _view: View<'_>) {}
 
-    /// The member gave an action.
+    /// Called for each action that the member emits.
     fn action(&mut self, _now: Now, _action: &Action<'_>) {}
 }
 
 struct Run<'a, 'w> {
     records: Records<'a>,
     header: Header<'a>,
-    member: Member,
+    member: Protocol,
     check: Arc<SignatureCheck>,
-    digest: Running,
-    /// Signature records read.
+    digest: RunningDigest,
+    /// Number of signature records read.
     signatures: usize,
-    /// The last event with its record number, and whether its check is still to come.
+    /// The last event with its record index. `awaits_check` is set until its check has been read.
     last: Option<(u64, Now, Event<'a>)>,
-    is_open: bool,
+    awaits_check: bool,
     result: Replayed,
     /// Whether to describe actions.
-    shows: bool,
-    watch: Option<&'w mut dyn Watch>,
+    describes_actions: bool,
+    observer: Option<&'w mut dyn ReplayObserver>,
 }
 
 impl<'a, 'w> Run<'a, 'w> {
     fn new(
         bytes: &'a [u8],
         verifier: Arc<dyn Verifier>,
-        watch: Option<&'w mut dyn Watch>,
-        shows: bool,
+        observer: Option<&'w mut dyn ReplayObserver>,
+        describes_actions: bool,
     ) -> Result<Self, ReplayError> {
         let (header, records) = Records::open(bytes)?;
         let root = Root::from_bundle(&header.root, &*verifier)?;
         let certificate = Certificate::parse(header.certificate, &root)?;
         let check = Arc::new(SignatureCheck::default());
-        let signer = Replaying {
+        let signer = ReplaySigner {
             key: certificate.key(),
             signatures: signatures(records.clone()).into_iter(),
             verifier: Arc::clone(&verifier),
@@ -227,7 +236,7 @@ impl<'a, 'w> Run<'a, 'w> {
         let config = Config { root, addrs, tags, seeds: header.seeds, recovery: header.recovery, verifier };
         let me = LocalIdentity { certificate: header.certificate.to_vec(), signer: Box::new(signer) };
         let stored = PersistedState { epoch_ceiling: header.epoch_ceiling, records: header.records.to_vec() };
-        let member = Member::new(config, me, stored, header.seed, header.now)?;
+        let member = Protocol::new(config, me, stored, header.seed, header.now)?;
         let result = Replayed {
             member: certificate.id,
             version: header.version.to_owned(),
@@ -235,20 +244,20 @@ impl<'a, 'w> Run<'a, 'w> {
             events: 0,
             actions: 0,
             end: header.now,
-            ended: Ended::Cut { half: false },
+            ended: Ended::Truncated { mid_record: false },
         };
         let mut run = Self {
             records,
             header,
             member,
             check,
-            digest: Running::default(),
+            digest: RunningDigest::default(),
             signatures: 0,
             last: None,
-            is_open: true,
+            awaits_check: true,
             result,
-            shows,
-            watch,
+            describes_actions,
+            observer,
         };
         run.digest.root(&run.member.view().digest());
         Ok(run)
@@ -272,71 +281,73 @@ impl<'a, 'w> Run<'a, 'w> {
                     continue;
                 }
                 Ok(Some(Record::Gap)) => Ended::Gap,
-                Ok(Some(Record::End)) => Ended::Whole,
-                Ok(None) => Ended::Cut { half: false },
-                Err(Stop::Half) => Ended::Cut { half: true },
-                Err(Stop::Damaged) => return Err(self.damaged()),
+                Ok(Some(Record::End)) => Ended::Complete,
+                Ok(None) => Ended::Truncated { mid_record: false },
+                Err(ReadError::Truncated) => Ended::Truncated { mid_record: true },
+                Err(ReadError::Damaged) => return Err(self.damaged()),
             };
             return Ok(self.result);
         }
     }
 
     fn feed(&mut self, now: Now, event: Event<'a>) -> Result<(), ReplayError> {
-        if self.is_open {
-            // The check of the last event is missing.
+        if self.awaits_check {
+            // The previous event has no check record.
             return Err(self.damaged());
         }
         self.last = Some((self.records.number, now, event.clone()));
-        self.is_open = true;
+        self.awaits_check = true;
         if let Err(refused) = self.member.handle(now, event) {
             return Err(self.differs(Mismatch::Refused(refused), None, Vec::new()));
         }
         self.digest.root(&self.member.view().digest());
-        if let (Some(watch), Some((_, now, event))) = (&mut self.watch, &self.last) {
-            watch.event(*now, event, self.member.view());
+        if let (Some(observer), Some((_, now, event))) = (&mut self.observer, &self.last) {
+            observer.event(*now, event, self.member.view());
         }
         Ok(())
     }
 
-    fn compare(&mut self, drained: u32, digest: &Short) -> Result<(), ReplayError> {
-        let (actions, shown) = self.drain(drained);
-        let made = self.check.made.load(Ordering::Relaxed);
-        let mismatch = if self.check.is_wrong.load(Ordering::Relaxed) || made > self.signatures {
-            Mismatch::SignsOther
-        } else if made < self.signatures {
-            Mismatch::SignsLess
+    fn compare(&mut self, drained: u32, digest: &ShortDigest) -> Result<(), ReplayError> {
+        let (actions, descriptions) = self.drain(drained);
+        let signed = self.check.signed.load(Ordering::Relaxed);
+        let mismatch = if self.check.is_wrong.load(Ordering::Relaxed) || signed > self.signatures {
+            Mismatch::UnexpectedSignature
+        } else if signed < self.signatures {
+            Mismatch::MissingSignature
         } else if self.digest.value() != *digest {
             Mismatch::Actions
         } else {
             self.result.actions += u64::from(actions);
-            if let Some((_, now, _)) = self.last.as_ref().filter(|_| self.is_open) {
+            if self.awaits_check
+                && let Some((_, now, _)) = &self.last
+            {
                 self.result.events += 1;
                 self.result.end = *now;
             }
-            self.is_open = false;
+            self.awaits_check = false;
             return Ok(());
         };
-        Err(self.differs(mismatch, Some(drained), shown))
+        Err(self.differs(mismatch, Some(drained), descriptions))
     }
 
-    /// Drains up to `wanted` actions. Returns how many there were, with descriptions if needed.
+    /// Drains up to `wanted` actions. Returns their count and, if enabled, their descriptions.
     fn drain(&mut self, wanted: u32) -> (u32, Vec<String>) {
-        let mut shown = Vec::new();
+        let mut descriptions = Vec::new();
         for drained in 0..wanted {
             let action = self.member.poll_action();
             self.digest.action(&action);
-            if let Some(watch) = &mut self.watch {
+            if let Some(observer) = &mut self.observer {
                 let now = self.last.as_ref().map_or(self.header.now, |(_, now, _)| *now);
-                watch.action(now, &action);
+                observer.action(now, &action);
             }
-            if self.shows && shown.len() < SHOWN {
-                shown.push(words::action(&action));
+            if self.describes_actions && descriptions.len() < LISTED_ACTIONS_MAX {
+                descriptions.push(words::action(&action));
             }
             if matches!(action, Action::Wait { .. }) {
-                return (drained + 1, shown);
+                return (drained + 1, descriptions);
             }
         }
-        (wanted, shown)
+        (wanted, descriptions)
     }
 
     fn damaged(&self) -> ReplayError {
@@ -364,18 +375,18 @@ impl<'a, 'w> Run<'a, 'w> {
     }
 }
 
-impl From<NoTrace> for ReplayError {
-    fn from(error: NoTrace) -> Self {
+impl From<OpenError> for ReplayError {
+    fn from(error: OpenError) -> Self {
         match error {
-            NoTrace::Magic => Self::NoTrace,
-            NoTrace::Version(version) => Self::OtherFormat(version),
-            NoTrace::Header(Stop::Half) => Self::NoHeader,
-            NoTrace::Header(Stop::Damaged) => Self::Damaged { record: 0, events: 0 },
+            OpenError::Magic => Self::NotATrace,
+            OpenError::Version(version) => Self::UnsupportedFormat(version),
+            OpenError::Header(ReadError::Truncated) => Self::NoHeader,
+            OpenError::Header(ReadError::Damaged) => Self::Damaged { record: 0, events: 0 },
         }
     }
 }
 
-/// All signatures in a trace, in order. Errors are reported when the records are read again.
+/// Collects all signatures in a trace, in order. Read errors are left for the main pass to report.
 fn signatures(mut records: Records<'_>) -> Vec<Signature> {
     let mut all = Vec::new();
     while let Ok(Some(record)) = records.next() {
@@ -386,26 +397,26 @@ fn signatures(mut records: Records<'_>) -> Vec<Signature> {
     all
 }
 
-/// Returns recorded signatures instead of making them, and checks that they fit.
+/// A signer that returns the recorded signatures and verifies that they match the messages.
 #[derive(Debug)]
-struct Replaying {
+struct ReplaySigner {
     key: PublicKey,
     signatures: vec::IntoIter<Signature>,
     verifier: Arc<dyn Verifier>,
     check: Arc<SignatureCheck>,
 }
 
-/// Shared by the signer and the replay.
+/// State shared between the signer and the replay.
 #[derive(Debug, Default)]
 struct SignatureCheck {
-    made: AtomicUsize,
+    signed: AtomicUsize,
     is_wrong: AtomicBool,
 }
 
-impl Signer for Replaying {
+impl Signer for ReplaySigner {
     fn sign(&mut self, message: &[u8]) -> Signature {
-        self.check.made.fetch_add(1, Ordering::Relaxed);
-        // The trace was cut here, or this run differs: the comparison decides.
+        self.check.signed.fetch_add(1, Ordering::Relaxed);
+        // Either the trace is truncated here or the replay diverged. The next comparison determines which.
         let Some(signature) = self.signatures.next() else { return Signature([0; 64]) };
         if !self.verifier.verify(&self.key, message, &signature) {
             self.check.is_wrong.store(true, Ordering::Relaxed);

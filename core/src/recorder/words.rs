@@ -1,4 +1,4 @@
-//! Describes events and actions for people.
+//! Human-readable descriptions of events and actions.
 
 use crate::{
     api::{
@@ -10,8 +10,8 @@ use crate::{
 use alloc::{format, string::String};
 use data_encoding::HEXLOWER;
 
-/// Bytes of a packet that are shown.
-const SHOWN: usize = 24;
+/// Maximum number of packet bytes included in a description.
+const PREVIEW_LEN: usize = 24;
 
 pub(super) fn event(event: &Event<'_>) -> String {
     match event {
@@ -19,36 +19,36 @@ pub(super) fn event(event: &Event<'_>) -> String {
         Event::Frame { from, lane, bytes } => {
             format!("{} on lane {lane:?} from {}", frame(bytes), from.short())
         }
-        Event::LinkUp { member, .. } => format!("the link to {} is up", member.short()),
-        Event::Dialing { member } => format!("the dial to {} begins", member.short()),
-        Event::LinkDown { member } => format!("the link to {} is down", member.short()),
+        Event::LinkUp { member, .. } => format!("link to {} is up", member.short()),
+        Event::Dialing { member } => format!("dialling {}", member.short()),
+        Event::LinkDown { member } => format!("link to {} is down", member.short()),
         Event::SeedUp { seed, member } => format!("seed {seed} is {}", member.short()),
-        Event::SeedDown { seed } => format!("seed {seed} cannot be reached"),
-        Event::SendFailed { token } => format!("datagram {token} was never sent"),
+        Event::SeedDown { seed } => format!("seed {seed} is unreachable"),
+        Event::SendFailed { token } => format!("failed to send datagram {token}"),
         Event::PeerAlive { member, .. } => format!("{} acknowledged a ping", member.short()),
         Event::Written { member, lane, bytes } => {
-            format!("{bytes} bytes were written to {} on lane {lane:?}", member.short())
+            format!("{bytes} bytes written to {} on lane {lane:?}", member.short())
         }
-        Event::Persisted { seq } => format!("save {seq} is on disk"),
+        Event::Persisted { seq } => format!("write {seq} persisted"),
         Event::Will { bytes } => with_bytes("a will", bytes),
-        Event::Wake => String::from("a timer"),
-        Event::Command(command) => format!("the command {}", self::command(command)),
+        Event::Wake => String::from("timer expired"),
+        Event::Command(command) => format!("command: {}", self::command(command)),
     }
 }
 
 fn command(command: &Command) -> String {
     match command {
-        Command::Leave => String::from("to leave"),
-        Command::SetTags(tags) => format!("to set {} bytes of tags", tags.len()),
-        Command::SetAddrs(addrs) => format!("to set the addresses {addrs:?}"),
-        Command::SetCertificate(der) => format!("to set a certificate of {} bytes", der.len()),
-        Command::SetSeeds(seeds) => format!("to take {} seeds", seeds.count),
-        Command::SetRevocations(list) => format!("to take a revocation list of {} bytes", list.len()),
+        Command::Leave => String::from("leave"),
+        Command::SetTags(tags) => format!("set {} bytes of tags", tags.len()),
+        Command::SetAddrs(addrs) => format!("set addresses {addrs:?}"),
+        Command::SetCertificate(der) => format!("set certificate ({} bytes)", der.len()),
+        Command::SetSeeds(seeds) => format!("set {} seeds", seeds.count),
+        Command::SetRevocations(list) => format!("set revocation list ({} bytes)", list.len()),
         Command::SetRoot(bundle) => {
-            format!("to believe another root, of {} bytes with its proof", bundle.len())
+            format!("set root ({} bytes including proof)", bundle.len())
         }
-        Command::SetValues(changes) => format!("to change {} values", changes.len()),
-        Command::SetProtocolMinor(minor) => format!("to speak minor version {minor}"),
+        Command::SetValues(changes) => format!("update {} values", changes.len()),
+        Command::SetProtocolMinor(minor) => format!("set protocol minor version {minor}"),
     }
 }
 
@@ -62,12 +62,12 @@ pub(super) fn action(action: &Action<'_>) -> String {
         }
         Action::Dial { member, addr, .. } => format!("dial {} at {addr}", member.short()),
         Action::DialSeed { seed } => format!("dial seed {seed}"),
-        Action::Disconnect { member, reason } => format!("hang up on {}: {reason:?}", member.short()),
+        Action::Disconnect { member, reason } => format!("disconnect from {}: {reason:?}", member.short()),
         Action::Persist { seq, what: Persist::EpochCeiling(ceiling) } => {
-            format!("save {seq}: epochs below {ceiling}")
+            format!("write {seq}: epoch ceiling {ceiling}")
         }
-        Action::Persist { seq, what: Persist::Records } => format!("save {seq}: the view"),
-        Action::Notify(notification) => format!("tell {notification:?}"),
+        Action::Persist { seq, what: Persist::Records } => format!("write {seq}: view snapshot"),
+        Action::Notify(notification) => format!("notify {notification:?}"),
         Action::Wait { until: Some(until), reason } => format!("wait until {} ns for {reason:?}", until.0),
         Action::Wait { until: None, reason } => format!("wait for an event, {reason:?}"),
     }
@@ -88,15 +88,15 @@ fn frame(bytes: &[u8]) -> String {
         Some(&tags::FRAME_RECORDS) => "records",
         Some(&tags::FRAME_ANNOUNCE) => "an announcement",
         Some(&tags::FRAME_WANT) => "a request for records",
-        Some(&tags::FRAME_WALK_ASK) => "a question of a walk",
-        Some(&tags::FRAME_WALK_TELL) => "an answer of a walk",
+        Some(&tags::FRAME_WALK_ASK) => "a walk request",
+        Some(&tags::FRAME_WALK_TELL) => "a walk response",
         Some(&tags::FRAME_REDIRECT) => "a redirect",
-        Some(&tags::FRAME_CLOCK) => "a word on the clock",
-        Some(&tags::FRAME_HOLDS) => "a word on the revocation list",
+        Some(&tags::FRAME_CLOCK) => "a clock report",
+        Some(&tags::FRAME_HOLDS) => "a revocation list version",
         Some(&tags::FRAME_REVOCATIONS) => "a revocation list",
-        Some(&tags::FRAME_DOWN_ASK) => "a request for the members that are down",
-        Some(&tags::FRAME_DOWN) => "a list of members that are down",
-        Some(&tags::FRAME_NO_NEWS) => "word that there is nothing newer",
+        Some(&tags::FRAME_DOWN_ASK) => "a down report request",
+        Some(&tags::FRAME_DOWN) => "a down report",
+        Some(&tags::FRAME_NO_NEWS) => "a no-updates response",
         Some(&tags::FRAME_VALUES_ANNOUNCE) => "an announcement of values",
         Some(&tags::FRAME_VALUES_WANT) => "a request for values",
         Some(&tags::FRAME_VALUES) => "values",
@@ -107,7 +107,7 @@ fn frame(bytes: &[u8]) -> String {
 }
 
 fn with_bytes(name: &str, bytes: &[u8]) -> String {
-    let shown = &bytes[..bytes.len().min(SHOWN)];
-    let more = if bytes.len() > SHOWN { "…" } else { "" };
-    format!("{name} ({} bytes: {}{more})", bytes.len(), HEXLOWER.encode(shown))
+    let preview = &bytes[..bytes.len().min(PREVIEW_LEN)];
+    let more = if bytes.len() > PREVIEW_LEN { "…" } else { "" };
+    format!("{name} ({} bytes: {}{more})", bytes.len(), HEXLOWER.encode(preview))
 }

@@ -1,4 +1,4 @@
-//! Accusations: one member says that another does not answer (PROTOCOL.md, "Records").
+//! Accusations: signed statements that a member is unresponsive (PROTOCOL.md, "Records").
 //!
 //! Body: version `u8`, domain `u8`, network `[8]`, accused `[32]`, epoch `u64`, ring `u8`, accuser `[32]`.
 
@@ -13,19 +13,19 @@ use alloc::vec::Vec;
 
 /// The fields of an accusation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fields {
-    /// The member that does not answer.
+pub struct AccusationFields {
+    /// The unresponsive member.
     pub accused: MemberId,
-    /// The epoch of its note.
+    /// Epoch of the accused's note.
     pub epoch: u64,
-    /// The ring on which the accuser is its predecessor.
+    /// Ring on which the accuser precedes the accused.
     pub ring: u8,
-    /// The member that signs.
+    /// The member that signs the accusation.
     pub accuser: MemberId,
 }
 
-impl Fields {
-    /// The signed body.
+impl AccusationFields {
+    /// Encodes the body to be signed.
     pub fn body(&self, network: &NetworkParams) -> Vec<u8> {
         let mut out = Vec::with_capacity(83);
         out.extend([BODY_VERSION, BODY_ACCUSATION]);
@@ -44,25 +44,25 @@ impl Fields {
     }
 }
 
-/// A well-formed accusation of this network. Its signature may be wrong.
+/// A well-formed accusation for this network. The signature is not necessarily valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accusation {
-    fields: Fields,
+    fields: AccusationFields,
     signed: Signed,
     hash: Hash,
 }
 
-/// Why bytes are not an accusation of this network.
+/// Error returned when parsing an accusation fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccusationError {
-    /// Of a newer version: refused without blame.
-    #[error("an accusation of a newer version")]
+    /// The accusation has a newer version. This does not count as misbehaviour.
+    #[error("unsupported accusation version")]
     NewerVersion,
-    /// Of another network.
-    #[error("an accusation of another network")]
+    /// The accusation belongs to another network.
+    #[error("accusation belongs to another network")]
     OtherNetwork,
-    /// Malformed: misbehaviour.
-    #[error("a malformed accusation")]
+    /// The accusation is malformed, which counts as misbehaviour.
+    #[error("malformed accusation")]
     Malformed,
 }
 
@@ -87,37 +87,37 @@ impl Accusation {
         Ok(Self { hash: signed.hash(), fields, signed })
     }
 
-    /// The hash of the body, which identifies the accusation.
+    /// Returns the hash of the body, which identifies the accusation.
     pub fn hash(&self) -> &Hash {
         &self.hash
     }
 
-    /// A frame with only this accusation, for demonstrations and tests with liars. Receivers treat it like any other.
+    /// Encodes a frame containing only this accusation, for simulating attackers in demos and tests. Receivers treat it like any other frame.
     pub fn frame(&self) -> Vec<u8> {
         let none: Option<&[u8]> = None;
         let bundle = (self.accused, none, none, alloc::vec![self.signed.bytes()]);
         postcard::to_extend(&alloc::vec![bundle], alloc::vec![FRAME_RECORDS])
-            .expect("no serializer here fails")
+            .expect("serialising to a Vec cannot fail")
     }
 
-    /// Body and signature, as sent.
+    /// Returns the body and signature in wire format.
     pub fn signed(&self) -> &Signed {
         &self.signed
     }
 }
 
 impl core::ops::Deref for Accusation {
-    type Target = Fields;
+    type Target = AccusationFields;
 
-    fn deref(&self) -> &Fields {
+    fn deref(&self) -> &AccusationFields {
         &self.fields
     }
 }
 
-fn parse_fields(body: &[u8]) -> Option<Fields> {
+fn parse_fields(body: &[u8]) -> Option<AccusationFields> {
     let mut reader = Reader::new(body);
     reader.take(2 + 8)?;
-    let fields = Fields {
+    let fields = AccusationFields {
         accused: MemberId(reader.array()?),
         epoch: reader.u64()?,
         ring: reader.u8()?,

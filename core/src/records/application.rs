@@ -1,8 +1,6 @@
-//! What a member signs for its application.
+//! Application data signed with a member's key.
 //!
-//! Body: version `u8`, domain `u8`, network `[8]`, signer `[32]`, length `u64`, bytes. Integers are big-endian. The
-//! key never signs an application's bytes alone: so these cannot form a note, an accusation or a broadcast, and a
-//! signature is valid for one member in one network.
+//! Body: version `u8`, domain `u8`, network `[8]`, signer `[32]`, length `u64`, bytes. Integers are big-endian. Application bytes are never signed without this header, so they cannot be mistaken for a note, an accusation or a broadcast, and each signature is bound to one member in one network.
 
 use crate::{
     id::MemberId,
@@ -11,8 +9,8 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// The body that `signer` signs when its application signs `bytes`.
-pub fn body(network: &NetworkParams, signer: &MemberId, bytes: &[u8]) -> Vec<u8> {
+/// Encodes the body that `signer` signs on behalf of its application for `bytes`.
+pub fn application_body(network: &NetworkParams, signer: &MemberId, bytes: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(50 + bytes.len());
     out.extend([BODY_VERSION, BODY_APPLICATION]);
     out.extend(network.id.prefix());

@@ -1,31 +1,30 @@
-//! Why a member's process ended without a goodbye (R25).
+//! Causes of ungraceful process termination (R25).
 
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// Why a process ended, says its host. In JSON `{"signal":9}`, `{"exit":101}`, `"out-of-memory"` or `"other"`.
+/// The reason a process terminated, as reported by its host. Serialised in JSON as `{"signal":9}`, `{"exit":101}`, `"out-of-memory"` or `"other"`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Cause {
-    /// This signal killed it.
+    /// Killed by the given signal.
     Signal(u8),
-    /// It exited with this code.
+    /// Exited with the given code.
     Exit(u8),
-    /// The kernel killed it because memory had run out.
+    /// Killed by the kernel's OOM killer.
     OutOfMemory,
-    /// Anything else.
+    /// Any other cause.
     Other,
 }
 
 impl Cause {
-    /// Each member signs a will for each of these: what kills processes in practice. Its place here is the will's number.
-    /// More would only cost signatures.
+    /// The causes for which each member signs a will. The position in this list determines the will's number. Limited to causes that are common in practice, because each one costs a signature.
     pub const SIGNED: [Self; 14] = [
         Self::Other,
         Self::OutOfMemory,
         Self::Signal(9),
         Self::Signal(15),
-        // Crashes: quit, illegal instruction, abort, bus error, arithmetic, invalid memory, forbidden system call.
+        // Crashes: SIGQUIT, SIGILL, SIGABRT, SIGBUS, SIGFPE, SIGSEGV and SIGSYS.
         Self::Signal(3),
         Self::Signal(4),
         Self::Signal(6),
@@ -33,16 +32,16 @@ impl Cause {
         Self::Signal(8),
         Self::Signal(11),
         Self::Signal(31),
-        // Errors, wrong input, and a panic in Rust.
+        // General error, invalid input and Rust panic.
         Self::Exit(1),
         Self::Exit(2),
         Self::Exit(101),
     ];
 
-    /// How many epochs above each note its owner's wills have (R25).
+    /// Number of epochs reserved for wills above each note (R25).
     pub(crate) const WILLS: u64 = Self::SIGNED.len() as u64;
 
-    /// The cause of [`Cause::SIGNED`] that reports this one.
+    /// Returns the entry of [`Cause::SIGNED`] under which this cause is reported.
     pub fn signed(self) -> Self {
         if Self::SIGNED.contains(&self) { self } else { Self::Other }
     }
@@ -56,7 +55,7 @@ impl Cause {
         }
     }
 
-    /// Later versions may have more causes.
+    /// Decodes a cause. Unknown causes from later versions map to `Other`.
     pub(super) fn decode(bytes: [u8; Self::LEN]) -> Self {
         match bytes {
             [1, number] => Self::Signal(number),
@@ -66,7 +65,7 @@ impl Cause {
         }
     }
 
-    /// Bytes of an encoded cause.
+    /// Encoded size in bytes.
     pub(crate) const LEN: usize = 2;
 }
 
@@ -75,8 +74,8 @@ impl fmt::Display for Cause {
         match self {
             Self::Signal(number) => write!(f, "killed by signal {number}"),
             Self::Exit(code) => write!(f, "exit code {code}"),
-            Self::OutOfMemory => f.write_str("killed because memory ran out"),
-            Self::Other => f.write_str("its process has ended"),
+            Self::OutOfMemory => f.write_str("killed by the OOM killer"),
+            Self::Other => f.write_str("process terminated"),
         }
     }
 }

@@ -8,57 +8,60 @@ use serde::{Deserialize, Serialize};
 pub struct Mask([u64; 4]);
 
 impl Mask {
-    /// The first `k` rings.
+    /// Creates a mask with the first `k` rings enabled.
     pub fn all(k: u8) -> Self {
         let mut mask = Self::default();
-        (0..k).for_each(|ring| mask.enable(ring));
+        for ring in 0..k {
+            mask.enable(ring);
+        }
         mask
     }
 
-    /// Whether `ring` is in the set.
+    /// Returns `true` if `ring` is enabled.
     pub fn enabled(&self, ring: u8) -> bool {
         self.0[usize::from(ring / 64)] >> (ring % 64) & 1 == 1
     }
 
-    /// Adds `ring`.
+    /// Enables `ring`.
     pub fn enable(&mut self, ring: u8) {
         self.0[usize::from(ring / 64)] |= 1 << (ring % 64);
     }
 
-    /// Removes `ring`.
+    /// Disables `ring`.
     pub fn disable(&mut self, ring: u8) {
         self.0[usize::from(ring / 64)] &= !(1 << (ring % 64));
     }
 
-    /// The number of rings in the set.
+    /// Returns the number of enabled rings.
     pub fn count(&self) -> u32 {
         self.0.iter().map(|word| word.count_ones()).sum()
     }
 
-    /// Whether a note may have this mask in a network with `k` rings: no bits from `k` on, and at most t = (k − 1) /
-    /// 2 rings disabled.
+    /// Returns `true` if the mask is valid for a note in a network with `k` rings: no bit at or above `k` is set, and at most t = (k − 1) / 2 rings are disabled.
     pub fn is_legal(&self, k: u8) -> bool {
         let tolerance = u32::from(k.saturating_sub(1) / 2);
         let t = planted!(ExtraRing => tolerance + 1, else tolerance);
         (k..=254).all(|ring| !self.enabled(ring)) && !self.enabled(255) && self.count() + t >= u32::from(k)
     }
 
-    /// The rings in the set, ascending.
+    /// Iterates over the enabled rings in ascending order.
     pub fn rings(&self) -> impl Iterator<Item = u8> + use<> {
         let mask = *self;
         (0..=254).filter(move |ring| mask.enabled(*ring))
     }
 
-    /// Writes ⌈k / 8⌉ bytes, with ring 0 in the lowest bit of the first.
+    /// Writes ⌈k / 8⌉ bytes, with ring 0 in the least significant bit of the first byte.
     pub(crate) fn write(&self, k: u8, out: &mut alloc::vec::Vec<u8>) {
         let bytes = self.0.iter().flat_map(|word| word.to_le_bytes());
         out.extend(bytes.take(usize::from(k).div_ceil(8)));
     }
 
-    /// Reverses [`Mask::write`]. Keeps bits from k on, so that [`Mask::is_legal`] refuses them.
+    /// Decodes the output of [`Mask::write`]. Preserves bits at or above k so that [`Mask::is_legal`] can reject them.
     pub(crate) fn read(bytes: &[u8]) -> Self {
         let mut words = [[0u8; 8]; 4];
-        bytes.iter().take(32).enumerate().for_each(|(i, byte)| words[i / 8][i % 8] = *byte);
+        for (i, byte) in bytes.iter().take(32).enumerate() {
+            words[i / 8][i % 8] = *byte;
+        }
         Self(words.map(u64::from_le_bytes))
     }
 }
@@ -76,10 +79,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn masks_never_more_than_t_disabled(k in 0u8..=127, off in proptest::collection::vec(any::<u8>(), 0..20)) {
+        fn legal_mask_disables_at_most_t_rings(k in 0u8..=127, off in proptest::collection::vec(any::<u8>(), 0..20)) {
             let k = 2 * k + 1;
             let mut mask = Mask::all(k);
-            off.iter().for_each(|ring| mask.disable(ring % k));
+            for ring in &off {
+            mask.disable(ring % k);
+            }
             let disabled = u32::from(k) - mask.count();
             prop_assert_eq!(mask.is_legal(k), disabled <= u32::from(k / 2));
             let mut bytes = alloc::vec::Vec::new();
@@ -88,7 +93,7 @@ mod tests {
         }
 
         #[test]
-        fn bits_from_k_on_are_illegal(k in 0u8..=126, ring in any::<u8>()) {
+        fn bits_at_or_above_k_are_illegal(k in 0u8..=126, ring in any::<u8>()) {
             let k = 2 * k + 1;
             let mut mask = Mask::all(k);
             mask.enable(ring);

@@ -1,4 +1,4 @@
-//! Signed records and their encoding. Nothing here has state.
+//! Signed records and their encodings. This module is stateless.
 
 pub mod accusation;
 pub mod application;

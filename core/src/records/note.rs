@@ -1,7 +1,6 @@
-//! Notes: what a member says about itself (PROTOCOL.md, "Records").
+//! Notes: a member's signed description of itself (PROTOCOL.md, "Records").
 //!
-//! WIRE.md has the format. Later versions may add flags, and fields after the tags. They are ignored here, and passed on
-//! with the note.
+//! WIRE.md specifies the format. Later versions may add flags, and fields after the tags. This version ignores them but preserves them when forwarding the note.
 
 use crate::{
     crypto::{Hash, Signed, Signer},
@@ -18,37 +17,36 @@ use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 const FLAG_LEAVING: u8 = 1;
 const FLAG_DEGRADED: u8 = 2;
-const FLAG_ANSWERS: u8 = 4;
+const FLAG_REBUTTAL: u8 = 4;
 const FLAG_WILL: u8 = 8;
-const FLAGS_KNOWN: u8 = FLAG_LEAVING | FLAG_DEGRADED | FLAG_ANSWERS | FLAG_WILL;
+const FLAGS_KNOWN: u8 = FLAG_LEAVING | FLAG_DEGRADED | FLAG_REBUTTAL | FLAG_WILL;
 
-/// The number of the field with the cause of a will.
+/// Field number of the cause in a will.
 const FIELD_CAUSE: u8 = 1;
 
 /// The fields of a note.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fields {
+pub struct NoteFields {
     /// The owner.
     pub id: MemberId,
-    /// When it was signed, in ms by the owner's wall clock, or the last epoch + 1 if that is more. So it grows with
-    /// every note (R15). The lease counts from it, so a newer note never ends sooner than an older one (R9).
+    /// Signing time in milliseconds on the owner's wall clock, or the first epoch after the previous note and its wills if that is higher. Epochs are thus strictly increasing (R15). The lease starts at the epoch, so a newer note never expires before an older one (R9).
     pub epoch: u64,
-    /// The owner is leaving: it is no longer live anywhere.
+    /// Whether the owner is leaving, and therefore no longer live in any view.
     pub leaving: bool,
-    /// The owner is degraded: it is not live, but still takes part in gossip (R8).
+    /// Whether the owner is degraded. A degraded member is not live but still takes part in gossip (R8).
     pub degraded: bool,
-    /// The note is a rebuttal: it is pushed whole (R7).
-    pub answers: bool,
+    /// Whether the note is a rebuttal. Rebuttals are pushed in full (R7).
+    pub rebuttal: bool,
     /// The rings on which the owner may be accused.
     pub mask: Mask,
-    /// Addresses of the owner; at most [`ADDRS_MAX`].
+    /// The owner's addresses, at most [`ADDRS_MAX`].
     pub addrs: Vec<SocketAddr>,
-    /// The application's data; at most [`TAGS_MAX`] bytes.
+    /// Application data, at most [`TAGS_MAX`] bytes.
     pub tags: Vec<u8>,
 }
 
-impl Fields {
-    /// The signed body.
+impl NoteFields {
+    /// Encodes the body to be signed.
     pub fn body(&self, network: &NetworkParams) -> Vec<u8> {
         let mut out = Vec::with_capacity(96 + self.tags.len());
         out.extend([BODY_VERSION, BODY_NOTE]);
@@ -58,7 +56,9 @@ impl Fields {
         out.push(self.flags());
         self.mask.write(network.rings, &mut out);
         out.push(self.addrs.len() as u8);
-        self.addrs.iter().for_each(|addr| write_addr(addr, &mut out));
+        for addr in &self.addrs {
+            write_addr(addr, &mut out);
+        }
         out.extend((self.tags.len() as u16).to_be_bytes());
         out.extend_from_slice(&self.tags);
         out
@@ -69,8 +69,7 @@ impl Fields {
         self.sign_as(false, network, signer)
     }
 
-    /// Signs the note. In tests of mixed versions it is one of a `later` version, with flags and a field that this one
-    /// does not know.
+    /// Signs the note. If `later` is set, adds unknown flags and an unknown field to imitate a later version in mixed-version tests.
     pub(crate) fn sign_as(&self, later: bool, network: &NetworkParams, signer: &mut dyn Signer) -> Note {
         let mut body = self.body(network);
         if later {
@@ -84,7 +83,7 @@ impl Fields {
         let flag = |set: bool, bit: u8| if set { bit } else { 0 };
         flag(self.leaving, FLAG_LEAVING)
             | flag(self.degraded, FLAG_DEGRADED)
-            | flag(self.answers, FLAG_ANSWERS)
+            | flag(self.rebuttal, FLAG_REBUTTAL)
     }
 }
 
@@ -111,14 +110,14 @@ fn read_addr(reader: &mut Reader<'_>) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, reader.u16()?))
 }
 
-/// A well-formed note of this network. Its signature may be wrong.
+/// A well-formed note for this network. The signature is not necessarily valid.
 ///
-/// Keeps the encoded bytes and little else, because a view holds one per member.
+/// Stores little more than the encoded bytes, because a view contains one note per member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
     signed: Signed,
     hash: Hash,
-    /// Bytes of the ring mask; the addresses follow it.
+    /// Length of the ring mask in bytes. The addresses follow the mask.
     mask_len: u8,
 }
 
@@ -128,25 +127,25 @@ const EPOCH_AT: usize = ID_AT + 32;
 const FLAGS_AT: usize = EPOCH_AT + 8;
 const MASK_AT: usize = FLAGS_AT + 1;
 
-/// Why bytes are not a note of this network.
+/// Error returned when parsing a note fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoteError {
-    /// Of a newer version: refused without blame.
-    #[error("a note of a newer version")]
+    /// The note has a newer version. This does not count as misbehaviour.
+    #[error("unsupported note version")]
     NewerVersion,
-    /// Of another network.
-    #[error("a note of another network")]
+    /// The note belongs to another network.
+    #[error("note belongs to another network")]
     OtherNetwork,
-    /// Malformed: misbehaviour.
-    #[error("a malformed note")]
+    /// The note is malformed, which counts as misbehaviour.
+    #[error("malformed note")]
     Malformed,
-    /// Bits from k on are set, or more than t rings are disabled: misbehaviour if the signature is good.
-    #[error("an illegal ring mask")]
+    /// The mask sets bits at or above k, or disables more than t rings. This counts as misbehaviour if the signature is valid.
+    #[error("invalid ring mask")]
     IllegalMask,
 }
 
 impl Note {
-    /// Parses `body ‖ signature`. Checks the mask, but neither signature nor date.
+    /// Parses `body ‖ signature`. Checks the mask, but not the signature or the timestamp.
     pub fn parse(bytes: &[u8], network: &NetworkParams) -> Result<Self, NoteError> {
         let signed = Signed::from_bytes(bytes).ok_or(NoteError::Malformed)?;
         match signed.body() {
@@ -168,58 +167,57 @@ impl Note {
         Self { hash: signed.hash(), mask_len: network.rings.div_ceil(8), signed }
     }
 
-    /// Whether `bytes` begin like a note of this network. A QUIC packet does so with probability 2⁻⁷² at most.
-    pub fn begins(bytes: &[u8], network: &NetworkParams) -> bool {
+    /// Returns `true` if `bytes` start with the note header for this network. A QUIC packet matches with probability at most 2⁻⁷².
+    pub fn has_header(bytes: &[u8], network: &NetworkParams) -> bool {
         let rest = bytes.strip_prefix(&[BODY_VERSION, BODY_NOTE]);
         rest.is_some_and(|rest| rest.starts_with(&network.id.prefix()))
     }
 
-    /// The owner.
+    /// Returns the owner's id.
     pub fn id(&self) -> MemberId {
         let mut id = [0; 32];
         id.copy_from_slice(&self.signed.body()[ID_AT..ID_AT + 32]);
         MemberId(id)
     }
 
-    /// Its epoch.
+    /// Returns the epoch.
     pub fn epoch(&self) -> u64 {
         let mut bytes = [0; 8];
         bytes.copy_from_slice(&self.signed.body()[EPOCH_AT..FLAGS_AT]);
         u64::from_be_bytes(bytes)
     }
 
-    /// The epoch as a date, by the owner's wall clock.
+    /// Returns the epoch as a timestamp on the owner's wall clock.
     pub fn issued(&self) -> Wall {
         Wall(self.epoch())
     }
 
-    /// Whether the owner is leaving.
+    /// Returns `true` if the owner is leaving.
     pub fn leaving(&self) -> bool {
         self.flags() & FLAG_LEAVING != 0
     }
 
-    /// Whether the owner is degraded (R8).
+    /// Returns `true` if the owner is degraded (R8).
     pub fn degraded(&self) -> bool {
         self.flags() & FLAG_DEGRADED != 0
     }
 
-    /// Whether it is a rebuttal.
-    pub fn answers(&self) -> bool {
-        self.flags() & FLAG_ANSWERS != 0
+    /// Returns `true` if the note is a rebuttal.
+    pub fn is_rebuttal(&self) -> bool {
+        self.flags() & FLAG_REBUTTAL != 0
     }
 
     fn flags(&self) -> u8 {
         self.signed.body()[FLAGS_AT]
     }
 
-    /// R25: why the owner's process ended, if this is a will.
+    /// Returns the cause of termination if this note is a will (R25).
     pub fn cause(&self) -> Option<Cause> {
         let (_, cause) = self.signed.body().split_last_chunk()?;
         (self.flags() & FLAG_WILL != 0).then(|| Cause::decode(*cause))
     }
 
-    /// R25: the owner's wills, which it signs in advance: this note once more for each of [`Cause::SIGNED`], as the last
-    /// one. Each has an epoch of its own, directly above this note's, so no two notes of the owner have the same.
+    /// Signs the owner's wills in advance (R25): one final copy of this note for each cause in [`Cause::SIGNED`]. The wills use consecutive epochs directly above this note's, so no two notes of the owner share an epoch.
     pub fn wills(&self, signer: &mut dyn Signer) -> impl Iterator<Item = (Cause, Signed)> {
         Cause::SIGNED.into_iter().zip(1..).map(|(cause, number)| {
             let mut body = self.signed.body().to_vec();
@@ -231,38 +229,38 @@ impl Note {
         })
     }
 
-    /// The rings on which the owner may be accused.
+    /// Returns the rings on which the owner may be accused.
     pub fn mask(&self) -> Mask {
         Mask::read(&self.signed.body()[MASK_AT..][..usize::from(self.mask_len)])
     }
 
-    /// Addresses of the owner.
+    /// Returns the owner's addresses.
     pub fn addrs(&self) -> Vec<SocketAddr> {
         self.tail().map(|(addrs, _)| addrs).unwrap_or_default()
     }
 
-    /// The application's data.
+    /// Returns the application data.
     pub fn tags(&self) -> &[u8] {
         self.tail().map_or(&[], |(_, tags)| tags)
     }
 
-    /// Addresses and tags. Always `Some`, because the body was parsed before.
+    /// Decodes the addresses and tags. Always returns `Some`, because the body has already been validated.
     fn tail(&self) -> Option<(Vec<SocketAddr>, &[u8])> {
         read_tail(&mut Reader::new(&self.signed.body()[MASK_AT + usize::from(self.mask_len)..]))
     }
 
-    /// The hash of the body, which identifies the note.
+    /// Returns the hash of the body, which identifies the note.
     pub fn hash(&self) -> &Hash {
         &self.hash
     }
 
-    /// Body and signature, as sent.
+    /// Returns the body and signature in wire format.
     pub fn signed(&self) -> &Signed {
         &self.signed
     }
 }
 
-fn parse_fields(body: &[u8], network: &NetworkParams) -> Option<Fields> {
+fn parse_fields(body: &[u8], network: &NetworkParams) -> Option<NoteFields> {
     let mut reader = Reader::new(body);
     reader.take(2 + 8)?;
     let id = MemberId(reader.array()?);
@@ -276,12 +274,12 @@ fn parse_fields(body: &[u8], network: &NetworkParams) -> Option<Fields> {
         return None;
     }
     let set = |bit: u8| flags & bit != 0;
-    Some(Fields {
+    Some(NoteFields {
         id,
         epoch,
         leaving: set(FLAG_LEAVING),
         degraded: set(FLAG_DEGRADED),
-        answers: set(FLAG_ANSWERS),
+        rebuttal: set(FLAG_REBUTTAL),
         mask,
         addrs,
         tags: tags.to_vec(),
@@ -304,16 +302,16 @@ fn read_tail<'a>(reader: &mut Reader<'a>) -> Option<(Vec<SocketAddr>, &'a [u8])>
     Some((addrs, reader.take(len)?))
 }
 
-/// Reads the fields after the tags: a number, a length, and the content. Returns number and length of the last one,
-/// and zeros if there is none.
+/// Reads the extension fields after the tags, each consisting of a number, a length and a value. Returns the number and length of the last field, or zeros if there are none.
 fn read_last_field(mut reader: Reader<'_>) -> Option<(u8, usize)> {
-    let (mut last, mut all) = ((0, 0), 0);
+    let (mut last, mut total_len) = ((0, 0), 0);
     while !reader.is_empty() {
         let (number, len) = (reader.u8()?, usize::from(reader.u8()?));
         reader.take(len)?;
-        (last, all) = ((number, len), all + 2 + len);
+        last = (number, len);
+        total_len += 2 + len;
     }
-    (all <= NOTE_FIELDS_MAX).then_some(last)
+    (total_len <= NOTE_FIELDS_MAX).then_some(last)
 }
 
 #[cfg(test)]
@@ -326,65 +324,71 @@ mod tests {
     use alloc::collections::BTreeSet;
 
     #[test]
-    fn what_later_versions_add_to_a_note_is_kept_and_ignored() {
-        let (network, mut signer) = (network(RINGS), P256Signer::from_scalar(&[7; 32]).expect("a key"));
-        let fields = |tags: &[u8]| Fields {
+    fn unknown_flags_and_fields_are_preserved_and_ignored() {
+        let (network, mut signer) =
+            (network(RINGS), P256Signer::from_scalar(&[7; 32]).expect("valid scalar"));
+        let fields = |tags: &[u8]| NoteFields {
             id: MemberId([1; 32]),
             epoch: 5,
             leaving: false,
             degraded: false,
-            answers: true,
+            rebuttal: true,
             mask: Mask::all(RINGS),
             addrs: Vec::new(),
             tags: tags.to_vec(),
         };
         let later = fields(b"web").sign_as(true, &network, &mut signer);
-        let note = Note::parse(later.signed().bytes(), &network).expect("a note");
+        let note = Note::parse(later.signed().bytes(), &network).expect("valid note");
         assert_eq!(
-            (note.tags(), note.answers(), note.leaving(), note.cause()),
+            (note.tags(), note.is_rebuttal(), note.leaving(), note.cause()),
             (&b"web"[..], true, false, None)
         );
-        assert_eq!(note, later, "its signature stays valid for others");
-        let (cause, will) = note.wills(&mut signer).next().expect("the first");
-        assert_eq!(Note::parse(will.bytes(), &network).expect("a note").cause(), Some(cause));
+        assert_eq!(note, later, "the signed bytes are preserved for forwarding");
+        let (cause, will) = note.wills(&mut signer).next().expect("at least one will");
+        assert_eq!(Note::parse(will.bytes(), &network).expect("valid note").cause(), Some(cause));
         let with = |more: &[u8]| {
             let body = [&fields(b"").body(&network)[..], more].concat();
             Note::parse(
-                Signed::sign(&body, &mut P256Signer::from_scalar(&[7; 32]).expect("a key")).bytes(),
+                Signed::sign(&body, &mut P256Signer::from_scalar(&[7; 32]).expect("valid scalar")).bytes(),
                 &network,
             )
         };
-        let most = NOTE_FIELDS_MAX - 2;
-        assert!(with(&[&[9, most as u8][..], &[0; NOTE_FIELDS_MAX][..most]].concat()).is_ok());
+        let max_len = NOTE_FIELDS_MAX - 2;
+        assert!(with(&[&[9, max_len as u8][..], &[0; NOTE_FIELDS_MAX][..max_len]].concat()).is_ok());
         for bad in [
             &[9][..],
             &[9, 1],
             &[9, 0, 9],
-            &[&[9, most as u8 + 1][..], &[0; NOTE_FIELDS_MAX][..=most]].concat(),
+            &[&[9, max_len as u8 + 1][..], &[0; NOTE_FIELDS_MAX][..=max_len]].concat(),
         ] {
             assert_eq!(with(bad), Err(NoteError::Malformed), "{bad:?}");
         }
     }
 
     #[test]
-    fn r25_wills_have_epochs_of_their_own() {
+    fn r25_wills_have_distinct_epochs() {
         let network = network(RINGS);
         let (note, mut signer) =
-            (note(&network, 1, 1_000, &[], false), P256Signer::from_scalar(&[7; 32]).expect("a key"));
+            (note(&network, 1, 1_000, &[], false), P256Signer::from_scalar(&[7; 32]).expect("valid scalar"));
         let wills: Vec<(Cause, Signed)> = note.wills(&mut signer).collect();
         let mut epochs = BTreeSet::new();
         for (cause, signed) in &wills {
             assert!(
-                signed.verify(&P256Verifier, &signer.public_key()) && Note::begins(signed.bytes(), &network)
+                signed.verify(&P256Verifier, &signer.public_key())
+                    && Note::has_header(signed.bytes(), &network)
             );
-            let will = Note::parse(signed.bytes(), &network).expect("a note");
+            let will = Note::parse(signed.bytes(), &network).expect("valid note");
             assert_eq!((will.cause(), will.leaving(), will.id()), (Some(*cause), true, note.id()));
             epochs.insert(will.epoch() - note.epoch());
             let mut live = signed.bytes().to_vec();
             live[FLAGS_AT] = FLAG_WILL;
-            assert_eq!(Note::parse(&live, &network), Err(NoteError::Malformed), "a will is a last note");
+            assert_eq!(
+                Note::parse(&live, &network),
+                Err(NoteError::Malformed),
+                "a will must have the leaving flag"
+            );
         }
-        assert_eq!(epochs, (1..=Cause::WILLS).collect(), "one for each, and the next note is above them all");
+        assert_eq!(epochs, (1..=Cause::WILLS).collect(), "wills fill the reserved epoch range");
         assert_eq!(note.cause(), None);
     }
 }

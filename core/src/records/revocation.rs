@@ -1,14 +1,10 @@
 //! Revocation lists: members that the CA removed before their certificates expire (PROTOCOL.md, "Identity").
 //!
-//! Body: version `u8`, domain `u8`, network `[8]`, sequence `u64`, count `u16`, then per entry, ids ascending: id
-//! `[32]`, until `u64` (ms). Integers are big-endian. Signed by the network's root.
+//! Body: version `u8`, domain `u8`, network `[8]`, sequence `u64`, count `u16`, then the entries sorted by id: id `[32]`, until `u64` (ms). Integers are big-endian. The list is signed by the network's root.
 //!
-//! While the root follows another, the version is 2, and the [bundle](Root::bundle) of both ends the body. So all
-//! members learn of a new root at once, and those that trust the former one can check the list.
+//! During a root rotation the version is 2, and the [bundle](Root::bundle) of both roots is appended to the body. All members thus learn about the new root together, and members that trust the former root can still verify the list.
 //!
-//! Each list is complete. The one with the higher sequence counts; of two with the same, which a restored CA can
-//! sign, the one with the lower hash. An entry is dropped when the member's last certificate has expired, so lists
-//! stay short.
+//! Each list is complete. The higher sequence number wins. Ties, which a CA restored from backup can cause, are broken by the lower hash. To keep lists short, an entry is dropped once the member's last certificate has expired.
 
 use crate::{
     crypto::{Hash, Signed, Signer, Verifier},
@@ -25,23 +21,23 @@ use serde::{Deserialize, Serialize};
 
 /// A revoked member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Entry {
-    /// The member.
+pub struct RevocationEntry {
+    /// Id of the revoked member.
     pub id: MemberId,
-    /// When its last certificate expires. The entry is not needed longer.
+    /// Expiry of the member's last certificate, after which the entry can be dropped.
     pub until: Wall,
 }
 
-/// Identifies a revocation list; the greater one counts. Sequence 0 means none.
+/// Identifies a revocation list. The greater version wins, and sequence 0 means that there is no list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ListVersion {
     sequence: u64,
-    /// The first bytes of its hash.
+    /// Truncated hash of the list.
     hash: [u8; 8],
 }
 
 impl Ord for ListVersion {
-    /// With equal sequences the lower hash counts.
+    /// Orders by sequence number. On a tie, the lower hash wins.
     fn cmp(&self, other: &Self) -> core::cmp::Ordering {
         (self.sequence, other.hash).cmp(&(other.sequence, self.hash))
     }
@@ -53,20 +49,19 @@ impl PartialOrd for ListVersion {
     }
 }
 
-/// The fields of a list.
+/// The fields of a revocation list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fields {
-    /// Grows with every list; never 0.
+pub struct RevocationFields {
+    /// Sequence number, which increases with every list. Must not be 0.
     pub sequence: u64,
     /// The revoked members, in any order; at most [`REVOKED_MAX`].
-    pub entries: Vec<Entry>,
-    /// The [bundle](Root::bundle) of a root that follows another; otherwise empty.
+    pub entries: Vec<RevocationEntry>,
+    /// The root [bundle](Root::bundle) during a root rotation, otherwise empty.
     pub succession: Vec<u8>,
 }
 
-impl Fields {
-    /// Signs the list with the root's key. Of two entries for one member the later end counts. `None` if there are
-    /// more than [`REVOKED_MAX`], the bundle is over [`BUNDLE_MAX`], or the sequence is 0.
+impl RevocationFields {
+    /// Signs the list with the root key. Duplicate entries are merged, keeping the later expiry. Returns `None` if there are more than [`REVOKED_MAX`] entries, the bundle exceeds [`BUNDLE_MAX`], or the sequence number is 0.
     pub fn sign(mut self, network: &NetworkParams, root: &mut dyn Signer) -> Option<Revocations> {
         self.entries.sort_unstable_by(|a, b| b.cmp(a));
         self.entries.dedup_by_key(|entry| entry.id);
@@ -78,7 +73,7 @@ impl Fields {
     }
 
     fn body(&self, network: &NetworkParams) -> Vec<u8> {
-        let mut out = Vec::with_capacity(HEAD + self.entries.len() * ENTRY + self.succession.len());
+        let mut out = Vec::with_capacity(HEADER_LEN + self.entries.len() * ENTRY_LEN + self.succession.len());
         let version = if self.succession.is_empty() { BODY_VERSION } else { BODY_VERSION_SUCCESSION };
         out.extend([version, BODY_REVOCATION]);
         out.extend(network.id.prefix());
@@ -93,31 +88,31 @@ impl Fields {
     }
 }
 
-/// Version, domain, network, sequence, count.
-const HEAD: usize = 2 + 8 + 8 + 2;
+/// Size of the header: version, domain, network, sequence and count.
+const HEADER_LEN: usize = 2 + 8 + 8 + 2;
 const SEQUENCE_AT: usize = 2 + 8;
 const COUNT_AT: usize = SEQUENCE_AT + 8;
-const ENTRY: usize = 32 + 8;
+const ENTRY_LEN: usize = 32 + 8;
 
-/// A well-formed list of this network. Its signature may be wrong.
+/// A well-formed revocation list for this network. The signature is not necessarily valid.
 ///
-/// Takes 40 bytes per entry, and about 1,500 more while the root follows another.
+/// Occupies 40 bytes per entry, plus about 1,500 bytes during a root rotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revocations {
     signed: Signed,
     hash: Hash,
 }
 
-/// Why bytes are not a revocation list of this network.
+/// Error returned when parsing a revocation list fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RevocationsError {
-    /// Of a newer version: refused without blame.
-    #[error("a revocation list of a newer version")]
+    /// The list has a newer version. This does not count as misbehaviour.
+    #[error("unsupported revocation list version")]
     NewerVersion,
-    /// Of another network.
-    #[error("a revocation list of another network")]
+    /// The list belongs to another network.
+    #[error("revocation list belongs to another network")]
     OtherNetwork,
-    /// Malformed: misbehaviour.
+    /// The list is malformed, which counts as misbehaviour.
     #[error("not a revocation list")]
     Malformed,
 }
@@ -126,7 +121,7 @@ impl Revocations {
     /// Parses `body ‖ signature`. Does not check the signature.
     ///
     /// # Errors
-    /// [`RevocationsError`]; never panics.
+    /// Returns a [`RevocationsError`] if `bytes` is not a valid list for this network. Never panics.
     pub fn parse(bytes: &[u8], network: &NetworkParams) -> Result<Self, RevocationsError> {
         let signed = Signed::from_bytes(bytes).ok_or(RevocationsError::Malformed)?;
         match signed.body() {
@@ -148,86 +143,89 @@ impl Revocations {
         Self { hash: signed.hash(), signed }
     }
 
-    /// Grows with every list.
+    /// Returns the sequence number, which increases with every list.
     pub fn sequence(&self) -> u64 {
         let mut bytes = [0; 8];
         bytes.copy_from_slice(&self.signed.body()[SEQUENCE_AT..SEQUENCE_AT + 8]);
         u64::from_be_bytes(bytes)
     }
 
-    /// The revoked members, by id.
-    pub fn entries(&self) -> impl ExactSizeIterator<Item = Entry> + '_ {
+    /// Iterates over the revoked members, sorted by id.
+    pub fn entries(&self) -> impl ExactSizeIterator<Item = RevocationEntry> + '_ {
         self.raw()
-            .chunks_exact(ENTRY)
-            .map(|entry| Entry { id: id_of(entry), until: Wall(number(&entry[32..])) })
+            .chunks_exact(ENTRY_LEN)
+            .map(|entry| RevocationEntry { id: id_of(entry), until: Wall(number(&entry[32..])) })
     }
 
-    /// Whether this member is revoked. O(log entries).
+    /// Returns `true` if the member is revoked. Runs in O(log entries).
     pub fn contains(&self, id: &MemberId) -> bool {
         self.find(&id.0).is_some_and(|entry| entry[..32] == id.0)
     }
 
-    /// Whether a member whose id starts with `prefix` is revoked.
+    /// Returns `true` if any revoked id starts with `prefix`.
     pub(crate) fn contains_prefix(&self, prefix: &IdPrefix) -> bool {
         self.find(prefix).is_some_and(|entry| entry[..prefix.len()] == *prefix)
     }
 
-    /// The first entry with an id of at least `least`.
-    fn find(&self, least: &[u8]) -> Option<&[u8]> {
+    /// Returns the first entry whose id is at least `min_id`.
+    fn find(&self, min_id: &[u8]) -> Option<&[u8]> {
         let entries = self.raw();
-        let (mut low, mut high) = (0, entries.len() / ENTRY);
+        let (mut low, mut high) = (0, entries.len() / ENTRY_LEN);
         while low < high {
             let middle = usize::midpoint(low, high);
-            if &entries[middle * ENTRY..][..least.len()] < least { low = middle + 1 } else { high = middle }
+            if &entries[middle * ENTRY_LEN..][..min_id.len()] < min_id {
+                low = middle + 1
+            } else {
+                high = middle
+            }
         }
-        entries.get(low * ENTRY..(low + 1) * ENTRY)
+        entries.get(low * ENTRY_LEN..(low + 1) * ENTRY_LEN)
     }
 
     fn raw(&self) -> &[u8] {
-        &self.signed.body()[HEAD..self.end()]
+        &self.signed.body()[HEADER_LEN..self.end()]
     }
 
-    /// The offset at which the entries end.
+    /// Returns the offset just past the last entry.
     fn end(&self) -> usize {
-        HEAD + number(&self.signed.body()[COUNT_AT..HEAD]) as usize * ENTRY
+        HEADER_LEN + number(&self.signed.body()[COUNT_AT..HEADER_LEN]) as usize * ENTRY_LEN
     }
 
-    /// The unchecked [bundle](Root::bundle) of a root that follows another; empty if there is none.
+    /// Returns the unverified root [bundle](Root::bundle), which is empty except during a root rotation.
     pub fn succession(&self) -> &[u8] {
         &self.signed.body()[self.end()..]
     }
 
-    /// The hash of the body, which identifies the list.
+    /// Returns the hash of the body, which identifies the list.
     pub fn hash(&self) -> &Hash {
         &self.hash
     }
 
-    /// Body and signature, as sent.
+    /// Returns the body and signature in wire format.
     pub fn signed(&self) -> &Signed {
         &self.signed
     }
 
-    /// R14: the root to trust after this list; `None` unless the network's CA signed it. In an open network anybody
-    /// can sign, so nobody is revoked.
+    /// Returns the root to trust after applying this list, or `None` if the network's CA did not sign it (R14). Always returns `None` in an open network, where anyone can sign.
     pub(crate) fn root_after(&self, root: &Root, verifier: &dyn Verifier) -> Option<Root> {
         let root = match self.succession() {
             [] => root.clone(),
-            bundle => root.after(bundle, verifier)?,
+            bundle => root.apply_bundle(bundle, verifier)?,
         };
         (!root.is_open() && self.signed().verify(verifier, &root.key)).then_some(root)
     }
 
-    /// Whether the former root signed it. Such a list is no longer news.
-    pub(crate) fn is_by_former(&self, root: &Root, verifier: &dyn Verifier) -> bool {
+    /// Returns `true` if the list was signed by the former root, which makes it obsolete.
+    pub(crate) fn is_signed_by_former(&self, root: &Root, verifier: &dyn Verifier) -> bool {
         root.former().is_some_and(|former| self.signed().verify(verifier, &former.root.key))
     }
 
-    /// Whether only later versions understand the root that it announces.
-    pub(crate) fn is_of_later_root(&self, root: &Root, verifier: &dyn Verifier) -> bool {
+    /// Returns `true` if the list announces a root that requires a later version.
+    pub(crate) fn has_unsupported_root(&self, root: &Root, verifier: &dyn Verifier) -> bool {
         root.has_later_successor(self.succession(), verifier)
     }
 
-    /// The greater version counts.
+    /// Returns the version of the list. The greater version wins.
     pub(crate) fn version(&self) -> ListVersion {
         let mut hash = [0; 8];
         hash.copy_from_slice(&self.hash[..8]);
@@ -245,16 +243,16 @@ fn number(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// Accepts only one encoding of each list: the count fits, and ids ascend.
+/// Checks that the encoding is canonical: the count matches and the ids are strictly ascending.
 fn check(body: &[u8]) -> Option<()> {
     let mut reader = Reader::new(body);
     reader.take(SEQUENCE_AT)?;
     let (sequence, count) = (reader.u64()?, usize::from(reader.u16()?));
-    let entries = reader.take(count * ENTRY)?;
-    let succession = body.len() - HEAD - entries.len();
-    let whole = if body[0] == BODY_VERSION { 0..=0 } else { 1..=BUNDLE_MAX };
-    let ascends = entries.chunks_exact(ENTRY).is_sorted_by(|a, b| a[..32] < b[..32]);
-    (sequence > 0 && count <= REVOKED_MAX && ascends && whole.contains(&succession)).then_some(())
+    let entries = reader.take(count * ENTRY_LEN)?;
+    let succession = body.len() - HEADER_LEN - entries.len();
+    let allowed_len = if body[0] == BODY_VERSION { 0..=0 } else { 1..=BUNDLE_MAX };
+    let is_sorted = entries.chunks_exact(ENTRY_LEN).is_sorted_by(|a, b| a[..32] < b[..32]);
+    (sequence > 0 && count <= REVOKED_MAX && is_sorted && allowed_len.contains(&succession)).then_some(())
 }
 
 #[cfg(test)]
@@ -263,62 +261,62 @@ mod tests {
     use crate::{
         crypto::{P256Signer, P256Verifier},
         id::NetworkId,
-        params::Wish,
+        params::NetworkSpec,
     };
     use alloc::vec;
     use proptest::prelude::*;
 
     fn network() -> NetworkParams {
-        NetworkParams::new(NetworkId([3; 32]), &Wish::default()).expect("defaults")
+        NetworkParams::new(NetworkId([3; 32]), &NetworkSpec::default()).expect("default spec is valid")
     }
 
     fn root() -> P256Signer {
-        P256Signer::from_scalar(&[1; 32]).expect("in range")
+        P256Signer::from_scalar(&[1; 32]).expect("valid scalar")
     }
 
-    fn entry(id: u8, until: u64) -> Entry {
-        Entry { id: MemberId([id; 32]), until: Wall(until) }
+    fn entry(id: u8, until: u64) -> RevocationEntry {
+        RevocationEntry { id: MemberId([id; 32]), until: Wall(until) }
     }
 
-    fn list(sequence: u64, entries: &[Entry]) -> Revocations {
-        Fields { sequence, entries: entries.to_vec(), succession: vec![] }
+    fn list(sequence: u64, entries: &[RevocationEntry]) -> Revocations {
+        RevocationFields { sequence, entries: entries.to_vec(), succession: vec![] }
             .sign(&network(), &mut root())
-            .expect("few")
+            .expect("list is within limits")
     }
 
     #[test]
-    fn a_list_says_who_is_revoked_and_comes_back_from_its_bytes() {
+    fn list_round_trips_and_contains_revoked_ids() {
         let list = list(7, &[entry(9, 5), entry(2, 1), entry(9, 6), entry(4, 3)]);
         assert_eq!(list.entries().collect::<Vec<_>>(), [entry(2, 1), entry(4, 3), entry(9, 6)]);
         assert_eq!(list.sequence(), 7);
-        let back = Revocations::parse(list.signed().bytes(), &network()).expect("its own bytes");
-        assert_eq!(back, list);
-        assert!(back.signed().verify(&P256Verifier, &root().public_key()));
+        let parsed = Revocations::parse(list.signed().bytes(), &network()).expect("list round-trips");
+        assert_eq!(parsed, list);
+        assert!(parsed.signed().verify(&P256Verifier, &root().public_key()));
         for id in 0..12 {
-            let named = [2, 4, 9].contains(&id);
-            assert_eq!(list.contains(&MemberId([id; 32])), named, "{id}");
-            assert_eq!(list.contains_prefix(&[id; 8]), named, "{id}");
+            let is_revoked = [2, 4, 9].contains(&id);
+            assert_eq!(list.contains(&MemberId([id; 32])), is_revoked, "{id}");
+            assert_eq!(list.contains_prefix(&[id; 8]), is_revoked, "{id}");
         }
         let near = MemberId(core::array::from_fn(|at| if at < 8 { 4 } else { 0 }));
-        assert!(!list.contains(&near), "it begins like another");
+        assert!(!list.contains(&near), "a shared prefix is not a match");
     }
 
     #[test]
-    fn what_has_two_meanings_or_none_is_malformed() {
-        let body = |entries: &[Entry]| {
-            Fields { sequence: 7, entries: entries.to_vec(), succession: vec![] }.body(&network())
+    fn non_canonical_or_invalid_list_is_rejected() {
+        let body = |entries: &[RevocationEntry]| {
+            RevocationFields { sequence: 7, entries: entries.to_vec(), succession: vec![] }.body(&network())
         };
         let parse = |body: &[u8]| Revocations::parse(Signed::sign(body, &mut root()).bytes(), &network());
         let good = body(&[entry(1, 1), entry(2, 2)]);
         assert!(parse(&good).is_ok());
         let malformed = Err(RevocationsError::Malformed);
         assert_eq!(parse(&body(&[entry(2, 1), entry(1, 1)])), malformed, "out of order");
-        assert_eq!(parse(&body(&[entry(1, 1), entry(1, 1)])), malformed, "twice");
-        assert_eq!(parse(&good[..good.len() - 1]), malformed, "cut off");
+        assert_eq!(parse(&body(&[entry(1, 1), entry(1, 1)])), malformed, "duplicate entry");
+        assert_eq!(parse(&good[..good.len() - 1]), malformed, "truncated");
         assert_eq!(parse(&[&good[..], &[0]].concat()), malformed, "too long");
         let mut zero = good.clone();
         zero[SEQUENCE_AT..SEQUENCE_AT + 8].fill(0);
-        assert_eq!(parse(&zero), malformed, "sequence 0 means none");
+        assert_eq!(parse(&zero), malformed, "sequence 0 is reserved");
         let mut other = good.clone();
         other[2] ^= 1;
         assert_eq!(parse(&other), Err(RevocationsError::OtherNetwork));
@@ -327,41 +325,45 @@ mod tests {
         assert_eq!(parse(&newer), Err(RevocationsError::NewerVersion));
         let mut succession = good;
         succession[0] = BODY_VERSION_SUCCESSION;
-        assert_eq!(parse(&succession), malformed, "says that a root follows, and not which");
-        let most = [&succession[..], &[7; BUNDLE_MAX]].concat();
-        assert!(parse(&most).is_ok_and(|list| list.succession() == [7; BUNDLE_MAX]));
-        assert_eq!(parse(&[&most[..], &[7]].concat()), malformed, "too long");
+        assert_eq!(parse(&succession), malformed, "succession version without a bundle");
+        let largest = [&succession[..], &[7; BUNDLE_MAX]].concat();
+        assert!(parse(&largest).is_ok_and(|list| list.succession() == [7; BUNDLE_MAX]));
+        assert_eq!(parse(&[&largest[..], &[7]].concat()), malformed, "too long");
         assert_eq!(Revocations::parse(&[0; 5], &network()), malformed);
     }
 
     #[test]
-    fn a_list_is_bounded() {
+    fn list_size_is_bounded() {
         let many = |count: usize| {
             let id = |n: usize| {
                 MemberId(core::array::from_fn(|at| if at == 0 { (n >> 8) as u8 } else { n as u8 }))
             };
-            let entries = (0..count).map(|n| Entry { id: id(n), until: Wall(1) }).collect();
-            Fields { sequence: 1, entries, succession: vec![] }.sign(&network(), &mut root())
+            let entries = (0..count).map(|n| RevocationEntry { id: id(n), until: Wall(1) }).collect();
+            RevocationFields { sequence: 1, entries, succession: vec![] }.sign(&network(), &mut root())
         };
         assert!(many(REVOKED_MAX).is_some_and(|list| list.entries().len() == REVOKED_MAX));
         assert!(many(REVOKED_MAX + 1).is_none());
     }
 
     #[test]
-    fn r14_a_list_may_say_which_root_follows_another() {
-        let fields = Fields { sequence: 7, entries: vec![entry(2, 1), entry(4, 3)], succession: vec![9; 30] };
-        let list = fields.clone().sign(&network(), &mut root()).expect("few");
+    fn r14_list_can_carry_root_bundle() {
+        let fields = RevocationFields {
+            sequence: 7,
+            entries: vec![entry(2, 1), entry(4, 3)],
+            succession: vec![9; 30],
+        };
+        let list = fields.clone().sign(&network(), &mut root()).expect("list is within limits");
         assert_eq!(list.entries().collect::<Vec<_>>(), [entry(2, 1), entry(4, 3)]);
         assert_eq!(list.succession(), [9; 30]);
         assert!(list.contains(&MemberId([4; 32])) && !list.contains(&MemberId([9; 32])));
         assert_eq!(Revocations::parse(list.signed().bytes(), &network()), Ok(list));
-        let long = Fields { succession: vec![9; BUNDLE_MAX + 1], ..fields };
+        let long = RevocationFields { succession: vec![9; BUNDLE_MAX + 1], ..fields };
         assert_eq!(long.sign(&network(), &mut root()), None);
     }
 
     proptest! {
         #[test]
-        fn no_bytes_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), cut in 0usize..200, flip in 0usize..200) {
+        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), cut in 0usize..200, flip in 0usize..200) {
             let _ = Revocations::parse(&bytes, &network());
             let mut list = list(7, &[entry(1, 1), entry(2, 2)]).signed().bytes().to_vec();
             if let Some(byte) = list.get_mut(flip) {

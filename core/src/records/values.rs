@@ -1,12 +1,8 @@
-//! The values of one member: key → value pairs under one signature (R18 to R20).
+//! A member's values: key → value pairs covered by a single signature (R18 to R20).
 //!
-//! The signature covers a short head, which contains the hash of all pairs. So only changed pairs need to be sent: the
-//! receiver merges them into its older set and compares the hash.
+//! The signature covers a short head that contains the hash of all pairs. Only changed pairs need to be sent, because the receiver can merge them into its older set and verify the hash.
 //!
-//! Head: version `u8`, domain `u8`, network `[8]`, member `[32]`, number `u64`, floor `u64`, hash of the pairs `[32]`,
-//! then the signature. A pair: key length `u8`, key, number of the set that changed it last `u64`, value length `u16`,
-//! value. The length 0xFFFF means that the key was removed. Pairs are sorted by key, and each key occurs once. Removed
-//! keys whose number is not above the floor are left out. Integers are big-endian.
+//! Head: version `u8`, domain `u8`, network `[8]`, member `[32]`, number `u64`, floor `u64`, hash of the pairs `[32]`, then the signature. Pair: key length `u8`, key, number of the set that last changed it `u64`, value length `u16`, value. A length of 0xFFFF marks a tombstone for a removed key. Keys are sorted and unique. Tombstones whose number is at or below the floor are omitted. Integers are big-endian.
 
 use crate::{
     crypto::{Hash, ShortHash, Signed, Signer, hash},
@@ -26,13 +22,13 @@ const FLOOR_AT: usize = NUMBER_AT + 8;
 const PAIRS_AT: usize = FLOOR_AT + 8;
 const HEAD_LEN: usize = PAIRS_AT + 32;
 
-/// The value length that means "removed".
+/// Value length that marks a tombstone.
 const REMOVED: u16 = u16::MAX;
 
 /// The size of a pair without its key and value.
 pub(crate) const PAIR_OVERHEAD: usize = 1 + 8 + 2;
 
-/// Identifies a set of one member. The greater version wins (R19). Number 0 means that there is no set.
+/// Identifies a version of a member's set. The greater version wins (R19). Number 0 means that there is no set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SetVersion {
     pub(crate) number: u64,
@@ -52,7 +48,7 @@ impl PartialOrd for SetVersion {
     }
 }
 
-/// A set as sent to a peer.
+/// A full set or a delta, as sent to a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Change<'a> {
     pub(crate) head: &'a [u8],
@@ -69,12 +65,12 @@ pub(crate) struct Head {
     hash: Hash,
 }
 
-/// Why these bytes are not a head of this network.
+/// Error returned when parsing a head fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HeadError {
-    /// It has a newer version or belongs to another network. That is no misbehaviour.
+    /// The head has a newer version or belongs to another network. This does not count as misbehaviour.
     Foreign,
-    /// It is malformed, which is misbehaviour.
+    /// The head is malformed, which counts as misbehaviour.
     Malformed,
 }
 
@@ -135,24 +131,24 @@ impl Head {
         u64::from_be_bytes(self.array(FLOOR_AT))
     }
 
-    /// Body and signature, as sent.
+    /// Returns the body and signature in wire format.
     pub(crate) fn signed(&self) -> &Signed {
         &self.signed
     }
 
-    /// The hash of the body, which includes the hash of the pairs.
+    /// Returns the hash of the body, which in turn covers the pairs.
     pub(crate) fn hash(&self) -> &Hash {
         &self.hash
     }
 }
 
-/// A key with its value, or a removed key.
+/// A key with its value, or a tombstone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Pair<'a> {
     key: &'a str,
-    /// The number of the set that changed it last.
+    /// Number of the set that last changed this pair.
     number: u64,
-    /// `None` if it was removed.
+    /// The value, or `None` for a tombstone.
     value: Option<&'a [u8]>,
 }
 
@@ -177,24 +173,26 @@ impl<'a> Pair<'a> {
     }
 }
 
-/// Decodes pairs; `None` if they are malformed or not sorted.
+/// Decodes pairs. Returns `None` if they are malformed or unsorted.
 fn read(bytes: &[u8]) -> Option<Vec<Pair<'_>>> {
     let (mut reader, mut pairs) = (Reader::new(bytes), Vec::new());
     while !reader.is_empty() {
         pairs.push(Pair::read(&mut reader)?);
     }
-    let is_in_form =
+    let is_well_formed =
         pairs.is_sorted_by(|a, b| a.key < b.key) && pairs.iter().all(|pair| pair.key.len() <= VALUE_KEY_MAX);
-    is_in_form.then_some(pairs)
+    is_well_formed.then_some(pairs)
 }
 
 fn write<'a>(pairs: impl IntoIterator<Item = &'a Pair<'a>>) -> Vec<u8> {
     let mut out = Vec::new();
-    pairs.into_iter().for_each(|pair| pair.write(&mut out));
+    for pair in pairs {
+        pair.write(&mut out);
+    }
     out
 }
 
-/// All values of one member at one time. A set is accepted as a whole or not at all (R18).
+/// A snapshot of all values of one member. A set is accepted atomically (R18).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ValueSet {
     head: Head,
@@ -202,8 +200,7 @@ pub(crate) struct ValueSet {
 }
 
 impl ValueSet {
-    /// Signs the set that follows `previous`, with these pairs; `None` if nothing has changed. Without `previous` it is
-    /// not known what others have, so they get the whole set.
+    /// Signs a set with the given pairs as the successor of `previous`. Returns `None` if nothing has changed. Without `previous`, the state of peers is unknown, so they receive the full set.
     pub(crate) fn sign<'a>(
         network: &NetworkParams,
         owner: &MemberId,
@@ -212,15 +209,15 @@ impl ValueSet {
         pairs: impl Iterator<Item = (&'a str, &'a [u8])>,
         signer: &mut dyn Signer,
     ) -> Option<Self> {
-        let held = previous.and_then(|previous| read(&previous.pairs)).unwrap_or_default();
-        // Keys that are no longer set count as removed.
-        let gone = held.iter().map(|pair| match pair.value {
+        let stored = previous.and_then(|previous| read(&previous.pairs)).unwrap_or_default();
+        // Keys that are no longer present become tombstones.
+        let tombstones = stored.iter().map(|pair| match pair.value {
             Some(_) => Pair { number, value: None, ..*pair },
             None => *pair,
         });
-        let mut all: BTreeMap<&str, Pair<'_>> = gone.map(|pair| (pair.key, pair)).collect();
+        let mut all: BTreeMap<&str, Pair<'_>> = tombstones.map(|pair| (pair.key, pair)).collect();
         for (key, value) in pairs {
-            let same = held.binary_search_by(|pair| pair.key.cmp(key)).map(|at| held[at]);
+            let same = stored.binary_search_by(|pair| pair.key.cmp(key)).map(|at| stored[at]);
             let same = same.ok().filter(|pair| pair.value == Some(value));
             all.insert(key, same.unwrap_or(Pair { key, number, value: Some(value) }));
         }
@@ -238,9 +235,9 @@ impl ValueSet {
         Some(Self { head: Head::sign(network, owner, (number, floor), &pairs, signer), pairs })
     }
 
-    /// R18, R20: applies a change to the set `held`. `None` if the result does not match the signed hash.
-    pub(crate) fn assemble(head: Head, is_whole: bool, pairs: &[u8], held: Option<&Self>) -> Option<Self> {
-        let pairs = if is_whole { pairs.to_vec() } else { merge(held, pairs, head.floor())? };
+    /// Applies a change to the `stored` set (R18, R20). Returns `None` if the result does not match the signed hash.
+    pub(crate) fn assemble(head: Head, is_whole: bool, pairs: &[u8], stored: Option<&Self>) -> Option<Self> {
+        let pairs = if is_whole { pairs.to_vec() } else { merge(stored, pairs, head.floor())? };
         planted!(MixedValues => return Some(Self { head, pairs }));
         let is_signed = pairs.len() <= VALUES_MAX + VALUES_REMOVED_MAX
             && head.array(PAIRS_AT) == hash(HASH_VALUES, &[&pairs])
@@ -248,7 +245,7 @@ impl ValueSet {
         is_signed.then_some(Self { head, pairs })
     }
 
-    /// The change for a peer that has the set with this number; 0 if it has none.
+    /// Returns the change for a peer whose set has the given `number`, or 0 if it has no set.
     pub(crate) fn change_since(&self, number: u64) -> Change<'_> {
         let is_whole = number == 0 || number < self.head.floor() || number >= self.head.number();
         let pairs = if is_whole {
@@ -260,18 +257,17 @@ impl ValueSet {
         Change { head: self.head.signed.bytes(), is_whole, pairs }
     }
 
-    /// R21: how many bytes its owner caused for members that had `held`: the changed pairs, or all pairs if the change
-    /// alone does not produce this set.
-    pub(crate) fn size_after(&self, held: Option<&Self>) -> usize {
-        let change = self.fitting_change(held);
+    /// Returns the bytes charged to the owner for updating `stored` to this set (R21): the size of the delta, or of all pairs if the delta does not reproduce this set.
+    pub(crate) fn update_size(&self, stored: Option<&Self>) -> usize {
+        let change = self.delta_from(stored);
         change.map_or(self.pairs.len(), |pairs| pairs.len())
     }
 
-    /// R20: the changed pairs that turn `held` into this set; `None` if they do not.
-    pub(crate) fn fitting_change(&self, held: Option<&Self>) -> Option<Cow<'_, [u8]>> {
-        let change = self.change_since(held?.head.number());
+    /// Returns the delta that turns `stored` into this set, or `None` if no delta does (R20).
+    pub(crate) fn delta_from(&self, stored: Option<&Self>) -> Option<Cow<'_, [u8]>> {
+        let change = self.change_since(stored?.head.number());
         let fits =
-            !change.is_whole && Self::assemble(self.head.clone(), false, &change.pairs, held).is_some();
+            !change.is_whole && Self::assemble(self.head.clone(), false, &change.pairs, stored).is_some();
         fits.then_some(change.pairs)
     }
 
@@ -279,22 +275,22 @@ impl ValueSet {
         &self.head
     }
 
-    /// Keys and values, sorted by key.
+    /// Iterates over the keys and values, sorted by key.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
         let pairs = read(&self.pairs).unwrap_or_default();
         pairs.into_iter().filter_map(|pair| pair.value.map(|value| (pair.key, value)))
     }
 
-    /// The approximate size on the wire and in memory.
+    /// Returns the approximate size on the wire and in memory.
     pub(crate) fn size(&self) -> usize {
         self.head.signed.bytes().len() + self.pairs.len()
     }
 }
 
 /// Merges changed pairs into a set.
-fn merge(held: Option<&ValueSet>, changes: &[u8], floor: u64) -> Option<Vec<u8>> {
-    let held = held.map_or(Some(Vec::new()), |held| read(&held.pairs))?;
-    let both = held.into_iter().chain(read(changes)?);
+fn merge(stored: Option<&ValueSet>, changes: &[u8], floor: u64) -> Option<Vec<u8>> {
+    let stored = stored.map_or(Some(Vec::new()), |stored| read(&stored.pairs))?;
+    let both = stored.into_iter().chain(read(changes)?);
     let mut merged: BTreeMap<&str, Pair<'_>> = both.map(|pair| (pair.key, pair)).collect();
     merged.retain(|_, pair| pair.value.is_some() || pair.number > floor);
     Some(write(merged.values()))
@@ -306,7 +302,7 @@ mod tests {
     use crate::{
         crypto::{P256Signer, P256Verifier},
         id::NetworkId,
-        params::Wish,
+        params::NetworkSpec,
     };
     use alloc::{format, string::String, vec};
     use proptest::prelude::*;
@@ -314,11 +310,11 @@ mod tests {
     const OWNER: MemberId = MemberId([7; 32]);
 
     fn network() -> NetworkParams {
-        NetworkParams::new(NetworkId([9; 32]), &Wish::default()).expect("legal")
+        NetworkParams::new(NetworkId([9; 32]), &NetworkSpec::default()).expect("default spec is valid")
     }
 
     fn signer() -> P256Signer {
-        P256Signer::from_scalar(&[5; 32]).expect("a key")
+        P256Signer::from_scalar(&[5; 32]).expect("valid scalar")
     }
 
     type Pairs = BTreeMap<String, Vec<u8>>;
@@ -328,24 +324,24 @@ mod tests {
         ValueSet::sign(&network(), &OWNER, number, previous, pairs, &mut signer())
     }
 
-    /// What a peer that has `held` receives: the bytes sent, and the resulting set.
-    fn receive(new: &ValueSet, held: Option<&ValueSet>) -> (usize, Option<ValueSet>) {
-        let change = new.change_since(held.map_or(0, |held| held.head.number()));
-        let head = Head::parse(change.head, &network()).expect("just signed");
-        (change.pairs.len(), ValueSet::assemble(head, change.is_whole, &change.pairs, held))
+    /// Simulates sending `new` to a peer that has `stored`. Returns the bytes sent and the resulting set.
+    fn receive(new: &ValueSet, stored: Option<&ValueSet>) -> (usize, Option<ValueSet>) {
+        let change = new.change_since(stored.map_or(0, |stored| stored.head.number()));
+        let head = Head::parse(change.head, &network()).expect("freshly signed head parses");
+        (change.pairs.len(), ValueSet::assemble(head, change.is_whole, &change.pairs, stored))
     }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
-        /// Any history of changes, and a reader that misses any part of it.
+        /// Generates an arbitrary history of changes and a reader that misses arbitrary parts of it.
         #[test]
-        fn r20_changes_make_the_owner_s_set_of_any_older_one(
+        fn r20_delta_updates_any_older_set(
             steps in proptest::collection::vec((0..12u8, proptest::option::of(0..3u8), any::<bool>()), 1..60),
         ) {
-            let (mut pairs, mut own, mut held) = (Pairs::new(), None, None);
+            let (mut pairs, mut own, mut stored) = (Pairs::new(), None, None);
             for (number, (key, value, is_read)) in (5..).zip(steps) {
-                // Long keys, so that removed ones are dropped now and then.
+                // Use long keys so that tombstones are occasionally pruned.
                 let key = format!("{key:0100}");
                 match value {
                     Some(value) => drop(pairs.insert(key, vec![value; 3])),
@@ -353,15 +349,15 @@ mod tests {
                 }
                 own = sign(number, own.as_ref(), &pairs).or(own);
                 if is_read && let Some(own) = &own {
-                    held = if held.as_ref() == Some(own) { held } else { receive(own, held.as_ref()).1 };
-                    prop_assert_eq!(held.as_ref(), Some(own));
+                    stored = if stored.as_ref() == Some(own) { stored } else { receive(own, stored.as_ref()).1 };
+                    prop_assert_eq!(stored.as_ref(), Some(own));
                     prop_assert!(own.iter().eq(pairs.iter().map(|(key, value)| (key.as_str(), &value[..]))));
                 }
             }
         }
 
         #[test]
-        fn any_pairs_are_read_without_panic(bytes in proptest::collection::vec(0..4u8, 0..80)) {
+        fn arbitrary_pairs_decode_without_panic(bytes in proptest::collection::vec(0..4u8, 0..80)) {
             if let Some(pairs) = read(&bytes) {
                 prop_assert_eq!(write(&pairs), bytes);
             }
@@ -369,10 +365,10 @@ mod tests {
     }
 
     #[test]
-    fn r18_a_set_is_one_byte_string_under_one_signature() {
+    fn r18_signature_covers_entire_set() {
         let pairs = Pairs::from([("a".into(), vec![1]), ("b".into(), vec![])]);
-        let set = sign(5, None, &pairs).expect("the first");
-        let head = Head::parse(set.head.signed.bytes(), &network()).expect("in form");
+        let set = sign(5, None, &pairs).expect("first set is always signed");
+        let head = Head::parse(set.head.signed.bytes(), &network()).expect("well-formed head");
         assert!(head.signed().verify(&P256Verifier, &signer().public_key()));
         assert_eq!((head.owner(), head.version()), (OWNER, set.head.version()));
         assert_eq!(sign(6, Some(&set), &pairs), None, "nothing has changed");
@@ -383,33 +379,33 @@ mod tests {
         };
         assert_eq!(with(&|_| ()), Some(set.clone()));
         assert_eq!(with(&|pairs| pairs[1] ^= 1), None);
-        assert_eq!(with(&|pairs| pairs.truncate(PAIR_OVERHEAD + 2)), None, "a relay hides a pair");
+        assert_eq!(with(&|pairs| pairs.truncate(PAIR_OVERHEAD + 2)), None, "an omitted pair is detected");
         let longer = [set.head.signed.bytes(), &[0]].concat();
         assert_eq!(Head::parse(&longer, &network()), Err(HeadError::Malformed));
     }
 
     #[test]
-    fn r19_the_higher_number_counts_then_the_lower_hash() {
+    fn r19_higher_number_wins_then_lower_hash() {
         let version = |number, hash| SetVersion { number, hash: ShortHash([hash; 16]) };
         assert!(version(2, 9) > version(1, 0) && version(1, 0) > version(1, 9));
         assert!(version(1, 255) > SetVersion::default() && version(0, 1) < SetVersion::default());
     }
 
     #[test]
-    fn r20_only_what_changed_travels_and_what_was_removed_leaves_little_behind() {
+    fn r20_deltas_are_small_and_tombstones_are_bounded() {
         let mut pairs: Pairs = (0..100).map(|n| (format!("{n:03}"), vec![0; 100])).collect();
-        let mut own = sign(5, None, &pairs).expect("the first");
+        let mut own = sign(5, None, &pairs).expect("first set is always signed");
         for number in 6..2_000 {
-            let held = own.clone();
+            let stored = own.clone();
             pairs.insert(format!("job/{number}"), vec![0; 20]);
             pairs.remove(&format!("job/{}", number - 1));
-            own = sign(number, Some(&own), &pairs).expect("it has changed");
-            let (bytes, received) = receive(&own, Some(&held));
+            own = sign(number, Some(&own), &pairs).expect("pairs have changed");
+            let (bytes, received) = receive(&own, Some(&stored));
             assert_eq!(received.as_ref(), Some(&own));
-            assert_eq!(own.size_after(Some(&held)), bytes);
+            assert_eq!(own.update_size(Some(&stored)), bytes);
             assert!(bytes < 100 || own.head.floor() == number, "{bytes} bytes for one key");
             assert!(own.pairs.len() < 100 * 120 + VALUES_REMOVED_MAX);
         }
-        assert!(own.head.floor() < 1_999 && own.head.floor() > 1_900, "whole sets are rare");
+        assert!(own.head.floor() < 1_999 && own.head.floor() > 1_900, "full transfers are rare");
     }
 }

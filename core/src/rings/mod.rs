@@ -1,12 +1,8 @@
-//! The rings: the order of members that decides who watches whom (PROTOCOL.md, "Rings").
+//! Rings: the orderings of members that determine monitoring relationships (PROTOCOL.md, "Rings").
 //!
-//! The position of an id on ring r is SHA-256 over a domain tag, the network id, r and the id. Members are ordered by
-//! position, then by id. [`Rings`] keeps all known members, live or not; searches skip those that are not live.
+//! The position of an id on ring r is the SHA-256 of a domain tag, the network id, r and the id. Members are ordered by position, then by id. [`Rings`] contains all known members, live or not; searches skip members that are not live.
 //!
-//! An entry has 8 bytes: the first 4 of the position, and an index into the caller's table of members. With 10⁵
-//! members about one pair per ring shares these 4 bytes; then whole positions are compared. A ring is a list of short
-//! sorted runs behind `Arc`. So a change rewrites one run per ring, and a clone, as the simulator makes for its
-//! members, copies k pointers.
+//! An entry occupies 8 bytes: the first 4 bytes of the position, and an index into the caller's member table. With 10⁵ members, about one pair per ring collides in those 4 bytes, in which case the full positions are compared. A ring is a list of short sorted runs shared through `Arc`. An update therefore rewrites one run per ring, and a clone, which the simulator makes for each member, copies only k pointers.
 
 mod table;
 #[cfg(test)]
@@ -19,13 +15,13 @@ use crate::{
 };
 use alloc::{boxed::Box, vec::Vec};
 use core::{cmp::Ordering, fmt};
-use table::{Gap, Table};
+use table::{Cursor, Table};
 
-/// The caller's table of members, to which the indices in [`Rings`] refer.
+/// The caller's member table, which the indices in [`Rings`] refer to.
 ///
-/// An index must keep its id for as long as it is in use: remove the member before its index is reused.
+/// An index must map to the same id while it is in use. Remove a member before reusing its index.
 pub trait Ids {
-    /// The id of the member at `index`. Called only with indices that the caller inserted.
+    /// Returns the id of the member at `index`. Only called with indices that the caller inserted.
     fn id(&self, index: u32) -> &MemberId;
 }
 
@@ -43,103 +39,99 @@ impl Ids for Vec<MemberId> {
 
 /// The order of all known members on each of k rings.
 ///
-/// Pass the same table `ids` to every call. Methods that take a `ring` panic unless it is below k: check ring numbers
-/// from peers first.
+/// Every call must pass the same `ids` table. Methods that take a `ring` panic unless it is less than k, so validate ring numbers received from peers first.
 #[derive(Clone)]
 pub struct Rings {
-    circle: Circle,
+    hasher: PositionHasher,
     tables: Box<[Table]>,
     len: usize,
 }
 
 impl Rings {
-    /// `k` empty rings.
+    /// Creates `k` empty rings.
     pub fn new(network: NetworkId, k: u8) -> Self {
         let tables = (0..k).map(|_| Table::default()).collect();
-        Self { circle: Circle { network, mask: u32::MAX }, tables, len: 0 }
+        Self { hasher: PositionHasher { network, mask: u32::MAX }, tables, len: 0 }
     }
 
-    /// The number of members.
+    /// Returns the number of members.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are no members.
+    /// Returns `true` if there are no members.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The number of rings.
+    /// Returns the number of rings.
     pub fn k(&self) -> u8 {
         self.tables.len() as u8
     }
 
-    /// Adds the member at `index` to every ring. `false` if its id is there already; nothing changes then. Takes k
-    /// hashes and k short copies.
+    /// Adds the member at `index` to every ring. Returns `false` and does nothing if its id is already present. Costs k hashes and k short copies.
     pub fn insert<I: Ids + ?Sized>(&mut self, ids: &I, index: u32) -> bool {
         let mut new = false;
         for (ring, table) in (0..=u8::MAX).zip(&mut self.tables) {
-            new = table.insert(&self.circle.order(ring, ids), index);
+            new = table.insert(&self.hasher.order(ring, ids), index);
         }
         self.len += usize::from(new);
         new
     }
 
-    /// Adds the members at `indices` to every ring, except those that are there already. Rewrites each run at most
-    /// once, however many members are added.
+    /// Adds the members at `indices` to every ring, skipping any that are already present. Rewrites each run at most once, regardless of the batch size.
     pub fn insert_batch<I: Ids + ?Sized>(&mut self, ids: &I, indices: &[u32]) {
         let mut added = 0;
         for (ring, table) in (0..=u8::MAX).zip(&mut self.tables) {
-            added = table.insert_batch(&self.circle.order(ring, ids), indices);
+            added = table.insert_batch(&self.hasher.order(ring, ids), indices);
         }
         self.len += added;
     }
 
-    /// Removes the member at `index` from every ring. `false` if its id is not there; nothing changes then.
+    /// Removes the member at `index` from every ring. Returns `false` and does nothing if its id is not present.
     pub fn remove<I: Ids + ?Sized>(&mut self, ids: &I, index: u32) -> bool {
         let mut found = false;
         for (ring, table) in (0..=u8::MAX).zip(&mut self.tables) {
-            found = table.remove(&self.circle.order(ring, ids), ids.id(index));
+            found = table.remove(&self.hasher.order(ring, ids), ids.id(index));
         }
         self.len -= usize::from(found);
         found
     }
 
-    /// The position of any `id` on `ring`.
+    /// Returns the position of `id` on `ring`. The id need not be present.
     pub fn position(&self, ring: u8, id: &MemberId) -> Hash {
-        self.circle.position(ring, id)
+        self.hasher.position(ring, id)
     }
 
-    /// All other members in reverse order from `of` on, closest first. `of` itself need not be on the ring.
+    /// Iterates backwards from `of` over all other members, closest first. `of` need not be on the ring.
     ///
-    /// One hash and an O(log N) search, then O(1) per member.
+    /// Costs one hash and an O(log N) search, then O(1) per member.
     pub fn predecessors<I: Ids + ?Sized>(
         &self,
         ids: &I,
         ring: u8,
         of: &MemberId,
     ) -> impl Iterator<Item = u32> + use<'_, I> {
-        let (table, order) = (&self.tables[usize::from(ring)], self.circle.order(ring, ids));
-        let (before, after) = table.around(&order, &order.place(of));
-        table.span(Gap::START, before).rev().chain(table.span(after, table.end()).rev())
+        let (table, order) = (&self.tables[usize::from(ring)], self.hasher.order(ring, ids));
+        let (before, after) = table.around(&order, &order.sort_key(of));
+        table.span(Cursor::START, before).rev().chain(table.span(after, table.end()).rev())
     }
 
-    /// All other members in order from `of` on, closest first. `of` itself need not be on the ring.
+    /// Iterates forwards from `of` over all other members, closest first. `of` need not be on the ring.
     ///
-    /// One hash and an O(log N) search, then O(1) per member.
+    /// Costs one hash and an O(log N) search, then O(1) per member.
     pub fn successors<I: Ids + ?Sized>(
         &self,
         ids: &I,
         ring: u8,
         of: &MemberId,
     ) -> impl Iterator<Item = u32> + use<'_, I> {
-        let (table, order) = (&self.tables[usize::from(ring)], self.circle.order(ring, ids));
-        let (before, after) = table.around(&order, &order.place(of));
-        table.span(after, table.end()).chain(table.span(Gap::START, before))
+        let (table, order) = (&self.tables[usize::from(ring)], self.hasher.order(ring, ids));
+        let (before, after) = table.around(&order, &order.sort_key(of));
+        table.span(after, table.end()).chain(table.span(Cursor::START, before))
     }
 
-    /// The members strictly between `accuser` and `accused` on `ring`, closest to the accused first (R1). Neither
-    /// needs to be on the ring. If both are the same, all other members.
+    /// Iterates over the members strictly between `accuser` and `accused` on `ring`, closest to the accused first (R1). Neither needs to be on the ring. If they are equal, yields all other members.
     pub fn between<I: Ids + ?Sized>(
         &self,
         ids: &I,
@@ -148,27 +140,26 @@ impl Rings {
         accused: &MemberId,
     ) -> impl Iterator<Item = u32> + use<'_, I> {
         let table = &self.tables[usize::from(ring)];
-        let order = self.circle.order(ring, ids);
-        let (first, last) = (order.place(accuser), order.place(accused));
+        let order = self.hasher.order(ring, ids);
+        let (first, last) = (order.sort_key(accuser), order.sort_key(accused));
         let (to, _) = table.around(&order, &last);
         let (_, from) = table.around(&order, &first);
         let wraps = first >= last;
         let (near, far) = match wraps {
-            true => (table.span(Gap::START, to), table.span(from, table.end())),
-            false => (table.span(from, to), table.span(Gap::START, Gap::START)),
+            true => (table.span(Cursor::START, to), table.span(from, table.end())),
+            false => (table.span(from, to), table.span(Cursor::START, Cursor::START)),
         };
         near.rev().chain(far.rev())
     }
 
-    /// Whether `a` is a closer predecessor of `accused` on `ring` than `b` (R2). The accused itself is the farthest;
-    /// `false` if `a` is `b`.
+    /// Returns `true` if `a` is a closer predecessor of `accused` on `ring` than `b` (R2). The accused itself counts as the farthest. Returns `false` if `a` equals `b`.
     pub fn is_closer(&self, ring: u8, accused: &MemberId, a: &MemberId, b: &MemberId) -> bool {
-        let accused = self.circle.place(ring, accused);
-        let way = |id| {
-            let place = self.circle.place(ring, id);
-            (place < accused, place)
+        let accused = self.hasher.sort_key(ring, accused);
+        let closeness = |id| {
+            let sort_key = self.hasher.sort_key(ring, id);
+            (sort_key < accused, sort_key)
         };
-        way(a) > way(b)
+        closeness(a) > closeness(b)
     }
 }
 
@@ -178,31 +169,31 @@ impl fmt::Debug for Rings {
     }
 }
 
-/// The inputs to positions, besides ring and id.
+/// Computes ring positions for one network.
 #[derive(Clone, Copy)]
-struct Circle {
+struct PositionHasher {
     network: NetworkId,
-    /// The bits of a position that entries keep: all 32, except in tests, which force ties.
+    /// Mask for the position bits stored in an entry. All 32 bits, except in tests that force collisions.
     mask: u32,
 }
 
-impl Circle {
+impl PositionHasher {
     fn position(&self, ring: u8, id: &MemberId) -> Hash {
         hash(HASH_RING, &[&self.network.0, &[ring], &id.0])
     }
 
-    fn place<'a>(&self, ring: u8, id: &'a MemberId) -> Place<'a> {
-        Place { position: self.position(ring, id), id }
+    fn sort_key<'a>(&self, ring: u8, id: &'a MemberId) -> SortKey<'a> {
+        SortKey { position: self.position(ring, id), id }
     }
 
     fn order<'a, I: ?Sized>(&self, ring: u8, ids: &'a I) -> Order<'a, I> {
-        Order { circle: *self, ring, ids }
+        Order { hasher: *self, ring, ids }
     }
 }
 
-/// An id's place on one ring. The order of the fields is that of comparison.
+/// Sort key of an id on one ring. The field order defines the comparison order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Place<'a> {
+struct SortKey<'a> {
     position: Hash,
     id: &'a MemberId,
 }
@@ -213,21 +204,21 @@ struct Entry {
     index: u32,
 }
 
-/// The order of entries on one ring: by prefix; if these are equal, by positions that are computed again.
+/// Comparator for the entries of one ring. Compares prefixes, and recomputes the full positions on a tie.
 struct Order<'a, I: ?Sized> {
-    circle: Circle,
+    hasher: PositionHasher,
     ring: u8,
     ids: &'a I,
 }
 
 impl<I: Ids + ?Sized> Order<'_, I> {
-    fn place<'b>(&self, id: &'b MemberId) -> Place<'b> {
-        self.circle.place(self.ring, id)
+    fn sort_key<'b>(&self, id: &'b MemberId) -> SortKey<'b> {
+        self.hasher.sort_key(self.ring, id)
     }
 
     fn prefix(&self, position: &Hash) -> u32 {
         let [a, b, c, d, ..] = *position;
-        u32::from_be_bytes([a, b, c, d]) & self.circle.mask
+        u32::from_be_bytes([a, b, c, d]) & self.hasher.mask
     }
 
     fn entry(&self, index: u32, position: &Hash) -> Entry {
@@ -237,26 +228,26 @@ impl<I: Ids + ?Sized> Order<'_, I> {
     #[inline]
     fn cmp(&self, a: &Entry, b: &Entry) -> Ordering {
         match a.prefix.cmp(&b.prefix) {
-            Ordering::Equal => self.cmp_full(a.index, &self.place(self.ids.id(b.index))),
+            Ordering::Equal => self.cmp_full(a.index, &self.sort_key(self.ids.id(b.index))),
             cmp @ (Ordering::Less | Ordering::Greater) => cmp,
         }
     }
 
     #[inline]
-    fn cmp_place(&self, entry: &Entry, place: &Place<'_>) -> Ordering {
-        match entry.prefix.cmp(&self.prefix(&place.position)) {
-            Ordering::Equal => self.cmp_full(entry.index, place),
+    fn cmp_key(&self, entry: &Entry, sort_key: &SortKey<'_>) -> Ordering {
+        match entry.prefix.cmp(&self.prefix(&sort_key.position)) {
+            Ordering::Equal => self.cmp_full(entry.index, sort_key),
             cmp @ (Ordering::Less | Ordering::Greater) => cmp,
         }
     }
 
-    /// Kept out of the search loops, because prefixes are rarely equal.
+    /// Compares full positions. Kept out of the search loops because prefix collisions are rare.
     #[cold]
     #[inline(never)]
-    fn cmp_full(&self, index: u32, place: &Place<'_>) -> Ordering {
+    fn cmp_full(&self, index: u32, sort_key: &SortKey<'_>) -> Ordering {
         match self.ids.id(index) {
-            id if id == place.id => Ordering::Equal,
-            id => self.place(id).cmp(place),
+            id if id == sort_key.id => Ordering::Equal,
+            id => self.sort_key(id).cmp(sort_key),
         }
     }
 }

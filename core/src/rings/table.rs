@@ -1,22 +1,21 @@
-//! One ring: a sorted list, divided into runs behind `Arc`.
+//! A single ring, stored as a sorted list of runs shared through `Arc`.
 
-use super::{Entry, Ids, Order, Place};
+use super::{Entry, Ids, Order, SortKey};
 use crate::id::MemberId;
 use alloc::{sync::Arc, vec::Vec};
 use core::ops::Range;
 
-/// Entries in a run before it is split. A change copies at most 2 kB, and the overhead of runs stays below 3 %. Tests
-/// split early, so that small rings have many runs.
+/// Maximum number of entries in a run. An update copies at most 2 kB, and the overhead of runs stays below 3 %. Tests use a lower limit so that small rings have many runs.
 pub(super) const RUN_MAX: usize = if cfg!(test) { 8 } else { 256 };
-/// Entries in each run after a split, which leaves room to grow.
-const RUN_CUT: usize = RUN_MAX / 4 * 3;
-/// A run with fewer entries is joined with its neighbour.
+/// Target length of a run after a split, which leaves space to grow.
+const RUN_TARGET: usize = RUN_MAX / 4 * 3;
+/// Minimum number of entries in a run. Shorter runs are merged with a neighbour.
 pub(super) const RUN_MIN: usize = RUN_MAX / 4;
 
-/// Entries in ring order, at least one. A run is replaced, never changed, so clones can share it.
+/// A non-empty sequence of entries in ring order. Runs are immutable, so clones can share them.
 #[derive(Clone)]
 pub(super) struct Run {
-    /// The prefix of the first entry, so that a search among runs stays within one array.
+    /// Prefix of the first entry, cached so that searching for a run touches only one array.
     first: u32,
     pub(super) entries: Arc<[Entry]>,
 }
@@ -27,14 +26,14 @@ impl Run {
     }
 }
 
-/// The gap before entry `at` of run `run`. The end is the start of a run after the last.
+/// A cursor just before entry `at` of run `run`. The end cursor points to the start of the run after the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Gap {
+pub(super) struct Cursor {
     run: usize,
     at: usize,
 }
 
-impl Gap {
+impl Cursor {
     pub(super) const START: Self = Self { run: 0, at: 0 };
 }
 
@@ -45,9 +44,9 @@ pub(super) struct Table {
 
 impl Table {
     pub(super) fn insert<I: Ids + ?Sized>(&mut self, order: &Order<'_, I>, index: u32) -> bool {
-        let place = order.place(order.ids.id(index));
-        let entry = order.entry(index, &place.position);
-        let Some((run, found)) = self.find(order, &place) else {
+        let key = order.sort_key(order.ids.id(index));
+        let entry = order.entry(index, &key.position);
+        let Some((run, found)) = self.find(order, &key) else {
             self.replace(0..0, &[entry]);
             return true;
         };
@@ -61,9 +60,9 @@ impl Table {
         true
     }
 
-    /// Returns how many of `indices` are new.
+    /// Inserts a batch of members and returns how many of them were new.
     pub(super) fn insert_batch<I: Ids + ?Sized>(&mut self, order: &Order<'_, I>, indices: &[u32]) -> usize {
-        let entry = |index: &u32| order.entry(*index, &order.place(order.ids.id(*index)).position);
+        let entry = |index: &u32| order.entry(*index, &order.sort_key(order.ids.id(*index)).position);
         let mut batch: Vec<Entry> = indices.iter().map(entry).collect();
         batch.sort_unstable_by(|a, b| order.cmp(a, b));
         batch.dedup_by(|a, b| order.cmp(a, b).is_eq());
@@ -72,7 +71,7 @@ impl Table {
         let (mut runs, mut added) = (Vec::with_capacity(old.len()), 0);
         let mut merged = Vec::new();
         while let Some(first) = rest.first() {
-            // An entry before all others belongs in the first run.
+            // An entry that sorts before all existing entries belongs in the first run.
             let begun = old.as_slice().partition_point(|run| {
                 run.first < first.prefix
                     || run.first == first.prefix && order.cmp(&run.entries[0], first).is_le()
@@ -88,76 +87,80 @@ impl Table {
             merged.clear();
             merge(order, &run.entries, batch, &mut merged);
             added += merged.len() - run.entries.len();
-            runs.extend(cut(&merged));
+            runs.extend(split_into_runs(&merged));
         }
         runs.extend(old);
         // Entries are left over only if the ring was empty.
         added += rest.len();
-        runs.extend(cut(rest));
+        runs.extend(split_into_runs(rest));
         self.runs = Arc::new(runs);
         added
     }
 
     pub(super) fn remove<I: Ids + ?Sized>(&mut self, order: &Order<'_, I>, id: &MemberId) -> bool {
-        let Some((run, Ok(at))) = self.find(order, &order.place(id)) else { return false };
+        let Some((run, Ok(at))) = self.find(order, &order.sort_key(id)) else { return false };
         let entries = &self.runs[run].entries;
-        let mut left = [&entries[..at], &entries[at + 1..]].concat();
+        let mut remaining = [&entries[..at], &entries[at + 1..]].concat();
         let mut range = run..run + 1;
-        if left.len() < RUN_MIN && self.runs.len() > 1 {
+        if remaining.len() < RUN_MIN && self.runs.len() > 1 {
             match self.runs.get(run + 1) {
                 Some(next) => {
-                    left.extend_from_slice(&next.entries);
+                    remaining.extend_from_slice(&next.entries);
                     range.end += 1;
                 }
                 None => {
                     range.start -= 1;
-                    left.splice(0..0, self.runs[range.start].entries.iter().copied());
+                    remaining.splice(0..0, self.runs[range.start].entries.iter().copied());
                 }
             }
         }
-        self.replace(range, &left);
+        self.replace(range, &remaining);
         true
     }
 
-    /// The gaps before and after `place`; equal if no member is there.
-    pub(super) fn around<I: Ids + ?Sized>(&self, order: &Order<'_, I>, place: &Place<'_>) -> (Gap, Gap) {
-        match self.find(order, place) {
-            None => (Gap::START, Gap::START),
-            Some((run, Ok(at))) => (self.gap(run, at), self.gap(run, at + 1)),
-            Some((run, Err(at))) => (self.gap(run, at), self.gap(run, at)),
+    /// Returns the cursors before and after `key`. They are equal if no member has that key.
+    pub(super) fn around<I: Ids + ?Sized>(
+        &self,
+        order: &Order<'_, I>,
+        key: &SortKey<'_>,
+    ) -> (Cursor, Cursor) {
+        match self.find(order, key) {
+            None => (Cursor::START, Cursor::START),
+            Some((run, Ok(at))) => (self.cursor(run, at), self.cursor(run, at + 1)),
+            Some((run, Err(at))) => (self.cursor(run, at), self.cursor(run, at)),
         }
     }
 
-    /// The gap after the last entry.
-    pub(super) fn end(&self) -> Gap {
-        Gap { run: self.runs.len(), at: 0 }
+    /// Returns the cursor after the last entry.
+    pub(super) fn end(&self) -> Cursor {
+        Cursor { run: self.runs.len(), at: 0 }
     }
 
-    /// The members between two gaps; `from` must not be after `to`.
-    pub(super) fn span(&self, from: Gap, to: Gap) -> Span<'_> {
+    /// Iterates over the members between two cursors. `from` must not be after `to`.
+    pub(super) fn span(&self, from: Cursor, to: Cursor) -> Span<'_> {
         Span { runs: &self.runs, from, to }
     }
 
-    /// The run for `place`, and its position there, taken or free; `None` if the ring is empty.
+    /// Returns the run for `key` and the result of a binary search within that run, or `None` if the ring is empty.
     fn find<I: Ids + ?Sized>(
         &self,
         order: &Order<'_, I>,
-        place: &Place<'_>,
+        key: &SortKey<'_>,
     ) -> Option<(usize, Result<usize, usize>)> {
-        let prefix = order.prefix(&place.position);
+        let prefix = order.prefix(&key.position);
         let begins_after = self.runs.partition_point(|run| {
             let cmp = run.first.cmp(&prefix);
-            cmp.then_with(|| order.cmp_full(run.entries[0].index, place)).is_le()
+            cmp.then_with(|| order.cmp_full(run.entries[0].index, key)).is_le()
         });
         let run = begins_after.saturating_sub(1);
         let entries = &self.runs.get(run)?.entries;
-        Some((run, entries.binary_search_by(|entry| order.cmp_place(entry, place))))
+        Some((run, entries.binary_search_by(|entry| order.cmp_key(entry, key))))
     }
 
-    fn gap(&self, run: usize, at: usize) -> Gap {
+    fn cursor(&self, run: usize, at: usize) -> Cursor {
         match at < self.runs[run].entries.len() {
-            true => Gap { run, at },
-            false => Gap { run: run + 1, at: 0 },
+            true => Cursor { run, at },
+            false => Cursor { run: run + 1, at: 0 },
         }
     }
 
@@ -165,27 +168,27 @@ impl Table {
         let runs = Arc::make_mut(&mut self.runs);
         match range.len() == 1 && (1..=RUN_MAX).contains(&entries.len()) {
             true => runs[range.start] = Run::new(entries),
-            false => drop(runs.splice(range, cut(entries))),
+            false => drop(runs.splice(range, split_into_runs(entries))),
         }
     }
 }
 
-/// Divides entries evenly into runs of at most [`RUN_MAX`].
-fn cut(entries: &[Entry]) -> impl Iterator<Item = Run> {
+/// Splits entries evenly into runs of at most [`RUN_MAX`].
+fn split_into_runs(entries: &[Entry]) -> impl Iterator<Item = Run> {
     let pieces = match entries.len() {
         ..=RUN_MAX => 1,
-        len => len.div_ceil(RUN_CUT),
+        len => len.div_ceil(RUN_TARGET),
     };
     entries.chunks(entries.len().div_ceil(pieces).max(1)).map(Run::new)
 }
 
-/// Merges two sorted lists into `out`. Of equal entries the old one is kept. There are few new ones, so whole pieces
-/// of `old` are copied.
+/// Merges two sorted lists into `out`, keeping the old entry on a tie. `new` is expected to be short, so `old` is copied in slices.
 fn merge<I: Ids + ?Sized>(order: &Order<'_, I>, mut old: &[Entry], new: &[Entry], out: &mut Vec<Entry>) {
     for entry in new {
-        let (before, after) = old.split_at(old.partition_point(|held| order.cmp(held, entry).is_lt()));
+        let (before, after) =
+            old.split_at(old.partition_point(|existing| order.cmp(existing, entry).is_lt()));
         out.extend_from_slice(before);
-        if after.first().is_none_or(|held| order.cmp(held, entry).is_ne()) {
+        if after.first().is_none_or(|existing| order.cmp(existing, entry).is_ne()) {
             out.push(*entry);
         }
         old = after;
@@ -193,12 +196,12 @@ fn merge<I: Ids + ?Sized>(order: &Order<'_, I>, mut old: &[Entry], new: &[Entry]
     out.extend_from_slice(old);
 }
 
-/// The members between two gaps. Can be read from both ends.
+/// A double-ended iterator over the members between two cursors.
 #[derive(Clone)]
 pub(super) struct Span<'a> {
     runs: &'a [Run],
-    from: Gap,
-    to: Gap,
+    from: Cursor,
+    to: Cursor,
 }
 
 impl Iterator for Span<'_> {
@@ -208,10 +211,10 @@ impl Iterator for Span<'_> {
         if self.from == self.to {
             return None;
         }
-        let Gap { run, at } = self.from;
+        let Cursor { run, at } = self.from;
         let entries = &self.runs[run].entries;
         self.from =
-            if at + 1 < entries.len() { Gap { run, at: at + 1 } } else { Gap { run: run + 1, at: 0 } };
+            if at + 1 < entries.len() { Cursor { run, at: at + 1 } } else { Cursor { run: run + 1, at: 0 } };
         Some(entries[at].index)
     }
 }

@@ -11,14 +11,14 @@ fn ids(count: u32) -> Vec<MemberId> {
     (0..count).map(|i| MemberId(hash(b"test id", &[&i.to_be_bytes()]))).collect()
 }
 
-/// Rings whose entries keep only the first `bits` bits of each position.
+/// Creates rings whose entries store only the first `bits` bits of each position.
 fn rings(k: u8, bits: u32) -> Rings {
     let mut rings = Rings::new(NETWORK, k);
-    rings.circle.mask = !u32::MAX.checked_shr(bits).unwrap_or(0);
+    rings.hasher.mask = !u32::MAX.checked_shr(bits).unwrap_or(0);
     rings
 }
 
-/// A ring by its definition: all of `present`, by position, then by id.
+/// Reference implementation of a ring: all of `present`, sorted by position and then by id.
 struct Oracle<'a> {
     ids: &'a [MemberId],
     ring: u8,
@@ -50,11 +50,11 @@ impl<'a> Oracle<'a> {
         all
     }
 
-    /// Walks back member by member. Both must be on the ring.
+    /// Walks backwards one member at a time. Both ids must be in `ids`.
     fn between(&self, accuser: &MemberId, accused: &MemberId) -> Vec<u32> {
-        let place = |id| self.ids.iter().position(|held| held == id).expect("of this network") as u32;
+        let index_of = |id| self.ids.iter().position(|known| known == id).expect("id is in the table") as u32;
         let mut with = self.order.clone();
-        with.extend([place(accuser), place(accused)]);
+        with.extend([index_of(accuser), index_of(accused)]);
         let walk = Self::new(self.ids, self.ring, &with).predecessors(accused);
         let walk = walk.into_iter().take_while(|i| self.ids[*i as usize] != *accuser);
         walk.filter(|i| self.order.contains(i)).collect()
@@ -83,7 +83,7 @@ fn operations() -> impl Strategy<Value = Vec<(u8, Vec<u32>)>> {
     collection::vec((0u8..4, collection::vec(0u32..48, 0..24)), 0..12)
 }
 
-/// Applies single steps and batches. Returns the members that should be there, according to the return values.
+/// Applies single and batch operations. Returns the members that are expected to be present.
 fn run(rings: &mut Rings, ids: &[MemberId], operations: &[(u8, Vec<u32>)]) -> Vec<u32> {
     let mut present = alloc::collections::BTreeSet::new();
     for (kind, indices) in operations {
@@ -92,8 +92,16 @@ fn run(rings: &mut Rings, ids: &[MemberId], operations: &[(u8, Vec<u32>)]) -> Ve
                 rings.insert_batch(ids, indices);
                 present.extend(indices);
             }
-            1 => indices.iter().for_each(|i| assert_eq!(rings.insert(ids, *i), present.insert(*i))),
-            _ => indices.iter().for_each(|i| assert_eq!(rings.remove(ids, *i), present.remove(i))),
+            1 => {
+                for i in indices {
+                    assert_eq!(rings.insert(ids, *i), present.insert(*i));
+                }
+            }
+            _ => {
+                for i in indices {
+                    assert_eq!(rings.remove(ids, *i), present.remove(i));
+                }
+            }
         }
     }
     present.into_iter().collect()
@@ -136,7 +144,7 @@ proptest! {
     }
 
     #[test]
-    fn rings_clone_keeps_its_own_members(operations in operations(), more in operations()) {
+    fn rings_clone_is_independent(operations in operations(), more in operations()) {
         let (ids, mut rings) = (ids(48), rings(3, 3));
         let present = run(&mut rings, &ids, &operations);
         let mut clone = rings.clone();
@@ -149,7 +157,7 @@ proptest! {
 }
 
 #[test]
-fn rings_of_every_odd_k_hold_everybody() {
+fn rings_contain_all_members_for_every_odd_k() {
     let ids = ids(5);
     for k in (1..=255).step_by(2) {
         let mut rings = rings(k, 64);
@@ -159,7 +167,7 @@ fn rings_of_every_odd_k_hold_everybody() {
 }
 
 #[test]
-fn rings_of_none_one_and_two() {
+fn rings_with_zero_one_and_two_members() {
     let (ids, mut rings) = (ids(3), rings(1, 64));
     assert_eq!(rings.predecessors(&ids, 0, &ids[0]).count(), 0);
     assert_eq!(rings.between(&ids, 0, &ids[0], &ids[1]).count(), 0);

@@ -5,7 +5,7 @@ use crate::{
     id::MemberId,
     merkle::{
         Trie,
-        walk::{self, Ask, Differences, Tell},
+        walk::{self, Differences, WalkRequest, WalkResponse},
     },
     rate_limit::{RateLimit, TokenBucket},
     records::values::{SetVersion, ValueSet},
@@ -14,24 +14,24 @@ use crate::{
 use alloc::{collections::BTreeMap, vec::Vec};
 
 #[derive(Debug, Default)]
-pub(super) struct Held {
+pub(super) struct SetStore {
     sets: BTreeMap<MemberId, Entry>,
-    /// The owner of the set at each position of the trie.
+    /// Owner of the set at each trie index.
     ids: Vec<MemberId>,
     free: Vec<u32>,
     tree: Trie,
     bytes: usize,
-    /// What each member has spent on changes (R21). It outlives the set, or a member could shed its limit by expiring.
+    /// Per-member rate limit state for changes (R21). Outlives the set, so that a member cannot reset its limit by expiring.
     spent: BTreeMap<MemberId, TokenBucket>,
 }
 
 #[derive(Debug)]
 struct Entry {
-    place: u32,
+    index: u32,
     set: ValueSet,
 }
 
-impl Held {
+impl SetStore {
     pub(super) fn get(&self, id: &MemberId) -> Option<&ValueSet> {
         self.sets.get(id).map(|entry| &entry.set)
     }
@@ -48,12 +48,12 @@ impl Held {
         self.bytes
     }
 
-    /// R21: whether a member has used up its rate limit for changes.
-    pub(super) fn is_spent(&self, id: &MemberId, limit: RateLimit, now: Mono) -> bool {
+    /// Returns `true` if a member has exhausted its rate limit for changes (R21).
+    pub(super) fn is_rate_limited(&self, id: &MemberId, limit: RateLimit, now: Mono) -> bool {
         self.spent.get(id).is_some_and(|spent| !spent.has(1, limit, now))
     }
 
-    /// Drops full buckets.
+    /// Removes token buckets that have fully refilled.
     pub(super) fn sweep(&mut self, now: Mono) {
         self.spent.retain(|_, spent| !spent.is_full(now));
     }
@@ -64,47 +64,47 @@ impl Held {
         spent.entry(id).or_default().take(cost as u64, limit, now);
         *bytes += set.size();
         let leaf = *set.head().hash();
-        let place = match sets.get_mut(&id) {
+        let index = match sets.get_mut(&id) {
             Some(entry) => {
                 *bytes -= entry.set.size();
                 entry.set = set;
-                entry.place
+                entry.index
             }
             None => {
-                let place = free.pop().unwrap_or_else(|| {
+                let index = free.pop().unwrap_or_else(|| {
                     ids.push(id);
                     ids.len() as u32 - 1
                 });
-                ids[place as usize] = id;
-                sets.insert(id, Entry { place, set });
-                place
+                ids[index as usize] = id;
+                sets.insert(id, Entry { index, set });
+                index
             }
         };
-        tree.set(ids, place, Some(leaf));
+        tree.set(ids, index, Some(leaf));
         tree.settle(ids);
     }
 
-    /// Returns whether there was a set.
+    /// Removes a member's set. Returns `true` if there was one.
     pub(super) fn remove(&mut self, id: &MemberId) -> bool {
-        let Some(Entry { place, set }) = self.sets.remove(id) else { return false };
+        let Some(Entry { index, set }) = self.sets.remove(id) else { return false };
         self.bytes -= set.size();
-        self.tree.set(&self.ids, place, None);
+        self.tree.set(&self.ids, index, None);
         self.tree.settle(&self.ids);
-        self.free.push(place);
+        self.free.push(index);
         true
     }
 
-    /// The digest of all sets.
+    /// Returns the digest of all sets.
     pub(super) fn root(&self) -> Hash {
         self.tree.root()
     }
 
-    pub(super) fn answer(&self, ask: &Ask) -> Tell {
-        walk::answer(&self.tree, &self.ids, ask)
+    pub(super) fn respond(&self, request: &WalkRequest) -> WalkResponse {
+        walk::respond(&self.tree, &self.ids, request)
     }
 
-    pub(super) fn compare(&self, tell: &Tell) -> Differences {
-        walk::compare(&self.tree, &self.ids, tell)
+    pub(super) fn compare(&self, response: &WalkResponse) -> Differences {
+        walk::compare(&self.tree, &self.ids, response)
     }
 }
 
@@ -118,16 +118,16 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn r21_rate_limit_outlives_the_set_of_an_expired_member() {
-        let mut signer = P256Signer::from_scalar(&[5; 32]).expect("a key");
+    fn r21_rate_limit_outlives_set_of_expired_member() {
+        let mut signer = P256Signer::from_scalar(&[5; 32]).expect("valid scalar");
         let set =
             ValueSet::sign(&network(RINGS), &id(1), 1, None, [("k", &b"v"[..])].into_iter(), &mut signer);
-        let (mut held, limit) = (Held::default(), RateLimit::every(10, Duration::from_secs(1)));
-        held.put(id(1), set.expect("small"), 10, limit, Mono(0));
-        assert!(held.remove(&id(1)));
-        held.sweep(Mono(0));
-        assert!(held.is_spent(&id(1), limit, Mono(0)));
-        held.sweep(Mono(0) + Duration::from_secs(10));
-        assert!(held.spent.is_empty(), "a full bucket is kept");
+        let (mut store, limit) = (SetStore::default(), RateLimit::every(10, Duration::from_secs(1)));
+        store.put(id(1), set.expect("first set is always signed"), 10, limit, Mono(0));
+        assert!(store.remove(&id(1)));
+        store.sweep(Mono(0));
+        assert!(store.is_rate_limited(&id(1), limit, Mono(0)));
+        store.sweep(Mono(0) + Duration::from_secs(10));
+        assert!(store.spent.is_empty(), "a full bucket should be removed");
     }
 }

@@ -1,14 +1,8 @@
-//! Key → value pairs that each member publishes to all others (R18 to R24).
+//! Key → value pairs that each member publishes to the whole cluster (R18 to R24).
 //!
-//! **How a change spreads.** The owner signs the next version of its whole set, and announces it to a few neighbours.
-//! Each of them requests what changed since its own version from the first neighbour that announced it, merges that
-//! into its copy, compares the signed hash, and announces the new version in turn. Anti-entropy finds what this misses,
-//! as for records (R13): each pong contains a digest of all sets, and two members with different digests compare their
-//! sets. A new member has no sets, so its first comparison finds all of them.
+//! **Dissemination.** The owner signs a new version of its entire set and announces it to a few neighbours. Each neighbour requests a delta against its own version from the first announcer, merges it into its copy, verifies the signed hash, and announces the new version in turn. As with records (R13), anti-entropy repairs anything that was missed: each pong carries a digest of all sets, and members whose digests differ compare their sets. A new member starts without any sets, so its first comparison finds all of them.
 //!
-//! **Limits (R21, R22).** Each owner has an equal share of the traffic that all liars together may cause. Requests go
-//! only to ring neighbours, and only they are answered; other peers can exchange only their own sets. Received sets are
-//! processed when no records are waiting, so values delay neither accusations nor rebuttals.
+//! **Limits (R21, R22).** Each owner gets an equal share of the traffic that all Byzantine members combined may cause. Requests are sent to and served for ring neighbours only; other peers can exchange only their own sets. Received sets are processed only when no records are queued, so values never delay accusations or rebuttals.
 
 mod held;
 mod own;
@@ -30,62 +24,61 @@ use crate::{
     membership::Membership,
     merkle::{
         Prefix,
-        walk::{Ask, Tell},
+        walk::{WalkRequest, WalkResponse},
     },
     params::NetworkParams,
     rate_limit::{RateLimit, TokenBucket},
     records::values::{Change, Head, HeadError, SetVersion, ValueSet},
     seed::Rng,
-    tags::HASH_VALUES_SHOWN,
+    tags::HASH_VALUES_DIGEST,
     time::Mono,
-    wire::{Frame, ShownSet, ValuesDigest},
+    wire::{AdvertisedSet, Frame, ValuesDigest},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
 use core::time::Duration;
-use held::Held;
-use own::Own;
-use requests::{Answer, Requests};
+use held::SetStore;
+use own::LocalValues;
+use requests::{Requests, SetResponse};
 
-/// All published values that this member knows.
+/// All published values known to this member.
 #[derive(Debug, Default)]
 pub(crate) struct Values {
-    own: Own,
-    held: Held,
+    local: LocalValues,
+    store: SetStore,
     requests: Requests,
     walk: Option<Walk>,
-    /// Until then, no other comparison starts while this one, or a request that follows from it, is in progress.
-    walks_until: Mono,
-    /// The peer of the last complete comparison, while requests that follow from it are in progress.
+    /// Deadline of the current comparison. Until then, no new comparison starts while it or its requests are in progress.
+    walk_deadline: Mono,
+    /// Peer of the last completed comparison, while the resulting requests are in progress.
     compared: Option<MemberId>,
     /// Bytes spent on comparisons.
     walked: TokenBucket,
     /// Bytes sent to each peer.
     served: BTreeMap<MemberId, TokenBucket>,
-    /// Peers that have the same sets as this member, or none that it still requests. At most as many as a join needs
-    /// contacts (R16).
+    /// Peers that have the same sets as this member, or no set that it still needs. Capped at the number of contacts required to join (R16).
     agreeing: BTreeSet<MemberId>,
     /// Members whose values changed since the last [`Values::take_changed`].
     changed: BTreeSet<MemberId>,
-    /// Members that signed two sets with one number since the last [`Values::take_equivocations`], with that number.
+    /// Members that signed two sets with the same number since the last [`Values::take_equivocations`], mapped to that number.
     equivocations: BTreeMap<MemberId, u64>,
 }
 
-/// A comparison with a peer in progress.
+/// An ongoing comparison with a peer.
 #[derive(Debug)]
 struct Walk {
     peer: MemberId,
-    /// Nodes that differ and were not requested yet.
+    /// Differing nodes that have not been requested yet.
     frontier: Vec<(Prefix, ShortHash)>,
-    /// How many more nodes may be requested. Otherwise a liar could show differences forever.
-    left: usize,
+    /// Number of nodes that may still be requested. Prevents a Byzantine peer from reporting differences forever.
+    budget: usize,
 }
 
-/// What this module needs to know about the network.
+/// The membership state and outputs that this module operates on.
 #[derive(Debug)]
-pub(crate) struct Surroundings<'a> {
+pub(crate) struct ValuesContext<'a> {
     pub(crate) me: MemberId,
     pub(crate) members: &'a Membership,
     pub(crate) neighbours: &'a IdSet,
@@ -94,212 +87,204 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) now: Mono,
 }
 
-impl Surroundings<'_> {
-    /// R21: how much others accept from one member.
-    fn owner(&self) -> RateLimit {
+impl ValuesContext<'_> {
+    /// Returns the rate limit that peers apply to each owner (R21).
+    fn owner_limit(&self) -> RateLimit {
         RateLimit {
             burst: VALUES_BURST,
             tokens: VALUES_RATE,
-            period: Duration::from_secs(self.members.liars()),
+            period: Duration::from_secs(self.members.byzantine_max()),
         }
     }
 
-    /// R21: how much this member publishes.
-    fn own(&self) -> RateLimit {
-        let owner = self.owner();
+    /// Returns the rate limit for publishing local changes (R21).
+    fn publish_limit(&self) -> RateLimit {
+        let owner = self.owner_limit();
         RateLimit { tokens: owner.tokens / 2, burst: owner.burst / 2, ..owner }
     }
 
-    /// R22: how much a peer can get: everything twice, and then four times its share of what correct members may
-    /// change.
-    fn peer(&self, held: usize) -> RateLimit {
+    /// Returns the rate limit for serving a peer (R22): a burst of twice all stored data, then four times the peer's share of the changes that correct members may make.
+    fn peer_limit(&self, stored_bytes: usize) -> RateLimit {
         let members = self.members.len() as u64;
-        let shares = self.members.liars() * self.neighbours.len().max(1) as u64;
+        let shares = self.members.byzantine_max() * self.neighbours.len().max(1) as u64;
         RateLimit {
             tokens: VALUES_RATE * 2 * members,
             period: Duration::from_secs(shares),
-            burst: VALUES_BURST + held as u64 * 2,
+            burst: VALUES_BURST + stored_bytes as u64 * 2,
         }
     }
 
-    /// R22: how much comparisons may cost.
-    fn walk(&self) -> RateLimit {
+    /// Returns the rate limit for comparisons (R22).
+    fn walk_limit(&self) -> RateLimit {
         let burst = VALUES_BURST + VALUES_WALK_BURST * self.members.len() as u64;
         RateLimit::per_second(burst, VALUES_WALK_RATE)
     }
 }
 
-/// A received set whose signature must be checked.
+/// A received set whose signature has not been verified yet.
 #[derive(Debug)]
 pub(crate) struct Received {
     pub(crate) from: MemberId,
     pub(crate) set: ValueSet,
-    /// Other peers that have it.
+    /// Other peers that have the set.
     others: Vec<MemberId>,
 }
 
 impl Values {
-    // ---- what this member publishes -------------------------------------------------------------------------------
+    // ---- local values ----
 
-    /// Checks the limits of the application's changes.
+    /// Checks the application's changes against the size limits.
     pub(crate) fn check(&self, changes: &[SetValue]) -> Result<(), Refused> {
-        self.own.check(changes)
+        self.local.check(changes)
     }
 
     pub(crate) fn set(&mut self, me: MemberId, changes: Vec<SetValue>, now: Mono) {
-        if self.own.set(changes, now) {
+        if self.local.set(changes, now) {
             self.changed.insert(me);
         }
     }
 
-    /// R23: signs the next set, if something has changed and the rate limit allows it. Its number is at least `epoch`,
-    /// which no earlier run has reached, and above all numbers that others have. Returns its hash if it has to be
-    /// announced.
+    /// Signs a new set if the values have changed and the rate limit allows it (R23). Its number is at least `epoch`, which no earlier run has reached, and higher than any number that peers have. Returns the hash of the set if it must be announced.
     pub(crate) fn publish(
         &mut self,
         epoch: u64,
         network: &NetworkParams,
         signer: &mut dyn Signer,
-        around: &Surroundings<'_>,
+        ctx: &ValuesContext<'_>,
     ) -> Option<Hash> {
-        let (me, limit, now) = (around.me, around.own(), around.now);
-        if self.own.expire(now) {
+        let (me, limit, now) = (ctx.me, ctx.publish_limit(), ctx.now);
+        if self.local.expire(now) {
             self.changed.insert(me);
         }
-        if !self.own.is_due(limit, now) {
+        if !self.local.is_due(limit, now) {
             return None;
         }
-        let last = self.held.version(&me).number;
-        let foreign = self.own.foreign_since(last);
-        let previous = self.held.get(&me).filter(|_| foreign.is_none());
-        // No number can follow the highest one. Only a process with this member's key can have signed that.
+        let last = self.store.version(&me).number;
+        let foreign = self.local.foreign_since(last);
+        let previous = if foreign.is_none() { self.store.get(&me) } else { None };
+        // The number can only overflow if another process with this member's key has signed the maximum.
         let number = foreign.unwrap_or(last).checked_add(1).map(|next| next.max(epoch));
-        let sign = |number| ValueSet::sign(network, &me, number, previous, self.own.iter(), signer);
+        let sign = |number| ValueSet::sign(network, &me, number, previous, self.local.iter(), signer);
         let Some(set) = number.and_then(sign) else {
-            self.own.on_unchanged();
+            self.local.on_unchanged();
             return None;
         };
-        let (hash, cost) = (*set.head().hash(), VALUES_CHANGE + set.size_after(previous));
-        self.own.on_signed(cost, limit, now);
-        self.held.put(me, set, cost, limit, now);
+        let (hash, cost) = (*set.head().hash(), VALUES_CHANGE + set.update_size(previous));
+        self.local.on_signed(cost, limit, now);
+        self.store.put(me, set, cost, limit, now);
         Some(hash)
     }
 
-    // ---- announcements and requests -------------------------------------------------------------------------------
+    // ---- announcements and requests ----
 
-    /// Announces the current version of a set to some peers.
+    /// Announces the current version of a set to the given peers.
     pub(crate) fn announce(&self, id: &MemberId, to: Vec<MemberId>, out: &mut Outbox) {
-        let shown = ShownSet { id: id.prefix(), version: self.held.version(id) };
-        let frame = Frame::ValuesAnnounce(alloc::vec![shown]).encode();
-        to.into_iter().for_each(|peer| out.send(peer, Lane::Sync, frame.clone()));
+        let advertised = AdvertisedSet { id: id.prefix(), version: self.store.version(id) };
+        let frame = Frame::ValuesAnnounce(alloc::vec![advertised]).encode();
+        for peer in to {
+            out.send(peer, Lane::Sync, frame.clone());
+        }
     }
 
-    /// A peer announces its versions. If `wants` is set, it also requests newer ones. Peers that are not neighbours can
-    /// only announce their own set, and request this member's.
-    pub(crate) fn on_shown(
+    /// Handles the versions advertised by a peer, which also requests newer ones if `wants` is set. A peer that is not a neighbour may only announce its own set and request this member's set.
+    pub(crate) fn on_advertised(
         &mut self,
         from: MemberId,
-        sets: &[ShownSet],
+        sets: &[AdvertisedSet],
         wants: bool,
-        around: &mut Surroundings<'_>,
+        ctx: &mut ValuesContext<'_>,
     ) {
-        let is_neighbour = around.neighbours.contains(&from);
-        for shown in sets {
-            let Some(ix) = around.members.ix_by_prefix(&shown.id) else { continue };
-            let id = around.members.id(ix);
-            if !is_neighbour && id != from && id != around.me {
+        let is_neighbour = ctx.neighbours.contains(&from);
+        for advertised in sets {
+            let Some(ix) = ctx.members.ix_by_prefix(&advertised.id) else { continue };
+            let id = ctx.members.id(ix);
+            if !is_neighbour && id != from && id != ctx.me {
                 continue;
             }
-            if self.held.version(&id) < shown.version {
-                self.add_request(id, from, true, around);
+            if self.store.version(&id) < advertised.version {
+                self.add_request(id, from, true, ctx);
                 continue;
             }
             self.requests.on_none(&id, &from);
             if wants {
-                self.serve(from, &id, shown.version, around);
+                self.serve(from, &id, advertised.version, ctx);
             }
         }
     }
 
-    /// R21: the values of a member that is over its rate limit are not requested. A later comparison finds the newest
-    /// ones.
+    /// Queues a request for the set of `id`, unless its owner is over its rate limit (R21). A later comparison then finds the newest version.
     ///
-    /// R22: a correct member uses only half of its limit. If more was used, somebody may be sending old sets of it, one
-    /// after the other. So another neighbour is asked first, and most of them have the newest set.
-    fn add_request(
-        &mut self,
-        id: MemberId,
-        from: MemberId,
-        is_announced: bool,
-        around: &mut Surroundings<'_>,
-    ) {
-        let (is_known, limit, now) = (around.members.ix(&id).is_some(), around.owner(), around.now);
-        if !is_known || self.held.is_spent(&id, limit, now) || self.requests.is_mute(&from, now) {
+    /// R22: a correct member uses at most half of its limit. Higher usage suggests that a peer is replaying old sets one by one, so a random other neighbour, which probably has the newest set, is queried first.
+    fn add_request(&mut self, id: MemberId, from: MemberId, is_announced: bool, ctx: &mut ValuesContext<'_>) {
+        let (is_known, limit, now) = (ctx.members.ix(&id).is_some(), ctx.owner_limit(), ctx.now);
+        if !is_known || self.store.is_rate_limited(&id, limit, now) || self.requests.is_penalised(&from, now)
+        {
             return;
         }
-        if self.held.is_spent(&id, RateLimit { burst: limit.burst / 2, ..limit }, now) {
-            let others = around.neighbours.iter().filter(|peer| **peer != from);
-            let at = around.rng.below(around.neighbours.len() as u64);
-            others
-                .cycle()
-                .nth(at as usize)
-                .into_iter()
-                .for_each(|other| self.requests.add(id, *other, false));
+        if self.store.is_rate_limited(&id, RateLimit { burst: limit.burst / 2, ..limit }, now) {
+            let others = ctx.neighbours.iter().filter(|peer| **peer != from);
+            let at = ctx.rng.below(ctx.neighbours.len() as u64);
+            if let Some(other) = others.cycle().nth(at as usize) {
+                self.requests.add(id, *other, false);
+            }
         }
         self.requests.add(id, from, is_announced);
     }
 
-    /// Sends what a peer lacks, or says that there is nothing, if its limit allows it.
-    fn serve(&mut self, to: MemberId, id: &MemberId, theirs: SetVersion, around: &mut Surroundings<'_>) {
-        if !self.may_serve(to, around) {
+    /// Sends a peer the changes it is missing, or reports that there are none, subject to its rate limit.
+    fn serve(&mut self, to: MemberId, id: &MemberId, peer_version: SetVersion, ctx: &mut ValuesContext<'_>) {
+        if !self.may_serve(to, ctx) {
             return;
         }
-        let newer = self.held.get(id).filter(|set| set.head().version() > theirs);
+        let newer = self.store.get(id).filter(|set| set.head().version() > peer_version);
         let frame = newer.map_or_else(
-            || Frame::ValuesAnnounce(alloc::vec![ShownSet { id: id.prefix(), version: theirs }]).encode(),
-            |set| Frame::Values(set.change_since(theirs.number)).encode(),
+            || {
+                Frame::ValuesAnnounce(alloc::vec![AdvertisedSet { id: id.prefix(), version: peer_version }])
+                    .encode()
+            },
+            |set| Frame::Values(set.change_since(peer_version.number)).encode(),
         );
-        self.send(to, frame, around);
+        self.send(to, frame, ctx);
     }
 
-    fn may_serve(&self, to: MemberId, around: &Surroundings<'_>) -> bool {
-        let limit = around.peer(self.held.bytes());
-        let has_room = around.out.queued(&to, Lane::Sync) < VALUES_LANE_MAX;
-        has_room && self.served.get(&to).is_none_or(|served| served.has(1, limit, around.now))
+    fn may_serve(&self, to: MemberId, ctx: &ValuesContext<'_>) -> bool {
+        let limit = ctx.peer_limit(self.store.bytes());
+        let has_capacity = ctx.out.queued(&to, Lane::Sync) < VALUES_LANE_MAX;
+        has_capacity && self.served.get(&to).is_none_or(|served| served.has(1, limit, ctx.now))
     }
 
-    fn send(&mut self, to: MemberId, frame: Vec<u8>, around: &mut Surroundings<'_>) {
-        let (limit, now) = (around.peer(self.held.bytes()), around.now);
+    fn send(&mut self, to: MemberId, frame: Vec<u8>, ctx: &mut ValuesContext<'_>) {
+        let (limit, now) = (ctx.peer_limit(self.store.bytes()), ctx.now);
         if !self.served.contains_key(&to) {
             self.served.retain(|_, served| !served.is_full(now));
         }
         self.served.entry(to).or_default().take(frame.len() as u64, limit, now);
-        around.out.send(to, Lane::Sync, frame);
+        ctx.out.send(to, Lane::Sync, frame);
     }
 
-    /// Requests announced sets that this member lacks.
-    pub(crate) fn poll(&mut self, around: &mut Surroundings<'_>) {
+    /// Requests announced sets that are missing locally.
+    pub(crate) fn poll(&mut self, ctx: &mut ValuesContext<'_>) {
         if self.requests.is_idle() {
             if let Some(peer) = self.compared.take()
-                && !self.requests.is_mute(&peer, around.now)
+                && !self.requests.is_penalised(&peer, ctx.now)
             {
-                self.agree(peer, around);
+                self.agree(peer, ctx);
             }
             return;
         }
-        let mut wants: BTreeMap<MemberId, Vec<ShownSet>> = BTreeMap::new();
-        for (peer, id) in self.requests.due(around.members.delta(), around.out, around.now) {
-            let shown = ShownSet { id: id.prefix(), version: self.held.version(&id) };
-            wants.entry(peer).or_default().push(shown);
+        let mut wants: BTreeMap<MemberId, Vec<AdvertisedSet>> = BTreeMap::new();
+        for (peer, id) in self.requests.due(ctx.members.delta(), ctx.out, ctx.now) {
+            let advertised = AdvertisedSet { id: id.prefix(), version: self.store.version(&id) };
+            wants.entry(peer).or_default().push(advertised);
         }
         for (peer, sets) in wants {
-            around.out.send(peer, Lane::Sync, Frame::ValuesWant(sets).encode());
+            ctx.out.send(peer, Lane::Sync, Frame::ValuesWant(sets).encode());
         }
     }
 
-    // ---- sets that come -------------------------------------------------------------------------------------------
+    // ---- incoming sets ----
 
-    /// Keeps a requested set until [`Values::next_received`].
+    /// Buffers a requested set until [`Values::next_received`] is called.
     pub(crate) fn on_set(
         &mut self,
         from: MemberId,
@@ -312,7 +297,7 @@ impl Values {
         match Head::parse(change.head, network) {
             Ok(head) => {
                 let (is_whole, pairs) = (change.is_whole, change.pairs.to_vec());
-                self.requests.on_answer(Answer { from, head, is_whole, pairs });
+                self.requests.on_response(SetResponse { from, head, is_whole, pairs });
                 Ok(())
             }
             Err(HeadError::Foreign) => Ok(()),
@@ -320,36 +305,34 @@ impl Values {
         }
     }
 
-    /// The next set whose signature must be checked, or a peer that sent something that nobody signed.
+    /// Returns the next set whose signature must be verified, or a peer that sent data not covered by the signed hash.
     ///
-    /// R20: if a change does not fit, this member requests the whole set from the same peer. That shows who was wrong.
-    /// If a correct change would have fitted, the peer sent a wrong one. Otherwise the owner signed a set that does not
-    /// follow from the previous one, and is charged for all of it.
+    /// R20: if a delta does not match the hash, the full set is requested from the same peer to determine who is at fault. If a correct delta would have matched, the peer sent a bad one. Otherwise the owner signed a set that does not derive from the previous one, and is charged for the full set.
     pub(crate) fn next_received(
         &mut self,
-        around: &mut Surroundings<'_>,
+        ctx: &mut ValuesContext<'_>,
     ) -> Option<Result<Received, (MemberId, Misbehaviour)>> {
-        while let Some((answer, misfit, others)) = self.requests.take_answer() {
-            let Answer { from, head, is_whole, pairs } = answer;
-            let (id, version, held) = (head.owner(), head.version(), self.held.get(&head.owner()));
-            let before = self.held.version(&id);
+        while let Some((response, failed_delta, others)) = self.requests.take_response() {
+            let SetResponse { from, head, is_whole, pairs } = response;
+            let (id, version, stored) = (head.owner(), head.version(), self.store.get(&head.owner()));
+            let before = self.store.version(&id);
             if version <= before {
                 continue;
             }
-            let set = ValueSet::assemble(head, is_whole, &pairs, held);
-            let misfit = misfit.filter(|(peer, ..)| *peer == from);
-            let was_lie = |set: &ValueSet| {
-                misfit == Some((from, before, version)) && set.fitting_change(held).is_some()
+            let set = ValueSet::assemble(head, is_whole, &pairs, stored);
+            let failed_delta = failed_delta.filter(|(peer, ..)| *peer == from);
+            let was_forged = |set: &ValueSet| {
+                failed_delta == Some((from, before, version)) && set.delta_from(stored).is_some()
             };
             match set {
-                Some(set) if !was_lie(&set) => return Some(Ok(Received { from, set, others })),
+                Some(set) if !was_forged(&set) => return Some(Ok(Received { from, set, others })),
                 None if !is_whole => {
-                    self.requests.ask_again(id, (from, before, version), others, around.now);
-                    let all = ShownSet { id: id.prefix(), version: SetVersion::default() };
-                    around.out.send(from, Lane::Sync, Frame::ValuesWant(alloc::vec![all]).encode());
+                    self.requests.request_full(id, (from, before, version), others, ctx.now);
+                    let all = AdvertisedSet { id: id.prefix(), version: SetVersion::default() };
+                    ctx.out.send(from, Lane::Sync, Frame::ValuesWant(alloc::vec![all]).encode());
                 }
                 Some(_) | None => {
-                    self.ask_others(id, others, around);
+                    self.request_from_others(id, others, ctx);
                     return Some(Err((from, Misbehaviour::BadSignature)));
                 }
             }
@@ -357,170 +340,177 @@ impl Values {
         None
     }
 
-    /// A peer has sent garbage. Requests the set from the others that announced it.
-    fn ask_others(&mut self, id: MemberId, others: Vec<MemberId>, around: &mut Surroundings<'_>) {
-        others.into_iter().for_each(|peer| self.add_request(id, peer, true, around));
+    /// Requests a set from its other announcers after a peer sent invalid data.
+    fn request_from_others(&mut self, id: MemberId, others: Vec<MemberId>, ctx: &mut ValuesContext<'_>) {
+        for peer in others {
+            self.add_request(id, peer, true, ctx);
+        }
     }
 
-    /// The signature was wrong.
-    pub(crate) fn on_forged(&mut self, received: Received, around: &mut Surroundings<'_>) {
-        self.ask_others(received.set.head().owner(), received.others, around);
+    /// Handles a set with an invalid signature.
+    pub(crate) fn on_forged(&mut self, received: Received, ctx: &mut ValuesContext<'_>) {
+        self.request_from_others(received.set.head().owner(), received.others, ctx);
     }
 
-    /// Stores a set with a valid signature. Returns whether to announce it. While many sets are missing here, this
-    /// member is catching up, and others have them already.
-    pub(crate) fn take(&mut self, set: ValueSet, around: &Surroundings<'_>) -> bool {
+    /// Stores a set with a valid signature. Returns `true` if it should be announced. Sets are not announced while many are still missing, because this member is then catching up and its peers already have them.
+    pub(crate) fn accept(&mut self, set: ValueSet, ctx: &ValuesContext<'_>) -> bool {
         let id = set.head().owner();
-        if id == around.me {
+        if id == ctx.me {
             planted!(OldRunKept => return false);
             // R23: signed by an earlier run, or by another process with this member's key.
-            self.own.on_foreign(set.head().version().number);
+            self.local.on_foreign(set.head().version().number);
             return false;
         }
         let number = set.head().version().number;
-        if self.held.version(&id).number == number {
+        if self.store.version(&id).number == number {
             self.equivocations.insert(id, number);
         }
-        let cost = VALUES_CHANGE + set.size_after(self.held.get(&id));
-        self.held.put(id, set, cost, around.owner(), around.now);
+        let cost = VALUES_CHANGE + set.update_size(self.store.get(&id));
+        self.store.put(id, set, cost, ctx.owner_limit(), ctx.now);
         self.changed.insert(id);
-        self.requests.waiting() < BULK
+        self.requests.queued() < BULK
     }
 
-    // ---- comparisons ----------------------------------------------------------------------------------------------
+    // ---- comparisons ----
 
-    /// The digest of all sets for a pong. It depends on the token of the ping, so a liar cannot prepare different sets
-    /// with the same short digest.
+    /// Returns the digest of all sets for a pong. It is salted with the ping token, so an attacker cannot precompute sets with a colliding short digest.
     pub(crate) fn digest(&self, token: u64) -> ValuesDigest {
-        if self.held.is_empty() {
+        if self.store.is_empty() {
             return ValuesDigest::default();
         }
-        let [a, b, c, d, ..] = hash(HASH_VALUES_SHOWN, &[&self.held.root(), &token.to_be_bytes()]);
+        let [a, b, c, d, ..] = hash(HASH_VALUES_DIGEST, &[&self.store.root(), &token.to_be_bytes()]);
         ValuesDigest([a, b, c, d])
     }
 
-    /// R22: a pong contains the digest of a peer's sets. If it differs, starts a comparison, with one peer at a time.
+    /// Handles the values digest in a pong. If it differs, starts a comparison, with at most one peer at a time (R22).
     pub(crate) fn on_pong(
         &mut self,
         from: MemberId,
         token: u64,
-        shown: ValuesDigest,
-        around: &mut Surroundings<'_>,
+        advertised: ValuesDigest,
+        ctx: &mut ValuesContext<'_>,
     ) {
-        // After this time another peer gets its turn, whatever this one still announces.
-        let has_time = self.walks_until > around.now;
+        // Once the deadline passes, another peer gets a turn, even if the current one keeps announcing.
+        let has_time = self.walk_deadline > ctx.now;
         if !has_time {
             self.requests.end_comparison();
         }
         let is_busy = has_time && (self.walk.is_some() || !self.requests.is_idle());
-        let mine = self.digest(token);
-        if shown == mine {
-            self.agree(from, around);
+        let local = self.digest(token);
+        if advertised == local {
+            self.agree(from, ctx);
         }
-        let is_equal = shown == ValuesDigest::default() || shown == mine;
+        let is_equal = advertised == ValuesDigest::default() || advertised == local;
         let may_walk =
-            self.walked.has(1, around.walk(), around.now) && !self.requests.is_mute(&from, around.now);
+            self.walked.has(1, ctx.walk_limit(), ctx.now) && !self.requests.is_penalised(&from, ctx.now);
         if !is_equal && !is_busy && may_walk {
-            self.walks_until = around.now + around.members.delta() * 4;
+            self.walk_deadline = ctx.now + ctx.members.delta() * 4;
             self.compared = None;
-            let frontier = alloc::vec![(Prefix::ROOT, self.held.root().into())];
-            self.ask(Walk { peer: from, frontier, left: WALK_MAX + around.members.len() }, around);
+            let frontier = alloc::vec![(Prefix::ROOT, self.store.root().into())];
+            self.request_nodes(Walk { peer: from, frontier, budget: WALK_MAX + ctx.members.len() }, ctx);
         }
     }
 
-    /// A peer has the same sets.
-    fn agree(&mut self, peer: MemberId, around: &Surroundings<'_>) {
-        if self.agreeing.len() < around.members.params().contacts {
+    /// Records that a peer has the same sets.
+    fn agree(&mut self, peer: MemberId, ctx: &ValuesContext<'_>) {
+        if self.agreeing.len() < ctx.members.params().contacts {
             self.agreeing.insert(peer);
         }
     }
 
-    /// Requests the last nodes: depth first keeps the list short.
-    fn ask(&mut self, mut walk: Walk, around: &mut Surroundings<'_>) {
+    /// Requests nodes from the end of the frontier. A depth-first walk keeps the frontier short.
+    fn request_nodes(&mut self, mut walk: Walk, ctx: &mut ValuesContext<'_>) {
         let nodes = walk.frontier.split_off(walk.frontier.len().saturating_sub(WALK_MAX));
-        walk.left = walk.left.saturating_sub(nodes.len());
-        let frame = Frame::ValuesAsk(Ask { nodes }).encode();
-        self.walked.take(frame.len() as u64, around.walk(), around.now);
-        around.out.send(walk.peer, Lane::Sync, frame);
+        walk.budget = walk.budget.saturating_sub(nodes.len());
+        let frame = Frame::ValuesAsk(WalkRequest { nodes }).encode();
+        self.walked.take(frame.len() as u64, ctx.walk_limit(), ctx.now);
+        ctx.out.send(walk.peer, Lane::Sync, frame);
         self.walk = Some(walk);
     }
 
-    pub(crate) fn on_ask(&mut self, from: MemberId, ask: &Ask, around: &mut Surroundings<'_>) {
-        if around.neighbours.contains(&from) && self.may_serve(from, around) {
-            let frame = Frame::ValuesTell(self.held.answer(ask)).encode();
-            self.send(from, frame, around);
+    pub(crate) fn on_walk_request(
+        &mut self,
+        from: MemberId,
+        request: &WalkRequest,
+        ctx: &mut ValuesContext<'_>,
+    ) {
+        if ctx.neighbours.contains(&from) && self.may_serve(from, ctx) {
+            let frame = Frame::ValuesTell(self.store.respond(request)).encode();
+            self.send(from, frame, ctx);
         }
     }
 
-    /// Requests all sets that differ. If the set here is newer, the peer requests it in turn.
-    pub(crate) fn on_tell(
+    /// Handles a walk response by requesting all sets that differ. If the local set is newer, the peer requests it in turn.
+    pub(crate) fn on_walk_response(
         &mut self,
         from: MemberId,
-        tell: &Tell,
+        response: &WalkResponse,
         bytes: usize,
-        around: &mut Surroundings<'_>,
+        ctx: &mut ValuesContext<'_>,
     ) {
         let Some(mut walk) = self.walk.take_if(|walk| walk.peer == from) else { return };
-        self.walked.take(bytes as u64, around.walk(), around.now);
-        let differences = self.held.compare(tell);
-        differences.members.iter().for_each(|id| self.add_request(*id, from, false, around));
+        self.walked.take(bytes as u64, ctx.walk_limit(), ctx.now);
+        let differences = self.store.compare(response);
+        for id in &differences.members {
+            self.add_request(*id, from, false, ctx);
+        }
         walk.frontier.extend(differences.deeper);
         if walk.frontier.is_empty() {
             self.compared = Some(from);
-        } else if walk.left > 0 && self.walks_until > around.now {
-            self.ask(walk, around);
+        } else if walk.budget > 0 && self.walk_deadline > ctx.now {
+            self.request_nodes(walk, ctx);
         }
     }
 
-    // ---- the rest -------------------------------------------------------------------------------------------------
+    // ---- maintenance and queries ----
 
-    /// R24: forgets a member's values together with the member.
-    pub(crate) fn forget(&mut self, id: &MemberId) {
-        if self.held.remove(id) {
+    /// Removes the values of a member that is being removed (R24).
+    pub(crate) fn remove(&mut self, id: &MemberId) {
+        if self.store.remove(id) {
             self.changed.insert(*id);
         }
     }
 
-    /// Drops rate limits that have refilled.
+    /// Removes token buckets that have fully refilled.
     pub(crate) fn sweep(&mut self, now: Mono) {
-        self.held.sweep(now);
+        self.store.sweep(now);
     }
 
-    /// Members whose values changed since the last call.
+    /// Returns the members whose values changed since the last call.
     pub(crate) fn take_changed(&mut self) -> BTreeSet<MemberId> {
         core::mem::take(&mut self.changed)
     }
 
-    /// Members that signed two sets with one number since the last call, with that number.
+    /// Returns the members that signed two sets with the same number since the last call, mapped to that number.
     pub(crate) fn take_equivocations(&mut self) -> BTreeMap<MemberId, u64> {
         core::mem::take(&mut self.equivocations)
     }
 
-    /// Keys and values of a member, sorted by key.
+    /// Iterates over a member's keys and values, sorted by key.
     pub(crate) fn of(&self, id: &MemberId, me: &MemberId) -> impl Iterator<Item = (&str, &[u8])> {
-        let own = (id == me).then(|| self.own.iter());
-        let others = self.held.get(id).filter(|_| id != me).map(ValueSet::iter);
+        let own = (id == me).then(|| self.local.iter());
+        let others = if id == me { None } else { self.store.get(id).map(ValueSet::iter) };
         own.into_iter().flatten().chain(others.into_iter().flatten())
     }
 
-    /// How many peers have the same sets as this member, up to the number of contacts that a join needs.
+    /// Returns the number of peers with the same sets as this member, capped at the number of contacts required to join.
     pub(crate) fn agreeing(&self) -> usize {
         self.agreeing.len()
     }
 
-    /// The number of a member's set; 0 if it has none.
+    /// Returns the number of a member's set, or 0 if it has none.
     pub(crate) fn number(&self, id: &MemberId) -> u64 {
-        self.held.version(id).number
+        self.store.version(id).number
     }
 
-    /// Requested sets, and the received bytes that are not processed yet.
+    /// Returns the number of requests in flight and the number of received bytes not yet processed.
     pub(crate) fn load(&self) -> (usize, usize) {
         self.requests.load()
     }
 
-    /// When there is something to do without new input.
-    pub(crate) fn next(&self, around: &Surroundings<'_>) -> Option<Mono> {
-        let requests = self.requests.next(around.members.delta(), around.now);
-        self.own.next(around.own()).into_iter().chain(requests).min()
+    /// Returns the time of the next timer.
+    pub(crate) fn next(&self, ctx: &ValuesContext<'_>) -> Option<Mono> {
+        let requests = self.requests.next(ctx.members.delta(), ctx.now);
+        self.local.next(ctx.publish_limit()).into_iter().chain(requests).min()
     }
 }

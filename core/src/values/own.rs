@@ -1,4 +1,4 @@
-//! This member's own values, and when to sign them (R21, R23).
+//! The local member's values, and the schedule for signing them (R21, R23).
 
 use crate::{
     api::event::{Refused, SetValue},
@@ -10,13 +10,13 @@ use crate::{
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
 #[derive(Debug, Default)]
-pub(super) struct Own {
+pub(super) struct LocalValues {
     pairs: BTreeMap<String, Published>,
-    /// When the next pair expires.
+    /// Earliest expiry time of any pair.
     expires: Option<Mono>,
-    /// A new set must be signed: the pairs have changed, or others have a set that this run did not sign.
+    /// Whether a new set must be signed, because the pairs changed or peers have a set that this run did not sign.
     is_stale: bool,
-    /// The highest number of a set that this run did not sign; 0 if there is none.
+    /// Highest number of any set that this run did not sign, or 0 if there is none.
     foreign: u64,
     spent: TokenBucket,
 }
@@ -27,28 +27,28 @@ struct Published {
     until: Option<Mono>,
 }
 
-impl Own {
-    /// Checks whether the limits allow the changes.
+impl LocalValues {
+    /// Checks the changes against the size limits.
     pub(super) fn check(&self, changes: &[SetValue]) -> Result<(), Refused> {
         if changes.iter().any(|change| change.key.len() > VALUE_KEY_MAX) {
             return Err(Refused::TooLarge { limit: VALUE_KEY_MAX });
         }
-        let held = self.pairs.iter().map(|(key, published)| (key.as_str(), Some(published.value.len())));
+        let stored = self.pairs.iter().map(|(key, published)| (key.as_str(), Some(published.value.len())));
         let new = changes.iter().map(|change| (change.key.as_str(), change.value.as_ref().map(Vec::len)));
-        let after: BTreeMap<&str, Option<usize>> = held.chain(new).collect();
+        let after: BTreeMap<&str, Option<usize>> = stored.chain(new).collect();
         let size = |(key, len): (&str, Option<usize>)| len.map(|len| PAIR_OVERHEAD + key.len() + len);
         let is_too_large = after.into_iter().filter_map(size).sum::<usize>() > VALUES_MAX;
         if is_too_large { Err(Refused::TooLarge { limit: VALUES_MAX }) } else { Ok(()) }
     }
 
-    /// Applies the changes. Returns whether any value is different now.
+    /// Applies the changes. Returns `true` if any value changed.
     pub(super) fn set(&mut self, changes: Vec<SetValue>, now: Mono) -> bool {
         let mut has_changed = false;
         for SetValue { key, value, lifetime } in changes {
             let until = lifetime.map(|lifetime| now + lifetime);
             let before = match value {
                 Some(value) => {
-                    has_changed |= self.pairs.get(&key).is_none_or(|held| held.value != value);
+                    has_changed |= self.pairs.get(&key).is_none_or(|stored| stored.value != value);
                     self.pairs.insert(key, Published { value, until });
                     continue;
                 }
@@ -56,30 +56,31 @@ impl Own {
             };
             has_changed |= before.is_some();
         }
-        self.after(has_changed)
+        self.finish_update(has_changed)
     }
 
-    /// Removes expired pairs. Returns whether there were any.
+    /// Removes expired pairs. Returns `true` if there were any.
     pub(super) fn expire(&mut self, now: Mono) -> bool {
         if self.expires.is_none_or(|at| at > now) {
             return false;
         }
         self.pairs.retain(|_, published| published.until.is_none_or(|until| until > now));
-        self.after(true)
+        self.finish_update(true)
     }
 
-    fn after(&mut self, has_changed: bool) -> bool {
+    fn finish_update(&mut self, has_changed: bool) -> bool {
         self.expires = self.pairs.values().filter_map(|published| published.until).min();
         self.is_stale |= has_changed;
         has_changed
     }
 
-    /// R23: others have a set of this member that this run did not sign.
+    /// Records that peers have a set for this member that this run did not sign (R23).
     pub(super) fn on_foreign(&mut self, number: u64) {
-        (self.foreign, self.is_stale) = (self.foreign.max(number), true);
+        self.foreign = self.foreign.max(number);
+        self.is_stale = true;
     }
 
-    /// The number of such a set, unless this run has signed a later one.
+    /// Returns the highest foreign set number, unless this run has since signed a higher one.
     pub(super) fn foreign_since(&self, last: u64) -> Option<u64> {
         (self.foreign > 0 && self.foreign >= last).then_some(self.foreign)
     }
@@ -88,18 +89,18 @@ impl Own {
         self.is_stale && self.spent.has(1, limit, now)
     }
 
-    /// The current pairs were signed, at this cost in bytes.
+    /// Records that the current pairs were signed, at a cost of `cost` bytes.
     pub(super) fn on_signed(&mut self, cost: usize, limit: RateLimit, now: Mono) {
         self.is_stale = false;
         self.spent.take(cost as u64, limit, now);
     }
 
-    /// The current pairs are the same as in the last signed set.
+    /// Records that the current pairs match the last signed set.
     pub(super) fn on_unchanged(&mut self) {
         self.is_stale = false;
     }
 
-    /// When there is something to do.
+    /// Returns the time of the next expiry or signing.
     pub(super) fn next(&self, limit: RateLimit) -> Option<Mono> {
         let signs = self.is_stale.then(|| self.spent.ready_at(1, limit));
         self.expires.into_iter().chain(signs).min()
@@ -122,8 +123,8 @@ mod tests {
     }
 
     #[test]
-    fn r23_values_end_by_their_owner_s_clock_and_are_kept_alive_without_traffic() {
-        let (mut own, at) = (Own::default(), |s| Mono(0) + Duration::from_secs(s));
+    fn r23_values_expire_locally_and_refresh_without_traffic() {
+        let (mut own, at) = (LocalValues::default(), |s| Mono(0) + Duration::from_secs(s));
         assert!(own.set(vec![change("a", Some(1), Some(60)), change("b", Some(1), None)], at(0)));
         own.on_unchanged();
         assert!(!own.set(vec![change("a", Some(1), Some(60))], at(30)) && !own.is_stale);
@@ -133,8 +134,8 @@ mod tests {
     }
 
     #[test]
-    fn r18_what_is_too_large_is_refused_before_any_effect() {
-        let mut own = Own::default();
+    fn r18_oversized_change_is_rejected_up_front() {
+        let mut own = LocalValues::default();
         let too_large = Err(Refused::TooLarge { limit: VALUES_MAX });
         let half = VALUES_MAX / 2;
         own.set(vec![change("a", Some(half), None)], Mono(0));

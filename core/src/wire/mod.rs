@@ -1,10 +1,6 @@
-//! Unsigned frames and datagrams: a tag byte, then a strictly decoded postcard body. WIRE.md has the format, with an
-//! example of each. Only hellos and datagrams may be longer than this version knows: the rest is ignored.
+//! Unsigned frames and datagrams: a tag byte followed by a strictly decoded postcard body. WIRE.md specifies the format and has an example of each. Only hellos and datagrams may have unknown trailing fields, which are ignored.
 //!
-//! postcard accepts several encodings of a value, and any count. So no bytes may be left over, and counts are checked
-//! against [`limits`](crate::limits). List elements take at least one byte each, so a frame's length bounds the
-//! memory for it. Lists with duplicates and empty bundles are refused: packed, they would cost the sender almost
-//! nothing and the receiver a look-up each.
+//! postcard accepts multiple encodings of a value and does not limit counts. Trailing bytes are therefore rejected, and counts are checked against [`limits`](crate::limits). Each list element occupies at least one byte, so the length of a frame bounds its memory use. Empty bundles and lists with duplicates are rejected, because they compress to almost nothing but cost the receiver one lookup each.
 
 pub(crate) mod pack;
 
@@ -12,7 +8,7 @@ use crate::{
     crypto::{Hash, ShortHash},
     id::{IdPrefix, MemberId},
     limits::{ANNOUNCE_MAX, DATAGRAM_MAX, DOWN_PAGE_MAX, FRAME_MAX, VALUES_ASKED_MAX, WANT_MAX},
-    merkle::walk::{Ask, Tell},
+    merkle::walk::{WalkRequest, WalkResponse},
     records::{
         revocation::ListVersion,
         values::{Change, SetVersion},
@@ -22,7 +18,7 @@ use crate::{
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// Records about one member. Each depends on those before it.
+/// Records about one member. Each record depends on the preceding ones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Bundle<'a> {
     pub(crate) id: MemberId,
@@ -44,7 +40,7 @@ impl Bundle<'_> {
     }
 }
 
-/// Identifies all records held about a member.
+/// A fingerprint of all records stored for a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Summary {
     pub(crate) id: IdPrefix,
@@ -59,70 +55,71 @@ impl Summary {
     }
 }
 
-/// The first bytes of an accusation's hash. So few are enough, because its signer cannot choose anything in the body.
-pub(crate) type Held = [u8; 4];
+/// Truncated hash of an accusation. Four bytes suffice because the signer has no control over the contents of the body.
+pub(crate) type AccusationHash = [u8; 4];
 
 /// A request for records about a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Want {
     pub(crate) id: IdPrefix,
-    /// The epoch of the note held; 0 if none.
+    /// Epoch of the sender's stored note, or 0 if it has none.
     pub(crate) epoch: u64,
-    /// The start of that note's hash. Of two notes with one epoch the sender may hold the one with the higher hash
-    /// (R12).
+    /// Truncated hash of that note. If two notes share an epoch, the sender may have the one with the higher hash (R12).
     pub(crate) note: IdPrefix,
-    /// The certificate is wanted too.
+    /// Whether the certificate is also requested.
     pub(crate) certificate: bool,
-    /// Valid accusations are wanted too, except these, which the sender holds.
-    pub(crate) accusations: Option<Vec<Held>>,
+    /// If set, also requests all valid accusations except the listed ones, which the sender already has.
+    pub(crate) accusations: Option<Vec<AccusationHash>>,
 }
 
-/// Valid accusations of one member: at most one per ring.
-const HELD_MAX: usize = u8::MAX as usize;
+/// Maximum number of valid accusations against one member: one per ring.
+const ACCUSATION_HASHES_MAX: usize = u8::MAX as usize;
 
-pub(crate) fn held(hash: &Hash) -> Held {
+pub(crate) fn accusation_hash(hash: &Hash) -> AccusationHash {
     [hash[0], hash[1], hash[2], hash[3]]
 }
 
 impl Want {
-    /// A request for all records about an unknown member, with or without accusations.
-    pub(crate) fn stranger(id: IdPrefix, accusations: bool) -> Self {
+    /// Creates a request for all records about an unknown member, optionally including accusations.
+    pub(crate) fn unknown_member(id: IdPrefix, accusations: bool) -> Self {
         Self { id, epoch: 0, note: [0; 8], certificate: true, accusations: accusations.then(Vec::new) }
     }
 
     fn is_well_formed(&self) -> bool {
-        self.accusations.as_ref().is_none_or(|held| held.len() <= HELD_MAX && is_distinct(held, |hash| *hash))
+        self.accusations
+            .as_ref()
+            .is_none_or(|hashes| hashes.len() <= ACCUSATION_HASHES_MAX && is_distinct(hashes, |hash| *hash))
     }
 
-    /// Whether the sender needs this note: it is newer, or another one with the same epoch.
+    /// Returns `true` if the sender needs the given note, because it is newer or a different note with the same epoch.
     pub(crate) fn lacks(&self, epoch: u64, hash: &Hash) -> bool {
         epoch > self.epoch || epoch == self.epoch && hash[..8] != self.note
     }
 }
 
-/// Which set of a member's values the sender holds.
+/// The version of a member's value set that the sender has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ShownSet {
+pub(crate) struct AdvertisedSet {
     pub(crate) id: IdPrefix,
     pub(crate) version: SetVersion,
 }
 
-/// A member that is not live for the sender.
+/// A member that is not live in the sender's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct DownEntry {
     pub(crate) id: IdPrefix,
-    /// The epoch of its note.
+    /// Epoch of the member's note.
     pub(crate) epoch: u64,
-    /// Whether accusations keep it down. Otherwise its own note says that it is not live, or the sender is in doubt.
+    /// Whether accusations keep the member down. If not, its own note declares it not live, or the sender is unsure.
     pub(crate) is_down: bool,
 }
 
-/// The first frame on a link. It is repeated to a peer that is down here.
+/// The first frame on a link. It is sent again to a peer that is down in the local view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
     pub(crate) minor: u16,
     pub(crate) features: u64,
-    /// The epoch at which the sender sees the receiver as down (R3); 0 if it does not.
+    /// Epoch at which the receiver is down in the sender's view (R3), or 0 if it is not down.
     pub(crate) down_at: u64,
 }
 
@@ -133,30 +130,30 @@ pub(crate) enum Frame<'a> {
     Records(Vec<Bundle<'a>>),
     Announce(Vec<Summary>),
     Want(Vec<Want>),
-    Ask(Ask),
-    Tell(Tell),
-    /// Names other members that the receiver should ask. Their records follow on request.
+    Ask(WalkRequest),
+    Tell(WalkResponse),
+    /// Redirects the receiver to other members, whose records are available on request.
     Redirect(Vec<Summary>),
-    /// The sender's wall clock in ms. It answers a note with a wrong date, or [`Frame::ClockAsk`] (R9).
+    /// The sender's wall clock in milliseconds. Sent in response to a note with a bad timestamp, or to [`Frame::ClockAsk`] (R9).
     Clock(u64),
-    /// Asks for the receiver's wall clock.
+    /// Requests the receiver's wall clock.
     ClockAsk,
-    /// Which revocation list the sender holds.
+    /// The version of the sender's revocation list.
     Holds(ListVersion),
     /// A signed revocation list.
     Revocations(&'a [u8]),
-    /// Answers a request: the sender holds nothing newer about these members.
+    /// Response to a request when the sender has nothing newer about these members.
     NoNews(Vec<IdPrefix>),
-    /// The sender holds these sets of values.
-    ValuesAnnounce(Vec<ShownSet>),
-    /// The same, and asks for newer ones.
-    ValuesWant(Vec<ShownSet>),
+    /// Advertises the versions of the sender's value sets.
+    ValuesAnnounce(Vec<AdvertisedSet>),
+    /// Advertises the versions of the sender's value sets and requests newer ones.
+    ValuesWant(Vec<AdvertisedSet>),
     Values(Change<'a>),
-    ValuesAsk(Ask),
-    ValuesTell(Tell),
-    /// A joining member asks which members are down (R16).
+    ValuesAsk(WalkRequest),
+    ValuesTell(WalkResponse),
+    /// A joining member's request for the list of down members (R16).
     DownAsk,
-    /// One page of the answer.
+    /// One page of the response to [`Frame::DownAsk`].
     Down(Vec<DownEntry>),
 }
 
@@ -164,18 +161,18 @@ pub(crate) enum Frame<'a> {
 pub(crate) struct Saved<'a> {
     pub(crate) list: Option<&'a [u8]>,
     pub(crate) bundles: Vec<Bundle<'a>>,
-    /// Whether it came from enough contacts (R16).
+    /// Whether the view was confirmed by enough contacts (R16).
     pub(crate) is_confirmed: bool,
 }
 
-/// Why a frame was refused.
+/// Error returned when decoding a frame fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FrameError {
-    /// A tag of a newer version: skipped and counted.
+    /// The tag is from a newer version. The frame is skipped and counted.
     Unknown,
-    /// A known frame that does not parse: misbehaviour.
+    /// The tag is known but the body is invalid. Counts as misbehaviour.
     Malformed,
-    /// Over a limit: misbehaviour.
+    /// The frame exceeds a limit. Counts as misbehaviour.
     TooLarge,
 }
 
@@ -203,8 +200,8 @@ impl<'a> Frame<'a> {
                 well_formed(wants.iter().all(Want::is_well_formed))?;
                 Ok(Self::Want(wants))
             }
-            tags::FRAME_WALK_ASK => Ok(Self::Ask(ask(body)?)),
-            tags::FRAME_WALK_TELL => Ok(Self::Tell(tell(body)?)),
+            tags::FRAME_WALK_ASK => Ok(Self::Ask(decode_walk_request(body)?)),
+            tags::FRAME_WALK_TELL => Ok(Self::Tell(decode_walk_response(body)?)),
             tags::FRAME_REDIRECT => {
                 Ok(Self::Redirect(list(body, ANNOUNCE_MAX, |summary: &Summary| summary.id)?))
             }
@@ -216,19 +213,18 @@ impl<'a> Frame<'a> {
             tags::FRAME_HOLDS => Ok(Self::Holds(strict(body)?)),
             tags::FRAME_REVOCATIONS => Ok(Self::Revocations(strict(body)?)),
             tags::FRAME_NO_NEWS => Ok(Self::NoNews(list(body, WANT_MAX, |id: &IdPrefix| *id)?)),
-            tags::FRAME_VALUES_ANNOUNCE => Ok(Self::ValuesAnnounce(shown_sets(body)?)),
-            tags::FRAME_VALUES_WANT => Ok(Self::ValuesWant(shown_sets(body)?)),
+            tags::FRAME_VALUES_ANNOUNCE => Ok(Self::ValuesAnnounce(decode_advertised_sets(body)?)),
+            tags::FRAME_VALUES_WANT => Ok(Self::ValuesWant(decode_advertised_sets(body)?)),
             tags::FRAME_VALUES => Ok(Self::Values(strict(body)?)),
-            tags::FRAME_VALUES_ASK => Ok(Self::ValuesAsk(ask(body)?)),
-            tags::FRAME_VALUES_TELL => Ok(Self::ValuesTell(tell(body)?)),
+            tags::FRAME_VALUES_ASK => Ok(Self::ValuesAsk(decode_walk_request(body)?)),
+            tags::FRAME_VALUES_TELL => Ok(Self::ValuesTell(decode_walk_response(body)?)),
             tags::FRAME_DOWN_ASK => strict(body).map(|()| Self::DownAsk),
             tags::FRAME_DOWN => Ok(Self::Down(list(body, DOWN_PAGE_MAX, |entry: &DownEntry| entry.id)?)),
             _ => Err(FrameError::Unknown),
         }
     }
 
-    /// Decodes one of our own snapshots: a mark if it is unconfirmed, the revocation list if there is one, and
-    /// records without a limit.
+    /// Decodes a local snapshot: an optional "unconfirmed" marker, an optional revocation list, and any number of records.
     pub(crate) fn decode_saved(bytes: &'a [u8]) -> Result<Saved<'a>, FrameError> {
         let marked = bytes.strip_prefix(&[tags::SAVED_UNCONFIRMED]);
         let (is_confirmed, bytes) = (marked.is_none(), marked.unwrap_or(bytes));
@@ -256,7 +252,7 @@ impl<'a> Frame<'a> {
             Self::Redirect(summaries) => framed(tags::FRAME_REDIRECT, summaries),
             Self::Clock(wall) => framed(tags::FRAME_CLOCK, wall),
             Self::ClockAsk => framed(tags::FRAME_CLOCK_ASK, &()),
-            Self::Holds(held) => framed(tags::FRAME_HOLDS, held),
+            Self::Holds(version) => framed(tags::FRAME_HOLDS, version),
             Self::Revocations(list) => framed(tags::FRAME_REVOCATIONS, list),
             Self::NoNews(ids) => framed(tags::FRAME_NO_NEWS, ids),
             Self::ValuesAnnounce(sets) => framed(tags::FRAME_VALUES_ANNOUNCE, sets),
@@ -270,20 +266,20 @@ impl<'a> Frame<'a> {
     }
 }
 
-fn ask(body: &[u8]) -> Result<Ask, FrameError> {
-    let ask: Ask = strict(body)?;
-    well_formed(is_distinct(&ask.nodes, |(prefix, _)| *prefix))?;
-    Ok(ask)
+fn decode_walk_request(body: &[u8]) -> Result<WalkRequest, FrameError> {
+    let request: WalkRequest = strict(body)?;
+    well_formed(is_distinct(&request.nodes, |(prefix, _)| *prefix))?;
+    Ok(request)
 }
 
-fn tell(body: &[u8]) -> Result<Tell, FrameError> {
-    let tell: Tell = strict(body)?;
-    well_formed(tell.is_well_formed() && is_distinct(&tell.nodes, |(prefix, _)| *prefix))?;
-    Ok(tell)
+fn decode_walk_response(body: &[u8]) -> Result<WalkResponse, FrameError> {
+    let response: WalkResponse = strict(body)?;
+    well_formed(response.is_well_formed() && is_distinct(&response.nodes, |(prefix, _)| *prefix))?;
+    Ok(response)
 }
 
-fn shown_sets(body: &[u8]) -> Result<Vec<ShownSet>, FrameError> {
-    list(body, VALUES_ASKED_MAX, |shown: &ShownSet| shown.id)
+fn decode_advertised_sets(body: &[u8]) -> Result<Vec<AdvertisedSet>, FrameError> {
+    list(body, VALUES_ASKED_MAX, |set: &AdvertisedSet| set.id)
 }
 
 fn strict<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, FrameError> {
@@ -313,23 +309,22 @@ fn is_distinct<'t, T, K: Ord>(items: &'t [T], key: impl Fn(&'t T) -> K) -> bool 
     keys.windows(2).all(|pair| pair[0] != pair[1])
 }
 
-fn well_formed(is: bool) -> Result<(), FrameError> {
-    if is { Ok(()) } else { Err(FrameError::Malformed) }
+fn well_formed(is_valid: bool) -> Result<(), FrameError> {
+    if is_valid { Ok(()) } else { Err(FrameError::Malformed) }
 }
 
 fn framed<T: Serialize>(tag: u8, body: &T) -> Vec<u8> {
-    // Most frames fit, so the buffer need not grow.
+    // Large enough for most frames, which avoids reallocation.
     let mut frame = Vec::with_capacity(512);
     frame.push(tag);
-    // Serialising plain data into a growing buffer cannot fail.
-    postcard::to_extend(body, frame).expect("no serializer here fails")
+    postcard::to_extend(body, frame).expect("serialising to a Vec cannot fail")
 }
 
-/// What a datagram is.
+/// The type of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Ping,
-    /// The pong may be left out if it says nothing new.
+    /// A ping whose pong may be omitted if it carries no new information.
     QuietPing,
     Pong,
 }
@@ -342,17 +337,17 @@ pub(crate) struct Datagram {
     pub(crate) token: u64,
     /// The digest of the sender's view.
     pub(crate) digest: ShortHash,
-    /// Percentage of the other members watched by the sender whose last answer was late; 255 if unknown (R8).
-    pub(crate) strain: u8,
-    /// Left out at the end of a datagram while nobody publishes values.
+    /// Percentage of the other members monitored by the sender whose last response was late, or 255 if unknown (R8).
+    pub(crate) late_percentage: u8,
+    /// Digest of all values. Omitted from the end of the datagram while no member publishes values.
     pub(crate) values: ValuesDigest,
 }
 
-/// A short digest of all values, for one token; zero while there are none.
+/// A short digest of all values, salted with a token. Zero if there are no values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ValuesDigest(pub(crate) [u8; 4]);
 
-/// Tag, token, digest, strain, digest of values.
+/// Maximum encoded size of a datagram: tag, token, digest, late percentage and values digest.
 pub(crate) const DATAGRAM_LEN: usize = 1 + 8 + 16 + 1 + 4;
 
 impl Datagram {
@@ -370,9 +365,9 @@ impl Datagram {
         // Later minor versions may append fields, which are ignored.
         let mut reader = crate::read::Reader::new(&bytes[1..]);
         let read = (|| Some((reader.u64()?, reader.array()?, reader.u8()?)))();
-        let (token, digest, strain) = read.ok_or(FrameError::Malformed)?;
+        let (token, digest, late_percentage) = read.ok_or(FrameError::Malformed)?;
         let values = ValuesDigest(reader.array().unwrap_or_default());
-        Ok(Self { kind, token, digest: ShortHash(digest), strain, values })
+        Ok(Self { kind, token, digest: ShortHash(digest), late_percentage, values })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -384,7 +379,7 @@ impl Datagram {
         });
         out.extend(self.token.to_be_bytes());
         out.extend(self.digest.0);
-        out.push(self.strain);
+        out.push(self.late_percentage);
         if self.values != ValuesDigest::default() {
             out.extend(self.values.0);
         }
@@ -398,15 +393,15 @@ mod tests {
     use crate::{
         crypto::P256Signer,
         id::NetworkId,
-        merkle::{Prefix, walk::Shown},
-        params::{NetworkParams, Wish},
-        records::accusation::Fields,
+        merkle::{Prefix, walk::RemoteNode},
+        params::{NetworkParams, NetworkSpec},
+        records::accusation::AccusationFields,
     };
     use proptest::prelude::*;
 
     proptest! {
         #[test]
-        fn any_bytes_decode_without_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_bytes_decode_without_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             let _ = Frame::decode(&bytes);
             let _ = Datagram::decode(&bytes);
         }
@@ -415,7 +410,7 @@ mod tests {
         fn frames_round_trip(token in any::<u64>(), digest in any::<[u8; 16]>(), id in any::<[u8; 32]>(), kind in 0..3usize) {
             let kind = [Kind::Ping, Kind::QuietPing, Kind::Pong][kind];
             for values in [0, 1].map(|byte| ValuesDigest([byte; 4])) {
-                let datagram = Datagram { kind, token, digest: ShortHash(digest), strain: 7, values };
+                let datagram = Datagram { kind, token, digest: ShortHash(digest), late_percentage: 7, values };
                 prop_assert_eq!(Datagram::decode(&datagram.encode()), Ok(datagram));
             }
             let bundle = Bundle { id: MemberId(id), certificate: None, note: Some(&digest), accusations: alloc::vec![&id] };
@@ -426,57 +421,59 @@ mod tests {
     }
 
     #[test]
-    fn r11_no_frame_says_a_thing_twice_or_has_an_empty_bundle() {
+    fn r11_duplicates_and_empty_bundles_are_rejected() {
         let (id, node) = ([1; 8], (Prefix::ROOT, ShortHash([1; 16])));
         let summary = Summary { id, leaf: [2; 8] };
         let bundle =
             Bundle { id: MemberId([1; 32]), certificate: None, note: Some(&[1]), accusations: Vec::new() };
         let repeated = Bundle { accusations: alloc::vec![&[1; 9][..]; 2], ..bundle.clone() };
-        let want = Want { accusations: Some(alloc::vec![[1; 4]; 2]), ..Want::stranger(id, true) };
-        let shown = (Prefix::ROOT, Shown::Same);
-        let once = [
+        let want = Want { accusations: Some(alloc::vec![[1; 4]; 2]), ..Want::unknown_member(id, true) };
+        let remote_node = (Prefix::ROOT, RemoteNode::Same);
+        let valid = [
             Frame::Records(alloc::vec![bundle.clone()]),
             Frame::Announce(alloc::vec![summary]),
             Frame::Redirect(alloc::vec![summary]),
-            Frame::Want(alloc::vec![Want::stranger(id, true)]),
-            Frame::Ask(Ask { nodes: alloc::vec![node] }),
-            Frame::Tell(Tell { nodes: alloc::vec![shown.clone()] }),
+            Frame::Want(alloc::vec![Want::unknown_member(id, true)]),
+            Frame::Ask(WalkRequest { nodes: alloc::vec![node] }),
+            Frame::Tell(WalkResponse { nodes: alloc::vec![remote_node.clone()] }),
             Frame::NoNews(alloc::vec![id]),
             Frame::DownAsk,
             Frame::Down(alloc::vec![DownEntry { id, epoch: 1, is_down: true }]),
         ];
-        for frame in once {
+        for frame in valid {
             assert_eq!(Frame::decode(&frame.encode()), Ok(frame.clone()));
         }
-        let twice = [
+        let invalid = [
             Frame::Records(alloc::vec![bundle.clone(); 2]),
             Frame::Records(alloc::vec![repeated]),
             Frame::Records(alloc::vec![Bundle { note: None, ..bundle }]),
             Frame::Announce(alloc::vec![summary, Summary { leaf: [3; 8], ..summary }]),
             Frame::Redirect(alloc::vec![summary; 2]),
-            Frame::Want(alloc::vec![Want::stranger(id, true); 2]),
+            Frame::Want(alloc::vec![Want::unknown_member(id, true); 2]),
             Frame::Want(alloc::vec![want]),
-            Frame::Ask(Ask { nodes: alloc::vec![node; 2] }),
-            Frame::Tell(Tell { nodes: alloc::vec![shown; 2] }),
+            Frame::Ask(WalkRequest { nodes: alloc::vec![node; 2] }),
+            Frame::Tell(WalkResponse { nodes: alloc::vec![remote_node; 2] }),
             Frame::NoNews(alloc::vec![id; 2]),
         ];
-        for frame in twice {
+        for frame in invalid {
             assert_eq!(Frame::decode(&frame.encode()), Err(FrameError::Malformed), "{frame:?}");
         }
     }
 
     #[test]
-    fn the_frame_of_one_accusation_is_a_frame_of_records() {
-        let network = NetworkParams::new(NetworkId([9; 32]), &Wish::default()).expect("legal");
-        let fields = Fields { accused: MemberId([1; 32]), epoch: 7, ring: 2, accuser: MemberId([3; 32]) };
-        let accusation = fields.sign(&network, &mut P256Signer::from_scalar(&[5; 32]).expect("a key"));
+    fn accusation_frame_matches_records_frame() {
+        let network =
+            NetworkParams::new(NetworkId([9; 32]), &NetworkSpec::default()).expect("default spec is valid");
+        let fields =
+            AccusationFields { accused: MemberId([1; 32]), epoch: 7, ring: 2, accuser: MemberId([3; 32]) };
+        let accusation = fields.sign(&network, &mut P256Signer::from_scalar(&[5; 32]).expect("valid scalar"));
         let accusations = alloc::vec![accusation.signed().bytes()];
         let bundle = Bundle { id: accusation.accused, certificate: None, note: None, accusations };
         assert_eq!(accusation.frame(), Frame::Records(alloc::vec![bundle]).encode());
     }
 
     #[test]
-    fn trailing_bytes_and_long_lists_are_refused() {
+    fn trailing_bytes_and_long_lists_are_rejected() {
         let mut bytes = Frame::Clock(5).encode();
         bytes.push(0);
         assert_eq!(Frame::decode(&bytes), Err(FrameError::Malformed));

@@ -1,33 +1,30 @@
-//! Compression of frames with records: certificates of one CA are similar, and each record repeats its owner's id.
+//! Compression for record frames, which are redundant: certificates from one CA are similar, and each record repeats its owner's id.
 //!
-//! A packed frame is a tag, the unpacked length (2 bytes), and the frame as one [LZ4
-//! block](https://github.com/lz4/lz4/blob/dev/doc/lz4_Block_format.md). It mixes no secrets with data that a peer
-//! chooses. Unpacking makes at most [`FRAME_MAX`] bytes and reads its input once.
+//! A packed frame consists of a tag, the unpacked length (2 bytes), and the frame as a single [LZ4 block](https://github.com/lz4/lz4/blob/dev/doc/lz4_Block_format.md). It never mixes secrets with peer-controlled data. Unpacking produces at most [`FRAME_MAX`] bytes in a single pass.
 //!
-//! This is no library, because all machines must send the same bytes. LZ4 leaves the choice of matches to the
-//! encoder, and the known ones choose by word size.
+//! No library is used, because the output must be identical on all platforms. LZ4 leaves match selection to the encoder, and in the existing encoders it depends on the word size.
 
 use crate::{limits::FRAME_MAX, tags::FRAME_PACKED};
 use alloc::{borrow::Cow, vec::Vec};
 
-const _: () = assert!(FRAME_MAX <= 1 << 16, "an offset into a frame fits 16 bits");
+const _: () = assert!(FRAME_MAX <= 1 << 16, "frame offsets must fit in 16 bits");
 
-/// Shorter frames are not packed.
-const WORTH: usize = 256;
-/// The shortest match.
-const MIN: usize = 4;
-/// LZ4 requires literals at the end, and no match that starts close to it.
-const TAIL: usize = 12;
-const LAST: usize = 5;
-/// The hash table remembers 2ⁿ positions.
+/// Minimum length of a frame that is worth packing.
+const PACK_THRESHOLD: usize = 256;
+/// Minimum match length.
+const MIN_MATCH: usize = 4;
+/// LZ4 requires a block to end with literals, and forbids matches that start near the end.
+const MATCH_START_MARGIN: usize = 12;
+const LAST_LITERALS: usize = 5;
+/// Base-2 logarithm of the hash table size.
 const TABLE_BITS: u32 = 12;
-/// A length of 15 in a nibble continues in the next bytes.
-const MORE: usize = 15;
+/// Nibble value indicating that the length continues in the following bytes.
+const EXTENDED_LEN: usize = 15;
 
 /// Packs a frame if that makes it shorter.
 pub(crate) fn pack(frame: Vec<u8>) -> Vec<u8> {
     let Ok(len) = u16::try_from(frame.len()) else { return frame };
-    if frame.len() < WORTH {
+    if frame.len() < PACK_THRESHOLD {
         return frame;
     }
     let mut out = Vec::with_capacity(frame.len());
@@ -40,20 +37,21 @@ pub(crate) fn pack(frame: Vec<u8>) -> Vec<u8> {
 fn compress(frame: &[u8], out: &mut Vec<u8>) {
     let mut table = alloc::vec![0u16; 1 << TABLE_BITS];
     let (mut at, mut literals) = (1, 0);
-    while at + TAIL < frame.len() {
-        let place = &mut table[bucket(&frame[at..])];
-        let earlier = usize::from(core::mem::replace(place, at as u16));
-        if earlier >= at || frame[earlier..earlier + MIN] != frame[at..at + MIN] {
+    while at + MATCH_START_MARGIN < frame.len() {
+        let slot = &mut table[bucket(&frame[at..])];
+        let earlier = usize::from(core::mem::replace(slot, at as u16));
+        if earlier >= at || frame[earlier..earlier + MIN_MATCH] != frame[at..at + MIN_MATCH] {
             at += 1;
             continue;
         }
-        let most = frame.len() - LAST - at;
-        let same = (MIN..most).find(|more| frame[earlier + more] != frame[at + more]).unwrap_or(most);
-        sequence(&frame[literals..at], Some((at - earlier, same)), out);
-        at += same;
+        let max_len = frame.len() - LAST_LITERALS - at;
+        let match_len =
+            (MIN_MATCH..max_len).find(|more| frame[earlier + more] != frame[at + more]).unwrap_or(max_len);
+        write_sequence(&frame[literals..at], Some((at - earlier, match_len)), out);
+        at += match_len;
         literals = at;
     }
-    sequence(&frame[literals..], None, out);
+    write_sequence(&frame[literals..], None, out);
 }
 
 fn bucket(bytes: &[u8]) -> usize {
@@ -61,25 +59,25 @@ fn bucket(bytes: &[u8]) -> usize {
     (word.wrapping_mul(2_654_435_761) >> (32 - TABLE_BITS)) as usize
 }
 
-/// Writes literals, then a copy of the data `offset` bytes back. The last sequence has no copy.
-fn sequence(literals: &[u8], copy: Option<(usize, usize)>, out: &mut Vec<u8>) {
-    let more = copy.map_or(0, |(_, len)| len - MIN);
-    out.push((literals.len().min(MORE) << 4 | more.min(MORE)) as u8);
-    write_rest(literals.len(), out);
+/// Writes literals followed by a match `offset` bytes back. The last sequence has no match.
+fn write_sequence(literals: &[u8], copy: Option<(usize, usize)>, out: &mut Vec<u8>) {
+    let more = copy.map_or(0, |(_, len)| len - MIN_MATCH);
+    out.push((literals.len().min(EXTENDED_LEN) << 4 | more.min(EXTENDED_LEN)) as u8);
+    write_extended_len(literals.len(), out);
     out.extend_from_slice(literals);
     if let Some((offset, _)) = copy {
         out.extend((offset as u16).to_le_bytes());
-        write_rest(more, out);
+        write_extended_len(more, out);
     }
 }
 
-fn write_rest(len: usize, out: &mut Vec<u8>) {
-    let Some(rest) = len.checked_sub(MORE) else { return };
+fn write_extended_len(len: usize, out: &mut Vec<u8>) {
+    let Some(rest) = len.checked_sub(EXTENDED_LEN) else { return };
     out.resize(out.len() + rest / 255, 255);
     out.push((rest % 255) as u8);
 }
 
-/// The length that a frame claims to have unpacked. [`unpack`] refuses more.
+/// Returns the declared unpacked length of a frame. [`unpack`] rejects frames that expand beyond it.
 pub(crate) fn unpacked_len(frame: &[u8]) -> usize {
     match frame {
         [FRAME_PACKED, high, low, ..] => usize::from(u16::from_be_bytes([*high, *low])),
@@ -87,19 +85,22 @@ pub(crate) fn unpacked_len(frame: &[u8]) -> usize {
     }
 }
 
-/// Unpacks a packed frame and returns others unchanged. `None` if the block is invalid.
+/// Unpacks a packed frame, or returns any other frame unchanged. Returns `None` if the block is invalid.
 pub(crate) fn unpack(frame: &[u8]) -> Option<Cow<'_, [u8]>> {
     let [FRAME_PACKED, high, low, block @ ..] = frame else { return Some(Cow::Borrowed(frame)) };
-    expand(block, usize::from(u16::from_be_bytes([*high, *low]))).map(Cow::Owned)
+    decompress(block, usize::from(u16::from_be_bytes([*high, *low]))).map(Cow::Owned)
 }
 
-fn expand(mut block: &[u8], len: usize) -> Option<Vec<u8>> {
+fn decompress(mut block: &[u8], len: usize) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(len);
     loop {
         let (token, rest) = block.split_first()?;
         block = rest;
-        let literals = read_rest(usize::from(token >> 4), &mut block)?;
-        let (copied, rest) = block.split_at_checked(literals).filter(|_| out.len() + literals <= len)?;
+        let literals = read_extended_len(usize::from(token >> 4), &mut block)?;
+        let (copied, rest) = block.split_at_checked(literals)?;
+        if out.len() + literals > len {
+            return None;
+        }
         out.extend_from_slice(copied);
         if rest.is_empty() {
             return (out.len() == len).then_some(out);
@@ -107,11 +108,11 @@ fn expand(mut block: &[u8], len: usize) -> Option<Vec<u8>> {
         let (offset, rest) = rest.split_first_chunk::<2>()?;
         block = rest;
         let from = out.len().checked_sub(usize::from(u16::from_le_bytes(*offset)))?;
-        let more = read_rest(usize::from(token & 15), &mut block)? + MIN;
+        let more = read_extended_len(usize::from(token & 15), &mut block)? + MIN_MATCH;
         if from == out.len() || out.len() + more > len {
             return None;
         }
-        // Source and target may overlap. Each round copies all that is there, so the amount doubles.
+        // Source and destination may overlap. Each iteration copies everything available, doubling the chunk size.
         let end = out.len() + more;
         while out.len() < end {
             let to = out.len().min(from + end - out.len());
@@ -120,9 +121,9 @@ fn expand(mut block: &[u8], len: usize) -> Option<Vec<u8>> {
     }
 }
 
-fn read_rest(nibble: usize, block: &mut &[u8]) -> Option<usize> {
+fn read_extended_len(nibble: usize, block: &mut &[u8]) -> Option<usize> {
     let mut len = nibble;
-    let mut follows = nibble == MORE;
+    let mut follows = nibble == EXTENDED_LEN;
     while follows {
         let (byte, rest) = block.split_first()?;
         *block = rest;
@@ -139,7 +140,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_packed_comes_out_again(parts in proptest::collection::vec((any::<u8>(), 1..400usize), 1..60)) {
+        fn pack_round_trips(parts in proptest::collection::vec((any::<u8>(), 1..400usize), 1..60)) {
             // Runs, repeats and noise.
             let noise = |seed: u8, len: usize| (0..len).map(move |at| (at as u8).wrapping_mul(seed).wrapping_add(seed >> 2));
             let frame: Vec<u8> = parts.into_iter().flat_map(|(seed, len)| noise(seed, len)).collect();
@@ -147,12 +148,12 @@ mod tests {
             let packed = pack(frame.clone());
             prop_assert!(packed.len() <= frame.len());
             if packed[0] == FRAME_PACKED {
-                prop_assert_eq!(unpack(&packed).expect("just packed").into_owned(), frame);
+                prop_assert_eq!(unpack(&packed).expect("packed frame is valid").into_owned(), frame);
             }
         }
 
         #[test]
-        fn any_bytes_unpack_without_panic_and_within_bounds(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_bytes_unpack_within_bounds(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             let frame = [&[FRAME_PACKED][..], &bytes].concat();
             if let Some(unpacked) = unpack(&frame) {
                 prop_assert!(unpacked.len() <= FRAME_MAX);
@@ -161,17 +162,17 @@ mod tests {
     }
 
     #[test]
-    fn the_format_is_lz4_s() {
-        // "abcd" four more times, written by hand from the format's description.
+    fn format_matches_lz4_spec() {
+        // Hand-encoded from the specification: "abcd" followed by four repetitions.
         let block = [0x4c, b'a', b'b', b'c', b'd', 4, 0, 0x50, b'a', b'b', b'c', b'd', b'e'];
         let frame = [&[FRAME_PACKED, 0, 25][..], &block].concat();
         assert_eq!(unpack(&frame).as_deref(), Some(&b"abcdabcdabcdabcdabcdabcde"[..]));
         let short = [&[FRAME_PACKED, 0, 24][..], &block].concat();
-        assert_eq!(unpack(&short), None, "longer than it says");
+        assert_eq!(unpack(&short), None, "output exceeds the declared length");
     }
 
     #[test]
-    fn half_of_a_page_of_certificates_goes() {
+    fn certificate_page_shrinks_by_at_least_a_quarter() {
         let der = include_bytes!("../../tests/vectors/member.der");
         let record = |n: u8| {
             der.iter()

@@ -12,7 +12,7 @@ use crate::{
     },
     store::{ROOT_FILE, file},
 };
-use ifrit_core::{certificate::Root, crypto::P256Signer, id::NetworkId, params::Wish, time::Wall};
+use ifrit_core::{certificate::Root, crypto::P256Signer, id::NetworkId, params::NetworkSpec, time::Wall};
 use redb::{
     Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction,
 };
@@ -62,7 +62,7 @@ impl Ca {
     /// # Errors
     /// [`CaError::Exists`] if there is a CA already, which stays unchanged. After other errors nothing usable
     /// is left.
-    pub fn init(dir: &Path, wish: &Wish, now: Wall) -> Result<Self, CaError> {
+    pub fn init(dir: &Path, wish: &NetworkSpec, now: Wall) -> Result<Self, CaError> {
         let mut network = NetworkId([0; 32]);
         fill_random(&mut network.0);
         let not_after = now + ROOT_VALIDITY;

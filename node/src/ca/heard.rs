@@ -14,7 +14,7 @@ use super::{
     rows::{CallRecord, Row},
 };
 use crate::{limits::CONTACTS_MAX, pki::identity::fill_random, proto::Contacts};
-use ifrit_core::{id::MemberId, seed::Seed, time::Wall};
+use ifrit_core::{id::MemberId, seed::RngSeed, time::Wall};
 use redb::{ReadableTable, WriteTransaction};
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
@@ -60,7 +60,7 @@ impl Ca {
 
 /// A random choice of [`CONTACTS_MAX`] addresses.
 fn draw(mut addrs: Vec<SocketAddr>) -> Vec<SocketAddr> {
-    let mut seed = Seed([0; 32]);
+    let mut seed = RngSeed([0; 32]);
     fill_random(&mut seed.0);
     let mut rng = seed.rng();
     let count = CONTACTS_MAX.min(addrs.len());

@@ -171,7 +171,7 @@ impl Ca {
     /// Returns the certificate if it is a current one of this CA, and `csr` proves possession of its key.
     pub(super) fn holder(&self, certificate: &[u8], csr: &[u8], now: Wall) -> Result<Certificate, Refusal> {
         let root = self.root();
-        let allowance = Duration::from_secs(u64::from(root.params.allowance_s));
+        let allowance = Duration::from_secs(u64::from(root.params.max_clock_skew_s));
         let held = Certificate::parse(certificate, &root).map_err(|_| Refusal::NotRenewable)?;
         if !held.is_current(now, allowance) || !held.verify(&root, &P256Verifier) {
             return Err(Refusal::NotRenewable);
@@ -184,7 +184,7 @@ impl Ca {
 
     fn holds_still(&self, issued: &CertificateRecord, now: Wall) -> bool {
         let root = self.root();
-        let allowance = Duration::from_secs(u64::from(root.params.allowance_s));
+        let allowance = Duration::from_secs(u64::from(root.params.max_clock_skew_s));
         let certificate = issued.der().ok().and_then(|der| Certificate::parse(&der, &root).ok());
         certificate.is_some_and(|certificate| certificate.is_current(now, allowance))
     }
@@ -192,8 +192,8 @@ impl Ca {
     /// Whether the certificate was issued by the current root, and not by a former one.
     pub(super) fn is_of_this_root(&self, issued: &CertificateRecord) -> Result<bool, CaError> {
         match Certificate::parse(&issued.der()?, &self.root()) {
-            Ok(certificate) => Ok(!certificate.is_of_former()),
-            Err(CertificateError::OtherRoot) => Ok(false),
+            Ok(certificate) => Ok(!certificate.is_issued_by_former()),
+            Err(CertificateError::UnknownRoot) => Ok(false),
             Err(_) => Err(CaError::Damaged(CertificateRecord::NAME)),
         }
     }
@@ -212,12 +212,12 @@ impl Ca {
         // R14: a renewed certificate never expires before the old one. Otherwise its owner could decide who
         // forgets it first.
         let last = last_issued(write, key)?.map(|last| last.der()).transpose()?;
-        let last_end = last.and_then(|der| certificate::end_of(&der).ok()).unwrap_or(now);
+        let last_end = last.and_then(|der| certificate::expiry_of(&der).ok()).unwrap_or(now);
         let mut issued = write.open_table(ISSUED)?;
         // The root has number 1.
         let serial = issued.last()?.map_or(1, |(serial, _)| serial.value()) + 1;
         let not_after = (now + self.lifetime()?).max(last_end).min(root.not_after);
-        let not_before = backdated(now, root.params.allowance_s);
+        let not_before = backdated(now, root.params.max_clock_skew_s);
         let der = authority.issue(key, id, not_before, not_after, serial);
         let row = CertificateRecord::new(id, now, invite, &der);
         issued.insert(serial, &row.encode()[..])?;

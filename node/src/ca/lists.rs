@@ -103,8 +103,8 @@ impl Ca {
             Ok(certificate) => Ok(certificate.not_after),
             // Issued by a root before the former one. Its end was moved forward too, but the exact date does
             // not matter.
-            Err(CertificateError::OtherRoot) => {
-                certificate::end_of(der).map(|end| end.min(self.root().not_before))
+            Err(CertificateError::UnknownRoot) => {
+                certificate::expiry_of(der).map(|end| end.min(self.root().not_before))
             }
             Err(error) => Err(error),
         };

@@ -58,7 +58,7 @@ mod tests {
         tests::network::{START, authority, identity, origin},
     };
     use ifrit_core::{
-        seed::Seed,
+        seed::RngSeed,
         time::{Mono, Now},
     };
     use std::{sync::Arc, thread};
@@ -69,7 +69,8 @@ mod tests {
         let addr = socket.local_addr().unwrap();
         let member = thread::spawn(move || {
             let identity = identity(&authority(1), 1);
-            let mut links = Transport::new(&identity, Seed([1; 32]), origin(), Arc::new(provider())).unwrap();
+            let mut links =
+                Transport::new(&identity, RngSeed([1; 32]), origin(), Arc::new(provider())).unwrap();
             let mut question = [0; 2_000];
             let (len, from) = socket.recv_from(&mut question).unwrap();
             links.handle_datagram(Now { mono: Mono(0), wall: START }, from, None, None, &question[..len]);

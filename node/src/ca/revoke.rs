@@ -9,7 +9,7 @@ use crate::pki::{authority::Authority, identity::pem};
 use data_encoding::BASE64;
 use ifrit_core::{
     id::MemberId,
-    revocation::{Entry, Fields, Revocations},
+    revocation::{RevocationEntry, RevocationFields, Revocations},
     time::Wall,
 };
 use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
@@ -137,7 +137,7 @@ impl Ca {
         now: Wall,
     ) -> Result<Revocations, CaError> {
         let root = authority.root();
-        let allowance = std::time::Duration::from_secs(u64::from(root.params.allowance_s));
+        let allowance = std::time::Duration::from_secs(u64::from(root.params.max_clock_skew_s));
         let mut entries = Vec::new();
         for entry in write.open_table(REVOKED)?.iter()? {
             let (id, row) = entry?;
@@ -145,14 +145,14 @@ impl Ca {
             let until = Wall(RevocationRecord::decode(row.value())?.until_ms);
             // According to every acceptable clock.
             if until + allowance * 2 >= now {
-                entries.push(Entry { id, until });
+                entries.push(RevocationEntry { id, until });
             }
         }
         let last = self.revocations()?.map_or(0, |list| list.sequence());
         let sequence = now.0.max(last.saturating_add(1));
         let follows = root.former().is_some_and(|former| former.until + allowance * 2 >= now);
         let succession = if follows { root.bundle() } else { Vec::new() };
-        let fields = Fields { sequence, entries, succession };
+        let fields = RevocationFields { sequence, entries, succession };
         let list = fields.sign(&root.params, &mut authority.key().clone());
         let list = list.ok_or(CaError::TooManyRevoked)?;
         write.open_table(META)?.insert("revocations", list.signed().bytes())?;
@@ -195,14 +195,14 @@ mod tests {
     use crate::pki::identity::generate_key;
     use ifrit_core::{
         id::NetworkId,
-        params::{NetworkParams, Wish},
+        params::{NetworkParams, NetworkSpec},
     };
 
     #[test]
     fn a_list_comes_back_from_its_file_whatever_stands_around_it() {
-        let network = NetworkParams::new(NetworkId([3; 32]), &Wish::default()).expect("defaults");
-        let entries = (0..9).map(|n| Entry { id: MemberId([n; 32]), until: Wall(7) }).collect();
-        let list = Fields { sequence: 5, entries, succession: vec![] }
+        let network = NetworkParams::new(NetworkId([3; 32]), &NetworkSpec::default()).expect("defaults");
+        let entries = (0..9).map(|n| RevocationEntry { id: MemberId([n; 32]), until: Wall(7) }).collect();
+        let list = RevocationFields { sequence: 5, entries, succession: vec![] }
             .sign(&network, &mut generate_key())
             .expect("few");
         let text = format!("revoked on Monday\r\n{}\nthanks", list_to_pem(&list).replace('\n', "\r\n"));

@@ -56,7 +56,7 @@ impl Ca {
     ) -> Result<Rotated, CaError> {
         let write = self.begin()?;
         let old = self.authority();
-        let allowance = old.root().params.allowance_s;
+        let allowance = old.root().params.max_clock_skew_s;
         let both = Duration::from_secs(u64::from(allowance)) * 2;
         if let Some(former) = old.root().former().filter(|former| former.until + both >= now) {
             let left = Duration::from_secs((former.until + both).since(now).as_secs());

@@ -1,15 +1,15 @@
 //! The CA's HTTPS server.
 //!
 //! It runs on its own threads, so it works with any async runtime. Each connection has a thread, and
-//! [`Places`] limits their number.
+//! [`ConnectionLimiter`] limits their number.
 
 use super::{Ca, error::CaError, http, service::Service, tls::server_config};
 use crate::{
     enrol::{CALL_PATH, https::TimedStream},
     limits::{
         CONTACTS_MAX,
-        connections::{Place, Places},
-        log_throttle::Gate,
+        connections::{ConnectionLimiter, ConnectionPermit},
+        log_throttle::LogThrottle,
     },
     pki::authority::Authority,
     types::addr::dialable,
@@ -17,7 +17,7 @@ use crate::{
 use futures_channel::oneshot;
 use ifrit_core::{
     id::MemberId,
-    params::Wish,
+    params::NetworkSpec,
     time::{Mono, Now, Wall},
 };
 use rustls::{ServerConfig, ServerConnection};
@@ -78,14 +78,14 @@ pub enum ServeError {
 #[derive(Clone, Debug)]
 pub struct Builder {
     dir: PathBuf,
-    network: Option<Wish>,
+    network: Option<NetworkSpec>,
     listen: String,
     advertise: Option<String>,
     contacts: usize,
 }
 
 /// Runs a CA on `listen` (`host:port`; port 0 takes any). If `dir` has none, it creates a network with the
-/// default parameters of [`Wish`]: 1000 members, of which 10 % may lie, in one data centre.
+/// default parameters of [`NetworkSpec`]: 1000 members, of which 10 % may lie, in one data centre.
 ///
 /// The directory then contains the CA's key: keep it private, and back it up. [`builder`] has more options.
 ///
@@ -99,7 +99,7 @@ pub struct Builder {
 /// # Errors
 /// [`ServeError`].
 pub async fn serve(dir: impl Into<PathBuf>, listen: impl ToString) -> Result<Server, ServeError> {
-    builder(dir).network(Wish::default()).listen(listen).start().await
+    builder(dir).network(NetworkSpec::default()).listen(listen).start().await
 }
 
 /// Configures a server for the CA in `dir`. By default it listens on a free port of the loopback interface.
@@ -117,7 +117,7 @@ pub fn builder(dir: impl Into<PathBuf>) -> Builder {
 impl Builder {
     /// Creates a network with these parameters, if the directory has no CA. They cannot be changed later.
     #[must_use]
-    pub fn network(mut self, wish: Wish) -> Self {
+    pub fn network(mut self, wish: NetworkSpec) -> Self {
         self.network = Some(wish);
         self
     }
@@ -169,7 +169,7 @@ impl Builder {
             origin: Instant::now(),
             tls: Mutex::default(),
             gates: Mutex::default(),
-            places: Places::new(CONNECTIONS_MAX),
+            places: ConnectionLimiter::new(CONNECTIONS_MAX),
             is_stopped: AtomicBool::new(false),
         });
         let accepting = shared.clone();
@@ -179,7 +179,7 @@ impl Builder {
 }
 
 /// Opens the CA, or creates one. Waits while another process has it open.
-fn open(dir: &Path, network: Option<&Wish>) -> Result<Ca, CaError> {
+fn open(dir: &Path, network: Option<&NetworkSpec>) -> Result<Ca, CaError> {
     let until = Instant::now() + BUSY_LIMIT;
     loop {
         match (Ca::open(dir), network) {
@@ -208,8 +208,8 @@ struct Shared {
     /// The TLS configuration, and the signer that it was created for.
     tls: Mutex<Option<(Arc<Authority>, Arc<ServerConfig>)>>,
     /// Limit what is logged: one for granted requests, one for refused ones.
-    gates: Mutex<[Gate; 2]>,
-    places: Arc<Places>,
+    gates: Mutex<[LogThrottle; 2]>,
+    places: Arc<ConnectionLimiter>,
     is_stopped: AtomicBool,
 }
 
@@ -382,7 +382,12 @@ fn spawn(stream: TcpStream, from: IpAddr, shared: &Arc<Shared>, alive: SyncSende
 }
 
 /// Answers one request.
-fn converse(stream: &Arc<TcpStream>, from: IpAddr, place: &Place, shared: &Shared) -> io::Result<()> {
+fn converse(
+    stream: &Arc<TcpStream>,
+    from: IpAddr,
+    place: &ConnectionPermit,
+    shared: &Shared,
+) -> io::Result<()> {
     let mut socket = TimedStream::new(stream.clone(), CONNECTION_LIMIT);
     let mut tls = shared.tls().and_then(ServerConnection::new).map_err(io::Error::other)?;
     let mut tls = rustls::Stream::new(&mut tls, &mut socket);

@@ -6,7 +6,7 @@ use crate::{
         Bytes, CALL_PATH, CallAnswer, CallRequest, CertificateAnswer, Code, ENROL_PATH, EnrolRequest,
         ErrorAnswer, RENEW_PATH, RenewRequest,
     },
-    limits::{CONTACTS_MAX, rate::Limiter},
+    limits::{CONTACTS_MAX, rate::KeyedRateLimiter},
     pki::{authority::CsrError, invite::parse_base32},
     types::addr::host_of,
 };
@@ -43,9 +43,9 @@ pub struct Service {
     contacts: usize,
     is_probing: bool,
     /// Limits per host, however many addresses it has.
-    sources: Mutex<Limiter<IpAddr>>,
+    sources: Mutex<KeyedRateLimiter<IpAddr>>,
     /// Limits per member and per invite.
-    known: Mutex<Limiter<[u8; 32]>>,
+    known: Mutex<KeyedRateLimiter<[u8; 32]>>,
 }
 
 impl Service {
@@ -55,8 +55,8 @@ impl Service {
             ca,
             contacts: CONTACTS_MAX,
             is_probing: false,
-            sources: Mutex::new(Limiter::new(BURST, REFILL)),
-            known: Mutex::new(Limiter::new(BURST, REFILL)),
+            sources: Mutex::new(KeyedRateLimiter::new(BURST, REFILL)),
+            known: Mutex::new(KeyedRateLimiter::new(BURST, REFILL)),
         }
     }
 
@@ -204,7 +204,7 @@ impl Service {
     }
 }
 
-fn lock<Asker>(limiter: &Mutex<Limiter<Asker>>) -> MutexGuard<'_, Limiter<Asker>> {
+fn lock<Asker>(limiter: &Mutex<KeyedRateLimiter<Asker>>) -> MutexGuard<'_, KeyedRateLimiter<Asker>> {
     // A poisoned lock is fine: at most a counter is off by one.
     limiter.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,7 @@
 //! Configures a member and starts it.
 
 use super::{
-    Broadcast, Broadcasts, Bytes, CALLS_MAX, Client, Context, MemberInfo, MessageStream, Service,
+    Broadcast, Broadcasts, Bytes, CALLS_MAX, Client, Context, LocalMember, MessageStream, Service,
     ValueUpdate, WeakClient,
     address::{self, AutoAddress},
     context::ClientSlot,
@@ -26,7 +26,7 @@ use crate::{
     store::{SavedState, Store},
     types::tags::Tags,
 };
-use ifrit_core::{config::RecoveryPolicy, event::Command, seed::Seed, time::Wall};
+use ifrit_core::{config::RecoveryPolicy, event::Command, seed::RngSeed, time::Wall};
 use rustls::crypto::CryptoProvider;
 use std::{
     fmt,
@@ -401,7 +401,7 @@ impl<R: Runtime> Builder<R> {
         };
         let heard = broadcasts.subscribe();
         let warnings = loaded.warnings;
-        let member = MemberInfo {
+        let member = LocalMember {
             id,
             local_addr,
             network,
@@ -526,10 +526,10 @@ fn advertised(said: Vec<SocketAddr>, local: SocketAddr) -> Vec<SocketAddr> {
 }
 
 /// The only source of randomness in a member's behaviour. Not used for secrets.
-fn fresh_seed(provider: &CryptoProvider) -> Result<Seed, StartError> {
+fn fresh_seed(provider: &CryptoProvider) -> Result<RngSeed, StartError> {
     let mut seed = [0; 32];
     provider.secure_random.fill(&mut seed).map_err(|_| StartError::NoRandomness)?;
-    Ok(Seed(seed))
+    Ok(RngSeed(seed))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! This member's metrics, for a registry of the program.
 
 use super::{Client, Stopped, WeakClient};
-use crate::{driver::inbox::Call, metrics::Sample, proto::Node};
+use crate::{driver::inbox::Call, metrics::MetricsSample, proto::Node};
 use futures_channel::oneshot;
 use ifrit_core::time::Mono;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
@@ -53,16 +53,16 @@ impl Client {
     }
 
     /// All numbers of this member at this moment. O(members). Needs the feature `metrics`.
-    pub async fn sample(&self) -> Result<Sample, Stopped> {
+    pub async fn sample(&self) -> Result<MetricsSample, Stopped> {
         let now = self.now().mono;
-        self.query(move |node| Sample::of(node, now)).await
+        self.query(move |node| MetricsSample::of(node, now)).await
     }
 }
 
 /// What scrapes and the loop share.
 #[derive(Debug)]
 struct Latest {
-    sample: Arc<Sample>,
+    sample: Arc<MetricsSample>,
     /// Whether somebody has scraped since the last sample.
     is_scraped: bool,
 }
@@ -82,7 +82,7 @@ fn take_samples(latest: &Arc<Mutex<Latest>>) -> (Call, oneshot::Receiver<()>) {
     let condition = move |now, node: &Node| {
         let step = schedule.poll(now, || std::mem::take(&mut lock(&latest).is_scraped));
         if step == Step::Sample {
-            let sample = Arc::new(Sample::of(node, now));
+            let sample = Arc::new(MetricsSample::of(node, now));
             lock(&latest).sample = sample;
         }
         step == Step::End

@@ -106,12 +106,12 @@ pub struct Client {
 }
 
 struct Shared {
-    member: MemberInfo,
+    member: LocalMember,
     tickets: AtomicU64,
 }
 
 /// What does not change while the member runs.
-struct MemberInfo {
+struct LocalMember {
     id: MemberId,
     local_addr: SocketAddr,
     network: NetworkParams,
@@ -157,7 +157,7 @@ fn past(node: &Node, of: Option<MemberId>) -> Vec<PastEvent> {
 }
 
 impl Client {
-    fn new(member: MemberInfo, calls: Sender<Call>) -> Self {
+    fn new(member: LocalMember, calls: Sender<Call>) -> Self {
         Self { shared: Arc::new(Shared { member, tickets: AtomicU64::new(0) }), calls }
     }
 

@@ -1,10 +1,10 @@
 //! Logs what happens to members.
 //!
 //! At level info a quiet network logs nothing. It logs lasting changes (joined, left, down, expired) and accusations of this
-//! member. Level warn means that somebody should look. A [`Gate`] limits what peers can cause at will.
+//! member. Level warn means that somebody should look. A [`LogThrottle`] limits what peers can cause at will.
 
 use crate::{
-    limits::log_throttle::Gate,
+    limits::log_throttle::LogThrottle,
     types::event::{DownReason, Event},
 };
 use ifrit_core::id::MemberId;
@@ -14,9 +14,9 @@ use tracing::{debug, field::display, info, warn};
 /// One gate for each kind of event, or for each kind and member: see [`gate_of`].
 #[derive(Default)]
 pub(super) struct EventLog {
-    gates: BTreeMap<(&'static str, Option<MemberId>), Gate>,
+    gates: BTreeMap<(&'static str, Option<MemberId>), LogThrottle>,
     /// Lets the removal of unused gates pass.
-    sweeps: Gate,
+    sweeps: LogThrottle,
 }
 
 impl EventLog {

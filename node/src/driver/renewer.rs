@@ -28,7 +28,7 @@ use ifrit_core::{
     certificate::{Certificate, Root},
     event::Command,
     revocation::Revocations,
-    seed::{Rng, Seed},
+    seed::{Rng, RngSeed},
     time::{Mono, Now, Wall},
 };
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
@@ -91,7 +91,7 @@ pub(crate) struct CertificateRenewer {
 
 impl CertificateRenewer {
     /// For the member with this identity, whose CA is at `ca`.
-    pub(crate) fn new(ca: String, identity: Identity, seed: &Seed, now: Mono) -> Self {
+    pub(crate) fn new(ca: String, identity: Identity, seed: &RngSeed, now: Mono) -> Self {
         let mut rng = seed.child("renewer").rng();
         let moment = rng.below(1000);
         let call_at = now + spread(SEEK_FIRST * 2, &mut rng);
@@ -241,7 +241,7 @@ impl CertificateRenewer {
 
     /// Draws the time of the renewal if the root has a successor.
     fn plan_succession(&mut self, now: Wall) {
-        if self.identity.certificate.is_of_former() && self.succession.is_none() {
+        if self.identity.certificate.is_issued_by_former() && self.succession.is_none() {
             let left = self.identity.certificate.not_after.since(now);
             self.succession = Some((now + left / 2000 * (self.moment as u32), left));
         }
@@ -337,7 +337,7 @@ impl CertificateRenewer {
     }
 
     fn begin(&self) -> Wall {
-        let allowance = Duration::from_secs(self.identity.root.params.allowance_s.into());
+        let allowance = Duration::from_secs(self.identity.root.params.max_clock_skew_s.into());
         let certificate = &self.identity.certificate;
         (certificate.not_before + allowance).min(certificate.not_after)
     }
@@ -408,7 +408,7 @@ mod tests {
     use ifrit_core::{
         crypto::Signer,
         id::{MemberId, NetworkId},
-        params::Wish,
+        params::NetworkSpec,
     };
 
     const ISSUED: Wall = Wall(1_767_225_600_000);
@@ -419,9 +419,9 @@ mod tests {
 
     fn identity(life: Duration) -> Identity {
         let (begin, end) = (Wall(ISSUED.0 - 86_400_000), ISSUED + LIFE * 100);
-        let ca = Authority::create(generate_key(), NetworkId([1; 32]), &Wish::default(), begin, end);
+        let ca = Authority::create(generate_key(), NetworkId([1; 32]), &NetworkSpec::default(), begin, end);
         let (ca, key) = (ca.expect("defaults"), generate_key());
-        let allowance = u64::from(ca.root().params.allowance_s) * 1000;
+        let allowance = u64::from(ca.root().params.max_clock_skew_s) * 1000;
         let (from, until) = (Wall(ISSUED.0 - allowance), ISSUED + life);
         let der = ca.issue(&key.public_key(), MemberId([9; 32]), from, until, 2);
         Identity::new(ca.root().der(), &der, key).expect("the CA's")
@@ -429,18 +429,19 @@ mod tests {
 
     /// Nobody answers there.
     fn renewer(life: Duration, seed: u8) -> CertificateRenewer {
-        CertificateRenewer::new("127.0.0.1:1".into(), identity(life), &Seed([seed; 32]), Mono(0))
+        CertificateRenewer::new("127.0.0.1:1".into(), identity(life), &RngSeed([seed; 32]), Mono(0))
     }
 
     /// Its certificate lasts 90 days; after 40 of them another root follows, and the former one is believed for `overlap`.
     fn followed(overlap: Duration, seed: u8) -> CertificateRenewer {
         let (begin, end) = (Wall(ISSUED.0 - 86_400_000), ISSUED + LIFE * 100);
-        let ca = Authority::create(generate_key(), NetworkId([1; 32]), &Wish::default(), begin, end);
+        let ca = Authority::create(generate_key(), NetworkId([1; 32]), &NetworkSpec::default(), begin, end);
         let (ca, key) = (ca.expect("defaults"), generate_key());
         let der = ca.issue(&key.public_key(), MemberId([9; 32]), ISSUED, ISSUED + LIFE * 90, 2);
         let identity = Identity::new(ca.root().der(), &der, key).expect("the CA's");
         let next = ca.succeed(generate_key(), begin, end, ISSUED + FOLLOWED + overlap).expect("dates");
-        let mut renewer = CertificateRenewer::new("127.0.0.1:1".into(), identity, &Seed([seed; 32]), Mono(0));
+        let mut renewer =
+            CertificateRenewer::new("127.0.0.1:1".into(), identity, &RngSeed([seed; 32]), Mono(0));
         renewer.update_identity(next.root(), &der);
         renewer.plan_succession(ISSUED + FOLLOWED);
         renewer.call_at = Mono::NEVER;

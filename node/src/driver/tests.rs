@@ -8,7 +8,7 @@ use crate::proto::{
 };
 use ifrit_core::{
     config::{PersistedState, RecoveryPolicy},
-    seed::Seed,
+    seed::RngSeed,
 };
 use std::{
     future::Future,
@@ -96,7 +96,7 @@ fn ending(how: Shutdown) -> (Duration, Duration) {
         seeds: Vec::new(),
         contacts: None,
         stored: PersistedState::default(),
-        seed: Seed([7; 32]),
+        seed: RngSeed([7; 32]),
         recovery: RecoveryPolicy::default(),
         limits: Limits::default(),
     };

@@ -131,9 +131,9 @@ mod tests {
         action::Action,
         config::{Config, PersistedState, RecoveryPolicy, Seeds},
         event::{Command, Event},
-        member::Member,
+        member::Protocol,
         recorder::{Ended, replay},
-        seed::Seed,
+        seed::RngSeed,
         time::{Mono, Now},
     };
     use std::sync::{Arc, Mutex, mpsc};
@@ -160,7 +160,7 @@ mod tests {
         Now { mono: Mono(1), wall: network::START + std::time::Duration::from_secs(60) }
     }
 
-    fn recorded(waiting_max: usize) -> (Member, Recorder) {
+    fn recorded(waiting_max: usize) -> (Protocol, Recorder) {
         let me = network::identity(&network::authority(0), 1);
         let verifier = Arc::new(RingVerifier);
         let config = Config {
@@ -171,13 +171,19 @@ mod tests {
             recovery: RecoveryPolicy::default(),
             verifier,
         };
-        let started =
-            Recorder::start(config, me.local(), PersistedState::default(), Seed([3; 32]), now(), waiting_max);
+        let started = Recorder::start(
+            config,
+            me.local(),
+            PersistedState::default(),
+            RngSeed([3; 32]),
+            now(),
+            waiting_max,
+        );
         started.expect("a member")
     }
 
     /// One event, with all that follows.
-    fn step(member: &mut Member, recorder: &mut Recorder, n: u8) {
+    fn step(member: &mut Protocol, recorder: &mut Recorder, n: u8) {
         let tags = Event::Command(Command::SetTags(vec![n; 100]));
         recorder.handle(member, now(), tags).expect("not refused");
         while !matches!(recorder.poll_action(member), Action::Wait { .. }) {}
@@ -217,7 +223,7 @@ mod tests {
         }
         trace.end(Some(&mut recorder)).write_blocking();
         let replayed = replay(&written.lock().expect("no panic"), Arc::new(RingVerifier)).expect("equal");
-        assert_eq!(replayed.ended, Ended::Cut { half: false });
+        assert_eq!(replayed.ended, Ended::Truncated { mid_record: false });
     }
 
     #[test]

@@ -289,7 +289,7 @@ fn enrolment(
     let identity =
         Identity::new(&granted.root.0, &granted.certificate.0, key.clone()).map_err(EnrolError::Identity)?;
     // A successor of the known root is signed by the known root.
-    if !identity.root.answers_to(fingerprint) {
+    if !identity.root.matches_fingerprint(fingerprint) {
         return Err(EnrolError::WrongFingerprint { ca: ca.to_owned() });
     }
     identity.check_dates(now).map_err(|error| EnrolError::Clock(error.to_string()))?;

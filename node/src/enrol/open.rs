@@ -19,7 +19,7 @@ use ifrit_core::{
     certificate::{CertificateError, OPEN_SERIAL, Root, open_id, open_signer},
     crypto::{P256Signer, Signer},
     id::NetworkId,
-    params::Wish,
+    params::NetworkSpec,
     time::Wall,
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject};
@@ -47,7 +47,7 @@ pub enum OpenError {
 ///
 /// # Errors
 /// [`AuthorityError::Params`] if `wish` is impossible.
-pub fn create_open_network(wish: &Wish, now: Wall) -> Result<(Root, String), AuthorityError> {
+pub fn create_open_network(wish: &NetworkSpec, now: Wall) -> Result<(Root, String), AuthorityError> {
     let mut network = NetworkId([0; 32]);
     fill_random(&mut network.0);
     let (begin, end) = (backdated(now, 600), now + ROOT_VALIDITY);

@@ -6,7 +6,7 @@ use crate::{
     pki::{ROOT_VALIDITY, root_pem},
     store::ROOT_FILE,
 };
-use ifrit_core::{certificate::Root, params::Wish};
+use ifrit_core::{certificate::Root, params::NetworkSpec};
 use rustls::{ServerConnection, StreamOwned};
 use std::{
     fs,
@@ -29,7 +29,8 @@ struct Host {
 impl Host {
     fn start() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let server = ca::builder(dir.path()).network(Wish::default()).start_blocking().expect("it starts");
+        let server =
+            ca::builder(dir.path()).network(NetworkSpec::default()).start_blocking().expect("it starts");
         Self { _dir: dir, server }
     }
 
@@ -215,7 +216,7 @@ fn r14_whoever_knows_the_former_root_renews_and_enrols_under_the_next() {
     let (dir, mut store) = newcomer();
     let identity = enrol(&old_invite.to_string(), &mut store, &[], *NOW).expect("it enrols");
     let rotated = ca.rotate(HOUR, *NOW).expect("the first time");
-    assert!(rotated.root == ca.root() && rotated.root.answers_to(&old_root.fingerprint));
+    assert!(rotated.root == ca.root() && rotated.root.matches_fingerprint(&old_root.fingerprint));
     assert_eq!(rotated.until, *NOW + HOUR);
 
     // Both pin the root that they know.
@@ -223,14 +224,14 @@ fn r14_whoever_knows_the_former_root_renews_and_enrols_under_the_next() {
     assert_eq!(news.revocations.as_deref(), Some(rotated.list.signed().bytes()));
     let renewed = renew(host.addr(), &identity, *NOW).expect("at once").identity;
     assert_eq!((renewed.id(), &renewed.root), (identity.id(), &ca.root()));
-    assert!(!renewed.certificate.is_of_former() && renewed.certificate.not_after > *NOW + HOUR);
+    assert!(!renewed.certificate.is_issued_by_former() && renewed.certificate.not_after > *NOW + HOUR);
     let again = renew(host.addr(), &renewed, *NOW).expect("with the root that it knows now").identity;
     assert_eq!(again.certificate, renewed.certificate, "nothing new");
     let late = request(&old_invite, &generate_key(), None, *NOW).expect("an invite of before").identity;
-    assert!(late.root == ca.root() && !late.certificate.is_of_former());
+    assert!(late.root == ca.root() && !late.certificate.is_issued_by_former());
     // Who lost the answer asks again, and takes no second use.
     let lost = request(&old_invite, &identity.signer, None, *NOW).expect("the same key").identity;
-    assert_eq!((lost.id(), lost.certificate.is_of_former()), (identity.id(), false));
+    assert_eq!((lost.id(), lost.certificate.is_issued_by_former()), (identity.id(), false));
     assert_eq!(ca.invites(0, 9, *NOW).expect("it reads")[0].left, 1);
     let new_invite = host.invite(1);
     assert_eq!(new_invite.fingerprint, ca.root().fingerprint);
@@ -240,7 +241,7 @@ fn r14_whoever_knows_the_former_root_renews_and_enrols_under_the_next() {
     let pems = |root: &Root| fs::write(dir.path().join(ROOT_FILE), root_pem(root)).expect("writable");
     pems(&renewed.root);
     let held = Identity::load(dir.path()).expect("the old certificate, under the new root");
-    assert!(held.certificate.is_of_former() && held.certificate.not_after == *NOW + HOUR);
+    assert!(held.certificate.is_issued_by_former() && held.certificate.not_after == *NOW + HOUR);
     renewed.save(dir.path()).expect("writable");
     assert_eq!(Identity::load(dir.path()).expect("both new").root, ca.root());
     pems(&old_root);

@@ -15,7 +15,7 @@ use std::{
 
 /// The places of a server.
 #[derive(Debug)]
-pub struct Places {
+pub struct ConnectionLimiter {
     max: usize,
     table: Mutex<Table>,
     /// A connection has ended or become idle.
@@ -37,16 +37,16 @@ struct Open {
 
 /// The place of one connection, until it is dropped.
 #[derive(Debug)]
-pub struct Place {
-    places: Arc<Places>,
+pub struct ConnectionPermit {
+    places: Arc<ConnectionLimiter>,
     number: u64,
 }
 
 /// The connection keeps its place until this is dropped.
 #[derive(Debug)]
-pub struct Work<'a>(&'a Place);
+pub struct Work<'a>(&'a ConnectionPermit);
 
-impl Places {
+impl ConnectionLimiter {
     /// Room for `max` connections.
     pub fn new(max: usize) -> Arc<Self> {
         Arc::new(Self { max, table: Mutex::default(), changed: Condvar::new() })
@@ -54,7 +54,11 @@ impl Places {
 
     /// A place for a connection from `from`, unless all others are at work, or of hosts with fewer connections. If the connection loses the
     /// place, `close` is called, once.
-    pub fn admit(self: &Arc<Self>, from: IpAddr, close: impl FnOnce() + Send + 'static) -> Option<Place> {
+    pub fn admit(
+        self: &Arc<Self>,
+        from: IpAddr,
+        close: impl FnOnce() + Send + 'static,
+    ) -> Option<ConnectionPermit> {
         let (mut table, newcomer) = (self.table(), host_of(from));
         let mut loser = None;
         if table.open.len() >= self.max {
@@ -70,7 +74,7 @@ impl Places {
         table.open.insert(number, Open { host: newcomer, works: false, close: Box::new(close) });
         drop(table);
         loser.into_iter().for_each(|open| (open.close)());
-        Some(Place { places: self.clone(), number })
+        Some(ConnectionPermit { places: self.clone(), number })
     }
 
     /// Waits until all connections have ended. After `patience`, it closes them as soon as they are idle.
@@ -117,7 +121,7 @@ impl fmt::Debug for Open {
     }
 }
 
-impl Place {
+impl ConnectionPermit {
     /// Begins work that does not wait for the peer. `None` if the connection has lost its place.
     pub fn work(&self) -> Option<Work<'_>> {
         self.places.table().open.get_mut(&self.number)?.works = true;
@@ -133,7 +137,7 @@ impl Drop for Work<'_> {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.places.table().open.remove(&self.number);
         self.places.changed.notify_all();
@@ -148,18 +152,18 @@ mod tests {
         IpAddr::from([10, 0, 0, n])
     }
 
-    fn admit(places: &Arc<Places>, from: IpAddr) -> Place {
+    fn admit(places: &Arc<ConnectionLimiter>, from: IpAddr) -> ConnectionPermit {
         places.admit(from, || ()).expect("there is room, or one gives way")
     }
 
     /// Whether another connection has taken the place.
-    fn is_lost(place: &Place) -> bool {
+    fn is_lost(place: &ConnectionPermit) -> bool {
         !place.places.table().open.contains_key(&place.number)
     }
 
     #[test]
     fn the_busiest_host_loses_its_oldest_idle_connection() {
-        let places = Places::new(4);
+        let places = ConnectionLimiter::new(4);
         let [one, first, second, third] = [1, 2, 2, 2].map(|n| admit(&places, host(n)));
         let newcomer = admit(&places, host(3));
         assert_eq!([&one, &first, &second, &third].map(is_lost), [false, true, false, false]);
@@ -174,7 +178,7 @@ mod tests {
 
     #[test]
     fn busy_connections_stay_open() {
-        let places = Places::new(1);
+        let places = ConnectionLimiter::new(1);
         let place = admit(&places, host(1));
         let work = place.work();
         assert!(places.admit(host(2), || ()).is_none());
@@ -185,7 +189,7 @@ mod tests {
 
     #[test]
     fn a_host_whose_connections_all_work_takes_no_place_from_others() {
-        let places = Places::new(3);
+        let places = ConnectionLimiter::new(3);
         let (first, second, probe) =
             (admit(&places, host(1)), admit(&places, host(1)), admit(&places, host(2)));
         let _work = [first.work(), second.work()];
@@ -196,7 +200,7 @@ mod tests {
 
     #[test]
     fn addresses_of_one_host_count_together() {
-        let places = Places::new(3);
+        let places = ConnectionLimiter::new(3);
         let of_one_host = |n| IpAddr::from([0x2001, 0xdb8, 0, 1, 0, 0, 0, n]);
         let other = admit(&places, host(1));
         let held: Vec<_> = (0..100).map(|n| admit(&places, of_one_host(n))).collect();

@@ -5,12 +5,12 @@ use std::{num::NonZeroU64, time::Instant};
 
 /// Allows one line per [`LOG_EVERY`] and counts the others.
 #[derive(Debug, Default)]
-pub struct Gate {
+pub struct LogThrottle {
     next: Option<Instant>,
     suppressed: u64,
 }
 
-impl Gate {
+impl LogThrottle {
     /// Whether to write a line now. If so, returns how many were left out since the last one, if any.
     pub fn pass(&mut self, now: Instant) -> Option<Option<NonZeroU64>> {
         if self.next.is_some_and(|next| now < next) {
@@ -34,7 +34,7 @@ mod tests {
     #[test]
     #[expect(clippy::disallowed_methods, reason = "an instant to count from")]
     fn one_line_passes_and_says_how_many_did_not() {
-        let (mut gate, start) = (Gate::default(), Instant::now());
+        let (mut gate, start) = (LogThrottle::default(), Instant::now());
         assert_eq!(gate.pass(start), Some(None));
         assert_eq!((gate.pass(start), gate.pass(start + LOG_EVERY / 2)), (None, None));
         assert_eq!(gate.pass(start + LOG_EVERY), Some(NonZeroU64::new(2)));

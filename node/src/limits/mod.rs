@@ -5,8 +5,8 @@ pub(crate) mod log_throttle;
 pub(crate) mod rate;
 
 pub use self::{
-    connections::{Place, Places, Work},
-    log_throttle::Gate,
+    connections::{ConnectionLimiter, ConnectionPermit, Work},
+    log_throttle::LogThrottle,
 };
 
 use std::time::Duration;

@@ -12,13 +12,13 @@ const SOURCES_MAX: usize = 4096;
 
 /// Each client has `burst` requests at once, and one more per `refill`.
 #[derive(Debug)]
-pub(crate) struct Limiter<Asker> {
+pub(crate) struct KeyedRateLimiter<Asker> {
     limit: RateLimit,
     askers: BTreeMap<Asker, TokenBucket>,
     others: TokenBucket,
 }
 
-impl<Asker: Ord> Limiter<Asker> {
+impl<Asker: Ord> KeyedRateLimiter<Asker> {
     pub(crate) fn new(burst: u32, refill: Duration) -> Self {
         Self {
             limit: RateLimit::every(burst.into(), refill),
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn useless_requests_run_out_and_come_back() {
-        let mut limiter = Limiter::new(BURST, REFILL);
+        let mut limiter = KeyedRateLimiter::new(BURST, REFILL);
         let start = Mono(5_000_000_000);
         for _ in 0..BURST {
             assert!(limiter.admits(&1, start));
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_whatever_the_number_of_sources() {
-        let mut limiter = Limiter::new(BURST, REFILL);
+        let mut limiter = KeyedRateLimiter::new(BURST, REFILL);
         for n in 0..2 * SOURCES_MAX as u32 {
             limiter.charge(n, Mono(0));
         }

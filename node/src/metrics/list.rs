@@ -1,6 +1,6 @@
 //! The list of all metrics. The command's METRICS.md is generated from it, and tests compare both with a running member.
 
-use super::sample::Sample;
+use super::sample::MetricsSample;
 use ifrit_core::{counters::RoundTrips, view::State};
 use prometheus_client::metrics::MetricType;
 
@@ -17,7 +17,7 @@ pub struct Metric {
     pub labels: &'static str,
     /// What it means.
     pub help: &'static str,
-    pub(super) read: fn(&Sample) -> Vec<Point>,
+    pub(super) read: fn(&MetricsSample) -> Vec<Point>,
 }
 
 impl Metric {
@@ -76,7 +76,7 @@ const fn counter(
     name: &'static str,
     labels: &'static str,
     help: &'static str,
-    read: fn(&Sample) -> Vec<Point>,
+    read: fn(&MetricsSample) -> Vec<Point>,
 ) -> Metric {
     Metric { name, kind: MetricType::Counter, unit: "", labels, help, read }
 }
@@ -85,7 +85,7 @@ const fn gauge(
     name: &'static str,
     labels: &'static str,
     help: &'static str,
-    read: fn(&Sample) -> Vec<Point>,
+    read: fn(&MetricsSample) -> Vec<Point>,
 ) -> Metric {
     Metric { name, kind: MetricType::Gauge, unit: "", labels, help, read }
 }

@@ -8,7 +8,7 @@ mod sample;
 
 pub use self::{
     list::{METRICS, Metric},
-    sample::Sample,
+    sample::MetricsSample,
 };
 /// The version whose registries take the collectors.
 pub use prometheus_client;
@@ -25,7 +25,7 @@ use std::{collections::BTreeMap, fmt};
 
 /// One value of a metric.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Figure {
+pub struct MetricValue {
     /// The metric's name in Prometheus.
     pub name: String,
     /// Its labels by name.
@@ -35,7 +35,7 @@ pub struct Figure {
     pub value: f64,
 }
 
-impl Collector for Sample {
+impl Collector for MetricsSample {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         for metric in METRICS {
             let unit = match metric.unit {
@@ -72,17 +72,21 @@ fn write(encoder: &mut MetricEncoder<'_>, kind: MetricType, value: &Value) -> fm
     }
 }
 
-impl Sample {
+impl MetricsSample {
     /// The values of all metrics. A histogram has one for each bucket, the sum and the count.
-    pub fn figures(&self) -> Vec<Figure> {
-        let mut figures = Vec::new();
+    pub fn values(&self) -> Vec<MetricValue> {
+        let mut values = Vec::new();
         for metric in METRICS {
             let name = metric.name();
             for point in (metric.read)(self) {
                 let names = metric.labels.split(',').map(str::to_owned);
                 let labels: BTreeMap<_, _> = names.zip(point.labels).collect();
                 let mut add = |suffix: &str, labels: &BTreeMap<String, String>, value: f64| {
-                    figures.push(Figure { name: format!("{name}{suffix}"), labels: labels.clone(), value });
+                    values.push(MetricValue {
+                        name: format!("{name}{suffix}"),
+                        labels: labels.clone(),
+                        value,
+                    });
                 };
                 match point.value {
                     Value::Count(value) => add("", &labels, value as f64),
@@ -100,6 +104,6 @@ impl Sample {
                 }
             }
         }
-        figures
+        values
     }
 }

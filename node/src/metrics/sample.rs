@@ -5,14 +5,14 @@ use ifrit_core::{
     counters::Counters as CoreCounters,
     id::MemberId,
     time::Mono,
-    view::{State, Watched},
+    view::{Monitored, State},
 };
 use std::time::Duration;
 
 /// All numbers from which the [`METRICS`](crate::METRICS) are made.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Sample {
+pub struct MetricsSample {
     /// This member.
     pub me: MemberId,
     /// Time since it started.
@@ -30,7 +30,7 @@ pub struct Sample {
     /// Those of them that have the same view.
     pub agreeing: usize,
     /// The members that it pings.
-    pub watched: Vec<Watched>,
+    pub watched: Vec<Monitored>,
     /// The network's Δ.
     pub delta: Duration,
     /// When its certificate expires: seconds since 1970.
@@ -47,7 +47,7 @@ pub struct Sample {
     pub other_offences: u64,
 }
 
-impl Sample {
+impl MetricsSample {
     /// Looks at a member whose monotonic clock has begun at 0. O(members).
     pub fn of(node: &Node, now: Mono) -> Self {
         let view = node.view();
@@ -61,9 +61,9 @@ impl Sample {
             digest_age: now.since(view.digest_since()),
             neighbours: view.neighbours().count(),
             agreeing: view.neighbours().filter(|id| view.agrees_with(id) == Some(true)).count(),
-            watched: view.watched().collect(),
+            watched: view.monitored().collect(),
             delta: view.params().delta,
-            certificate_end_s: view.certificate_end(&me).map_or(0, |end| end.0 / 1000),
+            certificate_end_s: view.certificate_expiry(&me).map_or(0, |end| end.0 / 1000),
             core: node.core_counters(),
             node: node.counters(),
             queues: node.queues(),

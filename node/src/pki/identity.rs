@@ -100,7 +100,7 @@ impl Identity {
     /// # Errors
     /// [`IdentityError::Expired`] and [`IdentityError::NotYetValid`].
     pub fn check_dates(&self, now: Wall) -> Result<(), IdentityError> {
-        let allowance = Duration::from_secs(u64::from(self.root.params.allowance_s));
+        let allowance = Duration::from_secs(u64::from(self.root.params.max_clock_skew_s));
         if self.certificate.is_current(now, allowance) {
             return Ok(());
         }

@@ -5,7 +5,7 @@ use crate::{limits::Limits, pki::identity::Identity};
 use ifrit_core::{
     config::{ConfigError, PersistedState, RecoveryPolicy},
     limits::SEEDS_MAX,
-    seed::Seed,
+    seed::RngSeed,
 };
 use std::net::SocketAddr;
 
@@ -26,7 +26,7 @@ pub struct NodeConfig {
     /// What an earlier run left on disk.
     pub stored: PersistedState,
     /// Fresh randomness for this run. Not used for secrets.
-    pub seed: Seed,
+    pub seed: RngSeed,
     /// The bounds that each member chooses for itself.
     pub limits: Limits,
     /// How a degraded member becomes live again (R8).

@@ -49,10 +49,10 @@ use ifrit_core::{
     event::{Event, Refused},
     id::MemberId,
     limits::SEEDS_MAX,
-    member::Member,
+    member::Protocol,
     note::Note,
     recorder::Recorder,
-    seed::Seed,
+    seed::RngSeed,
     time::{Mono, Now},
     view::View,
 };
@@ -72,7 +72,7 @@ enum PendingOutput {
 }
 
 /// A core and its recorder.
-type Made = (Member, Option<Box<Recorder>>);
+type Made = (Protocol, Option<Box<Recorder>>);
 
 /// One member of the network. It does no I/O.
 ///
@@ -81,7 +81,7 @@ type Made = (Member, Option<Box<Recorder>>);
 /// back, it counts as standing still.
 #[derive(Debug)]
 pub struct Node {
-    member: Member,
+    protocol: Protocol,
     /// If the run is recorded, every call to the core goes through the recorder.
     recorder: Option<Box<Recorder>>,
     transport: transport::Transport,
@@ -134,7 +134,7 @@ impl Node {
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, NodeError> {
         Self::make(config, origin, now, provider, |core, me, stored, seed| {
-            Ok((Member::new(core, me, stored, seed, now)?, None))
+            Ok((Protocol::new(core, me, stored, seed, now)?, None))
         })
     }
 
@@ -170,7 +170,7 @@ impl Node {
         origin: Instant,
         now: Now,
         provider: Arc<CryptoProvider>,
-        member: impl FnOnce(Config, LocalIdentity, PersistedState, Seed) -> Result<Made, ConfigError>,
+        member: impl FnOnce(Config, LocalIdentity, PersistedState, RngSeed) -> Result<Made, ConfigError>,
     ) -> Result<Self, NodeError> {
         if config.seeds.len() > SEEDS_MAX {
             return Err(NodeError::TooManySeeds);
@@ -191,7 +191,7 @@ impl Node {
         let (member, recorder) =
             member(core, config.identity.local(), config.stored, config.seed.child("core"))?;
         let mut node = Self {
-            member,
+            protocol: member,
             recorder,
             transport,
             offenders: Offenders::default(),
@@ -219,7 +219,7 @@ impl Node {
 
     /// Tells the links the addresses of all known members, whose handshakes have a budget of their own.
     fn index_member_addrs(&mut self) {
-        for member in self.member.view().members() {
+        for member in self.protocol.view().members() {
             self.transport.acceptor().set_member_addrs(member.id, member.addrs);
         }
     }
@@ -232,7 +232,7 @@ impl Node {
     pub fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
         let now = self.begin_turn(now);
         match input {
-            Input::Datagram { bytes, .. } if Note::begins(bytes, self.app.signer().network()) => {
+            Input::Datagram { bytes, .. } if Note::has_header(bytes, self.app.signer().network()) => {
                 self.transport.counters_mut().datagrams_in += 1;
                 self.transport.counters_mut().bytes_in += bytes.len() as u64;
                 // A datagram may get lost, so a refused one may too.
@@ -276,13 +276,13 @@ impl Node {
 
     /// Read-only queries on the core.
     pub fn view(&self) -> View<'_> {
-        self.member.view()
+        self.protocol.view()
     }
 
     /// The core itself, for the simulator's checks.
     #[doc(hidden)]
-    pub fn member(&self) -> &Member {
-        &self.member
+    pub fn protocol(&self) -> &Protocol {
+        &self.protocol
     }
 
     /// Returns the counters of the transport and of application traffic.
@@ -292,7 +292,7 @@ impl Node {
 
     /// Returns the counters of the membership protocol.
     pub fn core_counters(&self) -> ifrit_core::counters::Counters {
-        self.member.counters()
+        self.protocol.counters()
     }
 
     /// Returns the peers that have violated the protocol.
@@ -302,7 +302,8 @@ impl Node {
 
     /// Returns the length and the limit of every queue. Takes O(links) time.
     pub fn queues(&self) -> Vec<Queue> {
-        let core = self.member.view().load().each().map(|(name, depth, limit)| Queue { name, depth, limit });
+        let core =
+            self.protocol.view().load().each().map(|(name, depth, limit)| Queue { name, depth, limit });
         core.into_iter().chain(self.transport.queues()).chain(self.app.queues()).collect()
     }
 
@@ -335,13 +336,13 @@ impl Node {
     pub fn stream(&mut self, now: Now, id: StreamId) -> Stream<'_> {
         let now = self.advance(now);
         self.app
-            .session(now, &mut self.transport, &self.member, &mut self.offenders)
+            .session(now, &mut self.transport, &self.protocol, &mut self.offenders)
             .stream(id, &mut self.budget)
     }
 
     fn session(&mut self, now: Now) -> Session<'_> {
         let now = self.advance(now);
-        self.app.session(now, &mut self.transport, &self.member, &mut self.offenders)
+        self.app.session(now, &mut self.transport, &self.protocol, &mut self.offenders)
     }
 
     /// Signs bytes of the application with this member's key. The 64 bytes can be checked with

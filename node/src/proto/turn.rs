@@ -11,7 +11,7 @@ use ifrit_core::{
     event::{Command, Event, Lane, Refused},
     id::MemberId,
     limits::FRAME_WORK,
-    member::Member,
+    member::Protocol,
     note::Note,
     recorder::Recorder,
     time::{Mono, Now},
@@ -27,7 +27,7 @@ enum LinkRequest {
 }
 
 /// Every action of the core comes through here.
-fn next_action<'m>(member: &'m mut Member, recorder: Option<&mut Recorder>) -> Action<'m> {
+fn next_action<'m>(member: &'m mut Protocol, recorder: Option<&mut Recorder>) -> Action<'m> {
     match recorder {
         Some(recorder) => recorder.poll_action(member),
         None => member.poll_action(),
@@ -69,8 +69,8 @@ impl Node {
     pub(super) fn core(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
         self.undrained = true;
         match &mut self.recorder {
-            Some(recorder) => recorder.handle(&mut self.member, now, event),
-            None => self.member.handle(now, event),
+            Some(recorder) => recorder.handle(&mut self.protocol, now, event),
+            None => self.protocol.handle(now, event),
         }
     }
 
@@ -193,7 +193,7 @@ impl Node {
     /// Tells the core of a root that a peer has shown, unless the core knows it.
     fn tell_root(&mut self, now: Now) -> Result<(), Refused> {
         let Some(root) = self.transport.endpoint().learned_root() else { return Ok(()) };
-        if root == *self.member.view().root() {
+        if root == *self.protocol.view().root() {
             return Ok(());
         }
         match self.core(now, Event::Command(Command::SetRoot(root.bundle()))) {
@@ -230,11 +230,11 @@ impl Node {
     /// The address of a seed may belong to an attacker that relays to the real member and drops what it likes.
     /// So once this member has joined, a link whose address is none of its member's own moves to one that is.
     fn move_strays(&mut self, now: Now) {
-        if self.strays.is_empty() || !self.member.view().joined() {
+        if self.strays.is_empty() || !self.protocol.view().joined() {
             return;
         }
         for member in std::mem::take(&mut self.strays) {
-            let known = self.member.view().member(&member);
+            let known = self.protocol.view().member(&member);
             let (Some(at), Some(known)) = (self.transport.addr_of(&member), known) else { continue };
             if let Some(home) = known.addrs.first().filter(|_| !known.addrs.contains(&at)) {
                 self.transport.move_link(now, member, *home);
@@ -280,7 +280,7 @@ impl Node {
         }
         let mut requests = Vec::new();
         loop {
-            match next_action(&mut self.member, self.recorder.as_deref_mut()) {
+            match next_action(&mut self.protocol, self.recorder.as_deref_mut()) {
                 Action::Datagram { to, token, bytes } => {
                     requests.push(LinkRequest::Ping { to, token, bytes: bytes.to_vec() })
                 }
@@ -306,7 +306,7 @@ impl Node {
                     self.pending.push_back(PendingOutput::Persist(Some(seq), what));
                 }
                 Action::Notify(notice) => {
-                    let member = notice.subject().and_then(|id| self.member.view().member(&id));
+                    let member = notice.subject().and_then(|id| self.protocol.view().member(&id));
                     let epoch = notice.epoch().or_else(|| member.as_ref().map(|member| member.epoch));
                     if let Some(id) = notice.subject() {
                         self.transport
@@ -339,7 +339,7 @@ impl Node {
 
     /// The network has a new root: use it for links, and save it for the next run.
     fn root_succeeded(&mut self) {
-        let view = self.member.view();
+        let view = self.protocol.view();
         let Some(shown) = view.certificate(&view.me()) else { return };
         let trusted = self.transport.endpoint().trust(view.root(), shown);
         trusted.map_err(|error| tracing::error!(%error, "TLS refuses the new root")).ok();
@@ -348,7 +348,7 @@ impl Node {
 
     /// Wills for the present note, once each. A member that has not joined or is leaving needs none.
     pub(super) fn next_wills(&mut self) -> Option<Wills> {
-        let view = self.member.view();
+        let view = self.protocol.view();
         let present = Some((view.epoch(), view.neighbours().take(WILL_CONTACTS).count()));
         if self.stopped || present == self.willed || !view.joined() {
             return None;
@@ -363,7 +363,7 @@ impl Node {
 
     pub(super) fn snapshot(&self) -> Vec<u8> {
         let mut records = Vec::new();
-        self.member.view().snapshot(&mut records);
+        self.protocol.view().snapshot(&mut records);
         records
     }
 
@@ -420,7 +420,7 @@ impl Node {
 
     /// Passes a frame to the core, which knows what the frame costs.
     fn frame(&mut self, now: Now, frame: Frame) {
-        let before = self.member.work_done();
+        let before = self.protocol.work_done();
         let event = Event::Frame { from: frame.from, lane: frame.lane, bytes: &frame.bytes };
         if self.core(now, event) == Err(Refused::Backpressure) {
             if !self.transport.lanes().has_deferred() {
@@ -428,7 +428,7 @@ impl Node {
             }
             self.transport.defer_frame(frame);
         }
-        self.spend((self.member.work_done() - before) as usize);
+        self.spend((self.protocol.work_done() - before) as usize);
     }
 
     fn spend(&mut self, work: usize) {

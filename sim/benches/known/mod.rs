@@ -1,4 +1,4 @@
-//! A member that knows N others, and what it costs.
+//! Builds a member that knows N other members, and measures its memory use.
 
 use super::counting;
 use ifrit_core::{
@@ -8,9 +8,9 @@ use ifrit_core::{
     event::Event,
     id::MemberId,
     mask::Mask,
-    member::Member,
-    note::Fields,
-    seed::Seed,
+    member::Protocol,
+    note::NoteFields,
+    seed::RngSeed,
     time::{Mono, Now, Wall},
 };
 use ifrit_sim::{
@@ -19,29 +19,29 @@ use ifrit_sim::{
 };
 use std::sync::Arc;
 
-/// The time at which the certificates of the network are valid: 2026-01-01.
+/// A time at which the network's certificates are valid: 2026-01-01.
 const WALL_START: Wall = Wall(1_767_225_600_000);
 
 pub(crate) fn now(ms: u64) -> Now {
     Now { mono: Mono(ms * 1_000_000), wall: Wall(WALL_START.0 + ms) }
 }
 
-/// The fields of a note without tags.
-pub(crate) fn fields(pki: &Pki, id: MemberId) -> Fields {
-    Fields {
+/// Returns the fields of a note without tags.
+pub(crate) fn fields(pki: &Pki, id: MemberId) -> NoteFields {
+    NoteFields {
         id,
         epoch: WALL_START.0,
         leaving: false,
         degraded: false,
-        answers: false,
+        rebuttal: false,
         mask: Mask::all(pki.params().rings),
-        addrs: vec!["10.1.2.3:7000".parse().expect("an address")],
+        addrs: vec!["10.1.2.3:7000".parse().expect("valid address")],
         tags: Vec::new(),
     }
 }
 
-/// Member 0, with its saved state.
-pub(crate) fn member(pki: &Pki, verifier: Arc<dyn Verifier>, records: Vec<u8>, seeds: u16) -> Member {
+/// Creates member 0 from the given saved records.
+pub(crate) fn member(pki: &Pki, verifier: Arc<dyn Verifier>, records: Vec<u8>, seeds: u16) -> Protocol {
     let me = pki.enrol(0);
     let config = Config {
         root: pki.root().clone(),
@@ -53,15 +53,15 @@ pub(crate) fn member(pki: &Pki, verifier: Arc<dyn Verifier>, records: Vec<u8>, s
     };
     let identity = LocalIdentity { certificate: me.certificate, signer: pki.signer(&me.scalar) };
     let stored = PersistedState { epoch_ceiling: 0, records };
-    Member::new(config, identity, stored, Seed([3; 32]), now(0)).expect("a legal member")
+    Protocol::new(config, identity, stored, RngSeed([3; 32]), now(0)).expect("valid member configuration")
 }
 
-/// Takes all actions, and wakes it whenever it is due.
-pub(crate) fn drain(member: &mut Member) {
+/// Drains all actions, waking the member whenever a timer is due.
+pub(crate) fn drain(member: &mut Protocol) {
     loop {
         match member.poll_action() {
             Action::Wait { until: Some(at), .. } if at <= now(1).mono => {
-                member.handle(now(1), Event::Wake).expect("never refused");
+                member.handle(now(1), Event::Wake).expect("wake events are always accepted");
             }
             Action::Wait { .. } => break,
             _ => {}
@@ -69,37 +69,37 @@ pub(crate) fn drain(member: &mut Member) {
     }
 }
 
-/// The memory of a member with `count` others on its disk.
-pub(crate) struct Held {
-    /// How many members it knows, with itself.
+/// Memory use of a member restored from a saved view.
+pub(crate) struct Footprint {
+    /// Number of known members, including the member itself.
     pub(crate) known: usize,
-    /// All bytes, with the overhead of the allocator.
+    /// Total bytes, including allocator overhead.
     pub(crate) bytes: usize,
-    /// The bytes of a certificate.
+    /// Size of a certificate in bytes.
     pub(crate) certificate: usize,
-    /// The bytes of a note.
+    /// Size of a note in bytes.
     pub(crate) note: usize,
 }
 
-pub(crate) fn held(pki: &Pki, count: usize) -> Held {
+pub(crate) fn footprint(pki: &Pki, count: usize) -> Footprint {
     let (saved, certificate, note) = saved(pki, count);
     let before = counting::live();
     let mut member = member(pki, pki.verifier(), saved.clone(), 0);
     drain(&mut member);
-    Held { known: member.view().known(), bytes: counting::live() - before, certificate, note }
+    Footprint { known: member.view().known(), bytes: counting::live() - before, certificate, note }
 }
 
-/// A saved state with `count` members and records of realistic size. A member trusts its own disk, so all
-/// certificates are copies of one with other ids, and cost no keys and signatures.
+/// Builds a saved state with `count` members and realistically sized records. A member trusts its own disk, so the certificates are copies of one template with different ids, which avoids generating keys and signatures.
 fn saved(pki: &Pki, count: usize) -> (Vec<u8>, usize, usize) {
-    let one = pki.enrol(1);
-    let mut signer = pki.signer(&one.scalar);
-    let name = one.id.base32();
+    let template = pki.enrol(1);
+    let mut signer = pki.signer(&template.scalar);
+    let name = template.id.base32();
     let named = |window: &[u8]| window == name.as_bytes();
-    let at = one.certificate.windows(name.len()).position(named).expect("the certificate names its member");
+    let at =
+        template.certificate.windows(name.len()).position(named).expect("certificate contains the member id");
     let bundle = |index: usize| {
         let id = MemberId(hash(b"known", &[&index.to_be_bytes()]));
-        let mut certificate = one.certificate.clone();
+        let mut certificate = template.certificate.clone();
         certificate[at..at + name.len()].copy_from_slice(id.base32().as_bytes());
         let note = fields(pki, id).sign(pki.params(), &mut *signer).signed().bytes().to_vec();
         Bundle { certificate: Some(certificate), note: Some(note), ..Bundle::of(id) }

@@ -1,5 +1,4 @@
-//! What many strategies do: look into their member's view, make records with its key, send them, and filter
-//! what it sends.
+//! Helpers shared by strategies: inspecting the local view, signing and sending records, and filtering outgoing messages.
 
 use crate::{
     wire::{Bundle, read_records, records},
@@ -13,44 +12,43 @@ use ifrit_core::{
     view::MemberView,
 };
 
-/// The longest bundle with one accusation takes less than 2 kB, and a frame 64 kB.
+/// Maximum number of bundles per frame. A bundle with one accusation is under 2 kB, and a frame holds 64 kB.
 pub(crate) const BUNDLES_PER_FRAME: usize = 30;
 
-/// The content of a member's note, taken from its view of itself.
-pub(crate) fn note_fields(own: MemberView) -> note::Fields {
-    note::Fields {
+/// Returns the fields of a member's note, based on its own entry in its view.
+pub(crate) fn note_fields(own: MemberView) -> note::NoteFields {
+    note::NoteFields {
         id: own.id,
         epoch: own.epoch,
         leaving: false,
         degraded: false,
-        answers: false,
+        rebuttal: false,
         mask: own.mask,
         addrs: own.addrs,
         tags: own.tags,
     }
 }
 
-/// Its member's view.
+/// Access to the controlled member's view.
 impl AdversaryCtx<'_> {
-    /// How its member sees `id`; `None` while its member is sending.
+    /// Returns the entry for `id` in the local view, or `None` while the controlled member is sending.
     pub fn sees(&self, id: &MemberId) -> Option<MemberView> {
         self.member?.view().member(id)
     }
 
-    /// The ring neighbours of its member.
+    /// Returns the controlled member's ring neighbours.
     pub fn neighbours(&self) -> Vec<MemberId> {
         self.member.map(|member| member.view().neighbours().copied().collect()).unwrap_or_default()
     }
 
-    /// The certificate and note of `id`.
+    /// Returns the certificate and note of `id`.
     pub fn records_of(&self, id: &MemberId) -> Option<Bundle> {
         let view = self.member?.view();
         let bundle = Bundle::of(*id).certificate(view.certificate(id)?);
         Some(Bundle { note: Some(view.note(id)?.to_vec()), ..bundle })
     }
 
-    /// The rings on which its accusations of `id` are valid: those on which it is the closest live
-    /// predecessor.
+    /// Returns the rings on which the controlled member is the closest live predecessor of `id`, and can therefore validly accuse it.
     pub fn rings_before(&self, id: &MemberId) -> Vec<u8> {
         let explained = self.member.and_then(|member| member.view().explain(id));
         let monitors = explained.map(|explained| explained.monitors).unwrap_or_default();
@@ -58,16 +56,16 @@ impl AdversaryCtx<'_> {
     }
 }
 
-/// Records with its member's signature.
+/// Signing records with the controlled member's key.
 impl AdversaryCtx<'_> {
-    /// An accusation of `accused`, at the epoch that its member knows; `None` if it knows none.
+    /// Signs an accusation against `accused` at its latest known epoch. Returns `None` if `accused` is unknown.
     pub fn accuse(&mut self, accused: MemberId, ring: u8) -> Option<Accusation> {
         let epoch = self.sees(&accused)?.epoch;
-        let fields = accusation::Fields { accused, epoch, ring, accuser: self.id };
+        let fields = accusation::AccusationFields { accused, epoch, ring, accuser: self.id };
         Some(fields.sign(self.params, self.signer))
     }
 
-    /// Its accusations of `accused` on all rings where they are valid, if there are any.
+    /// Signs an accusation against `accused` for every ring on which it would be valid. Returns `None` if there is no such ring.
     pub(super) fn accusations_of(&mut self, accused: MemberId) -> Option<Bundle> {
         let mut bundle = Bundle::of(accused);
         for ring in self.rings_before(&accused) {
@@ -76,8 +74,8 @@ impl AdversaryCtx<'_> {
         (!bundle.accusations.is_empty()).then_some(bundle)
     }
 
-    /// Its member's present note, changed by `change`.
-    pub fn note(&mut self, change: impl FnOnce(&mut note::Fields)) -> Option<Note> {
+    /// Signs a copy of the controlled member's current note after applying `change` to it.
+    pub fn note(&mut self, change: impl FnOnce(&mut note::NoteFields)) -> Option<Note> {
         let mut fields = note_fields(self.sees(&self.id)?);
         change(&mut fields);
         Some(fields.sign(self.params, self.signer))
@@ -86,12 +84,12 @@ impl AdversaryCtx<'_> {
 
 /// Sending.
 impl AdversaryCtx<'_> {
-    /// Sends records to `to` in the urgent lane, in frames that are short enough and name no member twice.
+    /// Sends records to `to` on the urgent lane, split into frames that fit the size limit and contain no member twice.
     pub fn send_records(&mut self, to: MemberId, bundles: &[Bundle]) {
-        let mut left: Vec<&Bundle> = bundles.iter().collect();
-        while !left.is_empty() {
+        let mut remaining: Vec<&Bundle> = bundles.iter().collect();
+        while !remaining.is_empty() {
             let mut page: Vec<Bundle> = Vec::new();
-            left.retain(|bundle| {
+            remaining.retain(|bundle| {
                 let fits = page.len() < BUNDLES_PER_FRAME && page.iter().all(|other| other.id != bundle.id);
                 page.extend(fits.then(|| (*bundle).clone()));
                 !fits
@@ -100,14 +98,14 @@ impl AdversaryCtx<'_> {
         }
     }
 
-    /// Sends records to all peers except these.
+    /// Sends records to all peers not listed in `except`.
     pub fn send_records_to_all(&mut self, bundles: &[Bundle], except: &[MemberId]) {
         for to in self.peers.iter().filter(|to| !except.contains(to)) {
             self.send_records(*to, bundles);
         }
     }
 
-    /// Sends each bundle to all peers except the member that it is about.
+    /// Sends each bundle to all peers except the bundle's subject.
     pub(super) fn send_records_to_others(&mut self, bundles: &[Bundle]) {
         for to in self.peers {
             let others: Vec<_> = bundles.iter().filter(|bundle| bundle.id != *to).cloned().collect();
@@ -115,8 +113,7 @@ impl AdversaryCtx<'_> {
         }
     }
 
-    /// Accuses each ring successor except these on every ring where that is valid, and sends the accusations
-    /// to all peers but the accused. Returns the accused.
+    /// Accuses each ring successor not listed in `except` on every ring where the accusation is valid, and sends the accusations to all peers but the accused. Returns the accused members.
     pub(super) fn accuse_successors(&mut self, except: &[MemberId]) -> Vec<MemberId> {
         let mut bundles = Vec::new();
         for accused in self.neighbours().into_iter().filter(|id| !except.contains(id)) {
@@ -127,7 +124,7 @@ impl AdversaryCtx<'_> {
         accused
     }
 
-    /// Dials ring neighbours to which it has no link.
+    /// Dials ring neighbours that are not currently connected.
     pub(super) fn redial(&mut self) {
         for id in self.neighbours().into_iter().filter(|id| !self.peers.contains(id)).take(8) {
             self.dial(id);
@@ -135,10 +132,9 @@ impl AdversaryCtx<'_> {
     }
 }
 
-/// Filters for [`Interceptor::on_send`](crate::world::Interceptor::on_send). They return `true`
-/// if the message can pass unchanged. Otherwise they send what is left of it.
+/// Filters for [`Interceptor::on_send`](crate::world::Interceptor::on_send). Each returns `true` if the message can pass unchanged, and otherwise sends the filtered message itself.
 impl AdversaryCtx<'_> {
-    /// Removes the records that `is_hidden` chooses.
+    /// Removes the records for which `is_hidden` returns `true`.
     pub(crate) fn send_filtered(
         &mut self,
         to: MemberId,
@@ -156,13 +152,13 @@ impl AdversaryCtx<'_> {
         false
     }
 
-    /// Removes its member's own notes, because the adversary issues others.
+    /// Removes the controlled member's notes, for strategies that issue their own.
     pub(super) fn send_without_own_note(&mut self, to: MemberId, message: Message<'_>) -> bool {
         let me = self.id;
         self.send_filtered(to, message, |bundle| bundle.id == me && bundle.note.is_some())
     }
 
-    /// Removes the accusations that its member has signed.
+    /// Removes the accusations signed by the controlled member.
     pub(super) fn send_without_own_accusations(&mut self, to: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(lane, frame) = message else { return true };
         let Some(mut bundles) = read_records(frame) else { return true };
@@ -170,7 +166,9 @@ impl AdversaryCtx<'_> {
         let is_own = |bytes: &Vec<u8>| {
             Accusation::parse(bytes, self.params).is_ok_and(|accusation| accusation.accuser == self.id)
         };
-        bundles.iter_mut().for_each(|bundle| bundle.accusations.retain(|bytes| !is_own(bytes)));
+        for bundle in &mut bundles {
+            bundle.accusations.retain(|bytes| !is_own(bytes));
+        }
         if bundles == before {
             return true;
         }
@@ -179,8 +177,7 @@ impl AdversaryCtx<'_> {
         false
     }
 
-    /// Whether a message contains a note of its own member. The honest core must not learn that somebody else
-    /// signs in its name.
+    /// Returns `true` if `message` contains a note from the controlled member. The unmodified core must not see notes that the adversary signed in its name.
     pub(crate) fn has_own_note(&self, message: Message<'_>) -> bool {
         let Message::Frame(_, frame) = message else { return false };
         let is_own = |bundle: &Bundle| bundle.id == self.id && bundle.note.is_some();

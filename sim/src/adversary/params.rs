@@ -1,10 +1,10 @@
-//! Reads the parameters of strategies from a scenario, or takes their defaults.
+//! Parsing of strategy parameters from a scenario, with fallback to their defaults.
 
 use super::StrategyInput;
 use core::time::Duration;
 use ifrit_core::id::MemberId;
 
-/// A parameter: its key, its default in TOML (empty: none), and its meaning.
+/// A parameter's key, default value in TOML syntax (empty if there is none), and description.
 pub type Param = (&'static str, &'static str, &'static str);
 
 impl StrategyInput<'_> {
@@ -16,46 +16,46 @@ impl StrategyInput<'_> {
         self.params.get(key).cloned().or_else(default)
     }
 
-    /// A time span: "500ms", "5s", "2m".
-    pub(super) fn span(&self, params: &[Param], key: &str) -> Result<Duration, String> {
+    /// Parses a duration such as "500ms", "5s" or "2m".
+    pub(super) fn duration(&self, params: &[Param], key: &str) -> Result<Duration, String> {
         let value = self.value(params, key);
         let text = value.as_ref().and_then(toml::Value::as_str);
         let span = text.and_then(|text| humantime::parse_duration(text).ok());
-        span.ok_or_else(|| format!("`{key}` must be a time span such as \"500ms\" or \"5s\""))
+        span.ok_or_else(|| format!("`{key}` must be a duration such as \"500ms\" or \"5s\""))
     }
 
-    /// A whole number, 0 or more.
+    /// Parses a non-negative integer.
     pub(super) fn number(&self, params: &[Param], key: &str) -> Result<u64, String> {
         let number = self.value(params, key).and_then(|value| value.as_integer());
         number
             .and_then(|number| number.try_into().ok())
-            .ok_or_else(|| format!("`{key}` must be a whole number"))
+            .ok_or_else(|| format!("`{key}` must be a non-negative integer"))
     }
 
-    /// A rate from 0 to 1, in ppm.
+    /// Parses a rate between 0 and 1 and returns it in ppm.
     pub(super) fn rate(&self, params: &[Param], key: &str) -> Result<u32, String> {
         let value = self.value(params, key);
         let rate =
             value.and_then(|value| value.as_float().or_else(|| value.as_integer().map(|whole| whole as f64)));
         let rate = rate.filter(|rate| (0.0..=1.0).contains(rate));
-        rate.map(|rate| (rate * 1e6) as u32).ok_or_else(|| format!("`{key}` must be a rate from 0 to 1"))
+        rate.map(|rate| (rate * 1e6) as u32).ok_or_else(|| format!("`{key}` must be between 0 and 1"))
     }
 
-    /// Yes or no.
+    /// Parses a boolean.
     pub(super) fn flag(&self, params: &[Param], key: &str) -> Result<bool, String> {
         let value = self.value(params, key).and_then(|value| value.as_bool());
         value.ok_or_else(|| format!("`{key}` must be true or false"))
     }
 
-    /// A member by its number; `None` if no number is given and there is no default.
+    /// Parses a member index and returns that member's id, or `None` if the key is absent and has no default.
     pub(super) fn member(&self, params: &[Param], key: &str) -> Result<Option<MemberId>, String> {
         let Some(value) = self.value(params, key) else { return Ok(None) };
         let number = value.as_integer().and_then(|number| usize::try_from(number).ok());
         let id = number.and_then(|number| self.ids.get(number));
-        id.map(|id| Some(*id)).ok_or_else(|| format!("`{key}` must be the number of a member"))
+        id.map(|id| Some(*id)).ok_or_else(|| format!("`{key}` must be a valid member index"))
     }
 
-    /// The ids of all members of this entry.
+    /// Returns the ids of all members in this scenario entry.
     pub(super) fn colluder_ids(&self) -> Vec<MemberId> {
         self.colluders.iter().map(|number| self.ids[*number]).collect()
     }
@@ -73,22 +73,25 @@ mod tests {
     }
 
     #[test]
-    fn every_strategy_has_a_name_and_accepts_its_defaults() {
+    fn strategies_have_unique_names_and_valid_defaults() {
         let (none, ids) = (toml::Table::new(), [MemberId([1; 32]), MemberId([2; 32])]);
         for strategy in STRATEGIES {
             (strategy.make)(input(&none, &ids)).unwrap_or_else(|error| panic!("{}: {error}", strategy.name));
         }
-        assert!(STRATEGIES.windows(2).all(|pair| pair[0].name < pair[1].name), "sorted, each once");
+        assert!(
+            STRATEGIES.windows(2).all(|pair| pair[0].name < pair[1].name),
+            "names must be sorted and unique"
+        );
     }
 
     #[test]
-    fn a_parameter_of_the_wrong_kind_is_refused_by_its_name() {
+    fn mistyped_parameter_error_names_key() {
         let ids = [MemberId([1; 32])];
         for strategy in STRATEGIES {
-            for (key, _, meaning) in strategy.params {
-                let wrong: toml::Table = toml::from_str(&format!("{key} = [\"?\"]")).expect("TOML");
+            for (key, _, description) in strategy.params {
+                let wrong: toml::Table = toml::from_str(&format!("{key} = [\"?\"]")).expect("valid TOML");
                 let error = (strategy.make)(input(&wrong, &ids)).expect_err(strategy.name);
-                assert!(error.contains(key) && !meaning.is_empty(), "{}: {error}", strategy.name);
+                assert!(error.contains(key) && !description.is_empty(), "{}: {error}", strategy.name);
             }
         }
     }

@@ -1,5 +1,4 @@
-//! Byzantine members that surround one member on the rings. An attacker could get such places with luck or
-//! with many identities.
+//! Placement of Byzantine members around a target on the rings. A real attacker could obtain such positions by chance or by using many identities.
 
 use super::ring_map::RingMap;
 use ifrit_core::{id::MemberId, params::NetworkParams};
@@ -7,16 +6,15 @@ use std::collections::BTreeMap;
 
 const AROUND: &str = "around";
 const INSIDE: &str = "inside";
-/// The parameters that place the members of an entry. Every strategy has them.
+/// Placement parameters, accepted by every strategy.
 pub const PLACEMENT_PARAMS: &[&str] = &[AROUND, INSIDE];
 
-/// The numbers of `count` Byzantine members around the member that `params` name; `None` if they name none.
+/// Returns the indices of `count` Byzantine members placed around the target named in `params`, or `None` if no target is named.
 ///
-/// Each stands directly before that member on some ring, preferably on one ring only. With `inside`, that
-/// member is one of them.
+/// Each chosen member directly precedes the target on some ring, preferably on only one. If `inside` is set, the target itself is one of the chosen members.
 ///
 /// # Errors
-/// The message names the key that is not valid.
+/// Fails if a parameter is invalid. The message names the offending key.
 pub fn members_around(
     params: &toml::Table,
     count: Option<usize>,
@@ -26,22 +24,22 @@ pub fn members_around(
     let Some(value) = params.get(AROUND) else { return Ok(None) };
     let number = value.as_integer().and_then(|number| usize::try_from(number).ok());
     let Some((center, at)) = number.and_then(|number| Some((ids.get(number)?, number))) else {
-        return Err(format!("`{AROUND}` must be the number of a member"));
+        return Err(format!("`{AROUND}` must be a valid member index"));
     };
     let inside = params.get(INSIDE).and_then(toml::Value::as_bool).unwrap_or(false);
     let Some(count) = count else {
-        return Err(format!("`{AROUND}` asks for `members = {{ count = … }}`"));
+        return Err(format!("`{AROUND}` requires `members = {{ count = … }}`"));
     };
     let map = RingMap::new(ids.to_vec(), network);
-    let mut held: BTreeMap<MemberId, (usize, u8)> = BTreeMap::new();
+    let mut predecessors: BTreeMap<MemberId, (usize, u8)> = BTreeMap::new();
     for (ring, id) in (0..map.k()).filter_map(|ring| Some((ring, map.before(ring, center)?))) {
-        held.entry(id).or_insert((0, ring)).0 += 1;
+        predecessors.entry(id).or_insert((0, ring)).0 += 1;
     }
-    let mut order: Vec<_> = held.into_iter().map(|(id, held)| (held, id)).collect();
+    let mut order: Vec<_> = predecessors.into_iter().map(|(id, rank)| (rank, id)).collect();
     order.sort_unstable();
     let before = count.saturating_sub(usize::from(inside));
     if order.len() < before {
-        return Err(format!("only {} members are directly before `{AROUND}` on some ring", order.len()));
+        return Err(format!("only {} members directly precede `{AROUND}` on some ring", order.len()));
     }
     let number = |id: &MemberId| ids.iter().position(|other| other == id);
     let chosen = order[..before].iter().filter_map(|(_, id)| number(id));

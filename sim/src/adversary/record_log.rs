@@ -1,12 +1,12 @@
-//! Records that a strategy has received, to replay them.
+//! Log of received records, for replay attacks.
 
 use crate::{rng::Rng, wire::Bundle};
 use std::collections::BTreeSet;
 
-/// The most records that are kept.
-const KEPT: usize = 2000;
+/// Maximum number of records stored.
+const RECORDS_MAX: usize = 2000;
 
-/// Different records, in order of arrival.
+/// Distinct records, in order of arrival.
 #[derive(Debug, Default)]
 pub(super) struct RecordLog {
     all: Vec<Bundle>,
@@ -14,17 +14,22 @@ pub(super) struct RecordLog {
 }
 
 impl RecordLog {
-    /// Keeps a bundle, if there is room and its first record is new.
-    pub(super) fn keep(&mut self, bundle: Bundle) {
+    /// Stores a bundle, unless the log is full or the bundle's first record is a duplicate.
+    pub(super) fn insert(&mut self, bundle: Bundle) {
         let Some(first) = bundle.note.as_ref().or_else(|| bundle.accusations.first()) else { return };
-        if self.all.len() < KEPT && self.seen.insert(first.clone()) {
+        if self.all.len() < RECORDS_MAX && self.seen.insert(first.clone()) {
             self.all.push(bundle);
         }
     }
 
-    /// `count` random records of those that `which` chooses.
-    pub(super) fn some(&self, count: usize, rng: &mut Rng, which: impl Fn(&Bundle) -> bool) -> Vec<Bundle> {
-        let fit: Vec<_> = self.all.iter().filter(|bundle| which(bundle)).collect();
-        (0..count).filter_map(|_| rng.pick(&fit).copied().cloned()).collect()
+    /// Samples `count` random records that match `predicate`.
+    pub(super) fn sample(
+        &self,
+        count: usize,
+        rng: &mut Rng,
+        predicate: impl Fn(&Bundle) -> bool,
+    ) -> Vec<Bundle> {
+        let candidates: Vec<_> = self.all.iter().filter(|bundle| predicate(bundle)).collect();
+        (0..count).filter_map(|_| rng.pick(&candidates).copied().cloned()).collect()
     }
 }

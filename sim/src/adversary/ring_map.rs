@@ -1,8 +1,8 @@
-//! The order of all members on the rings, which anybody can compute from the ids.
+//! Ring order of all members, which can be computed from the ids alone.
 
 use ifrit_core::{id::MemberId, params::NetworkParams, rings::Rings};
 
-/// The rings of all members, running or not.
+/// Rings containing all members, whether running or not.
 #[derive(Debug)]
 pub(super) struct RingMap {
     ids: Vec<MemberId>,
@@ -21,12 +21,12 @@ impl RingMap {
         self.rings.k()
     }
 
-    /// The members after `of` on `ring`, closest first.
+    /// Returns the successors of `of` on `ring`, closest first.
     pub(super) fn after<'a>(&'a self, ring: u8, of: &MemberId) -> impl Iterator<Item = MemberId> + use<'a> {
         self.rings.successors(&self.ids, ring, of).map(|at| self.ids[at as usize])
     }
 
-    /// The member directly before `of` on `ring`.
+    /// Returns the direct predecessor of `of` on `ring`.
     pub(super) fn before(&self, ring: u8, of: &MemberId) -> Option<MemberId> {
         self.rings.predecessors(&self.ids, ring, of).next().map(|at| self.ids[at as usize])
     }

@@ -1,12 +1,12 @@
-//! Members whose protocol lies, while their application goes on.
+//! Members that are Byzantine at the protocol level while their application runs normally.
 
 use super::{TICK, Virtual};
 use crate::world::interceptor::{AdversaryAction, AdversaryCtx, Interceptor};
 use ifrit_core::crypto::Signer;
 use ifrit_node::{client::Client, driver::Runtime};
 
-/// Lets an adversary act with a member's key and links until the member ends.
-pub(super) async fn lie(
+/// Runs an adversary with a member's key and links until the member stops.
+pub(super) async fn run_adversary(
     runtime: Virtual,
     client: Client,
     mut interceptor: Box<dyn Interceptor>,
@@ -14,7 +14,7 @@ pub(super) async fn lie(
 ) {
     loop {
         let now = client.now();
-        let acted = client.query(move |node| {
+        let step = client.query(move |node| {
             let view = node.view();
             let peers: Vec<_> = view.links().copied().collect();
             let mut ctx = AdversaryCtx {
@@ -22,7 +22,7 @@ pub(super) async fn lie(
                 id: view.me(),
                 params: &view.root().params,
                 signer: &mut *signer,
-                member: Some(node.member()),
+                member: Some(node.protocol()),
                 peers: &peers,
                 actions: Vec::new(),
                 wake_at: None,
@@ -31,8 +31,9 @@ pub(super) async fn lie(
             let (actions, wake_at) = (ctx.actions, ctx.wake_at);
             (interceptor, signer, actions, wake_at)
         });
-        let Ok((kept, key, actions, Some(wake_at))) = acted.await else { return };
-        (interceptor, signer) = (kept, key);
+        let Ok((next_interceptor, next_signer, actions, Some(wake_at))) = step.await else { return };
+        interceptor = next_interceptor;
+        signer = next_signer;
         for action in actions {
             if let AdversaryAction::Frame(to, _, frame) = action
                 && client.send_as_is(to, frame).await.is_err()
@@ -40,7 +41,7 @@ pub(super) async fn lie(
                 return;
             }
         }
-        let wait = wake_at.since(client.now().mono).max(TICK);
-        runtime.sleep_until(runtime.now() + wait).await;
+        let delay = wake_at.since(client.now().mono).max(TICK);
+        runtime.sleep_until(runtime.now() + delay).await;
     }
 }

@@ -1,8 +1,6 @@
-//! Tests of your own service in virtual time: the same code as in production, on a simulated network that
-//! loses packets, with members that crash, stall and lie.
+//! Test your own service in virtual time. Your production code runs on a simulated network with packet loss and with members that crash, stall or turn Byzantine.
 //!
-//! Write the function that starts your service for any [`Runtime`](ifrit_node::driver::Runtime). In production
-//! it gets `ifrit_tokio::builder()`, in a test the builder of a [`Network`]:
+//! Make the function that starts your service generic over [`Runtime`](ifrit_node::driver::Runtime). Pass it `ifrit_tokio::builder()` in production, and let a [`Network`] supply the builder in tests:
 //!
 //! ```
 //! use ifrit_node::{client::{Builder, Client, StartError}, driver::Runtime};
@@ -13,7 +11,7 @@
 //!     builder.on_request(|_, body| async { Ok(body) }).start().await
 //! }
 //!
-//! let mut net = Network::new(7); // the seed decides everything that is random
+//! let mut net = Network::new(7); // all randomness derives from the seed
 //! net.set_loss(0.05);
 //! let members = net.start(4, echo);
 //! net.run(async {
@@ -23,30 +21,24 @@
 //!     assert_eq!(members[0].request(members[3].id(), "hello").await.unwrap(), "hello");
 //! });
 //! net.crash(3);
-//! net.run_for(Duration::from_secs(20)); // takes much less
+//! net.run_for(Duration::from_secs(20)); // takes far less in real time
 //! assert_eq!(net.run(members[0].peers()).unwrap().len(), 2);
 //! ```
 //!
-//! Run such a test with many seeds. If one fails, the same seed fails again in the same way.
-//! `sim/examples/shards.rs` finds a bug of a sharded service like this.
+//! Run such a test with many seeds. Failures are deterministic: the same seed always fails in the same way. `sim/examples/shards.rs` uses this approach to find a bug in a sharded service.
 //!
-//! # What your code can use
-//! Each member has a tokio runtime of its own with one thread, whose clock the [`Network`] moves. So this works
-//! without a change:
-//! - all that [`Client`] and [`Builder`] do;
-//! - `tokio::spawn`, `tokio::time`, `tokio::sync`; futures that need no runtime. A crash ends all tasks on
-//!   the runtime of its member.
+//! # Supported APIs
+//! Each member has its own single-threaded tokio runtime, whose clock is driven by the [`Network`]. The following work unchanged:
+//! - the entire [`Client`] and [`Builder`] API;
+//! - `tokio::spawn`, `tokio::time`, `tokio::sync`, and runtime-independent futures. A crash aborts all tasks on the member's runtime.
 //!
-//! This does not work, or makes runs differ:
-//! - other sockets than Ifrit's: `tokio::net` panics;
-//! - `std::time::Instant::now()` and `SystemTime::now()` return real time. Use `tokio::time::Instant` and
-//!   [`Client::now`];
-//! - threads, timers of smol, and random numbers of the operating system. `tokio::select!` draws one for the
-//!   order of its branches, unless you write `biased;`. The order of a `HashMap` is random too;
-//! - a loop that only awaits `yield_now` never ends, because time stands still while a member works.
+//! The following are unsupported or break determinism:
+//! - sockets other than Ifrit's: `tokio::net` panics;
+//! - `std::time::Instant::now()` and `SystemTime::now()`, which return real time. Use `tokio::time::Instant` and [`Client::now`] instead;
+//! - threads, smol timers, and operating system randomness. `tokio::select!` polls its branches in random order unless you specify `biased;`, and `HashMap` iteration order is also random;
+//! - loops that only await `yield_now`. They never terminate, because time does not advance while a member is busy.
 //!
-//! Virtual time moves in steps of 1 ms. A second of it takes about 5 ms of CPU time for each member, and much more
-//! if your dependencies are not optimised. Your `Cargo.toml` can ask for that:
+//! Virtual time advances in steps of 1 ms. One virtual second costs about 5 ms of CPU time per member, and far more with unoptimised dependencies. To optimise them, add this to your `Cargo.toml`:
 //!
 //! ```toml
 //! [profile.dev.package."*"]
@@ -69,7 +61,7 @@ use crate::{
         quic::tls::TlsRng,
     },
 };
-use ifrit_core::{crypto::P256Signer, limits::SEEDS_MAX, params::Wish};
+use ifrit_core::{crypto::P256Signer, limits::SEEDS_MAX, params::NetworkSpec};
 use ifrit_node::{
     client::{Builder, Client},
     pki::Identity,
@@ -85,25 +77,24 @@ use std::{
 };
 use tokio::runtime::{Builder as Tokio, Runtime as TokioRuntime};
 
-/// The lies of [`Network::lie`]; [`adversary`] describes each. The strategies that change what
-/// an honest member sends are missing, since real nodes encrypt it.
+/// Strategies accepted by [`Network::lie`], each described in [`adversary`]. Strategies that modify a member's outgoing messages are unavailable, because real nodes encrypt their traffic.
 pub use crate::world::quic::SENDING_STRATEGIES as LIES;
 
-/// The most members of a [`Network`]. With real signatures, more would take too long.
+/// Maximum number of members in a [`Network`]. Larger networks would be too slow with real signatures.
 pub const MEMBERS_MAX: usize = 256;
-/// How long [`Network::start`] and [`Network::run`] wait, in virtual time, before they panic.
+/// Maximum virtual time that [`Network::start`] and [`Network::run`] wait before panicking.
 pub const WAIT_MAX: Duration = Duration::from_secs(600);
-/// The step of virtual time: tokio's timers know nothing shorter.
+/// Step size of virtual time, equal to the resolution of tokio's timers.
 const TICK: Duration = Duration::from_millis(1);
-/// The CA chooses the parameters of a network for about this many members.
-const EXPECTED: u32 = 16;
+/// Expected cluster size from which the CA derives the network parameters.
+const EXPECTED_MEMBERS: u32 = 16;
 
 type Started = Pin<Box<dyn Future<Output = Result<Client, String>> + Send>>;
 type Program = Rc<dyn Fn(Builder<Virtual>) -> Started>;
 
-/// Members that run your service, and the network between them. See the [module](self).
+/// A simulated network of members that run your service. See the [module documentation](self).
 ///
-/// Members are numbered in the order of their start, from 0. Use it in a plain `#[test]`, not in an async one.
+/// Members are numbered from 0 in start order. Use this type in a plain `#[test]`, not in an async test.
 pub struct Network {
     seed: u64,
     rng: CounterRng,
@@ -111,38 +102,38 @@ pub struct Network {
     wire: Arc<Mutex<Wire>>,
     origin: Instant,
     members: Vec<Machine>,
-    /// Runs the futures of the test.
+    /// Runtime for the test's own futures.
     test: TokioRuntime,
 }
 
-/// A machine for one member.
+/// A simulated machine that hosts one member.
 struct Machine {
     program: Program,
-    /// `None` while it is crashed.
+    /// `None` while the member is crashed.
     runtime: Option<TokioRuntime>,
     client: Option<Client>,
     tls_rng: TlsRng,
     addr: SocketAddr,
-    /// How often it has started.
-    lives: u64,
-    /// The time on its clock.
+    /// Number of times the member has started.
+    starts: u64,
+    /// Current time on the machine's clock.
     now: Duration,
     paused_until: Duration,
 }
 
 impl Network {
-    /// A network without members. Packets take 0.5 to 5 ms, and none is lost.
+    /// Creates an empty network with a latency of 0.5 to 5 ms and no packet loss.
     #[expect(
         clippy::disallowed_methods,
-        reason = "a std Instant cannot be made otherwise; only differences count"
+        reason = "this is the only way to create a std Instant, and only differences are used"
     )]
     pub fn new(seed: u64) -> Self {
         let rng = CounterRng::new(seed);
-        let wish = Wish { members: EXPECTED, ..Wish::default() };
+        let spec = NetworkSpec { members: EXPECTED_MEMBERS, ..NetworkSpec::default() };
         Self {
             seed,
             rng,
-            pki: Pki::new(&wish, Crypto::Real, rng).shared(),
+            pki: Pki::new(&spec, Crypto::Real, rng).shared(),
             wire: Arc::new(Mutex::new(Wire::new(seed))),
             origin: Instant::now(),
             members: Vec::new(),
@@ -150,12 +141,10 @@ impl Network {
         }
     }
 
-    /// Starts `count` members that run `program`, and returns when it has returned their clients. It gets a
-    /// builder with identity, address and seeds; it adds the rest and starts the member. It can also spawn
-    /// tasks that work with the client.
+    /// Starts `count` members that run `program`, and returns their clients once all have started. `program` receives a builder with the identity, address and seeds already set, completes the configuration, and starts the member. It may also spawn tasks that use the client.
     ///
     /// # Panics
-    /// The program returns an error, or nothing within [`WAIT_MAX`]; or there are more than [`MEMBERS_MAX`].
+    /// Panics if `program` fails or does not return within [`WAIT_MAX`], or if the network would exceed [`MEMBERS_MAX`] members.
     pub fn start<F, Fut, E>(&mut self, count: usize, program: F) -> Vec<Client>
     where
         F: Fn(Builder<Virtual>) -> Fut + 'static,
@@ -167,7 +156,7 @@ impl Network {
             Box::pin(async move { starting.await.map_err(|error| format!("{error:?}")) })
         });
         let first = self.members.len();
-        assert!(first + count <= MEMBERS_MAX, "more than {MEMBERS_MAX} members");
+        assert!(first + count <= MEMBERS_MAX, "network cannot have more than {MEMBERS_MAX} members");
         for member in first..first + count {
             self.members.push(Machine {
                 program: program.clone(),
@@ -175,7 +164,7 @@ impl Network {
                 client: None,
                 tls_rng: TlsRng::new([0; 32]),
                 addr: SocketAddr::new(udp::machine(member), udp::PORT),
-                lives: 0,
+                starts: 0,
                 now: Duration::ZERO,
                 paused_until: Duration::ZERO,
             });
@@ -183,54 +172,56 @@ impl Network {
         self.boot(first..first + count)
     }
 
-    /// Starts a member again with the same identity and program, whether it has [crashed](Self::crash) or
-    /// not. Its old clients stay stopped.
+    /// Restarts a member with the same identity and program, whether or not it has [crashed](Self::crash). Its existing clients remain stopped.
     ///
     /// # Panics
-    /// As for [`Network::start`].
+    /// Panics under the same conditions as [`Network::start`].
     pub fn restart(&mut self, member: usize) -> Client {
         self.crash(member);
         self.boot(member..member + 1).remove(0)
     }
 
-    /// Ends a member like a killed process: all its tasks and its socket are gone, and it says goodbye to
-    /// nobody.
+    /// Crashes a member as if its process had been killed: its tasks and socket are dropped without notifying any peer.
     pub fn crash(&mut self, member: usize) {
-        (self.members[member].client, self.members[member].runtime) = (None, None);
+        self.members[member].client = None;
+        self.members[member].runtime = None;
     }
 
-    /// Stops all of a member's tasks for a while, as an overloaded machine does. Its clock continues, so the
-    /// member does not know that it was stopped.
-    pub fn pause(&mut self, member: usize, span: Duration) {
-        self.members[member].paused_until = self.now() + span;
+    /// Suspends all of a member's tasks for the given duration, as on an overloaded machine. Its clock keeps running, and the member is not notified of the pause.
+    pub fn pause(&mut self, member: usize, duration: Duration) {
+        self.members[member].paused_until = self.now() + duration;
     }
 
-    /// Cuts these members off from the others. Among themselves, both groups go on. Replaces an earlier cut.
+    /// Partitions `members` from the rest of the network, replacing any previous partition. Communication within each group is unaffected.
     pub fn cut(&mut self, members: &[usize]) {
         lock(&self.wire).conditions.partition(&[members.to_vec()], false);
     }
 
-    /// Drops what `member` sends to these others, but not what they send to it: like a liar that talks only
-    /// to some.
+    /// Drops packets from `member` to the members in `towards`, but not in the reverse direction. This models a Byzantine member that communicates selectively.
     pub fn mute(&mut self, member: usize, towards: &[usize]) {
         let mut wire = lock(&self.wire);
-        towards.iter().for_each(|other| wire.conditions.cut(member, *other));
+        for other in towards {
+            wire.conditions.cut(member, *other);
+        }
     }
 
-    /// Ends all cuts, and lets all members reach each other again.
+    /// Heals all partitions and restores full connectivity.
     pub fn heal(&mut self) {
         lock(&self.wire).conditions.heal();
     }
 
-    /// Makes a member lie from now on until it ends: its protocol follows one of [`LIES`], with its own key. Its
-    /// application goes on. If the application should lie, [start](Self::start) a member with another program.
+    /// Makes a member Byzantine until it stops. Its protocol layer follows one of the strategies in [`LIES`], using the member's own key, while its application runs normally. To make the application misbehave, [start](Self::start) a member with a different program.
     ///
     /// # Panics
-    /// There is no such lie, or the member does not run.
+    /// Panics if the strategy is not in [`LIES`] or the member is not running.
     pub fn lie(&mut self, member: usize, lie: &str) {
-        let strategy = adversary::strategy(lie).filter(|_| LIES.contains(&lie)).expect("one of LIES");
+        let strategy = LIES
+            .contains(&lie)
+            .then(|| adversary::strategy(lie))
+            .flatten()
+            .expect("strategy must be in LIES");
         let Machine { runtime: Some(runtime), client: Some(client), .. } = &self.members[member] else {
-            panic!("member {member} does not run")
+            panic!("member {member} is not running")
         };
         let ids: Vec<_> = (0..self.members.len()).map(|other| self.pki.enrol(other).id).collect();
         let interceptor = (strategy.make)(StrategyInput {
@@ -239,28 +230,27 @@ impl Network {
             ids: &ids,
             colluders: &[member],
             from: client.now().mono,
-            seed: self.rng.bits(Decision::Liar, member, 0, self.members[member].lives),
+            seed: self.rng.bits(Decision::Liar, member, 0, self.members[member].starts),
         });
         let signer = self.pki.signer(&self.pki.enrol(member).scalar);
-        let interceptor = interceptor.expect("the defaults are valid");
-        runtime.spawn(liar::lie(self.runtime(member), client.clone(), interceptor, signer));
+        let interceptor = interceptor.expect("default parameters are valid");
+        runtime.spawn(liar::run_adversary(self.runtime(member), client.clone(), interceptor, signer));
     }
 
-    /// Loses this share of all packets from now on, from 0 to 1.
-    pub fn set_loss(&mut self, share: f64) {
-        lock(&self.wire).conditions.loss_ppm = (share.clamp(0.0, 1.0) * 1e6) as u32;
+    /// Sets the packet loss rate, from 0 to 1.
+    pub fn set_loss(&mut self, rate: f64) {
+        lock(&self.wire).conditions.loss_ppm = (rate.clamp(0.0, 1.0) * 1e6) as u32;
     }
 
-    /// How long packets take from now on, one way. Each takes its own time, so packets can overtake each
-    /// other.
-    pub fn set_delay(&mut self, least: Duration, most: Duration) {
-        lock(&self.wire).conditions.latency = Latency::Uniform(least, most.max(least));
+    /// Sets the range of one-way latency. Each packet's delay is sampled independently, so packets may be reordered.
+    pub fn set_delay(&mut self, min: Duration, max: Duration) {
+        lock(&self.wire).conditions.latency = Latency::Uniform(min, max.max(min));
     }
 
-    /// Runs a part of the test: the members work until it is done. Time passes only if it waits.
+    /// Runs the network until the future `test` completes. Virtual time only advances while the future is pending.
     ///
     /// # Panics
-    /// It is not done within [`WAIT_MAX`].
+    /// Panics if the future does not complete within [`WAIT_MAX`].
     pub fn run<T>(&mut self, test: impl Future<Output = T>) -> T {
         let until = self.now() + WAIT_MAX;
         let mut test = pin!(test);
@@ -271,30 +261,29 @@ impl Network {
             }
             self.tick();
         }
-        panic!("seed {}: this part of the test is not done after {WAIT_MAX:?} of virtual time", self.seed)
+        panic!("seed {}: test future did not complete within {WAIT_MAX:?} of virtual time", self.seed)
     }
 
-    /// Lets the members work for `span`.
-    pub fn run_for(&mut self, span: Duration) {
-        let until = self.now() + span;
+    /// Runs the network for `duration` of virtual time.
+    pub fn run_for(&mut self, duration: Duration) {
+        let until = self.now() + duration;
         while self.now() < until {
             self.test.block_on(async { tokio::time::sleep(TICK).await });
             self.tick();
         }
     }
 
-    /// Virtual time since the network began.
+    /// Returns the virtual time elapsed since the network was created.
     pub fn now(&self) -> Duration {
         lock(&self.wire).now
     }
 
-    /// A hash of all packets so far. The same test with the same seed gives the same digest, unless the code
-    /// depends on something that differs from run to run.
+    /// Returns a hash of all packets delivered so far. A test produces the same digest for the same seed, unless the code under test is non-deterministic.
     pub fn digest(&self) -> u64 {
         lock(&self.wire).digest
     }
 
-    /// Starts these members and waits until all have started.
+    /// Starts `members` and waits until all of them are running.
     fn boot(&mut self, members: std::ops::Range<usize>) -> Vec<Client> {
         let mut starting = Vec::new();
         for member in members.clone() {
@@ -326,39 +315,41 @@ impl Network {
         Virtual { member, origin: self.origin, wire: self.wire.clone() }
     }
 
-    /// The builder for the next life of a member.
+    /// Returns the builder for a member's next start.
     fn builder(&mut self, member: usize) -> Builder<Virtual> {
         let now = self.now();
         let credentials = self.pki.enrol(member);
-        let signer = P256Signer::from_scalar(&credentials.scalar).expect("a key's scalar");
+        let signer = P256Signer::from_scalar(&credentials.scalar).expect("scalar is a valid private key");
         let identity = Identity::new(self.pki.root().der(), &credentials.certificate, signer);
         let runtime = self.runtime(member);
         let machine = &mut self.members[member];
-        machine.lives += 1;
-        machine.tls_rng = TlsRng::new(self.rng.bytes(Decision::Tls, member, machine.lives));
-        (machine.now, machine.paused_until) = (now, now);
+        machine.starts += 1;
+        machine.tls_rng = TlsRng::new(self.rng.bytes(Decision::Tls, member, machine.starts));
+        machine.now = now;
+        machine.paused_until = now;
         let addr = machine.addr;
-        // A member that starts for the first time knows those before it; the first founds the network.
-        let known = if machine.lives == 1 { member } else { self.members.len() };
+        // On its first start, a member uses the earlier members as seeds. Member 0 founds the network.
+        let known = if machine.starts == 1 { member } else { self.members.len() };
         let others = (0..known).filter(|other| *other != member).map(|other| self.members[other].addr);
         let builder =
-            Builder::new(runtime).identity(identity.expect("the CA's certificates are right")).bind(addr);
+            Builder::new(runtime).identity(identity.expect("CA-issued certificates are valid")).bind(addr);
         others.take(SEEDS_MAX).fold(builder, |builder, addr| builder.seed_addr(addr))
     }
 
-    /// Lets all members do what they have to do now, then lets a tick pass.
+    /// Runs every member until it is idle, then advances time by one tick.
     fn tick(&mut self) {
         let (now, count) = (self.now(), self.members.len());
-        // Members share only what the test gives them. Any of them may be first, so that the test sees races.
+        // Members share only the state that the test gives them. Start at a random member to expose races.
         let first = lock(&self.wire).order.below(count.max(1));
         for member in (first..count).chain(0..first) {
             let machine = &mut self.members[member];
-            let Some(runtime) = machine.runtime.as_ref().filter(|_| machine.paused_until <= now) else {
+            if machine.paused_until > now {
                 continue;
-            };
+            }
+            let Some(runtime) = machine.runtime.as_ref() else { continue };
             let behind = now - machine.now;
             machine.now = now + TICK;
-            machine.tls_rng.during(|| {
+            machine.tls_rng.scope(|| {
                 runtime.block_on(async {
                     if !behind.is_zero() {
                         tokio::time::advance(behind).await;
@@ -377,11 +368,11 @@ impl fmt::Debug for Network {
     }
 }
 
-/// A runtime whose clock moves only when it has nothing else to do.
+/// Creates a runtime whose clock only advances when it is idle.
 fn paused() -> TokioRuntime {
     Tokio::new_current_thread()
         .enable_time()
         .start_paused(true)
         .build()
-        .expect("it needs nothing of the system")
+        .expect("runtime needs no OS resources")
 }

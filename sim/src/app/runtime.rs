@@ -1,4 +1,4 @@
-//! The runtime of one member: tokio's on one thread, with a clock that the network moves.
+//! Per-member runtime: a single-threaded tokio runtime whose clock is driven by the network.
 
 use super::udp::Wire;
 use crate::world::{pki::WALL_START, quic::tls};
@@ -15,21 +15,20 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-/// How often a task lets the member's other ready tasks run first, in ppm. Races then end in every way, as on
-/// real machines.
-const OVERTAKEN_PPM: u32 = 250_000;
+/// Probability, in ppm, that a task yields to the member's other ready tasks before being polled. This varies the outcome of races, as on real machines.
+const YIELD_PPM: u32 = 250_000;
 
 /// The runtime of a simulated member.
 #[derive(Clone, Debug)]
 pub struct Virtual {
     pub(super) member: usize,
-    /// Where virtual time begins.
+    /// Instant that corresponds to virtual time zero.
     pub(super) origin: Instant,
     pub(super) wire: Arc<Mutex<Wire>>,
 }
 
 pub(super) fn lock(wire: &Mutex<Wire>) -> MutexGuard<'_, Wire> {
-    wire.lock().expect("nothing panics with it")
+    wire.lock().expect("wire mutex is not poisoned")
 }
 
 impl Runtime for Virtual {
@@ -57,7 +56,7 @@ impl Runtime for Virtual {
         tokio::spawn(async move {
             let mut task = pin!(task);
             let run = poll_fn(|cx| {
-                if lock(&wire).order.hits(OVERTAKEN_PPM) {
+                if lock(&wire).order.chance(YIELD_PPM) {
                     cx.waker().wake_by_ref();
                     return Poll::Pending;
                 }
@@ -67,7 +66,7 @@ impl Runtime for Virtual {
         });
     }
 
-    /// Virtual time stands still meanwhile.
+    /// Runs `work` inline, without advancing virtual time.
     async fn spawn_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

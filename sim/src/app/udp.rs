@@ -1,4 +1,4 @@
-//! UDP between the members of a [`Network`](super::Network), in virtual time.
+//! Simulated UDP between the members of a [`Network`](super::Network), in virtual time.
 
 use super::{MEMBERS_MAX, TICK};
 use crate::{
@@ -14,24 +14,24 @@ use std::{
     time::Duration,
 };
 
-/// The port of a member that asks for any.
+/// Port assigned when a member binds to port 0.
 pub(super) const PORT: u16 = 7000;
 
-/// All sockets, and the packets between them.
+/// All sockets and in-flight packets.
 #[derive(Debug)]
 pub(super) struct Wire {
     pub(super) conditions: Conditions,
-    /// Virtual time since the network began.
+    /// Virtual time elapsed since the network was created.
     pub(super) now: Duration,
-    /// Decides the order in which tasks run.
+    /// RNG that determines the task scheduling order.
     pub(super) order: Rng,
     inboxes: BTreeMap<SocketAddr, Inbox>,
-    /// By arrival. The number keeps those apart that arrive together.
-    flying: BTreeMap<(Duration, u64), Packet>,
-    /// Packets from one member to another so far: counters of random decisions.
+    /// In-flight packets, keyed by arrival time and a sequence number that breaks ties.
+    in_flight: BTreeMap<(Duration, u64), Packet>,
+    /// Number of packets sent per source and destination, used as the counter for random decisions.
     sent: BTreeMap<(usize, usize), u64>,
     total: u64,
-    /// A hash of all packets that have arrived, and of when.
+    /// Hash of all delivered packets and their arrival times.
     pub(super) digest: u64,
 }
 
@@ -42,20 +42,20 @@ struct Packet {
     bytes: Vec<u8>,
 }
 
-/// What has arrived at a socket.
+/// Receive queue of a socket.
 #[derive(Debug, Default)]
 struct Inbox {
     packets: VecDeque<Packet>,
     reader: Option<Waker>,
 }
 
-/// The address of a member's machine.
+/// Returns the IP address of a member's machine.
 pub(super) fn machine(member: usize) -> IpAddr {
     let [.., high, low] = member.to_be_bytes();
     Ipv4Addr::new(10, 0, high, low).into()
 }
 
-/// The member at an address.
+/// Returns the index of the member at `addr`.
 fn member_at(addr: &SocketAddr) -> Option<usize> {
     match addr.ip() {
         IpAddr::V4(ip) => {
@@ -75,16 +75,16 @@ impl Wire {
             now: Duration::ZERO,
             order: Rng(rng.bits(Decision::Choice, 0, 0, 0)),
             inboxes: BTreeMap::new(),
-            flying: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             sent: BTreeMap::new(),
             total: 0,
             digest: seed,
         }
     }
 
-    /// Opens a socket on a member's machine, no matter which interface was asked for.
-    pub(super) fn bind(&mut self, member: usize, asked: SocketAddr) -> io::Result<SocketAddr> {
-        let port = if asked.port() == 0 { PORT } else { asked.port() };
+    /// Binds a socket on a member's machine, ignoring the requested interface.
+    pub(super) fn bind(&mut self, member: usize, requested: SocketAddr) -> io::Result<SocketAddr> {
+        let port = if requested.port() == 0 { PORT } else { requested.port() };
         let addr = SocketAddr::new(machine(member), port);
         if self.inboxes.contains_key(&addr) {
             return Err(io::ErrorKind::AddrInUse.into());
@@ -108,32 +108,34 @@ impl Wire {
             *n += 1;
             self.total += 1;
             if !self.conditions.loses(source, destination, *n) {
-                let at = self.now + self.conditions.takes(source, destination, *n);
-                self.flying.insert((at, self.total), Packet { from, to, bytes: bytes.to_vec() });
+                let at = self.now + self.conditions.transit_time(source, destination, *n);
+                self.in_flight.insert((at, self.total), Packet { from, to, bytes: bytes.to_vec() });
             }
         }
     }
 
-    /// Lets a tick pass. Packets arrive with the first tick that is not before their time.
+    /// Advances time by one tick and delivers all packets that are due.
     pub(super) fn tick(&mut self) {
         self.now += TICK;
-        while let Some(next) = self.flying.first_entry()
+        while let Some(next) = self.in_flight.first_entry()
             && next.key().0 <= self.now
         {
             let packet = next.remove();
             let words =
                 packet.bytes.chunks(8).map(|word| word.iter().fold(0, |all, b| all << 8 | u64::from(*b)));
-            let ends =
+            let header =
                 [self.now.as_millis() as u64, u64::from(packet.from.port()), u64::from(packet.to.port())];
-            self.digest = ends.into_iter().chain(words).fold(self.digest, |state, word| mix(state ^ word));
+            self.digest = header.into_iter().chain(words).fold(self.digest, |state, word| mix(state ^ word));
             if let Some(inbox) = self.inboxes.get_mut(&packet.to) {
                 inbox.packets.push_back(packet);
-                inbox.reader.take().into_iter().for_each(Waker::wake);
+                if let Some(reader) = inbox.reader.take() {
+                    reader.wake();
+                }
             }
         }
     }
 
-    /// Whether a socket has something to read. If not, `reader` is woken later.
+    /// Returns `true` if `socket` has packets to read. Otherwise, registers `reader` to be woken when a packet arrives.
     pub(super) fn is_readable(&mut self, socket: &SocketAddr, reader: &Waker) -> bool {
         let Some(inbox) = self.inboxes.get_mut(socket) else { return false };
         if inbox.packets.is_empty() {

@@ -1,4 +1,4 @@
-//! A correct member never reports a correct one for misbehaviour (R10), or for a note flood of its own making (R12).
+//! A correct member never reports another correct member for misbehaviour (R10) or for a self-inflicted note flood (R12).
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
@@ -12,16 +12,18 @@ impl Invariant for Blame {
         "blame"
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, what: &Observation, findings: &mut Findings) {
-        let (peer, fault) = match &what.notice {
+    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, findings: &mut Findings) {
+        let (peer, fault) = match &observation.notice {
             Notification::Misbehaviour { peer, kind } => (peer, format!("{kind:?}")),
             Notification::NoteFlood { member, accusers: None } => (member, "a note flood".into()),
             _ => return,
         };
         let Some(peer) = snapshot.world.find(peer) else { return };
-        if snapshot.truth.facts[peer].correct && snapshot.truth.facts[what.observer].correct {
-            findings
-                .violation(Some(peer), format!("{} blames {peer}, which is correct: {fault}", what.observer));
+        if snapshot.truth.facts[peer].correct && snapshot.truth.facts[observation.observer].correct {
+            findings.violation(
+                Some(peer),
+                format!("{} blames correct member {peer}: {fault}", observation.observer),
+            );
         }
     }
 }

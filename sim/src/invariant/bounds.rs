@@ -1,11 +1,10 @@
-//! All queues and memories of a member stay within their limits, no matter what its peers send (R11). It
-//! checks 64 members per second, in turn.
+//! A member's queues and caches stay within their limits, regardless of what its peers send (R11). Checks 64 members per second, round-robin.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
 
-/// How many members per second.
-const PER_LOOK: usize = 64;
+/// Number of members checked per second.
+const MEMBERS_PER_SECOND: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Bounds;
@@ -16,12 +15,14 @@ impl Invariant for Bounds {
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        for member in snapshot.turn(PER_LOOK) {
+        for member in snapshot.round_robin(MEMBERS_PER_SECOND) {
             let Some(view) = snapshot.correct_view(member) else { continue };
-            for (what, held, max) in view.load().each() {
-                if held > max {
-                    findings
-                        .violation(Some(member), format!("{member} holds {held} {what}, more than {max}"));
+            for (name, count, max) in view.load().each() {
+                if count > max {
+                    findings.violation(
+                        Some(member),
+                        format!("{member} stores {count} {name}, exceeding the limit of {max}"),
+                    );
                 }
             }
         }

@@ -1,19 +1,19 @@
-//! Each member in a view has a certificate of this network for its id (R14).
+//! Every member in a view has a certificate issued by this network for its id (R14).
 
 use super::{
     Finding,
-    notes::{EachNote, Held},
+    notes::{NoteRule, StoredRecords},
 };
 use crate::world::snapshot::Snapshot;
 use ifrit_core::certificate::Certificate;
 
-pub(super) const CERTIFIED: EachNote = EachNote { name: "certified", wrong };
+pub(super) const CERTIFIED: NoteRule = NoteRule { name: "certified", check };
 
-fn wrong(snapshot: &Snapshot<'_>, held: &Held<'_>) -> Option<Finding> {
-    let Held { observer, view, member, .. } = held;
+fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding> {
+    let StoredRecords { observer, view, member, .. } = stored;
     let der = view.certificate(member)?;
     let Some(subject) = snapshot.world.find(member) else {
-        let detail = format!("{observer} holds {member}, whom nobody enrolled");
+        let detail = format!("{observer} has {member} in its view, but that member was never enrolled");
         return Some(Finding { member: Some(*observer), detail });
     };
     let (network, issued) = (snapshot.world.pki(), snapshot.world.certificate(subject));
@@ -22,8 +22,9 @@ fn wrong(snapshot: &Snapshot<'_>, held: &Held<'_>) -> Option<Finding> {
     }
     let root = if view.root() == network.root() { network.root() } else { network.successor().root() };
     let parse = |der| Certificate::parse(der, root).ok();
-    let genuine = parse(der).filter(|held| held.verify(root, &*network.verifier()));
-    let same = genuine.zip(parse(issued)).is_some_and(|(held, issued)| held.key() == issued.key());
-    let detail = || format!("{observer} holds a certificate of {subject} that is not its");
+    let genuine = parse(der).filter(|stored| stored.verify(root, &*network.verifier()));
+    let same = genuine.zip(parse(issued)).is_some_and(|(stored, issued)| stored.key() == issued.key());
+    let detail =
+        || format!("{observer} stores a certificate for {subject} that does not belong to that member");
     (!same).then(|| Finding { member: Some(subject), detail: detail() })
 }

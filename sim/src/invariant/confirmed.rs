@@ -1,5 +1,4 @@
-//! A new member with fewer contacts than it needs never reports its view as confirmed (R16): a single
-//! Byzantine contact may have shown it only other Byzantine members.
+//! A new member with too few contacts never reports its view as confirmed (R16), because a single Byzantine contact may have advertised only other Byzantine members.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
@@ -13,19 +12,19 @@ impl Invariant for Confirmed {
         "confirmed"
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, what: &Observation, findings: &mut Findings) {
-        let Notification::Joined { unconfirmed: false } = what.notice else { return };
-        let contacts = snapshot.world.seeds(what.observer).len();
+    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, findings: &mut Findings) {
+        let Notification::Joined { unconfirmed: false } = observation.notice else { return };
+        let contacts = snapshot.world.seeds(observation.observer).len();
         let too_few = (1..snapshot.params.contacts).contains(&contacts);
         if too_few
-            && !snapshot.world.had_records(what.observer)
-            && snapshot.truth.facts[what.observer].correct
+            && !snapshot.world.had_records(observation.observer)
+            && snapshot.truth.facts[observation.observer].correct
         {
             let detail = format!(
-                "{} is joined through {contacts} of {} contacts",
-                what.observer, snapshot.params.contacts
+                "{} joined through only {contacts} of {} required contacts",
+                observation.observer, snapshot.params.contacts
             );
-            findings.violation(Some(what.observer), detail);
+            findings.violation(Some(observation.observer), detail);
         }
     }
 }

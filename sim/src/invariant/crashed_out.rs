@@ -1,9 +1,6 @@
-//! A member that crashed, left or was revoked is live in no correct view once the bound has passed, and does
-//! not come back (R5, R6, R14). A revocation counts only on sides of a partition that have the CA's list.
+//! A member that crashed, left or was revoked is not live in any correct view once the bound has elapsed, and does not reappear (R5, R6, R14). During a partition, a revocation only applies on the sides that have the CA's list.
 //!
-//! The bound needs one healthy monitor that stays. If all monitors crashed too, stood still or were replaced by
-//! newcomers, the next ones start from the beginning, and so does the time. Byzantine monitors on all enabled rings are
-//! no such excuse, unless there are more Byzantine members than the cluster tolerates.
+//! The bound assumes one continuously healthy monitor. If all monitors also crashed, stalled or were replaced by newcomers, their replacements start from scratch and the timer is reset. Byzantine monitors on all enabled rings do not excuse a violation, unless there are more Byzantine members than the cluster tolerates.
 
 use super::{Findings, Invariant, overdue::Overdue, ring_order::RingOrder};
 use crate::world::snapshot::{MemberFacts, Snapshot};
@@ -26,20 +23,20 @@ impl Invariant for CrashedOut {
             gone[subject / 64] |= 1 << (subject % 64);
         }
         if gone.iter().all(|word| *word == 0) {
-            // The member is back. If it goes again, its time starts again.
+            // All members are back. Reset the timers in case one departs again.
             self.overdue = Overdue::default();
             return;
         }
         let present = |_, word: usize, row: u64| gone[word] & row;
-        let hears = |observer, subject| snapshot.truth.hears_of(observer, subject);
-        for (observer, subject) in self.overdue.look(snapshot, snapshot.bound(), present, hears) {
+        let can_learn = |observer, subject| snapshot.truth.can_detect_departure(observer, subject);
+        for (observer, subject) in self.overdue.update(snapshot, snapshot.bound(), present, can_learn) {
             let has_crashed = snapshot.truth.facts[subject].crashed.is_some();
-            if has_crashed && !is_watched(self.ring_order.fill(snapshot), snapshot, observer, subject) {
-                self.overdue.forget(observer, subject);
+            if has_crashed && !is_monitored(self.ring_order.fill(snapshot), snapshot, observer, subject) {
+                self.overdue.reset(observer, subject);
                 continue;
             }
             let detail = format!(
-                "{observer} holds {subject} live, which is gone for more than {:?}",
+                "{observer} still considers {subject} live more than {:?} after it departed",
                 snapshot.bound()
             );
             findings.violation(Some(subject), detail);
@@ -51,12 +48,11 @@ fn is_gone(fact: &MemberFacts) -> bool {
     fact.started.is_some() && (fact.crashed.is_some() || fact.left.is_some())
 }
 
-/// Whether one healthy member has been the subject's monitor during the last bound, on a ring that is enabled in
-/// the observer's view, or the protocol should have left it such a monitor.
-fn is_watched(order: &RingOrder, snapshot: &Snapshot<'_>, observer: usize, subject: usize) -> bool {
+/// Returns `true` if a healthy member has monitored `subject` throughout the last bound on a ring that is enabled in the observer's view, or if the protocol should have preserved such a monitor.
+fn is_monitored(order: &RingOrder, snapshot: &Snapshot<'_>, observer: usize, subject: usize) -> bool {
     let (facts, now) = (&snapshot.truth.facts, snapshot.now());
     let is_recent = |at: Mono| now.since(at) <= snapshot.bound();
-    let was_there = |member: &usize| {
+    let was_present = |member: &usize| {
         let fact = &facts[*member];
         fact.started.is_some() && fact.crashed.or(fact.left).is_none_or(is_recent)
     };
@@ -64,15 +60,15 @@ fn is_watched(order: &RingOrder, snapshot: &Snapshot<'_>, observer: usize, subje
         let fact = &facts[member];
         snapshot.truth.is_healthy(member, now)
             && !fact.started.is_some_and(is_recent)
-            && !is_recent(fact.paused)
+            && !is_recent(fact.paused_until)
     };
-    let held = snapshot.view(observer).and_then(|view| view.member(&snapshot.world.id(subject)));
-    let Some(held) = held else { return true };
-    let monitors = || held.mask.rings().filter_map(|ring| order.before(ring, subject).find(was_there));
+    let entry = snapshot.view(observer).and_then(|view| view.member(&snapshot.world.id(subject)));
+    let Some(entry) = entry else { return true };
+    let monitors = || entry.mask.rings().filter_map(|ring| order.before(ring, subject).find(was_present));
     let is_tolerated = || {
-        let present = (0..facts.len()).filter(|member| *member == subject || was_there(member));
+        let present = (0..facts.len()).filter(|member| *member == subject || was_present(member));
         let attackers = present.clone().filter(|member| !facts[*member].correct).count();
-        attackers <= snapshot.world.pki().params().tolerated_liars(present.count() as u32) as usize
+        attackers <= snapshot.world.pki().params().tolerated_byzantine(present.count() as u32) as usize
     };
     monitors().any(stayed) || monitors().all(|monitor| !facts[monitor].correct) && is_tolerated()
 }

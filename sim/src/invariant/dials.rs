@@ -1,13 +1,12 @@
-//! Each member dials another at most once per 5 s (R12); as a seed it may be dialled besides. So no Byzantine
-//! note can direct many packets at one member. It checks every ten seconds.
+//! A member dials each peer at most once every 5 s (R12), apart from dials to seeds, so a Byzantine note cannot direct a flood of packets at one member. Checked every ten seconds.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
-use ifrit_core::{limits::DIAL_WAIT_MIN, time::Mono};
+use ifrit_core::{limits::DIAL_BACKOFF_MIN, time::Mono};
 use std::collections::BTreeMap;
 
-/// Seconds between two checks.
-const EVERY: u64 = 10;
+/// Interval between checks, in seconds.
+const INTERVAL_SECS: u64 = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Dials {
@@ -22,11 +21,11 @@ impl Invariant for Dials {
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         let span = snapshot.now().since(self.at);
-        if span.as_secs() < EVERY {
+        if span.as_secs() < INTERVAL_SECS {
             return;
         }
-        // One more was due at the beginning, and one more is allowed after a handshake from the other side.
-        let allowed = span.as_secs().div_ceil(DIAL_WAIT_MIN.as_secs()) + 2;
+        // Allow two extra dials: one already due at the start, and one after an incoming handshake.
+        let allowed = span.as_secs().div_ceil(DIAL_BACKOFF_MIN.as_secs()) + 2;
         for (pair, dials) in snapshot.world.all_dials() {
             let before = self.before.insert(*pair, *dials).unwrap_or(0);
             let (from, to) = *pair;

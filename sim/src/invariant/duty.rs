@@ -1,10 +1,6 @@
-//! If a member is down, it has [`SUPPORTS`] valid accusations, and the first enabled rings without one make up for
-//! those that it lacks (R6). So no single change of neighbours makes all the evidence invalid.
+//! A down member has [`SUPPORTS`] valid accusations against it, and any shortfall is made up on the first enabled rings that have none (R6). A single change of neighbours therefore cannot invalidate all the evidence.
 //!
-//! It checks one observer per second, in turn. The run must have had no disturbance for twice the bound, and
-//! the member must have crashed as long ago, because Byzantine members end their processes at any time. The
-//! observer must be as healthy as the accuser: a member with a wrong clock refuses current notes (R9), and
-//! keeps others at old epochs.
+//! Checks one observer per second, round-robin. The run must have been undisturbed for twice the bound, and the crash must be at least that old, because Byzantine members can exit at any time. The observer must be as healthy as the accuser: a member with a wrong clock rejects current notes (R9) and keeps its peers at old epochs.
 
 use super::{
     Findings, Invariant,
@@ -20,7 +16,7 @@ use ifrit_core::{
 #[derive(Debug, Default)]
 pub(super) struct Duty {
     ring_order: RingOrder,
-    /// By member: since when it has been healthy and joined without interruption.
+    /// Time since which each member has been continuously healthy and joined.
     ready: Vec<Option<Mono>>,
 }
 
@@ -41,13 +37,13 @@ impl Invariant for Duty {
             return;
         }
         self.ring_order.fill(snapshot);
-        for observer in snapshot.turn(1).filter(|observer| self.is_ready(*observer, snapshot)) {
+        for observer in snapshot.round_robin(1).filter(|observer| self.is_ready(*observer, snapshot)) {
             let Some(view) = snapshot.correct_view(observer) else { continue };
-            let down = view
-                .suspicions()
-                .filter(|case| case.member.state == State::Down && case.quarantined_until.is_none());
-            for case in down {
-                self.look_at(snapshot, observer, &view, &case, findings);
+            let down = view.suspicions().filter(|suspicion| {
+                suspicion.member.state == State::Down && suspicion.quarantined_until.is_none()
+            });
+            for suspicion in down {
+                self.check(snapshot, observer, &view, &suspicion, findings);
             }
         }
     }
@@ -58,28 +54,28 @@ impl Duty {
         self.ready[member].is_some_and(|since| since + snapshot.bound() < snapshot.now())
     }
 
-    fn look_at(
+    fn check(
         &self,
         snapshot: &Snapshot<'_>,
         observer: usize,
         view: &View<'_>,
-        case: &Suspicion,
+        suspicion: &Suspicion,
         findings: &mut Findings,
     ) {
-        let subject = snapshot.world.index(&case.member.id);
+        let subject = snapshot.world.index(&suspicion.member.id);
         let crashed = snapshot.truth.facts[subject].crashed;
         if crashed.is_none_or(|at| snapshot.now() < at + snapshot.bound() * 2) {
             return;
         }
-        let valid = case.accusations.iter().filter(|charge| charge.valid);
-        let accused_on: Vec<u8> = valid.map(|charge| charge.accusation.ring).collect();
-        let without = case.member.mask.rings().filter(|ring| !accused_on.contains(ring));
-        for ring in without.take(SUPPORTS.saturating_sub(accused_on.len())) {
+        let valid = suspicion.accusations.iter().filter(|stored| stored.valid);
+        let accused_on: Vec<u8> = valid.map(|stored| stored.accusation.ring).collect();
+        let uncovered = suspicion.member.mask.rings().filter(|ring| !accused_on.contains(ring));
+        for ring in uncovered.take(SUPPORTS.saturating_sub(accused_on.len())) {
             let live = |member: &usize| state(snapshot.world, view, *member).is_some_and(State::is_live);
             let Some(closest) = self.ring_order.before(ring, subject).find(live) else { continue };
             if self.is_ready(closest, snapshot) {
                 let detail = format!(
-                    "{observer} holds no accusation of {subject} on ring {ring}, which is the duty of {closest}"
+                    "{observer} has no accusation against {subject} on ring {ring}; {closest} should have issued one"
                 );
                 findings.violation(Some(closest), detail);
             }

@@ -1,13 +1,12 @@
-//! Equal records and states give equal digests, and different ones give different digests (R13). It compares
-//! two members per second with their successors by number.
+//! Digests are equal if and only if the records and states are equal (R13). Each second, two members are each compared with the member at the next index.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
 use ifrit_core::{id::MemberId, view::View};
 use std::collections::BTreeMap;
 
-/// How many pairs per second.
-const PER_LOOK: usize = 2;
+/// Number of pairs compared per second.
+const PAIRS_PER_SECOND: usize = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct EqualRoots;
@@ -18,7 +17,7 @@ impl Invariant for EqualRoots {
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        for a in snapshot.turn(PER_LOOK) {
+        for a in snapshot.round_robin(PAIRS_PER_SECOND) {
             let b = (a + 1) % snapshot.world.len();
             let (Some(one), Some(other)) = (snapshot.correct_view(a), snapshot.correct_view(b)) else {
                 continue;
@@ -34,7 +33,7 @@ impl Invariant for EqualRoots {
     }
 }
 
-/// What a digest covers of one member: certificate, note and valid accusations.
+/// Per-member data covered by a digest: certificate, note and valid accusations.
 #[derive(Debug, PartialEq)]
 struct Record<'a> {
     certificate: Option<&'a [u8]>,
@@ -49,10 +48,10 @@ fn records<'a>(view: &'a View<'_>) -> BTreeMap<MemberId, Record<'a>> {
         accusations: Vec::new(),
     };
     let mut all: BTreeMap<_, _> = view.members().map(|member| (member.id, record(&member.id))).collect();
-    for case in view.suspicions() {
-        let valid = case.accusations.iter().filter(|charge| charge.valid);
-        if let Some(record) = all.get_mut(&case.member.id) {
-            record.accusations = valid.map(|charge| *charge.accusation.hash()).collect();
+    for suspicion in view.suspicions() {
+        let valid = suspicion.accusations.iter().filter(|stored| stored.valid);
+        if let Some(record) = all.get_mut(&suspicion.member.id) {
+            record.accusations = valid.map(|stored| *stored.accusation.hash()).collect();
         }
     }
     all

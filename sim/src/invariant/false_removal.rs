@@ -1,7 +1,6 @@
-//! No correct member declares another one down that is correct, running, connected and undisturbed (R17). A pause that
-//! is not longer than the network's patience is no disturbance: it removes nobody, whatever liars say meanwhile (R4).
+//! No correct member declares a correct, running, connected and undisturbed member down (R17). A pause no longer than the network's patience is not a disturbance and must not cause a removal, whatever Byzantine members send in the meantime (R4).
 //!
-//! Each such member is reported once. [`Excuse`] lists what excuses a removal. The number of Byzantine members does not.
+//! Each falsely removed member is reported once. [`Excuse`] lists the conditions that excuse a removal; the number of Byzantine members is not among them.
 
 use super::{
     Findings, Invariant,
@@ -17,7 +16,7 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default)]
 pub(super) struct FalseRemoval {
     ring_order: RingOrder,
-    /// The members reported so far, and whether each was excused.
+    /// Members reported so far, and whether each removal was excused.
     seen: BTreeSet<(usize, bool)>,
 }
 
@@ -26,9 +25,9 @@ impl Invariant for FalseRemoval {
         "false-removal"
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, what: &Observation, findings: &mut Findings) {
-        let Notification::Down { accusation } = &what.notice else { return };
-        let (observer, subject) = (what.observer, snapshot.world.index(&accusation.accused));
+    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, findings: &mut Findings) {
+        let Notification::Down { accusation } = &observation.notice else { return };
+        let (observer, subject) = (observation.observer, snapshot.world.index(&accusation.accused));
         let now = snapshot.now();
         let is_excused = match snapshot.truth.removal(observer, subject, accusation.epoch, now) {
             Removal::False => false,
@@ -38,16 +37,16 @@ impl Invariant for FalseRemoval {
         if !self.seen.insert((subject, is_excused)) {
             return;
         }
-        let liars = self.ring_order.fill(snapshot).liars_before(snapshot, subject);
+        let attackers = self.ring_order.fill(snapshot).byzantine_predecessors(snapshot, subject);
         let t = snapshot.params.tolerance;
-        let stand = |(ring, liars): &Row| format!("{liars:?} on ring {ring}");
-        let stand: Vec<_> = liars.iter().map(stand).collect();
-        let before = match &stand[..] {
-            [] => "no liars before it".into(),
-            stand => format!("liars before it: {}; t = {t}", stand.join(", ")),
+        let describe = |(ring, attackers): &Row| format!("{attackers:?} on ring {ring}");
+        let positions: Vec<_> = attackers.iter().map(describe).collect();
+        let before = match &positions[..] {
+            [] => "no Byzantine predecessors".into(),
+            positions => format!("Byzantine predecessors: {}; t = {t}", positions.join(", ")),
         };
-        let why = if is_excused { "; messages may take longer than Δ" } else { "" };
-        let detail = format!("{observer} reports it down, wrongly; {before}{why}");
+        let excuse = if is_excused { "; messages may take longer than Δ" } else { "" };
+        let detail = format!("{observer} falsely reports it as down; {before}{excuse}");
         if is_excused {
             findings.excused(Some(subject), detail);
         } else {
@@ -66,11 +65,11 @@ mod tests {
     use ifrit_core::time::Mono;
     use std::sync::Arc;
 
-    /// The findings when 1 declares 2 down on ring 0. The members at these places before 2 are Byzantine.
-    fn findings(liars: &[(u8, isize)], change: impl FnOnce(&mut GroundTruth)) -> Findings {
+    /// Returns the findings when member 1 declares member 2 down on ring 0. `attackers` lists the Byzantine predecessors of member 2 by ring and distance.
+    fn findings(attackers: &[(u8, isize)], change: impl FnOnce(&mut GroundTruth)) -> Findings {
         let mut world = World::converged(Setup::new(16, 1).rings(7));
         let mut truth = GroundTruth::new(16, 16, Mono(0), &world.params(), Mono(0));
-        for (ring, steps) in liars {
+        for (ring, steps) in attackers {
             truth.facts[world.along(*ring, 2, -steps)].correct = false;
         }
         truth.facts[1].correct = true;
@@ -79,36 +78,39 @@ mod tests {
         let (views, params) = (Views::full(16, world.now()), world.params());
         let snapshot = Snapshot { world: &world, truth: &truth, views: &views, params: &params };
         let mut findings = Findings::default();
-        let told = Observation { at: world.now(), observer: 1, notice: Notification::Down { accusation } };
-        FalseRemoval::default().on_notice(&snapshot, &told, &mut findings);
+        let observation =
+            Observation { at: world.now(), observer: 1, notice: Notification::Down { accusation } };
+        FalseRemoval::default().on_notice(&snapshot, &observation, &mut findings);
         findings
     }
 
     #[test]
-    fn a_false_removal_is_blamed_and_names_the_liars_before_its_victim() {
+    fn false_removal_report_lists_byzantine_predecessors() {
         let findings = findings(&[(0, 1), (0, 2)], |_| {});
         assert_eq!((findings.violations.len(), findings.excused.len()), (1, 0));
         assert!(findings.violations[0].detail.contains("on ring 0"), "{findings:?}");
     }
 
     #[test]
-    fn slow_messages_are_an_excuse_and_liars_on_all_rings_are_none() {
-        let slow = findings(&[], |truth| truth.slow = Mono::NEVER);
+    fn slow_network_excuses_removal_but_attackers_do_not() {
+        let slow = findings(&[], |truth| truth.slow_until = Mono::NEVER);
         assert_eq!((slow.violations.len(), slow.excused.len()), (0, 1), "{slow:?}");
         let everywhere: Vec<_> = (0..7).map(|ring| (ring, 1)).collect();
         assert_eq!(findings(&everywhere, |_| {}).violations.len(), 1);
     }
 
     #[test]
-    fn a_partition_excuses_only_those_that_it_cuts_from_each_other() {
+    fn partition_excuses_only_cross_partition_removals() {
         let cut = |sides: [u32; 2]| {
             findings(&[], |truth| {
-                (truth.facts[1].cut, truth.facts[2].cut) = (Mono::NEVER, Mono::NEVER);
-                (truth.facts[1].group, truth.facts[2].group) = (sides[0], sides[1]);
+                truth.facts[1].partitioned_until = Mono::NEVER;
+                truth.facts[2].partitioned_until = Mono::NEVER;
+                truth.facts[1].group = sides[0];
+                truth.facts[2].group = sides[1];
             })
         };
         assert_eq!(cut([1, 1]).violations.len(), 1);
         assert_eq!(cut([0, 1]).violations.len(), 0);
-        assert_eq!(findings(&[], |truth| truth.facts[2].trouble = Mono::NEVER).violations.len(), 0);
+        assert_eq!(findings(&[], |truth| truth.facts[2].disturbed_until = Mono::NEVER).violations.len(), 0);
     }
 }

@@ -1,5 +1,4 @@
-//! The state of a view is the least fixpoint of its records: which accusations are valid, which members are
-//! down, and which timers run (R1, R2, R4). It computes this again for four members per second, in turn.
+//! A view's state (valid accusations, down members and running timers) is the least fixpoint of its records (R1, R2, R4). Recomputes the fixpoint for four members per second, round-robin.
 
 use super::{
     Findings, Invariant,
@@ -8,12 +7,12 @@ use super::{
 use crate::world::snapshot::Snapshot;
 use ifrit_core::{
     time::Mono,
-    view::{HeldAccusation, MemberView, State, Suspicion, View},
+    view::{MemberView, State, StoredAccusation, Suspicion, View},
 };
 use std::collections::BTreeSet;
 
-/// How many members per second.
-const PER_LOOK: usize = 4;
+/// Number of members checked per second.
+const MEMBERS_PER_SECOND: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct LeastFixpoint {
@@ -27,19 +26,19 @@ impl Invariant for LeastFixpoint {
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         self.ring_order.fill(snapshot);
-        for observer in snapshot.turn(PER_LOOK) {
+        for observer in snapshot.round_robin(MEMBERS_PER_SECOND) {
             let Some(view) = snapshot.correct_view(observer) else { continue };
-            let cases: Vec<_> = view.suspicions().collect();
-            for case in &cases {
-                if let Some(what) = self.wrong(snapshot, &view, case) {
-                    let subject = snapshot.world.index(&case.member.id);
-                    findings.violation(Some(subject), format!("{observer} on {subject}: {what}"));
+            let suspicions: Vec<_> = view.suspicions().collect();
+            for suspicion in &suspicions {
+                if let Some(problem) = self.find_inconsistency(snapshot, &view, suspicion) {
+                    let subject = snapshot.world.index(&suspicion.member.id);
+                    findings.violation(Some(subject), format!("{observer} on {subject}: {problem}"));
                 }
             }
             let down = down(snapshot, &view);
-            let least = self.least(snapshot, &view, &cases);
+            let least = self.least_fixpoint(snapshot, &view, &suspicions);
             if down != least {
-                let detail = format!("{observer} holds {down:?} down; its records support {least:?}");
+                let detail = format!("{observer} considers {down:?} down, but its records support {least:?}");
                 findings.violation(Some(observer), detail);
             }
         }
@@ -51,68 +50,82 @@ fn down(snapshot: &Snapshot<'_>, view: &View<'_>) -> BTreeSet<usize> {
     down.map(|member| snapshot.world.index(&member.id)).collect()
 }
 
-/// A will (R25) needs no support.
+/// Returns `true` if `member` is down because of an accusation. A will (R25) needs no supporting accusation.
 fn is_down_by_accusation(member: &MemberView) -> bool {
     member.state == State::Down && member.cause.is_none()
 }
 
 impl LeastFixpoint {
-    fn between(&self, snapshot: &Snapshot<'_>, charge: &HeldAccusation) -> impl Iterator<Item = usize> {
-        let (accuser, accused) = (&charge.accusation.accuser, &charge.accusation.accused);
+    fn between(&self, snapshot: &Snapshot<'_>, stored: &StoredAccusation) -> impl Iterator<Item = usize> {
+        let (accuser, accused) = (&stored.accusation.accuser, &stored.accusation.accused);
         self.ring_order.between(
-            charge.accusation.ring,
+            stored.accusation.ring,
             snapshot.world.index(accuser),
             snapshot.world.index(accused),
         )
     }
 
-    /// What in this case does not follow from the records.
-    fn wrong(&self, snapshot: &Snapshot<'_>, view: &View<'_>, case: &Suspicion) -> Option<String> {
-        for charge in &case.accusations {
-            let accusation = &charge.accusation;
-            if accusation.epoch != case.member.epoch {
-                return Some(format!("an accusation of epoch {} at {}", accusation.epoch, case.member.epoch));
+    /// Describes the first part of `suspicion` that does not follow from the records, if any.
+    fn find_inconsistency(
+        &self,
+        snapshot: &Snapshot<'_>,
+        view: &View<'_>,
+        suspicion: &Suspicion,
+    ) -> Option<String> {
+        for stored in &suspicion.accusations {
+            let accusation = &stored.accusation;
+            if accusation.epoch != suspicion.member.epoch {
+                return Some(format!(
+                    "accusation has epoch {}, but the member is at epoch {}",
+                    accusation.epoch, suspicion.member.epoch
+                ));
             }
-            let clear = is_clear(snapshot.world, view, self.between(snapshot, charge));
-            let valid = case.member.mask.enabled(accusation.ring) && clear;
-            if valid != charge.valid {
+            let clear = is_clear(snapshot.world, view, self.between(snapshot, stored));
+            let valid = suspicion.member.mask.enabled(accusation.ring) && clear;
+            if valid != stored.valid {
                 let accuser = snapshot.world.index(&accusation.accuser);
                 let ring = accusation.ring;
                 return Some(format!(
-                    "{accuser}'s accusation on ring {ring} is held valid: {}, is: {valid}",
-                    charge.valid
+                    "{accuser}'s accusation on ring {ring} is stored with valid = {}, expected {valid}",
+                    stored.valid
                 ));
             }
         }
-        let oldest = case.accusations.iter().filter_map(|charge| charge.since).min();
-        let timer = oldest.map(|since| since + snapshot.params.answer_time);
-        let runs = !case.member.state.is_out();
-        (runs && timer != case.deadline)
-            .then(|| format!("its timer ends at {:?}, not at {timer:?}", case.deadline))
+        let oldest = suspicion.accusations.iter().filter_map(|stored| stored.since).min();
+        let timer = oldest.map(|since| since + snapshot.params.rebuttal_timeout);
+        let timer_is_running = !suspicion.member.state.is_out();
+        (timer_is_running && timer != suspicion.deadline)
+            .then(|| format!("timer expires at {:?}, expected {timer:?}", suspicion.deadline))
     }
 
-    /// R2: the least set S of down members in which each is in quarantine, or has a valid accusation over
-    /// members that are all in S, unknown, or out for another reason.
-    fn least(&self, snapshot: &Snapshot<'_>, view: &View<'_>, cases: &[Suspicion]) -> BTreeSet<usize> {
+    /// Computes the least set S of down members such that each is either in quarantine or has a valid accusation over members that are all in S, unknown, or out for another reason (R2).
+    fn least_fixpoint(
+        &self,
+        snapshot: &Snapshot<'_>,
+        view: &View<'_>,
+        suspicions: &[Suspicion],
+    ) -> BTreeSet<usize> {
         let mut least = BTreeSet::new();
         loop {
             let supports = |member: usize| match view.member(&snapshot.world.id(member)) {
-                Some(held) if is_down_by_accusation(&held) => least.contains(&member),
-                Some(held) => held.state.is_out(),
+                Some(entry) if is_down_by_accusation(&entry) => least.contains(&member),
+                Some(entry) => entry.state.is_out(),
                 None => true,
             };
-            let joins = |case: &&Suspicion| {
-                let mut valid = case.accusations.iter().filter(|charge| charge.valid);
-                let held = case.quarantined_until.is_some_and(|until| until != Mono(0));
-                held || valid.any(|charge| self.between(snapshot, charge).all(supports))
+            let is_supported = |suspicion: &&Suspicion| {
+                let mut valid = suspicion.accusations.iter().filter(|stored| stored.valid);
+                let is_quarantined = suspicion.quarantined_until.is_some_and(|until| until != Mono(0));
+                is_quarantined || valid.any(|stored| self.between(snapshot, stored).all(supports))
             };
-            let down = cases.iter().filter(|case| is_down_by_accusation(&case.member));
-            let more: BTreeSet<_> =
-                down.filter(joins).map(|case| snapshot.world.index(&case.member.id)).collect();
-            if more == least {
+            let down = suspicions.iter().filter(|suspicion| is_down_by_accusation(&suspicion.member));
+            let next: BTreeSet<_> = down
+                .filter(is_supported)
+                .map(|suspicion| snapshot.world.index(&suspicion.member.id))
+                .collect();
+            if next == least {
                 return least;
             }
-            least = more;
+            least = next;
         }
     }
 }

@@ -1,10 +1,8 @@
-//! Invariants: rules that hold in every run, whatever its scenario. Each is a file here.
+//! Invariants that must hold in every run, regardless of the scenario. Each has its own file.
 //!
-//! To add one, write a file with a type that implements [`Invariant`], and add it to [`all`].
+//! To add an invariant, create a file with a type that implements [`Invariant`] and add it to [`all`].
 //!
-//! An invariant must not use the core's own computations: `ring_order` computes the rings again, and
-//! `overdue` measures how long something has been wrong. Expensive checks take a few members per virtual
-//! second, in turn; the first lines of the file say how many.
+//! An invariant must not rely on the core's own computations: `ring_order` recomputes the rings independently, and `overdue` tracks how long a view has been wrong. Expensive checks cover a few members per virtual second, round-robin; each file's module documentation gives the number.
 //!
 #![doc = include_str!("checks.md")]
 
@@ -45,26 +43,25 @@ use crate::world::{
 use core::time::Duration;
 use ifrit_core::view::View;
 
-/// The name of the violation if a healthy member did not detect a crash.
+/// Name of the violation reported when a healthy member fails to detect a crash.
 pub const UNDETECTED: &str = "undetected";
 
 /// A rule that must hold in every run.
 pub trait Invariant: std::fmt::Debug {
-    /// Its name in `violations` of the JSON line, such as `never-out`.
+    /// Returns the name used in the `violations` field of the JSON output, such as `never-out`.
     fn name(&self) -> &'static str;
 
-    /// An application received a notification. The world is as it was right after that, or a little later.
-    fn on_notice(&mut self, _snapshot: &Snapshot<'_>, _what: &Observation, _findings: &mut Findings) {}
+    /// Called when an application receives a notification. The snapshot is taken immediately or shortly afterwards.
+    fn on_notice(&mut self, _snapshot: &Snapshot<'_>, _observation: &Observation, _findings: &mut Findings) {}
 
-    /// Once per virtual second, and once more at the end. Check what has changed if you can, not everything:
-    /// runs have up to 10⁴ members.
+    /// Called once per virtual second and once more at the end. Check incrementally where possible, because runs have up to 10⁴ members.
     fn on_second(&mut self, _snapshot: &Snapshot<'_>, _findings: &mut Findings) {}
 
-    /// The run is over.
+    /// Called when the run ends.
     fn on_end(&mut self, _snapshot: &Snapshot<'_>, _findings: &mut Findings) {}
 }
 
-/// A new instance of each invariant.
+/// Returns a new instance of every invariant.
 pub fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<false_removal::FalseRemoval>::default(),
@@ -98,19 +95,19 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
 /// The findings of one invariant. The runner keeps the first 20.
 #[derive(Debug, Default)]
 pub struct Findings {
-    /// What is violated.
+    /// Violations of the invariant.
     pub violations: Vec<Finding>,
-    /// What is violated, but excused because nothing is promised.
+    /// Violations that are excused because no guarantee applies.
     pub excused: Vec<Finding>,
 }
 
 impl Findings {
-    /// Reports a violation: the member that it is about, and a sentence.
+    /// Reports a violation, with the affected member and a description.
     pub fn violation(&mut self, member: Option<usize>, detail: impl Into<String>) {
         self.violations.push(Finding { member, detail: detail.into() });
     }
 
-    /// Reports an excused violation. The sentence says what excuses it.
+    /// Reports an excused violation. `detail` should state the excuse.
     pub fn excused(&mut self, member: Option<usize>, detail: impl Into<String>) {
         self.excused.push(Finding { member, detail: detail.into() });
     }
@@ -119,9 +116,9 @@ impl Findings {
 /// A violation of one invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The member that it is about, if it is about one.
+    /// The affected member, if any.
     pub member: Option<usize>,
-    /// What was seen.
+    /// Description of the violation.
     pub detail: String,
 }
 
@@ -131,32 +128,31 @@ impl Snapshot<'_> {
     }
 
     fn correct_view(&self, member: usize) -> Option<View<'_>> {
-        self.view(member).filter(|_| self.truth.facts[member].correct)
+        if self.truth.facts[member].correct { self.view(member) } else { None }
     }
 
-    /// How long a change may take until all members know it: the detection bound, or twice that with a packet
-    /// loss of more than 5 %, and some time for the last messages.
+    /// Returns the maximum time for a change to reach all members: the detection bound, doubled if packet loss exceeds 5 %, plus a margin for the final messages.
     fn bound(&self) -> Duration {
         let lossy = u32::from(self.world.net.conditions.loss_ppm > 50_000);
         self.params.detection * (1 + lossy) + self.params.delta * 4
     }
 
-    /// Whether all disturbances ended long ago, and no Byzantine member runs that may send until the end.
-    /// Then all correct members must have the same records.
+    /// Returns `true` if all disturbances ended long ago and no Byzantine member is still running and able to send. All correct members must then have the same records.
     fn is_settled(&self) -> bool {
-        let is_liar = |fact: &MemberFacts| !fact.correct && fact.runs() && fact.left.is_none();
+        let is_active_attacker =
+            |fact: &MemberFacts| !fact.correct && fact.is_running() && fact.left.is_none();
         let is_calm = (0..self.world.len()).all(|member| !self.truth.is_disturbed(member, self.now()));
         self.now() > self.truth.last_disturbance + self.bound() * 2
             && is_calm
             && !self.truth.is_slow(self.now())
-            && !self.truth.facts.iter().any(is_liar)
+            && !self.truth.facts.iter().any(is_active_attacker)
     }
 
-    /// The members to check in this second, `many` at a time.
-    fn turn(&self, many: usize) -> impl Iterator<Item = usize> + use<> {
+    /// Returns the `count` members to check in the current second, round-robin.
+    fn round_robin(&self, count: usize) -> impl Iterator<Item = usize> + use<> {
         let (len, second) = (self.world.len(), self.now().0 / 1_000_000_000);
-        let first = usize::try_from(second).expect("64 bits") * many;
-        (0..many.min(len)).map(move |n| (first + n) % len)
+        let first = usize::try_from(second).expect("seconds fit in usize") * count;
+        (0..count.min(len)).map(move |n| (first + n) % len)
     }
 }
 
@@ -170,7 +166,7 @@ mod tests {
     use ifrit_core::time::Mono;
 
     #[test]
-    fn invariants_look_into_cores_and_into_whole_members() {
+    fn invariants_can_inspect_core_and_full_stack_members() {
         for setup in [Setup::new(3, 1).rings(3), Setup::new(3, 1).rings(3).quic()] {
             let world = World::bootstrapped(setup);
             let truth = GroundTruth::new(3, 3, Mono(0), &world.params(), Mono(0));
@@ -179,7 +175,7 @@ mod tests {
             assert!((0..3).all(|member| snapshot.correct_view(member).is_some()));
             assert!((0..3).all(|member| world.own_mask(member).is_some()));
             let certificates: usize = (0..3).map(|member| world.certificate(member).len()).sum();
-            assert!(world.records_bytes() as usize > certificates, "notes count too");
+            assert!(world.records_bytes() as usize > certificates, "total should include notes");
         }
     }
 }

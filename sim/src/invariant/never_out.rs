@@ -1,9 +1,8 @@
-//! A correct connected member is never missing from the live members of a correct view for longer than the
-//! bound (R17).
+//! A correct, connected member is never absent from the live set of a correct view for longer than the bound (R17).
 
 use super::{
     Findings, Invariant,
-    lost::{Acquaintances, is_confirmed, is_lost},
+    lost::{Components, is_confirmed, is_lost},
     overdue::Overdue,
 };
 use crate::world::snapshot::Snapshot;
@@ -22,41 +21,45 @@ impl Invariant for NeverOut {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         let now = snapshot.now();
         let mut expected = vec![0u64; snapshot.world.len().div_ceil(64)];
-        // The time of a degraded member starts when it is no longer degraded.
-        let counts =
+        // A degraded member's timer starts when it recovers.
+        let is_eligible =
             |subject: &usize| snapshot.truth.is_healthy(*subject, now) && !is_degraded(snapshot, *subject);
-        for subject in (0..snapshot.world.len()).filter(counts) {
+        for subject in (0..snapshot.world.len()).filter(is_eligible) {
             expected[subject / 64] |= 1 << (subject % 64);
         }
         let missing = |_, word: usize, row: u64| expected[word] & !row;
         let connected =
             |observer, subject| snapshot.truth.connected(observer, subject) && !is_lost(snapshot, subject);
-        let over = self.overdue.look(snapshot, snapshot.bound(), missing, connected);
-        let groups = (!over.is_empty()).then(|| Acquaintances::of(snapshot));
-        for (observer, subject) in over {
-            let sure = is_confirmed(snapshot, observer) && is_confirmed(snapshot, subject);
-            if !sure && groups.as_ref().is_some_and(|groups| groups.are_apart(observer, subject)) {
-                self.overdue.forget(observer, subject);
+        let overdue = self.overdue.update(snapshot, snapshot.bound(), missing, connected);
+        let groups = (!overdue.is_empty()).then(|| Components::of(snapshot));
+        for (observer, subject) in overdue {
+            let both_confirmed = is_confirmed(snapshot, observer) && is_confirmed(snapshot, subject);
+            if !both_confirmed
+                && groups.as_ref().is_some_and(|groups| groups.are_disconnected(observer, subject))
+            {
+                self.overdue.reset(observer, subject);
             } else if !is_expiring(snapshot, subject) {
                 let state = snapshot.world.sees(observer, subject).map(|view| view.state);
-                let detail =
-                    format!("{observer} holds {subject} out for more than {:?}: {state:?}", snapshot.bound());
+                let detail = format!(
+                    "{observer} has not considered {subject} live for more than {:?}: {state:?}",
+                    snapshot.bound()
+                );
                 findings.violation(Some(subject), detail);
             }
         }
     }
 }
 
-/// Whether the member reports itself as degraded, and is in its probation after a disturbance (R8).
+/// Returns `true` if `member` reports itself as degraded during its probation after a disturbance (R8).
 fn is_degraded(snapshot: &Snapshot<'_>, member: usize) -> bool {
     let own = || snapshot.world.sees(member, member).map(|view| view.state);
     let fact = &snapshot.truth.facts[member];
-    fact.trouble.max(fact.cut) != Mono(0) && own() == Some(State::Degraded)
+    fact.disturbed_until.max(fact.partitioned_until) != Mono(0) && own() == Some(State::Degraded)
 }
 
-/// Whether its certificate has expired by any clock within the allowance.
+/// Returns `true` if the certificate of `member` has expired according to any clock within the max clock skew.
 fn is_expiring(snapshot: &Snapshot<'_>, member: usize) -> bool {
     let certificate = Certificate::parse(snapshot.world.certificate(member), snapshot.world.pki().root());
-    let wall = snapshot.world.wall() + snapshot.params.allowance;
+    let wall = snapshot.world.wall() + snapshot.params.max_clock_skew;
     certificate.is_ok_and(|certificate| certificate.not_after <= wall)
 }

@@ -1,23 +1,19 @@
-//! Byzantine members cannot make correct ones write notes without limit (R3, R12): a correct member writes at
-//! most one note per Δ/2, and four at once. In a run without disturbances, it answers at most 2·k·N
-//! accusations in ten minutes: two on each ring of each correct member, the second of which disables the
-//! ring.
+//! Byzantine members cannot force correct members to issue an unbounded number of notes (R3, R12): a correct member issues at most one note every Δ/2, with a burst of four. In an undisturbed run, at most 2·k·N accusations are rebutted in ten minutes: two per ring and correct member, the second of which disables the ring.
 //!
-//! It does not judge runs in which a correct member has Byzantine predecessors on more rings than it may disable:
-//! such a member may have to answer for ever (R17).
+//! Runs in which a correct member has Byzantine predecessors on more rings than it may disable are skipped, because such a member may have to rebut indefinitely (R17).
 
 use super::{Findings, Invariant, ring_order::RingOrder};
 use crate::world::snapshot::Snapshot;
 use ifrit_core::{
-    limits::{NOTE_BUCKET, RING_BACK_MIN},
+    limits::{NOTE_BUCKET, RING_DISABLE_MIN},
     time::Mono,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct NoteRate {
-    /// By member: its start, and its rebuttals since then.
-    lives: Vec<(Option<Mono>, u64)>,
-    /// Rebuttals before the last starts.
+    /// Each member's start time and number of rebuttals since then.
+    current: Vec<(Option<Mono>, u64)>,
+    /// Total number of rebuttals issued before the members' latest restarts.
     past: u64,
 }
 
@@ -27,54 +23,58 @@ impl Invariant for NoteRate {
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        self.lives.resize(snapshot.world.len(), (None, 0));
+        self.current.resize(snapshot.world.len(), (None, 0));
         for member in 0..snapshot.world.len() {
             if snapshot.correct_view(member).is_none() {
                 continue;
             }
             let (counters, started) =
                 (snapshot.world.member(member).counters(), snapshot.truth.facts[member].started);
-            let (life, answers) = &mut self.lives[member];
-            if *life != started {
-                self.past += *answers;
+            let (last_start, rebuttals) = &mut self.current[member];
+            if *last_start != started {
+                self.past += *rebuttals;
             }
-            (*life, *answers) = (started, counters.rebuttals);
-            let lived = snapshot.now().since(started.unwrap_or(Mono(0)));
+            *last_start = started;
+            *rebuttals = counters.rebuttals;
+            let uptime = snapshot.now().since(started.unwrap_or(Mono(0)));
             let allowed =
-                lived.as_nanos() / (snapshot.params.delta / 2).as_nanos() + u128::from(NOTE_BUCKET) + 1;
+                uptime.as_nanos() / (snapshot.params.delta / 2).as_nanos() + u128::from(NOTE_BUCKET) + 1;
             let notes = counters.signed - counters.accusations;
             if u128::from(notes) > allowed {
-                let detail = format!("{member} issued {notes} notes in {lived:?}, {allowed} are allowed");
+                let detail =
+                    format!("{member} issued {notes} notes in {uptime:?}, exceeding the limit of {allowed}");
                 findings.violation(Some(member), detail);
             }
         }
     }
 
     fn on_end(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        let liars = snapshot.truth.facts.iter().filter(|fact| !fact.correct).count();
+        let attackers = snapshot.truth.facts.iter().filter(|fact| !fact.correct).count();
         let calm = snapshot.truth.last_disturbance == Mono(0) && snapshot.world.net.conditions.loss_ppm == 0;
-        if !calm || !are_rings_kept(snapshot) {
+        if !calm || !can_disable_byzantine_rings(snapshot) {
             return;
         }
-        let periods = snapshot.now().0 / RING_BACK_MIN.as_nanos() as u64 + 1;
-        let correct = snapshot.truth.facts.len() - liars;
+        let periods = snapshot.now().0 / RING_DISABLE_MIN.as_nanos() as u64 + 1;
+        let correct = snapshot.truth.facts.len() - attackers;
         let allowed = 2 * correct as u64 * u64::from(snapshot.params.rings) * periods;
-        let answers = self.past + self.lives.iter().map(|(_, answers)| answers).sum::<u64>();
-        if answers > allowed {
-            let detail = format!("{liars} liars got {answers} answers, {allowed} are the bound");
+        let rebuttals = self.past + self.current.iter().map(|(_, rebuttals)| rebuttals).sum::<u64>();
+        if rebuttals > allowed {
+            let detail = format!(
+                "{attackers} attackers provoked {rebuttals} rebuttals, exceeding the bound of {allowed}"
+            );
             findings.violation(None, detail);
         }
     }
 }
 
-/// Whether each correct member may disable all rings on which a Byzantine member is directly before it.
-pub(super) fn are_rings_kept(snapshot: &Snapshot<'_>) -> bool {
+/// Returns `true` if every correct member may disable all rings on which its direct predecessor is Byzantine.
+pub(super) fn can_disable_byzantine_rings(snapshot: &Snapshot<'_>) -> bool {
     let mut ring_order = RingOrder::default();
     ring_order.fill(snapshot);
     let mut correct = (0..snapshot.world.len()).filter(|member| snapshot.truth.facts[*member].correct);
     correct.all(|member| {
         let live = snapshot.view(member).map_or(usize::MAX, |view| view.live());
-        ring_order.liars_before(snapshot, member).len()
+        ring_order.byzantine_predecessors(snapshot, member).len()
             <= usize::from(snapshot.params.disabled_rings_max(live))
     })
 }

@@ -1,65 +1,67 @@
-//! Rules for each certificate and note in a correct view. They are checked when an application receives a
-//! notification about a note. Some notes cause none, so 100 notes of one observer are also checked per
-//! second, in turn.
+//! Rules that apply to every certificate and note in a correct view. They are checked whenever an application receives a notification about a note. Because some notes trigger no notification, 100 notes of one observer are also checked per second, round-robin.
 
 use super::{Finding, Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
 use core::time::Duration;
 use ifrit_core::{action::Notification, id::MemberId, view::View};
 
-/// How many notes of a view are checked in one second.
-const PER_LOOK: usize = 100;
+/// Number of notes checked per second.
+const NOTES_PER_SECOND: usize = 100;
 
-/// A member's records in the view of a correct one.
+/// A member's records as stored in a correct observer's view.
 #[derive(Debug)]
-pub(super) struct Held<'a> {
+pub(super) struct StoredRecords<'a> {
     pub(super) observer: usize,
     pub(super) view: View<'a>,
     pub(super) member: MemberId,
-    /// How long ago the application received a notification about them; `None` if there was none.
-    pub(super) told: Option<Duration>,
+    /// Time since the application was notified about the records, or `None` if there was no notification.
+    pub(super) notified_ago: Option<Duration>,
 }
 
-/// A rule for them.
+/// A rule that is checked for each member's stored records.
 #[derive(Debug)]
-pub(super) struct EachNote {
+pub(super) struct NoteRule {
     pub(super) name: &'static str,
-    /// Returns what is wrong.
-    pub(super) wrong: fn(&Snapshot<'_>, &Held<'_>) -> Option<Finding>,
+    /// Returns the violation, if any.
+    pub(super) check: fn(&Snapshot<'_>, &StoredRecords<'_>) -> Option<Finding>,
 }
 
-impl EachNote {
-    fn look_at(&self, snapshot: &Snapshot<'_>, held: &Held<'_>, findings: &mut Findings) {
-        findings.violations.extend((self.wrong)(snapshot, held));
+impl NoteRule {
+    fn apply(&self, snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>, findings: &mut Findings) {
+        findings.violations.extend((self.check)(snapshot, stored));
     }
 }
 
-impl Invariant for EachNote {
+impl Invariant for NoteRule {
     fn name(&self) -> &'static str {
         self.name
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, what: &Observation, findings: &mut Findings) {
+    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, findings: &mut Findings) {
         let (Notification::Up { member, .. }
         | Notification::Rebutted { member, .. }
         | Notification::Updated { member, .. }
         | Notification::Died { member, .. }
         | Notification::Degraded { member }
-        | Notification::Left { member }) = &what.notice
+        | Notification::Left { member }) = &observation.notice
         else {
             return;
         };
-        let Some(view) = snapshot.correct_view(what.observer) else { return };
-        let told = Some(snapshot.now().since(what.at));
-        self.look_at(snapshot, &Held { observer: what.observer, view, member: *member, told }, findings);
+        let Some(view) = snapshot.correct_view(observation.observer) else { return };
+        let notified_ago = Some(snapshot.now().since(observation.at));
+        self.apply(
+            snapshot,
+            &StoredRecords { observer: observation.observer, view, member: *member, notified_ago },
+            findings,
+        );
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        for observer in snapshot.turn(1) {
+        for observer in snapshot.round_robin(1) {
             let Some(view) = snapshot.correct_view(observer) else { continue };
-            for subject in snapshot.turn(PER_LOOK) {
+            for subject in snapshot.round_robin(NOTES_PER_SECOND) {
                 let member = snapshot.world.id(subject);
-                self.look_at(snapshot, &Held { observer, view, member, told: None }, findings);
+                self.apply(snapshot, &StoredRecords { observer, view, member, notified_ago: None }, findings);
             }
         }
     }

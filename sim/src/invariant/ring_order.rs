@@ -1,69 +1,70 @@
-//! The order of all members on each ring, computed without the core's tables.
+//! Order of all members on each ring, computed independently of the core's tables.
 
 use crate::world::{World, snapshot::Snapshot};
 use ifrit_core::view::{State, View};
 
-/// By ring: members by place, and places by member.
+/// Per-ring mappings from position to member and from member to position.
 #[derive(Debug, Default)]
 pub(super) struct RingOrder {
     order: Vec<Vec<usize>>,
-    place: Vec<Vec<usize>>,
+    position: Vec<Vec<usize>>,
 }
 
 impl RingOrder {
-    /// Computes the order if that was not done yet.
+    /// Computes the order unless it is already cached.
     pub(super) fn fill(&mut self, snapshot: &Snapshot<'_>) -> &Self {
         if self.order.is_empty() {
             self.order = (0..snapshot.params.rings).map(|ring| snapshot.world.ring(ring)).collect();
-            self.place = self.order.iter().map(|order| places(order)).collect();
+            self.position = self.order.iter().map(|order| invert(order)).collect();
         }
         self
     }
 
-    /// The members before `of` on `ring`, closest first.
+    /// Returns the predecessors of `of` on `ring`, closest first.
     pub(super) fn before(&self, ring: u8, of: usize) -> impl Iterator<Item = usize> {
-        let (order, place) = (&self.order[usize::from(ring)], self.place[usize::from(ring)][of]);
+        let (order, position) = (&self.order[usize::from(ring)], self.position[usize::from(ring)][of]);
         let len = order.len();
-        (1..len).map(move |step| order[(place + len - step) % len])
+        (1..len).map(move |step| order[(position + len - step) % len])
     }
 
-    /// The members strictly between accuser and accused, from the accused on.
+    /// Returns the members strictly between `accuser` and `accused`, starting next to `accused`.
     pub(super) fn between(&self, ring: u8, accuser: usize, accused: usize) -> impl Iterator<Item = usize> {
         self.before(ring, accused).take_while(move |member| *member != accuser)
     }
 }
 
-/// A ring, and the Byzantine members directly before a member on it, closest first.
+/// A ring and a member's consecutive Byzantine predecessors on it, closest first.
 pub(super) type Row = (u8, Vec<usize>);
 
 impl RingOrder {
-    /// The rings on which Byzantine members are directly before `of`. Members that may rightly be down are
-    /// skipped, as in R1.
-    pub(super) fn liars_before(&self, snapshot: &Snapshot<'_>, of: usize) -> Vec<Row> {
+    /// Returns the rings on which Byzantine members directly precede `of`. As in R1, members that may legitimately be down are skipped.
+    pub(super) fn byzantine_predecessors(&self, snapshot: &Snapshot<'_>, of: usize) -> Vec<Row> {
         let facts = &snapshot.truth.facts;
-        let lies = |member: &usize| !facts[*member].correct;
-        let counts = |member: &usize| {
-            let there = facts[*member].runs() && facts[*member].left.is_none();
-            let is_in = there && lies(member) || snapshot.truth.is_well(*member, snapshot.now());
+        let is_byzantine = |member: &usize| !facts[*member].correct;
+        let is_eligible = |member: &usize| {
+            let is_running = facts[*member].is_running() && facts[*member].left.is_none();
+            let is_in = is_running && is_byzantine(member) || snapshot.truth.is_well(*member, snapshot.now());
             is_in && snapshot.truth.connected(*member, of)
         };
-        let row = |ring| (ring, self.before(ring, of).filter(counts).take_while(lies).collect());
-        (0..snapshot.params.rings).map(row).filter(|(_, liars): &Row| !liars.is_empty()).collect()
+        let row = |ring| (ring, self.before(ring, of).filter(is_eligible).take_while(is_byzantine).collect());
+        (0..snapshot.params.rings).map(row).filter(|(_, attackers): &Row| !attackers.is_empty()).collect()
     }
 }
 
-fn places(order: &[usize]) -> Vec<usize> {
-    let mut places = vec![0; order.len()];
-    order.iter().enumerate().for_each(|(place, member)| places[*member] = place);
-    places
+fn invert(order: &[usize]) -> Vec<usize> {
+    let mut positions = vec![0; order.len()];
+    for (index, member) in order.iter().enumerate() {
+        positions[*member] = index;
+    }
+    positions
 }
 
-/// The state of a member, by number, in a view.
+/// Returns the state in `view` of the member with the given index.
 pub(super) fn state(world: &World, view: &View<'_>, member: usize) -> Option<State> {
     view.state_of(&world.id(member))
 }
 
-/// Whether the accuser is the closest predecessor in this view (R1): no member between the two is live.
+/// Returns `true` if no member in `between` is live in `view`, which makes the accuser the closest predecessor (R1).
 pub(super) fn is_clear(world: &World, view: &View<'_>, mut between: impl Iterator<Item = usize>) -> bool {
     between.all(|member| state(world, view, member).is_none_or(State::is_out))
 }

@@ -1,5 +1,4 @@
-//! A member whose pings all take longer than Δ/2 reports that (R4). Otherwise nobody would know why members
-//! go down.
+//! A member reports when all of its pings take longer than Δ/2 (R4). Without this report, there would be no indication of why members go down.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
@@ -8,10 +7,10 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Slow {
-    /// Since when all round trips take so long.
+    /// Time since which all round trips have been slow.
     since: Option<Mono>,
-    /// By member: when it last reported that, or when this check found that it did not.
-    told: BTreeMap<usize, Mono>,
+    /// Time at which each member last reported slow round trips, or was flagged for failing to.
+    reported: BTreeMap<usize, Mono>,
 }
 
 impl Invariant for Slow {
@@ -19,14 +18,14 @@ impl Invariant for Slow {
         "slow"
     }
 
-    fn on_notice(&mut self, _: &Snapshot<'_>, what: &Observation, _: &mut Findings) {
-        if let Notification::Slow { .. } = what.notice {
-            self.told.insert(what.observer, what.at);
+    fn on_notice(&mut self, _: &Snapshot<'_>, observation: &Observation, _: &mut Findings) {
+        if let Notification::Slow { .. } = observation.notice {
+            self.reported.insert(observation.observer, observation.at);
         }
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        if snapshot.world.net.conditions.latency.least() * 2 <= snapshot.params.slow() {
+        if snapshot.world.net.conditions.latency.minimum() * 2 <= snapshot.params.slow_rtt() {
             self.since = None;
             return;
         }
@@ -36,17 +35,20 @@ impl Invariant for Slow {
         }
         let all = 0..snapshot.world.len();
         for member in all.filter(|member| snapshot.truth.is_healthy(*member, snapshot.now())) {
-            let old =
+            let is_established =
                 snapshot.truth.facts[member].started.is_some_and(|at| at + snapshot.bound() < snapshot.now());
-            let pings =
-                snapshot.view(member).is_some_and(|view| view.joined() && view.watched().next().is_some());
-            if old && pings && self.told.get(&member).is_none_or(|told| *told < since) {
+            let is_pinging =
+                snapshot.view(member).is_some_and(|view| view.joined() && view.monitored().next().is_some());
+            if is_established
+                && is_pinging
+                && self.reported.get(&member).is_none_or(|reported| *reported < since)
+            {
                 let detail = format!(
-                    "{member} was not told that its round trips take longer than {:?}",
-                    snapshot.params.slow()
+                    "{member} did not report that its round trips take longer than {:?}",
+                    snapshot.params.slow_rtt()
                 );
                 findings.violation(Some(member), detail);
-                self.told.insert(member, snapshot.now());
+                self.reported.insert(member, snapshot.now());
             }
         }
     }

@@ -1,12 +1,11 @@
-//! A member that wakes with nothing to do does not ask to wake at once again and again. It would use a whole
-//! processor.
+//! An idle member does not repeatedly request an immediate wakeup, which would consume an entire CPU core.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
 use std::collections::BTreeSet;
 
-/// This many in a row are no accident. Two can happen, if two deadlines are close together.
-const IN_A_ROW: u32 = 20;
+/// Number of consecutive idle wakeups that indicates a busy loop. Two can occur legitimately if two deadlines are close together.
+const SPIN_THRESHOLD: u32 = 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Spin(BTreeSet<usize>);
@@ -18,10 +17,9 @@ impl Invariant for Spin {
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         for member in 0..snapshot.world.len() {
-            let turns = snapshot.world.idle_wakeups(member);
-            if turns >= IN_A_ROW && snapshot.truth.facts[member].correct && self.0.insert(member) {
-                let detail =
-                    format!("{member} woke {turns} times in a row for nothing, each time at its own wish");
+            let wakeups = snapshot.world.idle_wakeups(member);
+            if wakeups >= SPIN_THRESHOLD && snapshot.truth.facts[member].correct && self.0.insert(member) {
+                let detail = format!("{member} requested {wakeups} consecutive wakeups with nothing to do");
                 findings.violation(Some(member), detail);
             }
         }

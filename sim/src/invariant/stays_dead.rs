@@ -1,5 +1,4 @@
-//! No correct member reports a crashed member as up that has signed no note since it was down everywhere (R6, R16). That
-//! includes members that start later.
+//! Once a crashed member is down in every view, no correct member reports it as up unless it signs a new note (R6, R16). This also applies to members that start later.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
@@ -8,7 +7,7 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
 pub(super) struct StaysDead {
-    /// Correct members that have been down everywhere, and when they crashed.
+    /// Crash times of the correct members that have been down in every view.
     dead: BTreeMap<usize, Mono>,
 }
 
@@ -17,20 +16,21 @@ impl Invariant for StaysDead {
         "stays-dead"
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, what: &Observation, findings: &mut Findings) {
-        let (Notification::Up { member, .. } | Notification::Rebutted { member, .. }) = &what.notice else {
+    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, findings: &mut Findings) {
+        let (Notification::Up { member, .. } | Notification::Rebutted { member, .. }) = &observation.notice
+        else {
             return;
         };
         let Some(subject) = snapshot.world.find(member) else { return };
         let crashed = snapshot.truth.facts[subject].crashed;
         if crashed.is_some()
             && self.dead.get(&subject) == crashed.as_ref()
-            && snapshot.truth.facts[what.observer].correct
+            && snapshot.truth.facts[observation.observer].correct
         {
             self.dead.remove(&subject);
             findings.violation(
                 Some(subject),
-                format!("{} reports it as up, after it was down everywhere", what.observer),
+                format!("{} reports it as up after it was down in every view", observation.observer),
             );
         }
     }
@@ -41,10 +41,10 @@ impl Invariant for StaysDead {
             let Some(crashed) = fact.crashed.filter(|at| self.dead.get(&subject) != Some(at)) else {
                 continue;
             };
-            // With its last note: an older one says nothing about the life that has ended.
+            // Require the member's last note, because an older note says nothing about the instance that crashed.
             let is_down = |observer: usize| {
-                let held = snapshot.world.sees(observer, subject);
-                held.is_some_and(|held| held.state == State::Down && held.epoch >= fact.last_epoch)
+                let entry = snapshot.world.sees(observer, subject);
+                entry.is_some_and(|entry| entry.state == State::Down && entry.epoch >= fact.last_epoch)
             };
             let mut observers = (0..facts.len()).filter(|observer| facts[*observer].is_present()).peekable();
             if observers.peek().is_some() && observers.all(is_down) {

@@ -1,5 +1,4 @@
-//! The notifications to an application add up to the live view. Figures and reports rely on that. It checks
-//! one observer per second, in turn.
+//! An application can reconstruct the live view from its notifications, which the stats and reports rely on. Checks one observer per second, round-robin.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
@@ -14,16 +13,17 @@ impl Invariant for TellsAll {
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        for observer in snapshot.turn(1) {
+        for observer in snapshot.round_robin(1) {
             let Some(view) = snapshot.correct_view(observer) else { continue };
             // There are no notifications about the observer itself.
             for subject in (0..snapshot.world.len()).filter(|subject| *subject != observer) {
-                let held = view.state_of(&snapshot.world.id(subject));
-                let told = snapshot.views.live(observer, subject);
-                if held.is_some_and(State::is_live) != told {
-                    let word = if told { "live" } else { "out" };
-                    let detail =
-                        format!("{observer} was told that {subject} is {word} and holds it {held:?}");
+                let state = view.state_of(&snapshot.world.id(subject));
+                let reported_live = snapshot.views.live(observer, subject);
+                if state.is_some_and(State::is_live) != reported_live {
+                    let reported = if reported_live { "live" } else { "out" };
+                    let detail = format!(
+                        "{observer} was notified that {subject} is {reported}, but its view has {state:?}"
+                    );
                     findings.violation(Some(subject), detail);
                 }
             }

@@ -1,6 +1,4 @@
-//! Each accusation that a correct member reports and still considers valid is valid in its own view: by the
-//! closest predecessor, and on an enabled ring (R1). In runs of more than 1,000 members it checks about 1,000
-//! observers.
+//! Every accusation that a correct member reports and still considers valid is indeed valid in that member's view: it comes from the closest predecessor on an enabled ring (R1). In runs with more than 1,000 members, about 1,000 observers are checked.
 
 use super::{
     Findings, Invariant,
@@ -19,40 +17,42 @@ impl Invariant for ValidAccusations {
         "valid-accusations"
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, what: &Observation, findings: &mut Findings) {
-        let (Notification::Accused { accusation } | Notification::Down { accusation }) = &what.notice else {
+    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, findings: &mut Findings) {
+        let (Notification::Accused { accusation } | Notification::Down { accusation }) = &observation.notice
+        else {
             return;
         };
         let world = snapshot.world;
-        if !what.observer.is_multiple_of(world.len().div_ceil(1000)) {
+        if !observation.observer.is_multiple_of(world.len().div_ceil(1000)) {
             return;
         }
-        let Some(view) = snapshot.correct_view(what.observer) else { return };
-        let Some(held) = view.suspicion(&accusation.accused) else { return };
-        let still = |charge: &&ifrit_core::view::HeldAccusation| {
-            charge.valid && charge.accusation.hash() == accusation.hash()
+        let Some(view) = snapshot.correct_view(observation.observer) else { return };
+        let Some(suspicion) = view.suspicion(&accusation.accused) else { return };
+        let is_still_valid = |stored: &&ifrit_core::view::StoredAccusation| {
+            stored.valid && stored.accusation.hash() == accusation.hash()
         };
-        if held.accusations.iter().find(still).is_none() {
-            return; // it was dropped since
+        if suspicion.accusations.iter().find(is_still_valid).is_none() {
+            return; // the accusation has since been dropped
         }
         let (accuser, accused) = (world.index(&accusation.accuser), world.index(&accusation.accused));
-        let (ring, who) = (accusation.ring, what.observer);
-        let mut blame = |what: &str| {
-            let detail =
-                format!("{who} holds {accuser}'s accusation of {accused} on ring {ring} valid: {what}");
+        let (ring, observer) = (accusation.ring, observation.observer);
+        let mut blame = |reason: &str| {
+            let detail = format!(
+                "{observer} considers {accuser}'s accusation against {accused} on ring {ring} valid, but {reason}"
+            );
             findings.violation(Some(accused), detail);
         };
-        if !held.member.mask.enabled(ring) {
+        if !suspicion.member.mask.enabled(ring) {
             blame("the ring is disabled");
         }
-        if held.member.epoch != accusation.epoch {
-            blame("it is of another epoch");
+        if suspicion.member.epoch != accusation.epoch {
+            blame("the epoch does not match");
         }
         if view.state_of(&accusation.accuser).is_none() {
-            blame("the accuser is not known there");
+            blame("the accuser is unknown");
         }
         if !is_clear(world, &view, self.ring_order.fill(snapshot).between(ring, accuser, accused)) {
-            blame("a live member stands between");
+            blame("there is a live member between them");
         }
     }
 }

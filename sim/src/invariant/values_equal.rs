@@ -1,19 +1,16 @@
-//! Members have the same values (R18 to R23). If two members have the same version of a correct member's set,
-//! they have the same values of it. This compares 4 members per second with their successors by number, for
-//! 32 owners. After the last disturbance, all correct members have the values that each of them publishes.
+//! Members agree on values (R18 to R23): two members with the same version of a correct member's set have the same values for it. Each second, 4 members are each compared with the member at the next index, for 32 owners. After the last disturbance, every correct member has the values published by every other correct member.
 //!
-//! It does not judge runs in which Byzantine members still run: they may change their values, or withhold
-//! those of others, until the end.
+//! Runs in which Byzantine members are still running are skipped, because they may change their own values or withhold other members' values until the end.
 
 use super::{
     Findings, Invariant,
-    lost::{Acquaintances, is_lost},
+    lost::{Components, is_lost},
 };
 use crate::world::snapshot::Snapshot;
 use ifrit_core::{id::MemberId, view::View};
 
-/// How many pairs per second, and how many owners for each.
-const PER_LOOK: usize = 4;
+/// Number of pairs compared per second, and number of owners checked per pair.
+const PAIRS_PER_SECOND: usize = 4;
 const OWNERS: usize = 32;
 
 #[derive(Debug, Default)]
@@ -25,19 +22,19 @@ impl Invariant for ValuesEqual {
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
-        for one in snapshot.turn(PER_LOOK) {
+        for one in snapshot.round_robin(PAIRS_PER_SECOND) {
             let other = (one + 1) % snapshot.world.len();
             let (Some(a), Some(b)) = (snapshot.correct_view(one), snapshot.correct_view(other)) else {
                 continue;
             };
-            // The owner's own newest values may not be signed yet.
-            let is_third =
+            // Skip the two members' own values, because the latest may not be signed yet.
+            let is_third_party =
                 |owner: &usize| ![one, other].contains(owner) && snapshot.truth.facts[*owner].correct;
-            for owner in snapshot.turn(OWNERS).filter(is_third) {
+            for owner in snapshot.round_robin(OWNERS).filter(is_third_party) {
                 let id = snapshot.world.id(owner);
                 if a.values_number(&id) == b.values_number(&id) && !are_equal(&a, &b, &id) {
                     let detail =
-                        format!("{one} and {other} have different values of {owner}, with one number");
+                        format!("{one} and {other} have different values for {owner} with the same version");
                     findings.violation(Some(owner), detail);
                 }
             }
@@ -48,13 +45,13 @@ impl Invariant for ValuesEqual {
         if !snapshot.is_settled() {
             return;
         }
-        let is_there = |member: &usize| {
+        let is_present = |member: &usize| {
             snapshot.truth.facts[*member].left.is_none()
                 && snapshot.correct_view(*member).is_some()
                 && !is_lost(snapshot, *member)
         };
-        let members: Vec<usize> = (0..snapshot.world.len()).filter(is_there).collect();
-        // After a restart, others may have values of an owner that it does not know itself.
+        let members: Vec<usize> = (0..snapshot.world.len()).filter(is_present).collect();
+        // After a restart, peers may still store values that the owner itself has lost.
         let has_published = |owner: &usize| {
             let id = snapshot.world.id(*owner);
             let observers = members.first().into_iter().chain([owner]);
@@ -64,16 +61,16 @@ impl Invariant for ValuesEqual {
         if owners.is_empty() {
             return;
         }
-        let groups = Acquaintances::of(snapshot);
+        let groups = Components::of(snapshot);
         for owner in owners {
             let (Some(own), id) = (snapshot.view(owner), snapshot.world.id(owner)) else { continue };
-            let lacks = |member: &usize| {
-                !groups.are_apart(owner, *member)
+            let is_stale = |member: &usize| {
+                !groups.are_disconnected(owner, *member)
                     && snapshot.view(*member).is_some_and(|view| !are_equal(&own, &view, &id))
             };
-            let lack: Vec<usize> = members.iter().copied().filter(lacks).collect();
-            if !lack.is_empty() {
-                findings.violation(Some(owner), format!("{lack:?} do not have its newest values"));
+            let stale: Vec<usize> = members.iter().copied().filter(is_stale).collect();
+            if !stale.is_empty() {
+                findings.violation(Some(owner), format!("{stale:?} are missing its latest values"));
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Curves over time: the sizes of views, the wrong pairs, and the traffic.
+//! Time-series plots of view sizes, wrong pairs and traffic.
 
 use super::{
     scale::{Scale, nice},
@@ -13,10 +13,10 @@ use std::fmt::Write as _;
 
 const PLOT: f64 = 190.0;
 const SMALL: f64 = 120.0;
-/// Room above a plot for its name.
+/// Space above a plot for its title.
 const NAME: f64 = 30.0;
 
-/// The sizes of views, and the wrong pairs.
+/// Plots view sizes and the number of wrong pairs.
 pub(super) fn convergence(trace: &Trace) -> Markup {
     let lanes = Lanes::new(trace);
     let time = time::scale(trace);
@@ -32,48 +32,47 @@ pub(super) fn convergence(trace: &Trace) -> Markup {
     let faults = || trace.bands.iter().filter(|band| band.kind != "lie");
     let lasts = faults().any(|band| band.until_s != Some(band.from_s));
     let moments = faults().any(|band| band.until_s == Some(band.from_s));
-    let low = seen(samples, |sample| sample.view.min.into());
-    let high = seen(samples, |sample| sample.view.max.into());
-    let from =
-        if views.from > 0.0 { format!(" (the axis begins at {:.0})", views.from) } else { String::new() };
+    let low = levels(samples, |sample| sample.view.min.into());
+    let high = levels(samples, |sample| sample.view.max.into());
+    let from = if views.from > 0.0 { format!(" (axis starts at {:.0})", views.from) } else { String::new() };
     html! {
-        svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label=(told(trace, most)) {
+        svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label=(alt_text(trace, most)) {
             (lanes.draw(20.0, &[(top, middle), (below, bottom)]))
             (time::axis(time, top, middle))
             (time::values(views, time, &format!("live members in a correct view{from}"), time::label))
             path.spread d=(area(&low, &high, end, time, views)) {}
-            path.mean d=(steps(&seen(samples, |sample| sample.view.mean), end, time, views)) {}
-            path.expected d=(steps(&seen(samples, |sample| sample.expected.max.into()), end, time, views)) {}
+            path.mean d=(steps(&levels(samples, |sample| sample.view.mean), end, time, views)) {}
+            path.expected d=(steps(&levels(samples, |sample| sample.expected.max.into()), end, time, views)) {}
             @if samples.iter().any(|sample| sample.expected.min != sample.expected.max) {
-                path.expected d=(steps(&seen(samples, |sample| sample.expected.min.into()), end, time, views)) {}
+                path.expected d=(steps(&levels(samples, |sample| sample.expected.min.into()), end, time, views)) {}
             }
             (time::axis(time, below, bottom))
             (time::name(time, bottom, "virtual time, seconds"))
-            (time::values(wrong, time, "wrong pairs: live in the view but not in truth, or the reverse", time::label))
+            (time::values(wrong, time, "wrong pairs: live in the view but not in reality, or vice versa", time::label))
             @if most == 0 {
                 text.nothing x=(WIDTH / 2.0) y=((below + bottom) / 2.0 + 5.0) text-anchor="middle" {
                     "no correct view was ever wrong"
                 }
             } @else {
-                path.wrong d=(area(&seen(samples, |_| 0.0), &seen(samples, |sample| sample.wrong as f64), end, time, wrong)) {}
+                path.wrong d=(area(&levels(samples, |_| 0.0), &levels(samples, |sample| sample.wrong as f64), end, time, wrong)) {}
             }
         }
         p.legend {
             (key("mean", "mean view")) (key("spread", "smallest to largest view")) (key("expected", "expected view"))
-            @if lies { (key("lie band", "an adversary is active")) }
-            @if lasts { (key("fault band", "a disturbance lasts")) }
-            @if moments { (key("mark", "an event at one moment")) }
+            @if lies { (key("lie band", "adversary active")) }
+            @if lasts { (key("fault band", "ongoing disturbance")) }
+            @if moments { (key("mark", "instantaneous event")) }
         }
         @if lanes.hidden > 0 {
-            p.soft { (numbers::plural(lanes.hidden, "event")) " more had no room above the curves." }
+            p.soft { (numbers::plural(lanes.hidden, "event")) " omitted for lack of space." }
         }
     }
 }
 
-fn told(trace: &Trace, most: u64) -> String {
+fn alt_text(trace: &Trace, most: u64) -> String {
     let view = trace.outcome.view;
     format!(
-        "Live members in views over time. At the end {} to {}, expected {}. At worst {} wrong pairs.",
+        "Live members in views over time. Final size {} to {}, expected {}. Peak of {} wrong pairs.",
         view.min,
         view.max,
         view.expected,
@@ -81,7 +80,7 @@ fn told(trace: &Trace, most: u64) -> String {
     )
 }
 
-/// A scale from 0 if the views vary much; else only the part in which they vary.
+/// Returns a scale that starts at 0 if view sizes vary widely, and otherwise covers only their range.
 fn view_scale(samples: &[Sample], bottom: f64, top: f64) -> Scale {
     let low = samples.iter().map(|sample| sample.view.min.min(sample.expected.min)).min().unwrap_or(0);
     let high = samples.iter().map(|sample| sample.view.max.max(sample.expected.max)).max().unwrap_or(1);
@@ -100,14 +99,14 @@ pub(super) fn traffic(trace: &Trace) -> Markup {
     let end = samples.last().map_or(0.0, |sample| sample.at_s);
     let rates_of = |of: fn(&Sample) -> f64| samples.iter().map(of).filter(|rate| *rate > 0.0);
     let most = rates_of(|sample| sample.bytes.max).fold(10.0, f64::max);
-    let scale = powers(rates_of(|sample| sample.bytes.mean).fold(most, f64::min), most, bottom, top);
+    let scale = log_scale(rates_of(|sample| sample.bytes.mean).fold(most, f64::min), most, bottom, top);
     let at = |bytes: f64| bytes.max(1.0).log10();
     html! {
-        svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label="Bytes that one correct member sends per second, over time" {
+        svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label="Bytes sent per second per correct member, over time" {
             (lanes.draw(20.0, &[(top, bottom)]))
             (time::axis(time, top, bottom))
             (time::name(time, bottom, "virtual time, seconds"))
-            (time::values(scale, time, "bytes sent by one correct member per second, with headers (logarithmic)", |power| numbers::bytes(10_f64.powf(power))))
+            (time::values(scale, time, "bytes sent per second per correct member, including headers (log scale)", |power| numbers::bytes(10_f64.powf(power))))
             path.most d=(steps(&rates(samples, |sample| at(sample.bytes.max)), end, time, scale)) {}
             path.p99 d=(steps(&rates(samples, |sample| at(sample.bytes.p99)), end, time, scale)) {}
             path.mean d=(steps(&rates(samples, |sample| at(sample.bytes.mean)), end, time, scale)) {}
@@ -116,13 +115,13 @@ pub(super) fn traffic(trace: &Trace) -> Markup {
     }
 }
 
-/// A logarithmic scale: a disturbance can cost a thousand times more than quiet times, and both matter.
-pub(super) fn powers(least: f64, most: f64, bottom: f64, top: f64) -> Scale {
+/// Returns a logarithmic scale. Traffic during a disturbance can be a thousand times the idle rate, and both matter.
+pub(super) fn log_scale(least: f64, most: f64, bottom: f64, top: f64) -> Scale {
     let (from, to) = (least.max(1.0).log10().floor(), most.max(10.0).log10().ceil());
     Scale { from, to: to.max(from + 1.0), start: bottom, end: top }
 }
 
-/// An entry of the legend: a sample of the style, and its meaning.
+/// Renders a legend entry: a swatch and its label.
 pub(super) fn key(class: &str, meaning: &str) -> Markup {
     let is_area = class == "spread" || class.ends_with("band");
     html! {
@@ -141,11 +140,11 @@ pub(super) fn key(class: &str, meaning: &str) -> Markup {
     }
 }
 
-/// Times in order, and the value from each time on.
+/// A step function: ascending times, each with the value from that time onwards.
 pub(super) type Points = Vec<(f64, f64)>;
 
-/// Values that hold from each sample until the next.
-fn seen(samples: &[Sample], value: impl Fn(&Sample) -> f64) -> Points {
+/// Returns points whose values apply from each sample until the next.
+fn levels(samples: &[Sample], value: impl Fn(&Sample) -> f64) -> Points {
     let mut points: Points = samples.iter().map(|sample| (sample.at_s, value(sample))).collect();
     if let Some((at, _)) = points.first_mut() {
         *at = 0.0;
@@ -153,13 +152,13 @@ fn seen(samples: &[Sample], value: impl Fn(&Sample) -> f64) -> Points {
     points
 }
 
-/// Values that hold for the time before each sample.
+/// Returns points whose values apply to the interval before each sample.
 fn rates(samples: &[Sample], value: impl Fn(&Sample) -> f64) -> Points {
     let begins = [0.0].into_iter().chain(samples.iter().map(|sample| sample.at_s));
     begins.zip(samples).map(|(begin, sample)| (begin, value(sample))).collect()
 }
 
-/// A line of steps, until `end`.
+/// Returns the SVG path of a step line that extends to `end`.
 pub(super) fn steps(points: &[(f64, f64)], end: f64, time: Scale, scale: Scale) -> String {
     let Some((at, value)) = points.first() else { return String::new() };
     let mut path = format!("M{} {}", time.at(*at), scale.at(*value));
@@ -167,18 +166,18 @@ pub(super) fn steps(points: &[(f64, f64)], end: f64, time: Scale, scale: Scale) 
     for (at, value) in &points[1..] {
         let y = scale.at(*value);
         if y != drawn {
-            write!(path, "H{}V{y}", time.at(*at)).expect("a string takes everything");
+            write!(path, "H{}V{y}", time.at(*at)).expect("writing to a String cannot fail");
             drawn = y;
         }
     }
     path + &format!("H{}", time.at(end))
 }
 
-/// The area between two lines of steps.
+/// Returns the SVG path of the area between two step lines.
 pub(super) fn area(low: &[(f64, f64)], high: &[(f64, f64)], end: f64, time: Scale, scale: Scale) -> String {
     let mut path = steps(high, end, time, scale);
     for (at, value) in low.iter().rev() {
-        write!(path, "V{}H{}", scale.at(*value), time.at(*at)).expect("a string takes everything");
+        write!(path, "V{}H{}", scale.at(*value), time.at(*at)).expect("writing to a String cannot fail");
     }
     if !path.is_empty() {
         path.push('Z');

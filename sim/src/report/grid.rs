@@ -1,4 +1,4 @@
-//! Pictures made of cells: the matrix of accusations, and the heat maps of wrong views.
+//! Grid charts: the accusation matrix and the heat maps of wrong views.
 
 use super::{
     scale::Scale,
@@ -11,27 +11,27 @@ use crate::{
 use maud::{Markup, html};
 use std::fmt::Write as _;
 
-/// Steps of colour.
+/// Number of colour steps.
 const STEPS: usize = 7;
-/// The height of a heat map with many rows.
+/// Height of a heat map with many rows.
 const TALL: f64 = 300.0;
-/// The height of a row in a heat map with few.
+/// Row height in a heat map with few rows.
 const ROW: f64 = 18.0;
-/// The side of the matrix, and the most cells along it.
+/// Side length of the matrix, and maximum number of cells per side.
 const SIDE: f64 = 440.0;
 const CELLS: usize = 100;
-/// Room for the names of the axes.
+/// Space for the axis titles.
 const MARGIN: f64 = 56.0;
 
-/// The heat maps of observers and of subjects.
+/// Renders the observer and subject heat maps.
 pub(super) fn heat(trace: &Trace) -> Markup {
     let any = |heat: &HeatMap| heat.cells.iter().flatten().any(|cell| *cell > 0);
     html! {
         @if any(&trace.observers) || any(&trace.subjects) {
             (map(trace, &trace.observers, "Wrong views: one row per observer", "of its view is wrong"))
-            (map(trace, &trace.subjects, "Members that others saw wrongly: one row per subject", "of the observers are wrong about it"))
+            (map(trace, &trace.subjects, "Misjudged members: one row per subject", "of the observers are wrong about it"))
             p.legend {
-                "share of the row's pairs that are wrong:"
+                "fraction of wrong pairs in the row:"
                 @for step in 0..STEPS {
                     span.key { svg.swatch viewBox="0 0 26 14" aria-hidden="true" { rect class={ "h" (step) } width="26" height="14" {} } (name(step)) }
                 }
@@ -42,7 +42,7 @@ pub(super) fn heat(trace: &Trace) -> Markup {
     }
 }
 
-/// The step for a share in thousandths. Each step stands for double the share of the one before.
+/// Returns the colour step for a per-mille value. The step bounds grow roughly geometrically.
 fn step(per_mille: u16) -> usize {
     let bounds = [1, 10, 30, 100, 250, 500];
     bounds.iter().position(|bound| per_mille <= *bound).unwrap_or(STEPS - 1)
@@ -62,7 +62,7 @@ fn map(trace: &Trace, heat: &HeatMap, title: &str, of: &str) -> Markup {
     let worst = heat.cells.iter().flatten().max().copied().unwrap_or(0);
     let each = match heat.members_per_row {
         1 => String::new(),
-        each => format!("; a row is {each} members"),
+        each => format!("; {each} members per row"),
     };
     html! {
         figure {
@@ -85,7 +85,7 @@ fn map(trace: &Trace, heat: &HeatMap, title: &str, of: &str) -> Markup {
     }
 }
 
-/// One path per step with all its cells. Neighbours in time form one rectangle.
+/// Returns one SVG path per colour step, covering all its cells. Cells adjacent in time are merged into one rectangle.
 fn paths(heat: &HeatMap, time: Scale, members: Scale) -> [String; STEPS] {
     let mut paths: [String; STEPS] = Default::default();
     for (row, cells) in heat.cells.iter().enumerate() {
@@ -98,10 +98,11 @@ fn paths(heat: &HeatMap, time: Scale, members: Scale) -> [String; STEPS] {
             let alike = |cell: &&u16| (**cell > 0) == is_wrong && self::step(**cell) == step;
             let run = cells[column..].iter().take_while(alike).count();
             if is_wrong {
-                // A sample is taken after each second, and drawn over the next one.
+                // A sample is taken at the end of each second and drawn over the following second.
                 let x = time.at(column as f64 * heat.column_s + 1.0);
                 let wide = time.at((column + run) as f64 * heat.column_s + 1.0) - x;
-                write!(paths[step], "M{x} {y}h{wide:.1}v{high:.1}h{:.1}z", -wide).expect("a string");
+                write!(paths[step], "M{x} {y}h{wide:.1}v{high:.1}h{:.1}z", -wide)
+                    .expect("writing to a String cannot fail");
             }
             column += run;
         }
@@ -109,10 +110,10 @@ fn paths(heat: &HeatMap, time: Scale, members: Scale) -> [String; STEPS] {
     paths
 }
 
-/// A matrix of accusers and accused members, and a table of the most frequent pairs.
+/// Renders the accuser/accused matrix and a table of the most frequent pairs.
 pub(super) fn accusations(trace: &Trace) -> Markup {
     if trace.edges.is_empty() {
-        return html! { p.calm { "Nobody accused anybody." } };
+        return html! { p.calm { "No accusations." } };
     }
     html! {
         div.pair { figure { (matrix(trace)) } (list(&trace.edges)) }
@@ -126,13 +127,13 @@ fn matrix(trace: &Trace) -> Markup {
     let long = SIDE / cells as f64;
     let at = |member: usize| ((MARGIN + (member / each) as f64 * long) * 10.0).round() / 10.0;
     let place = Scale { from: 0.0, to: members as f64, start: MARGIN, end: MARGIN + SIDE };
-    // Draw the weakest first: if several members share a cell, the strongest must stay visible.
+    // Draw the least significant edges first, so that the most significant stays visible in a shared cell.
     let mut drawn: Vec<_> = trace.edges.iter().collect();
     drawn.sort_by_key(|edge| (edge.downs > 0, edge.count));
     let name = |edge: &Edge| if edge.downs > 0 { "fatal" } else { "answered" };
     let cell = long.max(3.0);
     html! {
-        svg viewBox={ "0 0 " (MARGIN + SIDE + 12.0) " " (MARGIN + SIDE + 12.0) } role="img" aria-label={ "Matrix of " (numbers::plural(trace.edges.len(), "pair")) " of accuser and accused" } {
+        svg viewBox={ "0 0 " (MARGIN + SIDE + 12.0) " " (MARGIN + SIDE + 12.0) } role="img" aria-label={ "Matrix of " (numbers::plural(trace.edges.len(), "accuser/accused pair")) } {
             rect.sheet x=(MARGIN) y=(MARGIN) width=(SIDE) height=(SIDE) {}
             @for tick in place.ticks(5) {
                 @if tick < place.to {
@@ -146,15 +147,15 @@ fn matrix(trace: &Trace) -> Markup {
             text.axis-name x="5" y=(MARGIN) transform={ "rotate(90 5 " (MARGIN) ")" } { "accusing member →" }
             @for edge in drawn {
                 rect.pair-cell.(name(edge)) x=(at(edge.accused)) y=(at(edge.accuser)) width=(format!("{cell:.1}")) height=(format!("{cell:.1}")) {
-                    title { (edge.accuser) " accused " (edge.accused) ": " (edge.count) ", answered " (edge.rebutted) ", put out by " (edge.downs) }
+                    title { (edge.accuser) " accused " (edge.accused) ": " (edge.count) ", rebutted " (edge.rebutted) ", declared down by " (edge.downs) }
                 }
             }
         }
         figcaption {
-            "A mark per pair: "
+            "One mark per pair: "
             span.key { svg.swatch viewBox="0 0 26 14" aria-hidden="true" { rect.pair-cell.answered x="7" y="1" width="12" height="12" {} } "no removal" }
             span.key { svg.swatch viewBox="0 0 26 14" aria-hidden="true" { rect.pair-cell.fatal x="7" y="1" width="12" height="12" {} } "led to a removal" }
-            @if each > 1 { " A cell is " (each) " × " (each) " members." }
+            @if each > 1 { " Each cell covers " (each) " × " (each) " members." }
         }
     }
 }
@@ -165,17 +166,17 @@ fn list(edges: &[Edge]) -> Markup {
         div.scroll {
             table {
                 caption {
-                    @if edges.len() > SHOWN { "The " (SHOWN) " most important of " (numbers::plural(edges.len(), "pair")) }
+                    @if edges.len() > SHOWN { "Top " (SHOWN) " of " (numbers::plural(edges.len(), "pair")) }
                     @else { "All pairs" }
                 }
-                thead { tr { th.n scope="col" { "accuser" } th.n scope="col" { "accused" } th.n scope="col" { "times" } th.n scope="col" { "answered" } th.n scope="col" { "removed by" } th.n scope="col" { "first – last" } } }
+                thead { tr { th.n scope="col" { "accuser" } th.n scope="col" { "accused" } th.n scope="col" { "count" } th.n scope="col" { "rebutted" } th.n scope="col" { "removed by" } th.n scope="col" { "first – last" } } }
                 tbody {
                     @for edge in edges.iter().take(SHOWN) {
                         tr {
                             td.n { (edge.accuser) } td.n { (edge.accused) } td.n { (numbers::count(edge.count.into())) }
                             td.n { (numbers::count(edge.rebutted.into())) }
-                            td.n { @if edge.downs == 0 { "nobody" } @else { (numbers::count(edge.downs.into())) } }
-                            td.n { (numbers::stretch(edge.first_s.into(), edge.last_s.into())) }
+                            td.n { @if edge.downs == 0 { "none" } @else { (numbers::count(edge.downs.into())) } }
+                            td.n { (numbers::time_range(edge.first_s.into(), edge.last_s.into())) }
                         }
                     }
                 }

@@ -1,8 +1,7 @@
-//! A page about one real member, from the trace that `ifrit agent --record` wrote. It replays the trace, and
-//! watches.
+//! HTML report for a single real member, built by replaying a trace recorded with `ifrit agent --record`.
 
 use super::{
-    curves::{area, key, powers, steps},
+    curves::{area, key, log_scale, steps},
     document,
     scale::{Scale, nice},
     time::{self, LEFT, WIDTH},
@@ -14,33 +13,32 @@ use ifrit_core::{
     crypto::Verifier,
     event::Event,
     id::MemberId,
-    recorder::{Ended, ReplayError, Replayed, Watch, replay_watched},
+    recorder::{Ended, ReplayError, ReplayObserver, Replayed, replay_observed},
     time::{Mono, Now},
     view::View,
 };
 use maud::{Markup, html};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Most moments. With more, each stands for twice as many seconds.
-const MOMENTS: usize = 600;
-/// Most notifications that are listed.
+/// Maximum number of time buckets. When it is exceeded, the bucket width doubles.
+const BUCKETS_MAX: usize = 600;
+/// Maximum number of notifications listed.
 const NOTICES: usize = 200;
 const PLOT: f64 = 150.0;
 
-/// Whether a file is the trace of a real member, and not of a simulation.
+/// Returns `true` if `file` is the trace of a real member rather than of a simulation.
 pub fn is_member_trace(file: &[u8]) -> bool {
     file.starts_with(b"ifrit tr")
 }
 
-/// The page about a recorded member.
+/// Renders the HTML report for a recorded member.
 ///
 /// # Errors
-/// The file is no trace of a member. If it is damaged, or if this version behaves differently, the page says
-/// so.
+/// Fails if the file is not a member trace. A damaged trace or a divergent replay is reported on the page instead.
 pub fn member_page(trace: &[u8], verifier: Arc<dyn Verifier>) -> Result<String, ReplayError> {
-    let mut watched = Watched::default();
-    let replayed = replay_watched(trace, verifier, &mut watched);
-    if watched.moments.is_empty()
+    let mut watched = ReplayStats::default();
+    let replayed = replay_observed(trace, verifier, &mut watched);
+    if watched.buckets.is_empty()
         && let Err(error) = replayed
     {
         return Err(error);
@@ -48,21 +46,21 @@ pub fn member_page(trace: &[u8], verifier: Arc<dyn Verifier>) -> Result<String, 
     Ok(page(&watched, &replayed))
 }
 
-/// What the replay has shown so far.
+/// Data collected from the replay so far.
 #[derive(Debug, Default)]
-struct Watched {
+struct ReplayStats {
     me: Option<MemberId>,
     start: Mono,
-    /// How many seconds a moment stands for, a power of two; 0 before the first event.
-    every: u64,
-    moments: Vec<Moment>,
+    /// Bucket width in seconds, a power of two. 0 before the first event.
+    bucket_s: u64,
+    buckets: Vec<Bucket>,
     notices: Vec<(f64, String)>,
     counts: BTreeMap<&'static str, u64>,
 }
 
-/// One or more seconds of the run.
+/// Statistics for one or more seconds of the run.
 #[derive(Clone, Copy, Debug, Default)]
-struct Moment {
+struct Bucket {
     live: usize,
     known: usize,
     links: usize,
@@ -70,23 +68,24 @@ struct Moment {
     sent: u64,
 }
 
-impl Watched {
-    /// The moment of `now`. Quiet moments before it are copies of their predecessors.
-    fn moment(&mut self, now: Now) -> &mut Moment {
-        if self.every == 0 {
-            (self.start, self.every) = (now.mono, 1);
+impl ReplayStats {
+    /// Returns the bucket for `now`. Idle buckets before it are filled in from their predecessors.
+    fn bucket(&mut self, now: Now) -> &mut Bucket {
+        if self.bucket_s == 0 {
+            self.start = now.mono;
+            self.bucket_s = 1;
         }
         let second = now.mono.since(self.start).as_secs();
-        while second / self.every >= MOMENTS as u64 {
-            self.moments = self.moments.chunks(2).map(join).collect();
-            self.every *= 2;
+        while second / self.bucket_s >= BUCKETS_MAX as u64 {
+            self.buckets = self.buckets.chunks(2).map(merge).collect();
+            self.bucket_s *= 2;
         }
-        let at = (second / self.every) as usize;
-        let quiet = Moment { received: 0, sent: 0, ..self.moments.last().copied().unwrap_or_default() };
-        if self.moments.len() <= at {
-            self.moments.resize(at + 1, quiet);
+        let at = (second / self.bucket_s) as usize;
+        let quiet = Bucket { received: 0, sent: 0, ..self.buckets.last().copied().unwrap_or_default() };
+        if self.buckets.len() <= at {
+            self.buckets.resize(at + 1, quiet);
         }
-        &mut self.moments[at]
+        &mut self.buckets[at]
     }
 
     fn count(&mut self, what: &'static str) {
@@ -94,24 +93,26 @@ impl Watched {
     }
 }
 
-fn join(pair: &[Moment]) -> Moment {
-    let sum = |of: fn(&Moment) -> u64| pair.iter().map(of).sum();
+fn merge(pair: &[Bucket]) -> Bucket {
+    let sum = |of: fn(&Bucket) -> u64| pair.iter().map(of).sum();
     let last = pair.last().copied().unwrap_or_default();
-    Moment { received: sum(|moment| moment.received), sent: sum(|moment| moment.sent), ..last }
+    Bucket { received: sum(|bucket| bucket.received), sent: sum(|bucket| bucket.sent), ..last }
 }
 
-impl Watch for Watched {
+impl ReplayObserver for ReplayStats {
     fn event(&mut self, now: Now, event: &Event<'_>, view: View<'_>) {
         self.me = Some(view.me());
         let (live, known, links) = (view.live(), view.known(), view.links().count());
-        let moment = self.moment(now);
-        (moment.live, moment.known, moment.links) = (live, known, links);
+        let bucket = self.bucket(now);
+        bucket.live = live;
+        bucket.known = known;
+        bucket.links = links;
         match event {
             Event::Datagram { bytes, .. } | Event::Frame { bytes, .. } => {
-                moment.received += bytes.len() as u64
+                bucket.received += bytes.len() as u64
             }
-            Event::LinkUp { .. } => self.count("links that came up"),
-            Event::LinkDown { .. } => self.count("links that went down, dials that failed"),
+            Event::LinkUp { .. } => self.count("links established"),
+            Event::LinkDown { .. } => self.count("links lost or dials failed"),
             _ => {}
         }
     }
@@ -119,14 +120,14 @@ impl Watch for Watched {
     fn action(&mut self, now: Now, action: &Action<'_>) {
         match action {
             Action::Datagram { bytes, .. } | Action::Frame { bytes, .. } => {
-                self.moment(now).sent += bytes.len() as u64;
+                self.bucket(now).sent += bytes.len() as u64;
             }
             Action::Dial { .. } | Action::DialSeed { .. } => self.count("dials"),
-            Action::Disconnect { .. } => self.count("links that it closed"),
+            Action::Disconnect { .. } => self.count("links closed locally"),
             Action::Notify(notice) => {
-                // The first notifications come before any event.
-                self.moment(now);
-                let (kind, words) = words(notice);
+                // The first notifications precede any event.
+                self.bucket(now);
+                let (kind, words) = describe(notice);
                 self.count(kind);
                 let at = now.mono.since(self.start).as_secs_f64();
                 if self.notices.len() < NOTICES {
@@ -138,64 +139,64 @@ impl Watch for Watched {
     }
 }
 
-/// The kind of a notification, and its text.
-fn words(notice: &Notification) -> (&'static str, String) {
+/// Returns the category and the description of a notification.
+fn describe(notice: &Notification) -> (&'static str, String) {
     let charge = |accusation: &Accusation| {
         let (accuser, accused) = (accusation.accuser.short(), accusation.accused.short());
         format!("{accuser} accuses {accused} on ring {}, epoch {}", accusation.ring, accusation.epoch)
     };
     match notice {
-        Notification::Joined { unconfirmed: false } => ("joins", "it has joined".into()),
+        Notification::Joined { unconfirmed: false } => ("joins", "joined the network".into()),
         Notification::Joined { unconfirmed: true } => {
-            ("joins", "it has joined, with fewer contacts than promised".into())
+            ("joins", "joined the network with too few contacts (unconfirmed)".into())
         }
         Notification::Up { member, .. } => ("members that came up", format!("{} is live", member.short())),
-        Notification::Accused { accusation } => ("accusations held", charge(accusation)),
-        Notification::AccusedMyself { accusation } => ("accusations of itself", charge(accusation)),
+        Notification::Accused { accusation } => ("accusations stored", charge(accusation)),
+        Notification::AccusedMyself { accusation } => ("accusations against this member", charge(accusation)),
         Notification::Rebutted { member, .. } => {
-            ("rebuttals of others", format!("{} answers", member.short()))
+            ("rebuttals by other members", format!("{} sent a rebuttal", member.short()))
         }
         Notification::Down { accusation } => (
             "members that went down",
             format!("{} is down: {}", accusation.accused.short(), charge(accusation)),
         ),
-        other => ("other notices", format!("{other:?}")),
+        other => ("other notifications", format!("{other:?}")),
     }
 }
 
-fn page(watched: &Watched, replayed: &Result<Replayed, ReplayError>) -> String {
+fn page(watched: &ReplayStats, replayed: &Result<Replayed, ReplayError>) -> String {
     let me = watched.me.map_or_else(|| "a member".to_owned(), |me| me.short().to_string());
-    let title = format!("{me}: a recorded run");
-    let long = (watched.moments.len() as u64 * watched.every) as f64;
+    let title = format!("{me}: recorded run");
+    let long = (watched.buckets.len() as u64 * watched.bucket_s) as f64;
     let body = html! {
         header {
             @match replayed {
                 Ok(replayed) => {
-                    div.verdict.pass { "✓ replays" }
+                    div.verdict.pass { "✓ replay matches" }
                     h1 { (title) }
                     p.soft {
-                        (numbers::count(replayed.events)) " events and " (numbers::count(replayed.actions)) " actions are equal, bit for bit; "
+                        (numbers::count(replayed.events)) " events and " (numbers::count(replayed.actions)) " actions match bit for bit; "
                         (ended(replayed.ended)) " Recorded by version " (replayed.version) "."
                     }
                 }
                 Err(error) => {
-                    div.verdict.fail { "✗ does not replay" }
+                    div.verdict.fail { "✗ replay failed" }
                     h1 { (title) }
                     pre { (error) }
                 }
             }
         }
-        section { h2 { "Its view" } figure { (views(watched, long)) } }
-        section { h2 { "Its traffic" } figure { (traffic(watched, long)) } p.soft { "Bytes of datagrams and frames, before QUIC, UDP and IP." } }
+        section { h2 { "View" } figure { (views(watched, long)) } }
+        section { h2 { "Traffic" } figure { (traffic(watched, long)) } p.soft { "Datagram and frame bytes, excluding QUIC, UDP and IP overhead." } }
         section {
-            h2 { "Counted" }
+            h2 { "Counters" }
             table { tbody { @for (what, count) in &watched.counts { tr { th scope="row" { (what) } td.n { (numbers::count(*count)) } } } } }
         }
         section {
-            h2 { "Notices to its application" }
-            @if watched.notices.is_empty() { p.calm { "Nothing." } }
+            h2 { "Application notifications" }
+            @if watched.notices.is_empty() { p.calm { "None." } }
             ol.story { @for (at, words) in &watched.notices { li { span.when { (numbers::seconds(*at)) } span { (words) } } } }
-            @if watched.notices.len() == NOTICES { p.soft { "These are the first " (NOTICES) "." } }
+            @if watched.notices.len() == NOTICES { p.soft { "Only the first " (NOTICES) " are shown." } }
         }
     };
     document(&title, &body)
@@ -203,56 +204,56 @@ fn page(watched: &Watched, replayed: &Result<Replayed, ReplayError>) -> String {
 
 fn ended(ended: Ended) -> &'static str {
     match ended {
-        Ended::Whole => "the run ended normally.",
-        Ended::Gap => "then the recorder ran out of room.",
-        Ended::Cut { .. } => "then the record was cut.",
+        Ended::Complete => "the run ended normally.",
+        Ended::Gap => "the recorder then ran out of space.",
+        Ended::Truncated { .. } => "the trace is truncated.",
     }
 }
 
-fn points(watched: &Watched, value: impl Fn(&Moment) -> f64) -> Vec<(f64, f64)> {
-    let at = |(at, moment)| ((at as u64 * watched.every) as f64, value(moment));
-    watched.moments.iter().enumerate().map(at).collect()
+fn points(watched: &ReplayStats, value: impl Fn(&Bucket) -> f64) -> Vec<(f64, f64)> {
+    let at = |(at, bucket)| ((at as u64 * watched.bucket_s) as f64, value(bucket));
+    watched.buckets.iter().enumerate().map(at).collect()
 }
 
-fn clock(long: f64) -> Scale {
+fn time_scale(long: f64) -> Scale {
     Scale { from: 0.0, to: long.max(1.0), start: LEFT, end: WIDTH - 18.0 }
 }
 
-fn views(watched: &Watched, long: f64) -> Markup {
+fn views(watched: &ReplayStats, long: f64) -> Markup {
     let (top, bottom) = (34.0, 34.0 + PLOT);
-    let most = watched.moments.iter().map(|moment| moment.known.max(moment.links)).max().unwrap_or(1);
+    let most = watched.buckets.iter().map(|bucket| bucket.known.max(bucket.links)).max().unwrap_or(1);
     let (time, scale) =
-        (clock(long), Scale { from: 0.0, to: nice(most.max(1) as f64 * 1.02), start: bottom, end: top });
+        (time_scale(long), Scale { from: 0.0, to: nice(most.max(1) as f64 * 1.02), start: bottom, end: top });
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label="Live members, known members and links over time" {
             (time::axis(time, top, bottom))
-            (time::name(time, bottom, "seconds since its start"))
+            (time::name(time, bottom, "seconds since start"))
             (time::values(scale, time, "members", time::label))
-            path.expected d=(steps(&points(watched, |moment| moment.known as f64), long, time, scale)) {}
-            path.most d=(steps(&points(watched, |moment| moment.links as f64), long, time, scale)) {}
-            path.mean d=(steps(&points(watched, |moment| moment.live as f64), long, time, scale)) {}
+            path.expected d=(steps(&points(watched, |bucket| bucket.known as f64), long, time, scale)) {}
+            path.most d=(steps(&points(watched, |bucket| bucket.links as f64), long, time, scale)) {}
+            path.mean d=(steps(&points(watched, |bucket| bucket.live as f64), long, time, scale)) {}
         }
-        p.legend { (key("mean", "live in its view")) (key("expected", "known")) (key("most", "links")) }
+        p.legend { (key("mean", "live")) (key("expected", "known")) (key("most", "links")) }
     }
 }
 
-fn traffic(watched: &Watched, long: f64) -> Markup {
+fn traffic(watched: &ReplayStats, long: f64) -> Markup {
     let (top, bottom) = (34.0, 34.0 + PLOT);
-    let rate = |bytes: u64| bytes as f64 / watched.every.max(1) as f64;
+    let rate = |bytes: u64| bytes as f64 / watched.bucket_s.max(1) as f64;
     let all: Vec<_> =
-        watched.moments.iter().flat_map(|moment| [rate(moment.sent), rate(moment.received)]).collect();
+        watched.buckets.iter().flat_map(|bucket| [rate(bucket.sent), rate(bucket.received)]).collect();
     let most = all.iter().copied().fold(10.0, f64::max);
     let least = all.iter().copied().filter(|rate| *rate > 0.0).fold(most, f64::min);
-    let (time, scale) = (clock(long), powers(least, most, bottom, top));
+    let (time, scale) = (time_scale(long), log_scale(least, most, bottom, top));
     let log = |bytes: u64| rate(bytes).max(1.0).log10();
-    let received = points(watched, |moment| log(moment.received));
+    let received = points(watched, |bucket| log(bucket.received));
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label="Bytes sent and received per second, over time" {
             (time::axis(time, top, bottom))
-            (time::name(time, bottom, "seconds since its start"))
-            (time::values(scale, time, "bytes per second (logarithmic)", |power| numbers::bytes(10_f64.powf(power))))
+            (time::name(time, bottom, "seconds since start"))
+            (time::values(scale, time, "bytes per second (log scale)", |power| numbers::bytes(10_f64.powf(power))))
             path.spread d=(area(&points(watched, |_| 0.0), &received, long, time, scale)) {}
-            path.mean d=(steps(&points(watched, |moment| log(moment.sent)), long, time, scale)) {}
+            path.mean d=(steps(&points(watched, |bucket| log(bucket.sent)), long, time, scale)) {}
         }
         p.legend { (key("mean", "sent")) (key("spread", "received")) }
     }
@@ -265,14 +266,14 @@ mod tests {
     use ifrit_core::time::Wall;
 
     #[test]
-    fn a_run_of_centuries_has_few_moments() {
-        let mut watched = Watched::default();
+    fn bucket_count_is_bounded_for_very_long_runs() {
+        let mut watched = ReplayStats::default();
         let at = |seconds: u64| Now { mono: Mono(0) + Duration::from_secs(seconds), wall: Wall(0) };
-        watched.moment(at(0)).sent = 3;
-        watched.moment(at(5)).sent += 4;
-        assert_eq!((watched.moments.len(), watched.every), (6, 1));
-        watched.moment(at(18_000_000_000)).live = 9;
-        assert!(watched.moments.len() <= MOMENTS && watched.every >= 30_000_000);
-        assert_eq!((watched.moments[0].sent, watched.moments[watched.moments.len() - 1].live), (7, 9));
+        watched.bucket(at(0)).sent = 3;
+        watched.bucket(at(5)).sent += 4;
+        assert_eq!((watched.buckets.len(), watched.bucket_s), (6, 1));
+        watched.bucket(at(18_000_000_000)).live = 9;
+        assert!(watched.buckets.len() <= BUCKETS_MAX && watched.bucket_s >= 30_000_000);
+        assert_eq!((watched.buckets[0].sent, watched.buckets[watched.buckets.len() - 1].live), (7, 9));
     }
 }

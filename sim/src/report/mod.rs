@@ -1,8 +1,6 @@
-//! Reports for people: an HTML page with pictures, and a summary for the terminal.
+//! Human-readable reports: an HTML page with charts, and a terminal summary.
 //!
-//! A page is one file. It has no script and loads nothing. Its colours follow the reader's scheme, light or
-//! dark, and no meaning depends on colour alone. The templates (`maud`) escape all text from scenarios and
-//! traces. The pictures are SVG in the page, so one style sheet serves both schemes.
+//! A page is a single self-contained file without scripts. It follows the reader's light or dark colour scheme, and never conveys information by colour alone. The `maud` templates escape all text from scenarios and traces. Charts are inline SVG, so one style sheet serves both schemes.
 
 mod curves;
 mod grid;
@@ -23,7 +21,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 const STYLE: &str = include_str!("style.css");
 
-/// The page about a simulation.
+/// Renders the HTML report for a simulation.
 pub fn report_page(trace: &Trace) -> String {
     let header = &trace.header;
     let outcome = &trace.outcome;
@@ -40,23 +38,23 @@ pub fn report_page(trace: &Trace) -> String {
             }
             div.command { code { (words::command(trace)) } }
         }
-        @if let Some(shows) = about(&header.scenario) { p.shows { (shows) } }
+        @if let Some(shows) = description(&header.scenario) { p.shows { (shows) } }
         section { (tables::expectations(trace)) }
         section { h2 { "What happened" } (story(trace)) }
         section { h2 { "Convergence" } figure { (curves::convergence(trace)) } }
-        section { h2 { "The rings" } (ring::pictures(trace)) }
-        section { h2 { "Who accused whom" } (grid::accusations(trace)) }
+        section { h2 { "Rings" } (ring::diagrams(trace)) }
+        section { h2 { "Accusations" } (grid::accusations(trace)) }
         section { h2 { "Wrong views" } (grid::heat(trace)) }
         section { h2 { "Traffic" } figure { (curves::traffic(trace)) } }
         section { h2 { "Violations" } (tables::violations(trace)) }
         section { h2 { "Removed members" } (tables::removals(trace)) }
-        section { h2 { "Figures" } (tables::figures(trace)) }
-        section { h2 { "The scenario" } (scenario(trace)) }
+        section { h2 { "Statistics" } (tables::stats(trace)) }
+        section { h2 { "Scenario" } (scenario(trace)) }
     };
     document(&title, &body)
 }
 
-/// A complete HTML document.
+/// Wraps `body` in a complete HTML document.
 fn document(title: &str, body: &Markup) -> String {
     let page = html! {
         (DOCTYPE)
@@ -88,14 +86,14 @@ fn scenario(trace: &Trace) -> Markup {
     html! {
         details { summary { (trace.header.path) } pre { (trace.header.scenario) } }
         @if !trace.left_out.is_empty() {
-            p.soft { "Left out of the trace to keep it small:" }
+            p.soft { "Omitted from the trace to keep it small:" }
             ul.soft { @for what in &trace.left_out { li { (what) } } }
         }
     }
 }
 
-/// The comment at the beginning of a scenario, which says what it shows.
-fn about(scenario: &str) -> Option<String> {
+/// Returns the scenario's leading comment, which describes its purpose.
+fn description(scenario: &str) -> Option<String> {
     let comment = scenario.lines().map_while(|line| line.trim_start().strip_prefix('#'));
     let text = comment.map(str::trim).collect::<Vec<_>>().join(" ");
     (!text.is_empty()).then_some(text)

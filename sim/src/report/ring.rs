@@ -1,4 +1,4 @@
-//! The members on a ring, and who accused whom on it.
+//! Ring diagrams, showing the members and the accusations between them.
 
 use crate::{
     numbers,
@@ -9,16 +9,16 @@ use std::{collections::BTreeMap, f64::consts::TAU};
 
 const SIZE: f64 = 500.0;
 const RADIUS: f64 = 208.0;
-/// Most chords drawn: first those that led to a removal, then the most frequent.
+/// Maximum number of chords drawn. Chords that led to a removal take priority, then the most frequent.
 const CHORDS: usize = 400;
-/// Up to this many members, each shows its number.
+/// Maximum ring size for which every member is labelled with its index.
 const SMALL: usize = 40;
-/// With more members, only unusual ones show their number, and at most this many: more would overlap.
+/// Maximum number of labels on larger rings, where only unusual members are labelled. More would overlap.
 const NUMBERS: usize = 60;
-/// The room for a number along the ring.
+/// Space that a label takes along the ring.
 const NUMBER: f64 = 13.0;
 
-/// The style class of a member: the first that fits.
+/// Returns the first CSS class that applies to a member.
 fn class(summary: &MemberSummary) -> &'static str {
     match summary {
         MemberSummary { lies: Some(_), .. } => "liar",
@@ -31,7 +31,7 @@ fn class(summary: &MemberSummary) -> &'static str {
     }
 }
 
-/// The classes and their meaning.
+/// CSS classes and their legend labels.
 const CLASSES: [(&str, &str); 7] = [
     ("correct", "correct"),
     ("liar", "Byzantine"),
@@ -39,15 +39,15 @@ const CLASSES: [(&str, &str); 7] = [
     ("left", "left"),
     ("absent", "never started"),
     ("degraded", "degraded"),
-    ("disturbed", "disturbed for a while"),
+    ("disturbed", "temporarily disturbed"),
 ];
 
-/// The rings, and a legend.
-pub(super) fn pictures(trace: &Trace) -> Markup {
+/// Renders the ring diagrams and their legend.
+pub(super) fn diagrams(trace: &Trace) -> Markup {
     let summaries: BTreeMap<_, _> = trace.members.iter().map(|summary| (summary.member, summary)).collect();
     let used = |class: &str| summaries.values().any(|summary| self::class(summary) == class);
     html! {
-        div.pair { @for ring in &trace.rings { (picture(trace, ring, &summaries)) } }
+        div.pair { @for ring in &trace.rings { (diagram(trace, ring, &summaries)) } }
         p.legend {
             @for (class, meaning) in CLASSES {
                 @if used(class) {
@@ -63,7 +63,7 @@ pub(super) fn pictures(trace: &Trace) -> Markup {
     }
 }
 
-fn picture(trace: &Trace, ring: &Ring, summaries: &BTreeMap<usize, &MemberSummary>) -> Markup {
+fn diagram(trace: &Trace, ring: &Ring, summaries: &BTreeMap<usize, &MemberSummary>) -> Markup {
     let places: BTreeMap<_, _> =
         ring.order.iter().enumerate().map(|(place, member)| (*member, place)).collect();
     let count = ring.order.len().max(1) as f64;
@@ -74,7 +74,7 @@ fn picture(trace: &Trace, ring: &Ring, summaries: &BTreeMap<usize, &MemberSummar
             && places.contains_key(&edge.accused)
     };
     let chords: Vec<_> = trace.edges.iter().filter(on_ring).collect();
-    // Chords that led to a removal are drawn last, over the others.
+    // Chords that led to a removal are drawn last, so that they appear on top.
     let drawn: Vec<_> = chords.iter().take(CHORDS).rev().collect();
     let size = mark_size(ring.order.len());
     let specials = summaries.values().filter(|summary| is_special(summary)).count();
@@ -82,7 +82,7 @@ fn picture(trace: &Trace, ring: &Ring, summaries: &BTreeMap<usize, &MemberSummar
         ring.order.len() <= SMALL
             || specials <= NUMBERS && summaries.get(member).is_some_and(|summary| is_special(summary))
     };
-    // If two numbers would overlap, only the first is drawn. The title of the mark has the other.
+    // If two labels would overlap, only the first is drawn. The marker's tooltip still shows the index.
     let apart = (NUMBER * count / (TAU * RADIUS)).ceil() as usize;
     let mut numbered: Vec<usize> = Vec::new();
     for place in (0..ring.order.len()).filter(|place| wants_number(&ring.order[*place])) {
@@ -93,7 +93,7 @@ fn picture(trace: &Trace, ring: &Ring, summaries: &BTreeMap<usize, &MemberSummar
     let has_number = |member: usize| numbered.binary_search(&places[&member]).is_ok();
     html! {
         figure {
-            svg viewBox={ "0 0 " (SIZE) " " (SIZE) } role="img" aria-label=(told(ring, chords.len())) {
+            svg viewBox={ "0 0 " (SIZE) " " (SIZE) } role="img" aria-label=(alt_text(ring, chords.len())) {
                 defs {
                     marker.tip id={ "tip" (ring.ring) } viewBox="0 0 8 8" refX="7" refY="4" markerUnits="userSpaceOnUse" markerWidth="8" markerHeight="8" orient="auto" {
                         path d="M0 0L8 4L0 8z" {}
@@ -104,21 +104,21 @@ fn picture(trace: &Trace, ring: &Ring, summaries: &BTreeMap<usize, &MemberSummar
                 @for member in &ring.order {
                     @if let Some(summary) = summaries.get(member) {
                         @let (x, y) = place(angle(*member), RADIUS);
-                        g { title { (about(summary)) } (mark(class(summary), x, y, if class(summary) == "correct" { size } else { size.max(4.5) })) }
+                        g { title { (tooltip(summary)) } (mark(class(summary), x, y, if class(summary) == "correct" { size } else { size.max(4.5) })) }
                         @if has_number(*member) { (numeral(*member, angle(*member), ring.order.len() <= SMALL, is_special(summary))) }
                     }
                 }
             }
             figcaption {
-                "Ring " (ring.ring) ": " (numbers::members(ring.order.len())) " in its order, clockwise; "
-                @if chords.is_empty() { "nobody accused anybody on it" } @else { (numbers::plural(chords.len(), "pair")) " of accuser and accused" }
+                "Ring " (ring.ring) ": " (numbers::members(ring.order.len())) " in clockwise order; "
+                @if chords.is_empty() { "no accusations" } @else { (numbers::plural(chords.len(), "accuser/accused pair")) }
                 @if chords.len() > CHORDS { ", of which " (CHORDS) " are drawn" }
             }
         }
     }
 }
 
-fn told(ring: &Ring, chords: usize) -> String {
+fn alt_text(ring: &Ring, chords: usize) -> String {
     format!(
         "Ring {} with {}; arrows for {}",
         ring.ring,
@@ -135,7 +135,7 @@ fn mark_size(members: usize) -> f64 {
     (RADIUS * TAU / members.max(1) as f64 / 3.0).clamp(0.9, 5.0)
 }
 
-fn about(summary: &MemberSummary) -> String {
+fn tooltip(summary: &MemberSummary) -> String {
     let lies = summary.lies.as_ref().map_or(String::new(), |lies| format!(", {lies}"));
     format!("member {}: {}{lies}", summary.member, class(summary))
 }
@@ -145,7 +145,7 @@ fn place(angle: f64, radius: f64) -> (f64, f64) {
     (tenth(SIZE / 2.0 + radius * angle.cos()), tenth(SIZE / 2.0 + radius * angle.sin()))
 }
 
-/// The mark of a member. Shapes differ as well as colours.
+/// Renders a member's marker. Classes differ in shape as well as colour.
 fn mark(class: &str, x: f64, y: f64, r: f64) -> Markup {
     html! {
         @match class {
@@ -160,7 +160,7 @@ fn mark(class: &str, x: f64, y: f64, r: f64) -> Markup {
     }
 }
 
-/// The number of a member: upright if there is room, else along the radius.
+/// Renders a member's index label: upright if there is space, otherwise along the radius.
 fn numeral(member: usize, angle: f64, is_upright: bool, is_special: bool) -> Markup {
     if is_upright {
         let (x, y) = place(angle, RADIUS + 17.0);

@@ -1,4 +1,4 @@
-//! Tables: expectations, violations, removed members, and all figures.
+//! Report tables: expectations, violations, removed members and statistics.
 
 use crate::{
     numbers,
@@ -7,7 +7,7 @@ use crate::{
 };
 use maud::{Markup, html};
 
-/// Most rows of a table.
+/// Maximum number of rows in a table.
 const ROWS: usize = 40;
 
 pub(super) fn expectations(trace: &Trace) -> Markup {
@@ -16,8 +16,8 @@ pub(super) fn expectations(trace: &Trace) -> Markup {
             p.soft { "The scenario has no expectations. Invariants are checked in every run." }
         } @else {
             table {
-                caption { "What the scenario expects" }
-                thead { tr { th scope="col" { "" } th scope="col" { "expectation" } th.n scope="col" { "limit" } th.n scope="col" { "seen" } } }
+                caption { "Scenario expectations" }
+                thead { tr { th scope="col" { "" } th scope="col" { "expectation" } th.n scope="col" { "limit" } th.n scope="col" { "observed" } } }
                 tbody {
                     @for expectation in &trace.expectations {
                         tr {
@@ -34,20 +34,20 @@ pub(super) fn expectations(trace: &Trace) -> Markup {
 }
 
 fn sign(holds: bool) -> Markup {
-    html! { @if holds { span.pass { "✓ holds" } } @else { span.fail { "✗ fails" } } }
+    html! { @if holds { span.pass { "✓ met" } } @else { span.fail { "✗ fails" } } }
 }
 
-/// The violations, and those that a disturbance excuses.
+/// Renders the violations, including those excused by a disturbance.
 pub(super) fn violations(trace: &Trace) -> Markup {
     let Outcome { violations, excused, .. } = &trace.outcome;
     html! {
         @if violations.is_empty() {
-            p.calm { "None: every invariant and every expectation holds." }
+            p.calm { "None: all invariants and expectations hold." }
         } @else {
             (violation_table(violations, "violation", ", at most 20 of each kind"))
         }
         @if !excused.is_empty() {
-            (violation_table(excused, "excused violation", ": nothing is promised in such a case"))
+            (violation_table(excused, "excused violation", ": no guarantee applies in these cases"))
         }
     }
 }
@@ -56,7 +56,7 @@ fn violation_table(violations: &[Violation], what: &str, more: &str) -> Markup {
     html! {
         table {
             caption { (numbers::plural(violations.len(), what)) (more) }
-            thead { tr { th.n scope="col" { "at" } th scope="col" { "invariant" } th.n scope="col" { "member" } th scope="col" { "what was seen" } } }
+            thead { tr { th.n scope="col" { "time" } th scope="col" { "invariant" } th.n scope="col" { "member" } th scope="col" { "details" } } }
             tbody {
                 @for violation in violations.iter().take(ROWS) {
                     tr {
@@ -76,7 +76,7 @@ fn rest(rows: usize) -> Markup {
     html! { @if rows > ROWS { p.soft { (numbers::count((rows - ROWS) as u64)) " more are in the trace." } } }
 }
 
-/// The removed members, and the evidence against them.
+/// Renders the removed members and the evidence against them.
 pub(super) fn removals(trace: &Trace) -> Markup {
     let removals = &trace.removals;
     html! {
@@ -84,18 +84,18 @@ pub(super) fn removals(trace: &Trace) -> Markup {
             p.calm { "None." }
         } @else {
             table {
-                caption { "Members that correct ones put Down, wrong removals first; the evidence is that of the first observer" }
+                caption { "Members declared down by correct members, false removals first, with the first observer's evidence" }
                 thead { tr {
-                    th.n scope="col" { "member" } th scope="col" { "was" } th.n scope="col" { "observers" } th.n scope="col" { "first – last" }
+                    th.n scope="col" { "member" } th scope="col" { "actual state" } th.n scope="col" { "observers" } th.n scope="col" { "first – last" }
                     th scope="col" { "first observer" } th scope="col" { "evidence" }
                 } }
                 tbody {
                     @for removal in removals.iter().take(ROWS) {
                         tr {
                             td.n { (removal.subject) }
-                            td { @if removal.was == SubjectState::Healthy { strong.fail { (was(removal.was)) } } @else { (was(removal.was)) } }
+                            td { @if removal.was == SubjectState::Healthy { strong.fail { (state_label(removal.was)) } } @else { (state_label(removal.was)) } }
                             td.n { (numbers::count(removal.observers as u64)) }
-                            td.n { (numbers::stretch(removal.first_s.into(), removal.last_s.into())) }
+                            td.n { (numbers::time_range(removal.first_s.into(), removal.last_s.into())) }
                             td { "member " (removal.observer) }
                             td { "accusation by member " (removal.accuser) " on ring " (removal.ring) ", epoch " (removal.epoch) }
                         }
@@ -107,9 +107,9 @@ pub(super) fn removals(trace: &Trace) -> Markup {
     }
 }
 
-fn was(was: SubjectState) -> &'static str {
-    match was {
-        SubjectState::Healthy => "✗ healthy: wrong removal",
+fn state_label(state: SubjectState) -> &'static str {
+    match state {
+        SubjectState::Healthy => "✗ healthy: false removal",
         SubjectState::Apart => "cut off",
         SubjectState::Disturbed => "disturbed",
         SubjectState::Liar => "Byzantine",
@@ -117,14 +117,14 @@ fn was(was: SubjectState) -> &'static str {
     }
 }
 
-pub(super) fn figures(trace: &Trace) -> Markup {
+pub(super) fn stats(trace: &Trace) -> Markup {
     let rows = rows(trace);
     let half = rows.len().div_ceil(2);
     html! { div.pair { @for half in rows.chunks(half) { table { tbody { @for (name, value) in half { tr { th scope="row" { (name) } td.n { (value) } } } } } } } }
 }
 
-fn or_dash<T>(value: Option<T>, words: impl Fn(T) -> String) -> String {
-    value.map_or_else(|| "–".to_owned(), words)
+fn or_dash<T>(value: Option<T>, render: impl Fn(T) -> String) -> String {
+    value.map_or_else(|| "–".to_owned(), render)
 }
 
 fn rows(trace: &Trace) -> Vec<(&'static str, String)> {
@@ -134,33 +134,33 @@ fn rows(trace: &Trace) -> Vec<(&'static str, String)> {
     let view = outcome.view;
     vec![
         (
-            "view at the end: smallest, mean, largest",
+            "final view size: min, mean, max",
             format!("{} · {} · {}", view.min, numbers::mean(view.mean), view.max),
         ),
-        ("expected view", view.expected.to_string()),
+        ("expected view size", view.expected.to_string()),
         (
-            "all views right since",
+            "all views converged at",
             outcome.converged_at_s.map_or_else(|| "not yet".to_owned(), numbers::seconds),
         ),
         ("false removals: pairs", numbers::count(outcome.false_removals.pairs)),
         ("false removals: members", numbers::count(outcome.false_removals.members)),
-        ("correct running members reported Down", numbers::count(outcome.held_out.reports)),
-        ("longest time out, on average over all views", numbers::seconds(outcome.held_out.worst_s)),
+        ("correct running members reported down", numbers::count(outcome.held_out.reports)),
+        ("longest exclusion, averaged over all views", numbers::seconds(outcome.held_out.worst_s)),
         ("state changes among healthy members", numbers::count(outcome.transitions.healthy)),
         ("state changes of one disturbed member", numbers::count(outcome.transitions.disturbed_max)),
-        ("crash noticed by the first", seconds(outcome.detection.first_s)),
-        ("crash noticed by half", seconds(outcome.detection.p50_s)),
-        ("crash noticed by 99 %", seconds(outcome.detection.p99_s)),
-        ("crash noticed by all", seconds(outcome.detection.all_s)),
-        ("sent per member and second: mean", numbers::bytes(bytes.mean)),
-        ("sent per member and second: 99 %", numbers::bytes(bytes.p99)),
-        ("sent per member and second: most", numbers::bytes(bytes.max)),
+        ("crash detected by first member", seconds(outcome.detection.first_s)),
+        ("crash detected by 50 %", seconds(outcome.detection.p50_s)),
+        ("crash detected by 99 %", seconds(outcome.detection.p99_s)),
+        ("crash detected by all", seconds(outcome.detection.all_s)),
+        ("sent per member per second: mean", numbers::bytes(bytes.mean)),
+        ("sent per member per second: p99", numbers::bytes(bytes.p99)),
+        ("sent per member per second: max", numbers::bytes(bytes.max)),
         (
-            "CPU per member and virtual second",
+            "CPU time per member per virtual second",
             or_dash(outcome.cpu_us_per_member_per_s, |us| format!("{us:.0} µs")),
         ),
         ("events handled", numbers::count(outcome.events)),
-        ("the run took", numbers::seconds(outcome.wall_s)),
-        ("memory at most", or_dash(outcome.peak_rss_bytes, |bytes| numbers::bytes(bytes as f64))),
+        ("wall-clock time", numbers::seconds(outcome.wall_s)),
+        ("peak memory", or_dash(outcome.peak_rss_bytes, |bytes| numbers::bytes(bytes as f64))),
     ]
 }

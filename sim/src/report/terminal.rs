@@ -1,4 +1,4 @@
-//! The summary for the terminal: at most 80 columns, the verdict first, the command to repeat the run last.
+//! Terminal summary of a run. At most 80 columns wide, it starts with the verdict and ends with the command that reproduces the run.
 
 use super::words;
 use crate::{
@@ -18,38 +18,38 @@ const BOLD: Style = Style::new().bold();
 
 /// Width of the summary.
 const WIDTH: usize = 80;
-/// Where the time line starts.
+/// Column at which the timeline starts.
 const LEFT: usize = 10;
-/// Width of the time line.
+/// Width of the timeline.
 const LINE: usize = 66;
-/// Most lines of each kind.
+/// Maximum number of lines in each section.
 const EVENTS: usize = 6;
 const VIOLATIONS: usize = 5;
 const WORST: usize = 3;
-/// Most members that are named for an event.
+/// Maximum number of members listed for an event.
 const NAMED: usize = 3;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// The run in a few lines, with colours. Print it with `anstream`, which removes them for files.
+/// Returns a short, coloured summary of the run. Print it with `anstream`, which strips colours when writing to a file.
 pub fn report_summary(trace: &Trace) -> String {
     let mut lines = vec![verdict(trace), String::new()];
     lines.extend(trace.expectations.iter().map(expectation));
     if !trace.expectations.is_empty() {
         lines.push(String::new());
     }
-    lines.extend(time_line(trace));
+    lines.extend(timeline(trace));
     lines.push(String::new());
     let outcome = &trace.outcome;
     lines.extend(violations(&outcome.violations, BAD, "✗", "violation"));
     lines.extend(violations(&outcome.excused, DIM, "·", "excused violation"));
     lines.extend(excused_removals(&outcome.excused_removals).map(|line| paint(DIM, line)));
     lines.extend(worst(trace));
-    lines.push(figures(trace));
-    lines.push(format!("{}  {}", paint(DIM, "again"), plain(&words::command(trace))));
+    lines.push(stats(trace));
+    lines.push(format!("{}  {}", paint(DIM, "rerun"), escape(&words::command(trace))));
     lines.join("\n") + "\n"
 }
 
-/// One line about the removals that were excused, if there were any.
+/// Returns a one-line summary of the excused removals, if there were any.
 pub fn excused_removals(counts: &BTreeMap<Excuse, u64>) -> Option<String> {
     let reasons: Vec<_> = counts.iter().map(|(excuse, count)| format!("{excuse} {count}")).collect();
     (!reasons.is_empty()).then(|| format!("excused removals: {}", reasons.join(" · ")))
@@ -59,15 +59,15 @@ fn paint(style: Style, text: impl Display) -> String {
     format!("{style}{text}{style:#}")
 }
 
-/// Escapes text from a file, so that it cannot control the terminal.
-fn plain(text: &str) -> String {
+/// Escapes control characters, so that text from a file cannot control the terminal.
+fn escape(text: &str) -> String {
     let safe = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
     text.chars().map(safe).collect()
 }
 
-/// Cuts the text to `width` characters.
-fn short(text: &str, width: usize) -> String {
-    let text = plain(text);
+/// Truncates `text` to `width` characters.
+fn truncate(text: &str, width: usize) -> String {
+    let text = escape(text);
     if text.chars().count() <= width {
         return text;
     }
@@ -79,21 +79,21 @@ fn verdict(trace: &Trace) -> String {
     let verdict = if outcome.passed() { paint(GOOD, "✓ PASS") } else { paint(BAD, "✗ FAIL") };
     let took = format!("{} in {}", numbers::seconds(header.until_s), numbers::seconds(outcome.wall_s));
     let rest = format!("seed {} · {} · {took}", header.seed, numbers::members(header.members));
-    let name = short(&header.name, WIDTH.saturating_sub(12 + rest.chars().count()));
+    let name = truncate(&header.name, WIDTH.saturating_sub(12 + rest.chars().count()));
     format!("{verdict}  {}  {rest}", paint(BOLD, name))
 }
 
 fn expectation(expectation: &Expectation) -> String {
     let sign = if expectation.holds { paint(GOOD, "✓") } else { paint(BAD, "✗") };
-    let name = short(&expectation.name.replace('_', " "), 26);
-    let limit = short(&expectation.limit, 12);
-    let seen = short(&expectation.seen, 36);
+    let name = truncate(&expectation.name.replace('_', " "), 26);
+    let limit = truncate(&expectation.limit, 12);
+    let seen = truncate(&expectation.seen, 36);
     let seen = if expectation.holds { seen } else { paint(BAD, seen) };
     format!("  {sign} {name:<26} {limit:<12} {seen}")
 }
 
-/// The events, the views and the wrong pairs over time.
-fn time_line(trace: &Trace) -> Vec<String> {
+/// Renders the events, view sizes and wrong pairs over time.
+fn timeline(trace: &Trace) -> Vec<String> {
     let columns = columns(trace);
     let most = trace.samples.iter().map(|sample| sample.wrong).max().unwrap_or(0);
     let mut lines: Vec<_> = trace.bands.iter().take(EVENTS).map(|band| event(trace, band)).collect();
@@ -115,13 +115,13 @@ fn time_line(trace: &Trace) -> Vec<String> {
     let at_worst = if most == 0 {
         "never wrong".into()
     } else {
-        format!("at worst {}", numbers::plural(most as usize, "wrong pair"))
+        format!("peak of {}", numbers::plural(most as usize, "wrong pair"))
     };
-    lines.push(format!("{:LEFT$}views at the end: {size}, expected: {}; {at_worst}", "", sizes.expected));
+    lines.push(format!("{:LEFT$}final view size: {size}, expected: {}; {at_worst}", "", sizes.expected));
     lines
 }
 
-/// The worst sample of each column; `None` after the end of the run.
+/// Returns the worst sample for each column, or `None` for columns past the end of the run.
 fn columns(trace: &Trace) -> Vec<Option<&Sample>> {
     let end = trace.header.until_s;
     let mut columns = vec![None; LINE];
@@ -129,7 +129,7 @@ fn columns(trace: &Trace) -> Vec<Option<&Sample>> {
         let from = if at == 0 { 0.0 } else { sample.at_s };
         let until = trace.samples.get(at + 1).map_or(sample.at_s, |next| next.at_s - 1e-9);
         for place in &mut columns[column(from, end)..=column(until, end)] {
-            let is_worse = place.is_none_or(|held: &Sample| sample.wrong > held.wrong);
+            let is_worse = place.is_none_or(|current: &Sample| sample.wrong > current.wrong);
             *place = if is_worse { Some(sample) } else { *place };
         }
     }
@@ -140,7 +140,7 @@ fn column(at: f64, end: f64) -> usize {
     ((at / end * LINE as f64) as usize).min(LINE - 1)
 }
 
-/// The smallest view of each column, relative to the expected size.
+/// Renders the smallest view in each column, relative to the expected size.
 fn views(columns: &[Option<&Sample>]) -> String {
     let mut text = String::new();
     for sample in columns {
@@ -148,9 +148,9 @@ fn views(columns: &[Option<&Sample>]) -> String {
             text.push(' ');
             continue;
         };
-        let (least, should) = (f64::from(sample.view.min), f64::from(sample.expected.max.max(1)));
+        let (least, expected) = (f64::from(sample.view.min), f64::from(sample.expected.max.max(1)));
         let is_right = sample.wrong == 0;
-        let level = ((least / should * 7.0) as usize).min(if is_right { 7 } else { 6 });
+        let level = ((least / expected * 7.0) as usize).min(if is_right { 7 } else { 6 });
         let level = if is_right { 7 } else { level };
         text += &paint(if is_right { GOOD } else { FAULT }, BARS[level]);
     }
@@ -169,7 +169,7 @@ fn wrong(columns: &[Option<&Sample>], most: u64) -> String {
         .collect()
 }
 
-/// An event on the time line, with its label where there is room.
+/// Renders an event on the timeline, placing its label wherever it fits.
 fn event(trace: &Trace, band: &Band) -> String {
     let end = trace.header.until_s;
     let until = band.until_s.unwrap_or(end);
@@ -179,9 +179,9 @@ fn event(trace: &Trace, band: &Band) -> String {
     let whom = if band.struck == 0 || band.struck > NAMED {
         String::new()
     } else {
-        format!(" ({})", numbers::named(&band.members, band.struck))
+        format!(" ({})", numbers::member_list(&band.members, band.struck))
     };
-    let words = plain(&format!("{} {}{whom}", band.label, numbers::stretch(band.from_s, until)));
+    let words = escape(&format!("{} {}{whom}", band.label, numbers::time_range(band.from_s, until)));
     let style = if band.kind == "lie" { BAD } else { FAULT };
     let last = if is_moment { from } else { to };
     let (left, right) = (LEFT + from, WIDTH - (LEFT + last) - 2);
@@ -192,7 +192,7 @@ fn event(trace: &Trace, band: &Band) -> String {
         let room = left - 1;
         format!("{words:>room$} {marks}")
     } else {
-        format!("{:left$}{marks}\n{:LEFT$}{}", "", "", short(&words, WIDTH - LEFT))
+        format!("{:left$}{marks}\n{:LEFT$}{}", "", "", truncate(&words, WIDTH - LEFT))
     }
 }
 
@@ -209,7 +209,7 @@ fn violations(violations: &[Violation], style: Style, sign: &str, what: &str) ->
             violation.invariant,
             violation.detail
         );
-        lines.push(format!("  {}", short(&text, WIDTH - 2)));
+        lines.push(format!("  {}", truncate(&text, WIDTH - 2)));
     }
     if violations.len() > VIOLATIONS {
         lines.push(paint(DIM, format!("  … and {} more", violations.len() - VIOLATIONS)));
@@ -218,13 +218,13 @@ fn violations(violations: &[Violation], style: Style, sign: &str, what: &str) ->
     lines
 }
 
-/// First the members that were removed wrongly, then those whose views were wrong for longer than usual.
+/// Lists falsely removed members, followed by members whose views were wrong for longer than the median.
 fn worst(trace: &Trace) -> Vec<String> {
     let wronged =
         trace.removals.iter().filter(|removal| removal.was == SubjectState::Healthy).map(|removal| {
             let (by, first) = (numbers::members(removal.observers), numbers::seconds(removal.first_s.into()));
             let why = format!("accused by {} on ring {}", removal.accuser, removal.ring);
-            format!("  member {}: wrongly removed by {by}, first at {first}, {why}", removal.subject)
+            format!("  member {}: falsely removed by {by}, first at {first}, {why}", removal.subject)
         });
     let mut spans: Vec<_> = trace.members.iter().map(|summary| summary.wrong_s).collect();
     spans.sort_unstable();
@@ -232,27 +232,24 @@ fn worst(trace: &Trace) -> Vec<String> {
     let mut blind: Vec<_> = trace.members.iter().filter(|summary| summary.wrong_s > usual).collect();
     blind.sort_by_key(|summary| std::cmp::Reverse(summary.wrong_s));
     let view = |summary: &&MemberSummary| {
-        format!(
-            "  member {}: its view was wrong for {} s (usual: {usual} s)",
-            summary.member, summary.wrong_s
-        )
+        format!("  member {}: view was wrong for {} s (median: {usual} s)", summary.member, summary.wrong_s)
     };
     let lines: Vec<_> =
-        wronged.chain(blind.iter().map(view)).take(WORST).map(|line| short(&line, WIDTH)).collect();
+        wronged.chain(blind.iter().map(view)).take(WORST).map(|line| truncate(&line, WIDTH)).collect();
     if lines.is_empty() {
         return lines;
     }
-    [paint(DIM, "worst off")].into_iter().chain(lines).chain([String::new()]).collect()
+    [paint(DIM, "worst affected")].into_iter().chain(lines).chain([String::new()]).collect()
 }
 
-fn figures(trace: &Trace) -> String {
+fn stats(trace: &Trace) -> String {
     let outcome = &trace.outcome;
     let bytes = outcome.traffic.bytes_per_member_per_s;
     let detection = match outcome.detection.all_s {
-        Some(all) => format!(" · all noticed the crash after {}", numbers::seconds(all)),
+        Some(all) => format!(" · crash detected by all in {}", numbers::seconds(all)),
         None => String::new(),
     };
     let sent =
-        format!("{}/s sent per member, at most {}/s", numbers::bytes(bytes.mean), numbers::bytes(bytes.max));
+        format!("{}/s sent per member, max {}/s", numbers::bytes(bytes.mean), numbers::bytes(bytes.max));
     format!("{}{detection}", sent)
 }

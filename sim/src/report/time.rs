@@ -1,4 +1,4 @@
-//! The time axis that all curves share, and the events above it.
+//! The time axis shared by all plots, and the event lanes above it.
 
 use super::scale::Scale;
 use crate::{
@@ -7,27 +7,27 @@ use crate::{
 };
 use maud::{Markup, html};
 
-/// The width of every picture with a time axis.
+/// Width of every chart with a time axis.
 pub(super) const WIDTH: f64 = 1120.0;
-/// Where the axis starts; the values of the other axis are left of it.
+/// X coordinate at which the time axis starts. The value axis labels are to its left.
 pub(super) const LEFT: f64 = 72.0;
 const RIGHT: f64 = 18.0;
-/// The height of a lane of events.
+/// Height of an event lane.
 const LANE: f64 = 22.0;
-/// Most lanes.
+/// Maximum number of lanes.
 const LANES: usize = 8;
-/// About the width of a character in a label.
+/// Approximate width of a label character.
 const CHARACTER: f64 = 6.7;
-/// The width of the mark of a moment.
+/// Width of the marker for an instantaneous event.
 const MARK: f64 = 10.0;
 
-/// The time axis of a run.
+/// Returns the time scale of a run.
 pub(super) fn scale(trace: &Trace) -> Scale {
     let last = trace.samples.last().map_or(0.0, |sample| sample.at_s);
     Scale { from: 0.0, to: trace.header.until_s.max(last), start: LEFT, end: WIDTH - RIGHT }
 }
 
-/// The time axis below a plot from `top` to `bottom`, with vertical lines.
+/// Renders the time axis and vertical grid lines for a plot that spans `top` to `bottom`.
 pub(super) fn axis(time: Scale, top: f64, bottom: f64) -> Markup {
     html! {
         @for tick in time.ticks(12) {
@@ -39,12 +39,12 @@ pub(super) fn axis(time: Scale, top: f64, bottom: f64) -> Markup {
     }
 }
 
-/// The name of the time axis, below the last plot.
+/// Renders the title of the time axis, below the last plot.
 pub(super) fn name(time: Scale, bottom: f64, name: &str) -> Markup {
     html! { text.axis-name x=(time.end) y=(bottom + 36.0) text-anchor="end" { (name) } }
 }
 
-/// The axis of values at the left, with horizontal lines.
+/// Renders the value axis on the left, with horizontal grid lines.
 pub(super) fn values(scale: Scale, time: Scale, name: &str, label: impl Fn(f64) -> String) -> Markup {
     html! {
         @for tick in scale.ticks(4) {
@@ -56,17 +56,17 @@ pub(super) fn values(scale: Scale, time: Scale, name: &str, label: impl Fn(f64) 
     }
 }
 
-/// The label of a tick.
+/// Formats a tick label.
 pub(super) fn label(value: f64) -> String {
     if value == value.round() { numbers::count(value as u64) } else { format!("{value:.1}") }
 }
 
-/// Events in lanes, so that neither they nor their labels overlap.
+/// Events laid out in lanes so that neither the events nor their labels overlap.
 pub(super) struct Lanes<'a> {
     time: Scale,
     placed: Vec<(usize, Placed<'a>)>,
     lanes: usize,
-    /// Events for which there was no lane.
+    /// Number of events that did not fit in any lane.
     pub(super) hidden: usize,
 }
 
@@ -103,12 +103,12 @@ impl<'a> Lanes<'a> {
         lanes
     }
 
-    /// The height of all lanes.
+    /// Returns the total height of the lanes.
     pub(super) fn height(&self) -> f64 {
         self.lanes as f64 * LANE
     }
 
-    /// Draws the lanes from `top` on, and the events over the plots below them.
+    /// Draws the lanes starting at `top`, and overlays the events on the plots below.
     pub(super) fn draw(&self, top: f64, plots: &[(f64, f64)]) -> Markup {
         html! {
             @for (lane, placed) in &self.placed {
@@ -136,7 +136,7 @@ impl<'a> Lanes<'a> {
     }
 }
 
-/// The lines where an event begins or ends: from its lane through all plots.
+/// Draws the vertical line that marks the start or end of an event, from its lane through all plots.
 fn edges(class: &str, x: f64, from: f64, plots: &[(f64, f64)]) -> Markup {
     html! {
         @for (at, (top, bottom)) in plots.iter().enumerate() {
@@ -153,12 +153,12 @@ impl<'a> Placed<'a> {
     fn new(band: &'a Band, time: Scale) -> Self {
         let until = band.until_s.unwrap_or(time.to);
         let (from, to) = (time.at(band.from_s), time.at(until));
-        let label = format!("{}, {}", band.label, numbers::stretch(band.from_s, until));
-        let long = label.chars().count() as f64 * CHARACTER;
+        let label = format!("{}, {}", band.label, numbers::time_range(band.from_s, until));
+        let label_width = label.chars().count() as f64 * CHARACTER;
         let is_mark = to - from <= MARK;
-        let (label_at, anchor) = if !is_mark && to - from >= long + 12.0 {
+        let (label_at, anchor) = if !is_mark && to - from >= label_width + 12.0 {
             (from + 6.0, "start")
-        } else if to + 8.0 + long <= time.end {
+        } else if to + 8.0 + label_width <= time.end {
             (to + 8.0, "start")
         } else {
             (from - 8.0, "end")
@@ -166,17 +166,17 @@ impl<'a> Placed<'a> {
         Self { band, from, to, label, label_at, anchor }
     }
 
-    /// Whether the label fits into the bar.
+    /// Returns `true` if the label fits inside the bar.
     fn is_inside(&self) -> bool {
         (self.from..self.to).contains(&self.label_at)
     }
 
     fn extent(&self) -> (f64, f64) {
-        let long = self.label.chars().count() as f64 * CHARACTER;
+        let label_width = self.label.chars().count() as f64 * CHARACTER;
         let (left, right) = if self.anchor == "end" {
-            (self.label_at - long, self.label_at)
+            (self.label_at - label_width, self.label_at)
         } else {
-            (self.label_at, self.label_at + long)
+            (self.label_at, self.label_at + label_width)
         };
         (left.min(self.from - MARK / 2.0), right.max(self.to + MARK / 2.0))
     }

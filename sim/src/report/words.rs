@@ -1,35 +1,35 @@
-//! The run in sentences.
+//! Prose description of a run.
 
 use crate::{
     numbers,
     trace::{Band, SubjectState, Trace},
 };
 
-/// Most events that get a sentence.
+/// Maximum number of events described.
 const EVENTS: usize = 12;
 
-/// A sentence about a time of the run.
+/// A sentence about a point or interval in the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Sentence {
-    /// Empty if it is about the whole run.
+    /// The formatted time. Empty if the sentence is about the whole run.
     pub(crate) when: String,
     pub(crate) what: String,
 }
 
-fn of_all(what: String) -> Sentence {
+fn untimed(what: String) -> Sentence {
     Sentence { when: String::new(), what }
 }
 
-/// What happened in the run, what followed, and how it ended.
+/// Describes the events of the run, their consequences and the final state.
 pub(crate) fn story(trace: &Trace) -> Vec<Sentence> {
-    let mut story = vec![of_all(setting(trace))];
+    let mut story = vec![untimed(setting(trace))];
     let end = trace.header.until_s;
     story.extend(trace.bands.iter().take(EVENTS).map(|band| event(band, end)));
     if trace.bands.len() > EVENTS {
         let more = numbers::plural(trace.bands.len() - EVENTS, "event");
-        story.push(of_all(format!("… and {more} more.")));
+        story.push(untimed(format!("… and {more} more.")));
     }
-    story.push(of_all(accused(trace)));
+    story.push(untimed(accused(trace)));
     story.extend(
         [
             SubjectState::Healthy,
@@ -41,7 +41,7 @@ pub(crate) fn story(trace: &Trace) -> Vec<Sentence> {
         .into_iter()
         .filter_map(|was| removed(trace, was)),
     );
-    story.push(of_all(views(trace)));
+    story.push(untimed(views(trace)));
     story
 }
 
@@ -54,7 +54,7 @@ fn setting(trace: &Trace) -> String {
         liars => format!("{liars} members are Byzantine."),
     };
     format!(
-        "{} on {} rings: {} among a member's {} predecessors can do no harm. Δ is {}, and all should notice a crash within {}. {byzantine}",
+        "{} on {} rings, tolerating {} among a member's {} predecessors. Δ is {}, and all members should detect a crash within {}. {byzantine}",
         numbers::members(header.members),
         header.rings,
         numbers::plural(header.tolerance.into(), "Byzantine member"),
@@ -68,10 +68,10 @@ fn event(band: &Band, end: f64) -> Sentence {
     let until = band.until_s.unwrap_or(end);
     let whom = match band.struck {
         0 => String::new(),
-        struck => format!(": {}", numbers::named(&band.members, struck)),
+        struck => format!(": {}", numbers::member_list(&band.members, struck)),
     };
     let what = if band.kind == "lie" { format!("adversary {}", band.label) } else { band.label.clone() };
-    Sentence { when: numbers::stretch(band.from_s, until), what: format!("{what}{whom}.") }
+    Sentence { when: numbers::time_range(band.from_s, until), what: format!("{what}{whom}.") }
 }
 
 fn accused(trace: &Trace) -> String {
@@ -79,19 +79,19 @@ fn accused(trace: &Trace) -> String {
         |of: fn(&crate::trace::Edge) -> u32| trace.edges.iter().map(|edge| u64::from(of(edge))).sum::<u64>();
     let (count, rebutted) = (sum(|edge| edge.count), sum(|edge| edge.rebutted));
     if count == 0 {
-        return "Nobody was accused.".into();
+        return "No member was accused.".into();
     }
     let fatal = trace.edges.iter().filter(|edge| edge.downs > 0).count();
     let out = match fatal {
-        0 => "and none removed a member".to_owned(),
+        0 => "and none led to a removal".to_owned(),
         fatal => format!(
-            "and those of {} of {} removed a member",
+            "and {} of {} caused a removal",
             numbers::count(fatal as u64),
-            numbers::plural(trace.edges.len(), "pair")
+            numbers::plural(trace.edges.len(), "accuser/accused pair")
         ),
     };
     format!(
-        "{} counted; newer notes answered {}, {out}.",
+        "{} recorded; {} rebutted by newer notes, {out}.",
         numbers::plural(count as usize, "accusation"),
         numbers::count(rebutted)
     )
@@ -102,7 +102,7 @@ fn removed(trace: &Trace, was: SubjectState) -> Option<Sentence> {
     let first = removals.iter().map(|removal| removal.first_s).min()?;
     let last = removals.iter().map(|removal| removal.last_s).max()?;
     let members: Vec<_> = removals.iter().map(|removal| removal.subject).collect();
-    let who = numbers::named(&members, members.len());
+    let who = numbers::member_list(&members, members.len());
     let by = match (
         removals.iter().map(|removal| removal.observers).min()?,
         removals.iter().map(|removal| removal.observers).max()?,
@@ -111,14 +111,14 @@ fn removed(trace: &Trace, was: SubjectState) -> Option<Sentence> {
         (least, most) => format!("{least} to {} each", numbers::members(most)),
     };
     let why = match was {
-        SubjectState::Healthy => "WRONGLY: correct, running and reachable",
+        SubjectState::Healthy => "FALSELY: correct, running and reachable",
         SubjectState::Apart => "cut off from the observer",
         SubjectState::Disturbed => "while they or the observer were disturbed",
-        SubjectState::Liar => "Byzantine, and did not answer",
+        SubjectState::Liar => "Byzantine and unresponsive",
         SubjectState::Gone => "crashed or left",
     };
     Some(Sentence {
-        when: numbers::stretch(first.into(), last.into()),
+        when: numbers::time_range(first.into(), last.into()),
         what: format!("Removed ({why}): {who}, by {by}."),
     })
 }
@@ -137,29 +137,29 @@ fn views(trace: &Trace) -> String {
         Some(0.0) => "no view was ever wrong".to_owned(),
         Some(at) if at >= last && last > 0.0 => {
             format!(
-                "all views have been right since {}, {} after the last event ended",
+                "all views have been accurate since {}, {} after the last event ended",
                 numbers::seconds(at),
                 numbers::seconds(at - last)
             )
         }
-        Some(at) => format!("all views have been right since {}", numbers::seconds(at)),
+        Some(at) => format!("all views have been accurate since {}", numbers::seconds(at)),
     };
     format!("At the end {sizes} (expected: {}); {right}.", view.expected)
 }
 
-/// The command that repeats the run of a trace.
+/// Returns the command that reproduces the run recorded in `trace`.
 pub(super) fn command(trace: &Trace) -> String {
     run_command(&trace.header.path, trace.header.seed, trace.header.members_override)
 }
 
-/// The command that runs a scenario with one seed.
+/// Returns the command that runs a scenario with a single seed.
 pub fn run_command(file: &str, seed: u64, members: Option<usize>) -> String {
     let members = members.map_or(String::new(), |members| format!(" --members {members}"));
-    format!("ifrit-sim run {} --seed {seed}{members}", shell(file))
+    format!("ifrit-sim run {} --seed {seed}{members}", shell_quote(file))
 }
 
-/// Quotes a word for the shell, if it needs quotes.
-fn shell(word: &str) -> String {
+/// Quotes a shell word if necessary.
+fn shell_quote(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:@,".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {
         word.into()
@@ -173,9 +173,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_is_one_word_of_the_shell() {
-        assert_eq!(shell("sim/scenarios/liar.toml"), "sim/scenarios/liar.toml");
-        assert_eq!(shell("my 'own'; rm -r.toml"), r"'my '\''own'\''; rm -r.toml'");
-        assert_eq!(shell(""), "''");
+    fn path_is_quoted_as_single_shell_word() {
+        assert_eq!(shell_quote("sim/scenarios/liar.toml"), "sim/scenarios/liar.toml");
+        assert_eq!(shell_quote("my 'own'; rm -r.toml"), r"'my '\''own'\''; rm -r.toml'");
+        assert_eq!(shell_quote(""), "''");
     }
 }

@@ -1,4 +1,4 @@
-//! A Byzantine member that follows its strategy only for some time, and keeps to the protocol otherwise.
+//! A Byzantine member that applies its strategy only during a given period, and otherwise follows the protocol.
 
 use crate::world::interceptor::{AdversaryCtx, Interceptor, Message};
 use core::time::Duration;
@@ -7,7 +7,7 @@ use ifrit_core::{id::MemberId, time::Mono};
 #[derive(Debug)]
 pub(super) struct ActivePeriod {
     inner: Box<dyn Interceptor>,
-    /// On the member's own clock.
+    /// Start of the period, on the member's own clock.
     from: Mono,
     until: Mono,
     is_open: bool,

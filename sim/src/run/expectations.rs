@@ -1,40 +1,40 @@
-//! Compares the outcome of a run with what its scenario expects.
+//! Checks the outcome of a run against the scenario's expectations.
 
 use super::{Outcome, Verdict, Violation, outcome::round};
 use crate::{numbers::plural, scenario::Expect};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// Figures that only expectations need.
+/// Statistics that are only needed to check expectations.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Extra {
-    /// How long the run lasts.
+    /// Duration of the run.
     pub(super) until: Duration,
-    /// When the last disturbance ends.
+    /// Time at which the last disturbance ends.
     pub(super) calm: Duration,
-    /// The longest time for which a healthy member had not detected a crash, at the end.
+    /// Longest time for which a healthy member had failed to detect a crash by the end of the run.
     pub(super) unnoticed: Option<Duration>,
-    /// Bytes that a member sent on average, divided by the size of all certificates and notes.
+    /// Mean bytes sent per member, divided by the total size of all certificates and notes.
     pub(super) bytes_per_records: f64,
 }
 
-/// An expectation of the scenario, and what was seen.
+/// A scenario expectation and the observed value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Expectation {
-    /// Its key in the scenario.
+    /// The expectation's key in the scenario.
     pub name: String,
-    /// The limit, for people: `≤ 8 s`.
+    /// The limit in human-readable form, such as `≤ 8 s`.
     pub limit: String,
-    /// What was seen, for people.
+    /// The observed value in human-readable form.
     pub seen: String,
-    /// Whether it was met.
+    /// Whether the expectation was met.
     pub holds: bool,
 }
 
-/// Judges the run, and adds each expectation that is not met to the violations.
-pub(super) fn judge(expect: &Expect, mut outcome: Outcome, more: Extra) -> (Outcome, Vec<Expectation>) {
-    let expectations = compare(expect, &outcome, more);
+/// Sets the verdict of the run, and records each unmet expectation as a violation.
+pub(super) fn evaluate(expect: &Expect, mut outcome: Outcome, extra: Extra) -> (Outcome, Vec<Expectation>) {
+    let expectations = compare(expect, &outcome, extra);
     let missed: Vec<_> = expectations.iter().filter(|expectation| !expectation.holds).collect();
     let excused =
         |name: &String| expect.violations.contains(name) || expect.violations_allowed.contains(name);
@@ -42,14 +42,14 @@ pub(super) fn judge(expect: &Expect, mut outcome: Outcome, more: Extra) -> (Outc
     outcome.verdict = if bad || !missed.is_empty() { Verdict::Fail } else { Verdict::Pass };
     outcome.violations.extend(missed.into_iter().map(|expectation| Violation {
         invariant: format!("expect.{}", expectation.name),
-        at_s: round(more.until.as_secs_f64()),
+        at_s: round(extra.until.as_secs_f64()),
         member: None,
         detail: expectation.seen.clone(),
     }));
     (outcome, expectations)
 }
 
-fn compare(expect: &Expect, outcome: &Outcome, more: Extra) -> Vec<Expectation> {
+fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation> {
     let mut expectations = Vec::new();
     let mut check = |key: &str, expected: Option<(bool, String)>, seen: String| {
         expectations.extend(expected.map(|(holds, limit)| Expectation {
@@ -70,14 +70,14 @@ fn compare(expect: &Expect, outcome: &Outcome, more: Extra) -> Vec<Expectation> 
     let all = outcome.detection.all_s;
     let within = |most: Duration| format!("≤ {} s", most.as_secs_f64());
     let detected =
-        |most: Duration| more.unnoticed.is_none() && all.is_some_and(|all| all <= most.as_secs_f64());
-    let found = match (more.unnoticed, all) {
+        |most: Duration| extra.unnoticed.is_none() && all.is_some_and(|all| all <= most.as_secs_f64());
+    let found = match (extra.unnoticed, all) {
         (Some(waited), _) => format!("not by all after {} s", round(waited.as_secs_f64())),
         (None, Some(all)) => format!("after {all} s"),
-        (None, None) => "not by all, or nobody crashed".into(),
+        (None, None) => "not by all, or no member crashed".into(),
     };
     check("detected_by_all", expect.detected_by_all.map(|most| (detected(most), within(most))), found);
-    let late = outcome.converged_at_s.map(|at| round(at - more.calm.as_secs_f64()));
+    let late = outcome.converged_at_s.map(|at| round(at - extra.calm.as_secs_f64()));
     let found = match late {
         None => "some view is wrong at the end".into(),
         Some(late) if late <= 0.0 => "before the last disturbance ended".into(),
@@ -117,12 +117,12 @@ fn compare(expect: &Expect, outcome: &Outcome, more: Extra) -> Vec<Expectation> 
     check("bytes_per_member_per_s", holds, rates.mean.to_string());
     let holds = expect.bytes_per_member_per_s_max.map(|limit| most(rates.max, limit));
     check("bytes_per_member_per_s_max", holds, rates.max.to_string());
-    let holds = expect.bytes_per_records.map(|limit| most(more.bytes_per_records, limit));
-    check("bytes_per_records", holds, round(more.bytes_per_records).to_string());
+    let holds = expect.bytes_per_records.map(|limit| most(extra.bytes_per_records, limit));
+    check("bytes_per_records", holds, round(extra.bytes_per_records).to_string());
     for name in &expect.violations {
         let found = outcome.violations.iter().any(|violation| violation.invariant == *name);
         let words = if found { "violated" } else { "was not violated" };
-        check("violations", Some((found, "as said".into())), format!("{name} {words}"));
+        check("violations", Some((found, "expected".into())), format!("{name} {words}"));
     }
     expectations
 }

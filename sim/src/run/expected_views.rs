@@ -1,34 +1,27 @@
-//! Which views are right, and until when some were wrong.
+//! Tracks which views are accurate, and the last time at which any view was wrong.
 //!
-//! A view is right if exactly the members that should be live are live in it:
+//! A view is accurate if its live members are exactly the members that should be live:
 //!
-//! - **Whose views count**: those of correct members that run. Not those of members that are leaving, nor of
-//!   *blurred* ones: members that are paused, have loss or latency of their own, an expired certificate, or a
-//!   clock that is wrong by more than the network allows, while that lasts.
-//! - **Live** should be every member that runs, Byzantine ones too: nobody may hide a member that answers. A
-//!   member that left or crashed should not be live any more. So views are wrong from a crash until its
-//!   detection, and `converged_at` tells when that was.
-//! - **Blurred** members may be in any state. Afterwards they should be live again.
-//! - **In a partition** the members of one's own side should be live, and no others. If packets still pass
-//!   one way, the members of other sides may be in any state: they hear, but cannot answer.
-//! - **Revoked** members should not be live where the CA's list is known. On a side without the list they may
-//!   be in any state.
-//! - **Expired certificate**: the member is blurred from then on, and should not be live after twice the
-//!   allowance.
+//! - **Checked views** are those of correct, running members, except members that are leaving or *exempt*. A member is exempt while it is paused, has its own packet loss or latency, has an expired certificate, or has a clock that is off by more than the maximum clock skew.
+//! - **Running** members should be live, including Byzantine members: a responsive member must not be hidden. A member that has left or crashed should not be live. Views are therefore wrong from a crash until its detection, which is the time that `converged_at` reports.
+//! - **Exempt** members may be in any state. Afterwards they should be live again.
+//! - **During a partition**, only the members on the observer's side should be live. If the partition is one-way, members on other sides may be in any state, since they can receive but not respond.
+//! - **Revoked** members should not be live wherever the revocation list is known. On a side without the list they may be in any state.
+//! - A member with an **expired certificate** is exempt from then on, and should not be live after twice the maximum clock skew.
 //!
-//! The figures about healthy members use [`GroundTruth::is_disturbed`], which lasts longer.
+//! Statistics about healthy members use [`GroundTruth::is_disturbed`], which applies for longer.
 
 use crate::world::snapshot::{GroundTruth, Views};
 use ifrit_core::time::Mono;
 
-/// Which views are right; the first lines of `run/expected.rs` say what that means.
+/// Tracks which views are accurate, as defined in the module documentation of `run/expected.rs`.
 #[derive(Debug)]
 pub struct Expected {
-    /// By side of the partition.
+    /// The expected view on each side of the partition.
     sides: Vec<Side>,
-    /// By member: its side, if its view counts.
+    /// Per member, its side of the partition, or `None` if its view is not checked.
     observes: Vec<Option<u32>>,
-    /// By member: how many members have the wrong state in its view.
+    /// Per member, the number of members that have the wrong state in its view.
     wrong: Vec<u32>,
     wrong_views: usize,
     last_wrong: Mono,
@@ -45,7 +38,7 @@ fn has(bits: &[u64], member: usize) -> bool {
 }
 
 impl Side {
-    fn new(side: u32, truth: &GroundTruth, blurred: &[bool]) -> Self {
+    fn new(side: u32, truth: &GroundTruth, exempt: &[bool]) -> Self {
         let words = truth.facts.len().div_ceil(64);
         let (mut live, mut matters) = (vec![0; words], vec![0; words]);
         let lists = truth.facts.iter().filter(|fact| fact.group == side).map(|fact| fact.list);
@@ -53,11 +46,12 @@ impl Side {
         for (member, fact) in truth.facts.iter().enumerate() {
             let bit = 1 << (member % 64);
             let here = fact.group == side;
-            if fact.runs() && fact.left.is_none() && here {
+            if fact.is_running() && fact.left.is_none() && here {
                 live[member / 64] |= bit;
             }
-            let unheard = here && fact.runs() && fact.revoked.is_some_and(|named| named > list);
-            if !blurred[member] && !unheard && (here || !truth.oneway) {
+            let is_revocation_unknown =
+                here && fact.is_running() && fact.revoked.is_some_and(|named| named > list);
+            if !exempt[member] && !is_revocation_unknown && (here || !truth.oneway) {
                 matters[member / 64] |= bit;
             }
         }
@@ -66,7 +60,7 @@ impl Side {
 
     fn wrong(&self, row: &[u64]) -> u32 {
         let words = row.iter().zip(&self.live).zip(&self.matters);
-        words.map(|((held, live), matters)| ((held ^ live) & matters).count_ones()).sum()
+        words.map(|((actual, live), matters)| ((actual ^ live) & matters).count_ones()).sum()
     }
 }
 
@@ -81,13 +75,13 @@ impl Expected {
         }
     }
 
-    /// The truth has changed: compares every view again.
-    pub(super) fn renew(&mut self, truth: &GroundTruth, blurred: &[bool], views: &Views, now: Mono) {
+    /// Rechecks every view after the ground truth has changed.
+    pub(super) fn recompute(&mut self, truth: &GroundTruth, exempt: &[bool], views: &Views, now: Mono) {
         self.touch(now);
         let sides = truth.facts.iter().map(|fact| fact.group).max().unwrap_or(0);
-        self.sides = (0..=sides).map(|side| Side::new(side, truth, blurred)).collect();
+        self.sides = (0..=sides).map(|side| Side::new(side, truth, exempt)).collect();
         for (member, fact) in truth.facts.iter().enumerate() {
-            let observes = fact.correct && fact.runs() && fact.left.is_none() && !blurred[member];
+            let observes = fact.correct && fact.is_running() && fact.left.is_none() && !exempt[member];
             self.observes[member] = observes.then_some(fact.group);
             self.wrong[member] =
                 if observes { self.sides[fact.group as usize].wrong(views.row(member)) } else { 0 };
@@ -95,7 +89,7 @@ impl Expected {
         self.wrong_views = self.wrong.iter().filter(|wrong| **wrong > 0).count();
     }
 
-    /// `observer` changed the state of `subject`.
+    /// Records that `observer` changed the state of `subject`.
     pub(super) fn changed(&mut self, observer: usize, subject: usize, live: bool, now: Mono) {
         let Some(side) = self.observes[observer] else { return };
         let side = &self.sides[side as usize];
@@ -109,26 +103,25 @@ impl Expected {
         self.wrong_views = self.wrong_views + usize::from(self.wrong[observer] > 0) - usize::from(was_wrong);
     }
 
-    /// Must be called before each change, because everything was as before until now.
+    /// Advances `last_wrong` to `now` if any view is wrong. Must be called before every change.
     fn touch(&mut self, now: Mono) {
         if self.wrong_views > 0 {
             self.last_wrong = now;
         }
     }
 
-    /// The last moment at which some view was wrong, `Mono(0)` if none ever was; `None` if one is now.
+    /// Returns the last time at which any view was wrong: `Mono(0)` if none ever was, or `None` if a view is still wrong.
     pub(super) fn converged_at(&self) -> Option<Mono> {
         (self.wrong_views == 0).then_some(self.last_wrong)
     }
 
-    /// The members that `observer` should see as live, and those whose state matters; a bit each. `None` if
-    /// its view does not count.
+    /// Returns two bitsets: the members that `observer` should see as live, and the members whose state is checked. Returns `None` if the observer's view is not checked.
     pub fn of(&self, observer: usize) -> Option<(&[u64], &[u64])> {
         let side = &self.sides[self.observes[observer]? as usize];
         Some((&side.live, &side.matters))
     }
 
-    /// How many members views should have: on the largest side of a partition.
+    /// Returns the expected view size. During a partition, this is the size of the largest side.
     pub(super) fn size(&self) -> u64 {
         let sizes =
             self.sides.iter().map(|side| side.live.iter().map(|word| u64::from(word.count_ones())).sum());

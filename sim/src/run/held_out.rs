@@ -1,4 +1,4 @@
-//! Counts how long correct running members did not see each other as live. Only a partition excuses that.
+//! Measures how long correct, running members did not see each other as live. Only time spent partitioned is excluded.
 
 use super::outcome::{HeldOut, round};
 use crate::world::snapshot::Snapshot;
@@ -9,58 +9,64 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct HeldOutCounter {
     reports: u64,
     members: BTreeSet<usize>,
-    /// By subject: the seconds without being live, summed over all observers.
+    /// Per subject, the seconds for which it was not live, summed over all observers.
     seconds: BTreeMap<usize, u64>,
-    /// The most observers in one second.
+    /// Largest number of observers in any one second.
     observers: usize,
-    looked: Mono,
+    last_sampled: Mono,
 }
 
 impl HeldOutCounter {
     pub(super) fn new(now: Mono) -> Self {
-        Self { reports: 0, members: BTreeSet::new(), seconds: BTreeMap::new(), observers: 0, looked: now }
+        Self {
+            reports: 0,
+            members: BTreeSet::new(),
+            seconds: BTreeMap::new(),
+            observers: 0,
+            last_sampled: now,
+        }
     }
 
-    /// `observer` has declared `subject` down because of a note of this epoch.
+    /// Records that `observer` declared `subject` down based on a note with the given epoch.
     pub(super) fn down(&mut self, snapshot: &Snapshot<'_>, observer: usize, subject: usize, epoch: u64) {
-        let is_wrong = is_there(snapshot, observer) && is_there(snapshot, subject);
-        let of_this_life = epoch >= snapshot.truth.facts[subject].born;
-        if is_wrong && of_this_life && snapshot.truth.connected(observer, subject) {
+        let is_wrong = is_present(snapshot, observer) && is_present(snapshot, subject);
+        let is_current_incarnation = epoch >= snapshot.truth.facts[subject].first_epoch;
+        if is_wrong && is_current_incarnation && snapshot.truth.connected(observer, subject) {
             self.reports += 1;
             self.members.insert(subject);
         }
     }
 
-    /// Once per virtual second.
-    pub(super) fn look(&mut self, snapshot: &Snapshot<'_>) {
-        if core::mem::replace(&mut self.looked, snapshot.now()) == snapshot.now() {
+    /// Samples all views. Called once per virtual second.
+    pub(super) fn sample(&mut self, snapshot: &Snapshot<'_>) {
+        if core::mem::replace(&mut self.last_sampled, snapshot.now()) == snapshot.now() {
             return;
         }
         let joined = |member: &usize| {
             snapshot.world.running_member(*member).is_some_and(|member| member.view().joined())
         };
-        let there: Vec<_> =
-            (0..snapshot.world.len()).filter(|member| is_there(snapshot, *member)).filter(joined).collect();
+        let present: Vec<_> =
+            (0..snapshot.world.len()).filter(|member| is_present(snapshot, *member)).filter(joined).collect();
         let mut sides: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
-        for member in &there {
+        for member in &present {
             let words = || vec![0; snapshot.world.len().div_ceil(64)];
             let side = sides.entry(snapshot.truth.facts[*member].group).or_insert_with(words);
             side[member / 64] |= 1 << (member % 64);
         }
-        for observer in &there {
+        for observer in &present {
             let side = &sides[&snapshot.truth.facts[*observer].group];
-            for (word, (held, there)) in snapshot.views.row(*observer).iter().zip(side).enumerate() {
-                let mut out = there & !held;
+            for (word, (live, present)) in snapshot.views.row(*observer).iter().zip(side).enumerate() {
+                let mut out = present & !live;
                 while out != 0 {
                     *self.seconds.entry(word * 64 + out.trailing_zeros() as usize).or_default() += 1;
                     out &= out - 1;
                 }
             }
         }
-        self.observers = self.observers.max(there.len());
+        self.observers = self.observers.max(present.len());
     }
 
-    pub(super) fn figures(&self) -> HeldOut {
+    pub(super) fn stats(&self) -> HeldOut {
         let worst = self.seconds.values().max().copied().unwrap_or(0);
         HeldOut {
             reports: self.reports,
@@ -71,7 +77,7 @@ impl HeldOutCounter {
     }
 }
 
-/// Correct and running, disturbed or not.
-fn is_there(snapshot: &Snapshot<'_>, member: usize) -> bool {
+/// Returns `true` if the member is correct and running, whether or not it is disturbed.
+fn is_present(snapshot: &Snapshot<'_>, member: usize) -> bool {
     snapshot.truth.facts[member].is_present()
 }

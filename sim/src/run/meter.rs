@@ -1,4 +1,4 @@
-//! The cost of a run: wall time, processor time and memory. Only these figures differ between equal runs.
+//! Measures the cost of a run: wall-clock time, CPU time and memory. These are the only statistics that differ between identical runs.
 
 use std::{fs, time::Instant};
 
@@ -9,7 +9,7 @@ pub(super) struct Meter {
 }
 
 impl Meter {
-    #[expect(clippy::disallowed_methods, reason = "the figure of wall time")]
+    #[expect(clippy::disallowed_methods, reason = "measures wall-clock time")]
     pub(super) fn start() -> Self {
         Self { began: Instant::now(), cpu_ns: thread_cpu_ns() }
     }
@@ -18,18 +18,18 @@ impl Meter {
         self.began.elapsed().as_secs_f64()
     }
 
-    /// Processor time of this thread in µs; `None` if the system does not report it.
+    /// Returns this thread's CPU time in µs, or `None` if the system does not report it.
     pub(super) fn cpu_us(&self) -> Option<f64> {
         Some((thread_cpu_ns()? - self.cpu_ns?) as f64 / 1e3)
     }
 }
 
-/// Linux has the nanoseconds on a processor as the first number.
+/// Returns this thread's CPU time in nanoseconds, which Linux reports as the first field of `schedstat`.
 fn thread_cpu_ns() -> Option<u64> {
     fs::read_to_string("/proc/thread-self/schedstat").ok()?.split(' ').next()?.parse().ok()
 }
 
-/// The most memory that this process had, in bytes; `None` if the system does not report it.
+/// Returns the peak resident set size of this process in bytes, or `None` if the system does not report it.
 pub(super) fn peak_rss_bytes() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;

@@ -1,13 +1,12 @@
 //! Runs a scenario once.
 //!
 //! ```text
-//!   Scenario ──► timeline ──► World ──► notifications ──► Views ──► figures ─────┐
+//!   Scenario ──► timeline ──► World ──► notifications ──► Views ──► stats ───────┐
 //!                   │                      │                ├──► Expected ──────┤──► Outcome (the JSON line)
 //!                   └──► GroundTruth ──────┴────────────────┴──► invariants ────┘
 //! ```
 //!
-//! Views follow the notifications of the applications: no run asks every member about every other. One entry
-//! of the timeline costs N²/64 words, one notification costs a constant.
+//! Views are tracked from application notifications, so a run never queries every pair of members. A timeline entry costs N²/64 word operations, and a notification takes constant time.
 
 mod active_period;
 mod disturbances;
@@ -32,31 +31,31 @@ use crate::{
     world::{Observation, snapshot::Snapshot},
 };
 
-/// Watches a run without changing it. Reports are made from what a listener saw.
+/// Observes a run without affecting it. Reports are built from the data that a listener collects.
 pub trait Listener {
-    /// These members follow this strategy. Called before the run starts.
+    /// Called before the run starts, with an adversary and the members that it controls.
     fn on_adversary(&mut self, _how: &Adversary, _liars: &[usize]) {}
 
-    /// The run starts.
+    /// Called when the run starts.
     fn on_start(&mut self, _snapshot: &Snapshot<'_>) {}
 
-    /// An entry of the timeline was applied to these members. The list is empty if the entry concerns all.
+    /// Called after a timeline entry is applied to the given members. The list is empty if the entry affects all members.
     fn on_action(&mut self, _snapshot: &Snapshot<'_>, _what: &Action, _members: &[usize]) {}
 
-    /// An application received a notification. The views already include it.
+    /// Called when an application receives a notification. The views already reflect it.
     fn on_notice(&mut self, _snapshot: &Snapshot<'_>, _what: &Observation) {}
 
-    /// One virtual second has passed, or the run ends. `expected` tells which views are right.
+    /// Called every virtual second and at the end of the run, with the expected views.
     fn on_second(&mut self, _snapshot: &Snapshot<'_>, _expected: &Expected) {}
 
-    /// The run is over. `expectations` are those of the scenario, with what was seen.
+    /// Called when the run ends, with the scenario's expectations and the observed values.
     fn on_end(&mut self, _snapshot: &Snapshot<'_>, _expectations: Vec<Expectation>) {}
 }
 
-/// How to run.
+/// Options for a run.
 #[derive(Default)]
 pub struct Options<'a> {
-    /// Who watches the run.
+    /// The listener that observes the run, if any.
     pub listener: Option<&'a mut dyn Listener>,
 }
 
@@ -66,11 +65,10 @@ impl std::fmt::Debug for Options<'_> {
     }
 }
 
-/// Runs `scenario` with this seed.
+/// Runs `scenario` with the given seed.
 ///
 /// # Errors
-/// The scenario cannot run, for example because a strategy refuses its parameters or a selector finds too few
-/// members. The error has the line.
+/// Fails if the scenario cannot run, for example because a strategy rejects its parameters or a selector matches too few members. The error includes the line number.
 pub fn run<'a>(scenario: &'a Scenario, seed: u64, options: Options<'a>) -> Result<Outcome, Error> {
     runner::Runner::new(scenario, seed, options)?.run()
 }

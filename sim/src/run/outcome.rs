@@ -1,55 +1,55 @@
-//! The outcome of a run, which `--json` prints as one line. Keys are added, but never changed.
+//! The outcome of a run, which `--json` prints as a single line. Keys may be added but are never changed.
 
 use crate::world::snapshot::Excuse;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
-/// The figures of one run.
+/// The results and statistics of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
-    /// 1.
+    /// Format version. Always 1.
     pub format: u32,
     /// The scenario's name.
     pub scenario: String,
     /// The seed.
     pub seed: u64,
-    /// Members at the start.
+    /// Initial number of members.
     pub members: usize,
     /// Whether all invariants and expectations were met.
     pub verdict: Verdict,
-    /// Violations: the first 20 of each invariant; expectations as `expect.KEY`.
+    /// The first 20 violations of each invariant. Unmet expectations appear as `expect.KEY`.
     pub violations: Vec<Violation>,
-    /// Violations that a disturbance excuses: the first 20.
+    /// The first 20 violations excused by a disturbance.
     #[serde(default)]
     pub excused: Vec<Violation>,
-    /// Sizes of the views of correct running members at the end.
+    /// Final view sizes of correct, running members.
     pub view: ViewSizes,
-    /// The last moment at which some correct view was wrong: 0 if none ever was, `null` if one still is.
+    /// Last time at which a correct member's view was wrong: 0 if none ever was, `null` if a view is still wrong.
     pub converged_at_s: Option<f64>,
-    /// Correct healthy members that another one declared down because of a note of their present life.
+    /// Correct, healthy members that a correct member declared down based on a note from their current incarnation.
     pub false_removals: FalseRemovals,
-    /// How often one correct running member declared another down where nothing is promised, by reason.
+    /// Number of times a correct, running member declared another down while no guarantee applied, by reason.
     #[serde(default)]
     pub excused_removals: BTreeMap<Excuse, u64>,
-    /// Correct running members that others did not see as live, disturbed or not.
+    /// Correct, running members, disturbed or not, that other members did not see as live.
     #[serde(default)]
     pub held_out: HeldOut,
-    /// Changes of state between live and not live.
+    /// Transitions between live and not live.
     pub transitions: Transitions,
-    /// How long it took to detect crashes.
+    /// Crash detection latency.
     pub detection: Detection,
-    /// What was sent.
+    /// Traffic sent by correct members.
     pub traffic: Traffic,
-    /// Processor time per member and virtual second.
+    /// CPU time per member per virtual second.
     pub cpu_us_per_member_per_s: Option<f64>,
-    /// Events that members handled.
+    /// Number of events handled by members.
     pub events: u64,
-    /// Wall time.
+    /// Wall-clock duration of the run.
     pub wall_s: f64,
-    /// The most memory that the process had.
+    /// Peak resident set size of the process.
     pub peak_rss_bytes: Option<u64>,
-    /// A hash of everything but the processor time, the wall time and the memory: equal for equal runs.
+    /// Hash of everything except CPU time, wall-clock time and memory. Identical runs have the same digest.
     pub digest: String,
 }
 
@@ -66,85 +66,83 @@ pub enum Verdict {
 /// An invariant or an expectation that was violated.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Violation {
-    /// Its name.
+    /// Name of the invariant or expectation.
     pub invariant: String,
-    /// When it was seen.
+    /// Time at which the violation was observed.
     pub at_s: f64,
-    /// The member that it is about, if it is about one.
+    /// The affected member, if any.
     pub member: Option<usize>,
-    /// What was seen.
+    /// Description of the violation.
     pub detail: String,
 }
 
-/// Sizes of views: the live members, with the observer itself.
+/// View sizes, counted as live members including the observer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ViewSizes {
-    /// The smallest.
+    /// Smallest view size.
     pub min: u64,
-    /// The mean.
+    /// Mean view size.
     pub mean: f64,
-    /// The largest.
+    /// Largest view size.
     pub max: u64,
-    /// What they should be; in a partition, on the largest side.
+    /// Expected view size. During a partition, the size of the largest side.
     pub expected: u64,
 }
 
-/// Correct healthy members that another one declared down.
+/// Correct, healthy members that another correct member declared down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FalseRemovals {
-    /// Different pairs of observer and subject.
+    /// Number of distinct (observer, subject) pairs.
     pub pairs: u64,
-    /// Different subjects.
+    /// Number of distinct subjects.
     pub members: u64,
 }
 
-/// Correct running members that other correct ones did not see as live, although no partition was between
-/// them.
+/// Correct, running members that other correct members did not see as live, although no partition separated them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct HeldOut {
-    /// How often an observer declared such a member down.
+    /// Number of times an observer declared a correct, running member down.
     pub reports: u64,
-    /// Different subjects of these.
+    /// Number of distinct subjects in those reports.
     pub members: u64,
-    /// Seconds without being live, summed over all pairs of joined members.
+    /// Seconds spent not live, summed over all pairs of joined members.
     pub pair_s: u64,
-    /// Seconds without being live for the member with the most of them, averaged over all observers.
+    /// Seconds that the worst-affected member spent not live, averaged over all observers.
     pub worst_s: f64,
 }
 
-/// Changes of state between live and not live. The first sight of a member is none.
+/// Transitions between live and not live. The first sighting of a member does not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transitions {
-    /// Over all pairs of healthy members.
+    /// Total number of transitions over all pairs of healthy members.
     pub healthy: u64,
-    /// The most that one correct observer saw of one disturbed member; going down and coming back are 2.
+    /// Largest number of transitions that one correct observer saw for one disturbed member. Going down and coming back counts as 2.
     pub disturbed_max: u64,
 }
 
-/// Seconds from a crash until a healthy member detected it, over all pairs of the two; `null` without a
-/// crash.
+/// Seconds from a crash to its detection, over all pairs of crashed member and healthy observer. The fields are `null` if no member crashed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Detection {
-    /// The first.
+    /// Fastest detection time.
     pub first_s: Option<f64>,
-    /// The median.
+    /// Median detection time.
     pub p50_s: Option<f64>,
-    /// The 99th percentile.
+    /// 99th percentile of the detection time.
     pub p99_s: Option<f64>,
-    /// The last; also `null` if some member never detected a crash.
+    /// Slowest detection time. Also `null` if some member never detected a crash.
     pub all_s: Option<f64>,
 }
 
-/// What correct members sent during the run, with headers.
+/// Traffic sent by correct members during the run, including headers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Traffic {
-    /// Each over the time that it ran.
+    /// Send rates, each averaged over the member's uptime.
     pub bytes_per_member_per_s: Rates,
 }
 
-/// A figure over many members.
+/// Distribution of a rate across members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "field names are self-explanatory")]
 pub struct Rates {
     pub mean: f64,
     pub p99: f64,
@@ -152,31 +150,32 @@ pub struct Rates {
 }
 
 impl Outcome {
-    /// Whether the run passed.
+    /// Returns `true` if the run passed.
     pub fn passed(&self) -> bool {
         self.verdict == Verdict::Pass
     }
 
-    /// The JSON line, without a line end.
+    /// Returns the outcome as a JSON line, without a trailing newline.
     ///
     /// # Panics
-    /// Never: the type can always be written.
+    /// Never panics: serialising this type cannot fail.
     pub fn line(&self) -> String {
         serde_json::to_string(self).expect("plain data always serialises")
     }
 
-    /// Sets the digest: over this outcome without its costs, and over `actions`, the digest of all that
-    /// members did.
+    /// Computes the digest from this outcome, excluding resource usage, and from `actions`, the digest of all member actions.
     pub(super) fn seal(mut self, actions: u64) -> Self {
         let mut bare = self.clone();
-        (bare.cpu_us_per_member_per_s, bare.wall_s, bare.peak_rss_bytes) = (None, 0.0, None);
+        bare.cpu_us_per_member_per_s = None;
+        bare.wall_s = 0.0;
+        bare.peak_rss_bytes = None;
         let hash = Sha256::new().chain_update(actions.to_be_bytes()).chain_update(bare.line()).finalize();
         self.digest = hash[..16].iter().map(|byte| format!("{byte:02x}")).collect();
         self
     }
 }
 
-/// Rounds to a thousandth, so that printed numbers are short.
+/// Rounds to three decimal places to keep printed numbers short.
 pub(super) fn round(value: f64) -> f64 {
     (value * 1e3).round() / 1e3
 }

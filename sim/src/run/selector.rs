@@ -1,11 +1,11 @@
-//! Chooses the members that a selector of a scenario means.
+//! Resolves scenario selectors to members.
 
 use crate::{
     rng::{CounterRng, Decision},
     scenario::Selector,
 };
 
-/// Chooses for all selectors of one run. No member is drawn twice.
+/// Resolves all selectors of a run. No member is sampled twice.
 #[derive(Debug)]
 pub(super) struct Chooser {
     rng: CounterRng,
@@ -17,21 +17,20 @@ impl Chooser {
         Self { rng, taken: vec![false; members] }
     }
 
-    /// Whether `member` was chosen already.
+    /// Returns `true` if `member` has already been chosen.
     pub(super) fn is_taken(&self, member: usize) -> bool {
         self.taken[member]
     }
 
-    /// `member` may be drawn again.
+    /// Makes `member` eligible for sampling again.
     pub(super) fn release(&mut self, member: usize) {
         self.taken[member] = false;
     }
 
-    /// The members that `selector` means, in order. The draw from `pool` is a hash of the seed and `place`:
-    /// the table of the scenario, and how often it happened before. A fraction counts of `all`.
+    /// Returns the members that `selector` selects, in ascending order. Sampling from `pool` is determined by the seed and `place`, which is the scenario table and its number of previous occurrences. Fractions are relative to `all`.
     ///
     /// # Errors
-    /// The pool is too small, or there is no such member.
+    /// Fails if the pool is too small or a listed member does not exist.
     pub(super) fn choose(
         &mut self,
         selector: &Selector,
@@ -41,32 +40,34 @@ impl Chooser {
     ) -> Result<Vec<usize>, String> {
         let mut chosen = match selector {
             Selector::Ids(ids) => match ids.iter().find(|member| **member >= self.taken.len()) {
-                Some(none) => return Err(format!("there is no member {none} in this run")),
+                Some(unknown) => return Err(format!("there is no member {unknown} in this run")),
                 None => ids.clone(),
             },
             Selector::Count(count) if *count > pool.len() => {
                 let left = pool.len();
-                return Err(format!("asks for {count} members; only {left} are left"));
+                return Err(format!("requested {count} members, but only {left} available"));
             }
-            Selector::Count(count) => self.draw(place, pool, *count),
+            Selector::Count(count) => self.sample(place, pool, *count),
             Selector::Fraction(share) => {
                 let count = ((all as f64 * share).round() as usize).max(1);
-                self.draw(place, pool, count)
+                self.sample(place, pool, count)
             }
         };
         chosen.sort_unstable();
-        chosen.iter().for_each(|member| self.taken[*member] = true);
+        for member in &chosen {
+            self.taken[*member] = true;
+        }
         Ok(chosen)
     }
 
-    /// The `count` of `pool` with the lowest hashes, or all.
-    pub(super) fn draw(&self, (table, turn): (usize, u64), pool: &[usize], count: usize) -> Vec<usize> {
-        let mut lots: Vec<_> = pool
+    /// Returns the `count` members of `pool` with the lowest hashes, or the whole pool if it is smaller.
+    pub(super) fn sample(&self, (table, turn): (usize, u64), pool: &[usize], count: usize) -> Vec<usize> {
+        let mut ranked: Vec<_> = pool
             .iter()
             .map(|member| (self.rng.bits(Decision::Choice, table, *member, turn), *member))
             .collect();
-        lots.sort_unstable();
-        lots.into_iter().take(count).map(|(_, member)| member).collect()
+        ranked.sort_unstable();
+        ranked.into_iter().take(count).map(|(_, member)| member).collect()
     }
 }
 
@@ -79,10 +80,10 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_and_table_draw_the_same_and_others_draw_others() {
+    fn selection_is_determined_by_seed_and_table() {
         let pool: Vec<_> = (0..100).collect();
         let drawn = |seed, place| {
-            chooser(seed).choose(&Selector::Count(5), place, &pool, 100).expect("there are enough")
+            chooser(seed).choose(&Selector::Count(5), place, &pool, 100).expect("pool is large enough")
         };
         assert_eq!(drawn(1, (0, 0)), drawn(1, (0, 0)));
         assert_ne!(drawn(1, (0, 0)), drawn(2, (0, 0)));
@@ -91,17 +92,17 @@ mod tests {
     }
 
     #[test]
-    fn one_more_in_the_pool_moves_no_other() {
+    fn growing_pool_preserves_relative_order() {
         let few: Vec<_> = (0..50).collect();
         let many: Vec<_> = (0..100).collect();
-        let drawn = |pool: &[usize]| chooser(1).draw((0, 0), pool, 30);
+        let drawn = |pool: &[usize]| chooser(1).sample((0, 0), pool, 30);
         let kept = drawn(&many).into_iter().filter(|member| *member < 50).count();
         let first: Vec<_> = drawn(&many).into_iter().filter(|member| *member < 50).collect();
         assert_eq!(first, drawn(&few)[..kept]);
     }
 
     #[test]
-    fn a_fraction_rounds_to_the_nearest_and_is_at_least_one() {
+    fn fraction_rounds_to_nearest_with_minimum_of_one() {
         let pool: Vec<_> = (0..100).collect();
         for (share, all, count) in
             [(0.25, 10, 3), (0.24, 10, 2), (0.01, 10, 1), (0.0, 10, 1), (1.0, 100, 100)]
@@ -112,10 +113,10 @@ mod tests {
     }
 
     #[test]
-    fn too_few_are_an_error_with_both_numbers_and_ids_are_taken_as_they_are() {
+    fn small_pool_fails_count_selector_but_not_ids() {
         let mut chooser = chooser(1);
         let error = chooser.choose(&Selector::Count(3), (0, 0), &[4, 5], 100);
-        let text = "asks for 3 members; only 2 are left";
+        let text = "requested 3 members, but only 2 available";
         assert_eq!(error, Err(text.to_owned()));
         assert_eq!(chooser.choose(&Selector::Ids(vec![7, 3]), (0, 0), &[], 100), Ok(vec![3, 7]));
         assert!(chooser.is_taken(7) && !chooser.is_taken(4));

@@ -1,4 +1,4 @@
-//! Counts the figures of a run.
+//! Collects the statistics of a run.
 
 use super::outcome::{Detection, FalseRemovals, Rates, Transitions, round};
 use crate::world::{
@@ -10,26 +10,25 @@ use ifrit_core::time::Mono;
 use std::collections::BTreeMap;
 
 #[derive(Debug)]
-pub(super) struct Figures {
-    /// By observer: the subjects that it wrongly declared down.
+pub(super) struct Stats {
+    /// Per observer, the subjects that it falsely declared down.
     removed: Views,
     removals: FalseRemovals,
     excused: BTreeMap<Excuse, u64>,
-    /// By observer: the subjects that it has seen as live since both started. The first sight is no change of
-    /// state.
+    /// Per observer, the subjects that it has seen as live since both started. The first sighting does not count as a state change.
     met: Views,
-    /// By observer: the subjects that stopped being live for it while they were disturbed.
+    /// Per observer, the subjects that it stopped seeing as live while they were disturbed.
     gone: Views,
     healthy: u64,
-    /// By member: when it joined since its last start. Before that it declares nobody down.
+    /// Per member, the time at which it joined after its last start. A member declares no peer down before it has joined.
     joined: Vec<Option<Mono>>,
-    /// By disturbed subject and observer: how many changes of state.
+    /// Number of state changes, by disturbed subject and observer.
     disturbed: BTreeMap<usize, Vec<u16>>,
     crashes: BTreeMap<usize, Crash>,
-    /// For each pair of a crashed member and an observer: how long it took.
+    /// Detection latency for each pair of crashed member and observer.
     detected: Vec<Duration>,
     undetected: Vec<Undetected>,
-    /// By member: what it had sent before the run, and how long it had run.
+    /// Per member, the bytes sent and the uptime before the run.
     before: Vec<(u64, Duration)>,
 }
 
@@ -37,7 +36,7 @@ pub(super) struct Figures {
 #[derive(Debug)]
 struct Crash {
     at: Mono,
-    /// By observer: whether it has yet to detect the crash.
+    /// Per observer, whether it has yet to detect the crash.
     waiting: Vec<bool>,
 }
 
@@ -49,7 +48,7 @@ pub(super) struct Undetected {
     pub(super) observers: Vec<usize>,
 }
 
-impl Figures {
+impl Stats {
     pub(super) fn new(members: usize) -> Self {
         Self {
             removed: Views::new(members),
@@ -67,7 +66,7 @@ impl Figures {
         }
     }
 
-    /// The run starts with these views.
+    /// Records the views and counters at the start of the run.
     pub(super) fn begin(&mut self, views: &Views, world: &World) {
         self.met = views.clone();
         for member in 0..self.before.len() {
@@ -77,8 +76,8 @@ impl Figures {
         }
     }
 
-    /// A process starts. Observers that still see its last life as live have met it already.
-    pub(super) fn starts(&mut self, member: usize, views: &Views, now: Mono) {
+    /// Records a process start. Observers that still see its previous incarnation as live count as having seen it already.
+    pub(super) fn on_start(&mut self, member: usize, views: &Views, now: Mono) {
         self.joined[member] = None;
         self.crashes.remove(&member);
         for observer in 0..self.joined.len() {
@@ -86,31 +85,37 @@ impl Figures {
         }
     }
 
-    /// A member has joined: enough contacts confirm its view.
-    pub(super) fn joins(&mut self, member: usize, now: Mono) {
+    /// Records that a member has joined, meaning that enough contacts have confirmed its view.
+    pub(super) fn on_join(&mut self, member: usize, now: Mono) {
         self.joined[member].get_or_insert(now);
     }
 
-    /// A process ends. If it crashed, others should detect that.
-    pub(super) fn ends(&mut self, member: usize, crash: bool, truth: &GroundTruth, views: &Views, now: Mono) {
+    /// Records a process exit. If it was a crash, other members are expected to detect it.
+    pub(super) fn on_exit(
+        &mut self,
+        member: usize,
+        crash: bool,
+        truth: &GroundTruth,
+        views: &Views,
+        now: Mono,
+    ) {
         self.met.clear(member, now);
         for crash in self.crashes.values_mut() {
             crash.waiting[member] = false;
         }
         if crash {
-            let should = |observer: usize| {
+            let should_detect = |observer: usize| {
                 observer != member
                     && truth.is_healthy(observer, now)
                     && truth.connected(observer, member)
                     && views.live(observer, member)
             };
-            let waiting = (0..truth.facts.len()).map(should).collect();
+            let waiting = (0..truth.facts.len()).map(should_detect).collect();
             self.crashes.insert(member, Crash { at: now, waiting });
         }
     }
 
-    /// `observer` declared `subject` down because of a note of this epoch. If the note is from an earlier
-    /// life, that was right, and `observer` has yet to meet the present one.
+    /// Records that `observer` declared `subject` down based on a note with the given epoch. If the note is from an earlier incarnation, the removal is legitimate and `observer` has yet to see the current incarnation.
     pub(super) fn down(
         &mut self,
         observer: usize,
@@ -126,12 +131,12 @@ impl Figures {
                 self.removals.pairs += u64::from(self.removed.set(observer, subject, true, now))
             }
         }
-        if epoch < truth.facts[subject].born {
+        if epoch < truth.facts[subject].first_epoch {
             self.met.set(observer, subject, false, now);
         }
     }
 
-    /// `observer` changed the state of `subject`.
+    /// Records that `observer` changed the state of `subject`.
     pub(super) fn changed(
         &mut self,
         observer: usize,
@@ -141,39 +146,38 @@ impl Figures {
         now: Mono,
     ) {
         if !live {
-            self.notices(observer, subject, truth, now);
+            self.record_detection(observer, subject, truth, now);
         }
-        // Records of an earlier life say nothing about the present one.
+        // Records from an earlier incarnation are irrelevant to the current incarnation.
         let first_sight =
             if live { self.met.set(observer, subject, true, now) } else { !self.met.live(observer, subject) };
         let fact = &truth.facts[observer];
-        if first_sight || !fact.correct || !fact.runs() || fact.left.is_some() {
+        if first_sight || !fact.correct || !fact.is_running() || fact.left.is_some() {
             return;
         }
-        // If a member went down while it was disturbed, its return has the same cause, no matter when it
-        // comes.
+        // If a member went down while disturbed, attribute its return to the same disturbance, however late it is.
         let returns =
             self.gone.set(observer, subject, !live && truth.is_disturbed(subject, now), now) && live;
         let disturbed = truth.is_disturbed(subject, now) || returns;
         if truth.is_healthy(observer, now) && truth.is_healthy(subject, now) && !returns {
             self.healthy += 1;
-        } else if truth.facts[subject].correct && truth.facts[subject].runs() && disturbed {
+        } else if truth.facts[subject].correct && truth.facts[subject].is_running() && disturbed {
             let seen = self.disturbed.entry(subject).or_insert_with(|| vec![0; truth.facts.len()]);
             seen[observer] = seen[observer].saturating_add(1);
         }
     }
 
-    fn notices(&mut self, observer: usize, subject: usize, truth: &GroundTruth, now: Mono) {
+    fn record_detection(&mut self, observer: usize, subject: usize, truth: &GroundTruth, now: Mono) {
         let Some(crash) = self.crashes.get_mut(&subject) else { return };
         if core::mem::take(&mut crash.waiting[observer]) && truth.is_healthy(observer, now) {
             self.detected.extend(self.joined[observer].map(|joined| now.since(crash.at.max(joined))));
         }
     }
 
-    /// The run is over. Returns the crashes that were not detected in time.
+    /// Finishes the run and returns the crashes that were not detected in time.
     pub(super) fn end(&mut self, truth: &GroundTruth, now: Mono) -> &[Undetected] {
         for (member, crash) in &self.crashes {
-            // Members cannot know yet of a crash that has just happened.
+            // Members cannot be expected to have detected a very recent crash.
             let late = self.waiting(crash, truth, now).filter(|(_, waited)| *waited >= truth.grace);
             let observers: Vec<_> = late.map(|(observer, _)| observer).collect();
             if !observers.is_empty() {
@@ -183,14 +187,13 @@ impl Figures {
         &self.undetected
     }
 
-    /// The longest time for which a healthy member has not detected a crash.
+    /// Returns the longest time for which a healthy member has failed to detect a crash.
     pub(super) fn unnoticed(&self, truth: &GroundTruth, now: Mono) -> Option<Duration> {
         let waiting = self.crashes.values().flat_map(|crash| self.waiting(crash, truth, now));
         waiting.map(|(_, waited)| waited).max()
     }
 
-    /// Healthy joined members that have not detected this crash, and for how long: since the crash or since
-    /// their join.
+    /// Returns the healthy, joined members that have not detected `crash`, each with the time elapsed since the crash or since it joined, whichever is later.
     fn waiting(
         &self,
         crash: &Crash,
@@ -199,7 +202,10 @@ impl Figures {
     ) -> impl Iterator<Item = (usize, Duration)> {
         let waits = (0..).zip(&crash.waiting).filter(|(_, waits)| **waits);
         waits.filter_map(move |(observer, _)| {
-            let joined = self.joined[observer].filter(|_| truth.is_healthy(observer, now))?;
+            let joined = self.joined[observer]?;
+            if !truth.is_healthy(observer, now) {
+                return None;
+            }
             Some((observer, now.since(crash.at.max(joined))))
         })
     }
@@ -221,16 +227,16 @@ impl Figures {
 
     pub(super) fn detection(&mut self) -> Detection {
         self.detected.sort_unstable();
-        let at = |share: f64| nearest(&self.detected, share).map(|span| round(span.as_secs_f64()));
+        let at = |share: f64| quantile(&self.detected, share).map(|span| round(span.as_secs_f64()));
         Detection {
             first_s: at(0.0),
             p50_s: at(0.5),
             p99_s: at(0.99),
-            all_s: at(1.0).filter(|_| self.undetected.is_empty()),
+            all_s: if self.undetected.is_empty() { at(1.0) } else { None },
         }
     }
 
-    /// Bytes per second of correct members, and the mean of their bytes.
+    /// Returns the send rates of correct members in bytes per second, and the mean number of bytes they sent.
     pub(super) fn traffic(&self, truth: &GroundTruth, world: &World) -> (Rates, f64) {
         let correct = self.before.iter().enumerate().filter(|(member, _)| truth.facts[*member].correct);
         let sent =
@@ -242,15 +248,15 @@ impl Figures {
         let mean = |sum: f64| if sent.is_empty() { 0.0 } else { sum / sent.len() as f64 };
         let rates = Rates {
             mean: round(mean(rates.iter().sum())),
-            p99: round(nearest(&rates, 0.99).unwrap_or(0.0)),
-            max: round(nearest(&rates, 1.0).unwrap_or(0.0)),
+            p99: round(quantile(&rates, 0.99).unwrap_or(0.0)),
+            max: round(quantile(&rates, 1.0).unwrap_or(0.0)),
         };
         (rates, mean(sent.iter().map(|(bytes, _)| bytes).sum()))
     }
 }
 
-/// The value at this share of sorted values, by nearest rank.
-fn nearest<T: Copy>(sorted: &[T], share: f64) -> Option<T> {
+/// Returns a quantile of `sorted`, using the nearest-rank method.
+fn quantile<T: Copy>(sorted: &[T], share: f64) -> Option<T> {
     let rank = (sorted.len() as f64 * share).ceil() as usize;
     sorted.get(rank.saturating_sub(1)).copied()
 }
@@ -260,20 +266,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn detection_counts_from_the_later_of_crash_and_join() {
+    fn detection_time_starts_at_later_of_crash_and_join() {
         let at = |seconds| Mono(0) + Duration::from_secs(seconds);
         let mut truth =
             GroundTruth::new(3, 3, at(0), &World::converged(crate::Setup::new(3, 1)).params(), at(0));
-        let (views, mut figures) = (Views::full(3, at(0)), Figures::new(3));
-        figures.joins(0, at(1));
+        let (views, mut stats) = (Views::full(3, at(0)), Stats::new(3));
+        stats.on_join(0, at(1));
         truth.facts[2].crashed = Some(at(10));
-        figures.ends(2, true, &truth, &views, at(10));
-        assert_eq!(figures.unnoticed(&truth, at(20)), Some(Duration::from_secs(10)));
-        figures.changed(0, 2, false, &truth, at(14));
-        assert_eq!(figures.unnoticed(&truth, at(20)), None, "1 has not joined");
-        figures.joins(1, at(30));
-        figures.changed(1, 2, false, &truth, at(33));
-        let found = figures.detection();
+        stats.on_exit(2, true, &truth, &views, at(10));
+        assert_eq!(stats.unnoticed(&truth, at(20)), Some(Duration::from_secs(10)));
+        stats.changed(0, 2, false, &truth, at(14));
+        assert_eq!(stats.unnoticed(&truth, at(20)), None, "member 1 has not joined");
+        stats.on_join(1, at(30));
+        stats.changed(1, 2, false, &truth, at(33));
+        let found = stats.detection();
         assert_eq!((found.first_s, found.all_s), (Some(3.0), Some(4.0)));
     }
 }

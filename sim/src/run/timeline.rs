@@ -1,4 +1,4 @@
-//! When the entries of a scenario happen: once, or repeatedly at random moments.
+//! Schedules the timeline entries of a scenario, either once or repeatedly at random times.
 
 use crate::{
     rng::{CounterRng, Decision, exponential},
@@ -6,36 +6,35 @@ use crate::{
 };
 use core::time::Duration;
 
-/// An entry that happens at one moment.
+/// A single occurrence of a timeline entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Occurrence {
-    /// Since the start of the run.
+    /// Time since the start of the run.
     pub(super) t: Duration,
-    /// The number of the entry.
+    /// Index of the timeline entry.
     pub(super) entry: usize,
-    /// How often it happened before.
+    /// Number of previous occurrences of the entry.
     pub(super) nth: u64,
 }
 
-/// All occurrences, in order of time.
+/// Returns all occurrences in chronological order.
 pub(super) fn occurrences(scenario: &Scenario, rng: CounterRng) -> Vec<Occurrence> {
     let mut occurrences: Vec<_> = scenario
         .at
         .iter()
         .enumerate()
         .flat_map(|(entry, at)| {
-            moments(at, entry, scenario.until, rng).into_iter().zip(0..).map(move |(t, nth)| Occurrence {
-                t,
-                entry,
-                nth,
-            })
+            occurrence_times(at, entry, scenario.until, rng)
+                .into_iter()
+                .zip(0..)
+                .map(move |(t, nth)| Occurrence { t, entry, nth })
         })
         .collect();
     occurrences.sort_by_key(|occurrence| (occurrence.t, occurrence.entry, occurrence.nth));
     occurrences
 }
 
-/// How many members join in all.
+/// Returns the total number of members that join during the run.
 pub(super) fn newcomers(scenario: &Scenario, occurrences: &[Occurrence]) -> usize {
     let joins = occurrences.iter().map(|occurrence| match scenario.at[occurrence.entry].action {
         Action::Join { count, .. } => count,
@@ -44,10 +43,10 @@ pub(super) fn newcomers(scenario: &Scenario, occurrences: &[Occurrence]) -> usiz
     joins.sum()
 }
 
-/// When the last disturbance ends: of the timeline, or of an adversary that stops.
+/// Returns the time at which the last timeline disturbance or time-limited adversary ends.
 pub(super) fn last_disturbance(scenario: &Scenario, occurrences: &[Occurrence]) -> Duration {
     let ends = occurrences.iter().map(|occurrence| match &scenario.at[occurrence.entry].action {
-        // A certificate disturbs until others may forget its owner; the runner plans that.
+        // An expired certificate is a disturbance until peers may drop its owner. The runner schedules that.
         Action::Certificate { .. } => occurrence.t,
         action => occurrence.t + action.span().unwrap_or_default(),
     });
@@ -55,10 +54,10 @@ pub(super) fn last_disturbance(scenario: &Scenario, occurrences: &[Occurrence]) 
     ends.chain(stops).max().unwrap_or_default().min(scenario.until)
 }
 
-fn moments(at: &At, entry: usize, end: Duration, rng: CounterRng) -> Vec<Duration> {
+fn occurrence_times(at: &At, entry: usize, end: Duration, rng: CounterRng) -> Vec<Duration> {
     let Some(every) = at.every else { return vec![at.t] };
     let end = at.until.unwrap_or(end);
-    let mut moments = Vec::new();
+    let mut times = Vec::new();
     let mut t = at.t;
     for n in 0.. {
         let bits = exponential(rng.bits(Decision::Arrival, entry, 0, n));
@@ -67,9 +66,9 @@ fn moments(at: &At, entry: usize, end: Duration, rng: CounterRng) -> Vec<Duratio
         if t >= end {
             break;
         }
-        moments.push(t);
+        times.push(t);
     }
-    moments
+    times
 }
 
 #[cfg(test)]
@@ -78,14 +77,18 @@ mod tests {
     use crate::scenario::Line;
 
     #[test]
-    fn repeated_entries_come_about_as_often_as_said_within_their_time() {
+    fn repeating_entry_matches_rate_and_time_window() {
         let s = Duration::from_secs;
         let at =
             At { t: s(10), every: Some(s(2)), until: Some(s(2010)), action: Action::Heal {}, line: Line(0) };
-        let times = moments(&at, 0, s(9999), CounterRng::new(1));
+        let times = occurrence_times(&at, 0, s(9999), CounterRng::new(1));
         assert!((900..1100).contains(&times.len()), "{}", times.len());
         assert!(times.is_sorted() && times[0] > s(10) && times[times.len() - 1] < s(2010));
-        assert_ne!(times, moments(&at, 1, s(9999), CounterRng::new(1)), "each entry has a chance of its own");
-        assert_eq!(moments(&At { every: None, ..at }, 0, s(9999), CounterRng::new(1)), [s(10)]);
+        assert_ne!(
+            times,
+            occurrence_times(&at, 1, s(9999), CounterRng::new(1)),
+            "entries are sampled independently"
+        );
+        assert_eq!(occurrence_times(&At { every: None, ..at }, 0, s(9999), CounterRng::new(1)), [s(10)]);
     }
 }

@@ -4,65 +4,65 @@ use super::{Line, write};
 use core::time::Duration;
 use serde::Serialize;
 
-/// An entry of the timeline.
+/// A timeline entry.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct At {
-    /// When it happens; if it repeats, when it may happen first.
+    /// Time of the action. For a repeating entry, the earliest time at which it may occur.
     #[serde(serialize_with = "write::span")]
     pub t: Duration,
-    /// It repeats, with this mean time between.
+    /// Mean interval between repetitions, if the entry repeats.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "write::some_span")]
     pub every: Option<Duration>,
-    /// When it stops repeating; `None`: at the end of the run.
+    /// Time at which repetition stops, or `None` for the end of the run.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "write::some_span")]
     pub until: Option<Duration>,
-    /// What happens.
+    /// The action to perform.
     #[serde(rename = "do")]
     pub action: Action,
-    /// Its line in the file.
+    /// Line number in the scenario file.
     #[serde(skip)]
     pub line: Line,
 }
 
-/// What an entry does.
+/// The action performed by a timeline entry.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Action {
-    /// Processes crash.
+    /// Crashes processes.
     Crash(Selector),
-    /// Processes crash, and their hosts send their wills (R25).
+    /// Crashes processes, after which their hosts send their wills (R25).
     Kill(Selector),
-    /// Crashed members start again.
+    /// Restarts crashed members.
     Restart(Selector),
-    /// Members leave in order.
+    /// Makes members leave gracefully.
     Leave(Selector),
-    /// New members start.
+    /// Starts new members.
     Join {
-        /// How many.
+        /// Number of new members.
         count: usize,
-        /// Which members they know.
-        #[serde(skip_serializing_if = "Contacts::is_usual")]
+        /// The pool from which their contacts are chosen.
+        #[serde(skip_serializing_if = "Contacts::is_default")]
         contacts: Contacts,
     },
     /// Ends partitions.
     Heal {},
-    /// Processes stop for a while.
+    /// Pauses processes.
     Pause {
-        /// Which members.
+        /// The members to pause.
         members: Selector,
-        /// How long.
+        /// Duration of the pause.
         #[serde(rename = "for", serialize_with = "write::span")]
         span: Duration,
     },
     /// Adds latency.
     Latency {
-        /// To which members; `None`: to all.
+        /// The affected members, or `None` for all members.
         #[serde(skip_serializing_if = "Option::is_none")]
         members: Option<Selector>,
-        /// How much.
+        /// The latency to add.
         #[serde(serialize_with = "write::span")]
         add: Duration,
-        /// How long that lasts.
+        /// Duration of the added latency.
         #[serde(
             rename = "for",
             skip_serializing_if = "Option::is_none",
@@ -70,22 +70,22 @@ pub enum Action {
         )]
         span: Option<Duration>,
     },
-    /// Sets wall clocks.
+    /// Skews wall clocks.
     Skew {
-        /// Of which members.
+        /// The members whose clocks are skewed.
         members: Selector,
-        /// How many ms ahead.
+        /// Clock offset in milliseconds, positive if ahead.
         #[serde(rename = "by", serialize_with = "write::signed_ms")]
         by_ms: i64,
     },
     /// Adds packet loss.
     Loss {
-        /// To which members; `None`: to all.
+        /// The affected members, or `None` for all members.
         #[serde(skip_serializing_if = "Option::is_none")]
         members: Option<Selector>,
-        /// The share of packets that is lost.
+        /// Fraction of packets lost.
         rate: f64,
-        /// How long that lasts.
+        /// Duration of the added loss.
         #[serde(
             rename = "for",
             skip_serializing_if = "Option::is_none",
@@ -93,13 +93,13 @@ pub enum Action {
         )]
         span: Option<Duration>,
     },
-    /// Cuts the network into groups.
+    /// Partitions the network into groups.
     Partition {
-        /// The groups; all other members form one more.
+        /// The groups. All remaining members form an additional group.
         groups: Vec<Selector>,
-        /// Packets still pass from earlier groups to later ones.
+        /// Whether packets still pass from earlier groups to later groups.
         oneway: bool,
-        /// How long that lasts.
+        /// Duration of the partition.
         #[serde(
             rename = "for",
             skip_serializing_if = "Option::is_none",
@@ -107,37 +107,37 @@ pub enum Action {
         )]
         span: Option<Duration>,
     },
-    /// The CA gives members certificates that end soon.
+    /// Issues short-lived certificates to members.
     Certificate {
-        /// Which members.
+        /// The members that receive a certificate.
         members: Selector,
-        /// When the certificates end, from then on.
+        /// Validity period of the certificates, starting when they are issued.
         #[serde(serialize_with = "write::span")]
         valid: Duration,
     },
-    /// The CA revokes members, and an operator hands its new list to others.
+    /// Revokes members and delivers the new revocation list to other members, as an operator would.
     Revoke {
-        /// Which members are revoked.
+        /// The members to revoke.
         members: Selector,
-        /// Who gets the list from the operator; `None`: one random member.
+        /// The members that receive the list from the operator, or `None` for one random member.
         #[serde(skip_serializing_if = "Option::is_none")]
         to: Option<Selector>,
     },
-    /// The CA replaces its root, and gives these members certificates of the new one.
+    /// Rotates the CA's root and issues certificates under the new root to the selected members.
     Rotate(Selector),
-    /// An attacker without a key holds back, replays and forges the packets of these members.
+    /// Lets an attacker without a key delay, replay and forge the packets of the selected members.
     Tamper(Selector),
-    /// Members publish a new value in place of their last one.
+    /// Makes members publish a new value that replaces their previous value.
     Publish {
-        /// Which members.
+        /// The publishing members.
         members: Selector,
-        /// Its size.
+        /// Size of the value in bytes.
         bytes: u64,
     },
 }
 
 impl Action {
-    /// Its key in scenario files.
+    /// Returns the action's key in scenario files.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Crash(_) => "crash",
@@ -159,7 +159,7 @@ impl Action {
         }
     }
 
-    /// How long it lasts, if it ends by itself.
+    /// Returns the action's duration, if it ends on its own.
     pub fn span(&self) -> Option<Duration> {
         match self {
             Self::Pause { span, .. } => Some(*span),
@@ -170,7 +170,7 @@ impl Action {
     }
 }
 
-/// Which members newcomers may know.
+/// The pool from which a joining member's contacts are chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Contacts {
@@ -179,12 +179,12 @@ pub enum Contacts {
     Correct,
     /// All members.
     All,
-    /// Byzantine members, with those that join at the same moment.
+    /// Byzantine members, including those that join at the same time.
     Liars,
 }
 
 impl Contacts {
-    fn is_usual(&self) -> bool {
+    fn is_default(&self) -> bool {
         *self == Self::Correct
     }
 }
@@ -193,10 +193,10 @@ impl Contacts {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Selector {
-    /// This many random members.
+    /// The given number of random members.
     Count(usize),
-    /// Random members, this share of all that run.
+    /// A random fraction of the running members.
     Fraction(f64),
-    /// The members with these numbers.
+    /// The members with the given indices.
     Ids(Vec<usize>),
 }

@@ -1,4 +1,4 @@
-//! What a scenario expects of its run.
+//! Scenario expectations.
 
 use super::document::{Result, Value};
 use super::write;
@@ -10,20 +10,20 @@ use serde::Serialize;
 ///
 /// | key | is met if |
 /// |---|---|
-/// | `false_removals` | at most this many pairs (observer, subject) of correct healthy members had a false removal |
-/// | `false_removals_min` | at least this many had one: shows where the promise ends |
+/// | `false_removals` | at most this many (observer, subject) pairs of correct, healthy members had a false removal |
+/// | `false_removals_min` | at least this many pairs had a false removal; used to show the limits of the guarantee |
 /// | `detected_by_all` | a member crashed, and all healthy members detected every crash within this time |
-/// | `converged_within` | all views are right at the end, and have been since this time after the last disturbance |
-/// | `not_converged` | `true`: some view is wrong at the end; `false`: none is |
-/// | `view_min`, `view_max` | the smallest (largest) view at the end has at least (most) this share of the expected size |
-/// | `transitions_healthy` | healthy members changed each other's state at most so often |
-/// | `disturbed_transitions_max` | no member changed the state of one disturbed member more often |
-/// | `bytes_per_member_per_s`, `bytes_per_member_per_s_max` | members sent at most so much on average, or each |
-/// | `bytes_per_records` | in the whole run, members sent on average at most so many times the size of all certificates and notes |
+/// | `converged_within` | all views became accurate within this time after the last disturbance, and stayed accurate |
+/// | `not_converged` | `true`: some view is wrong at the end; `false`: no view is |
+/// | `view_min`, `view_max` | the smallest (largest) final view is at least (at most) this fraction of the expected size |
+/// | `transitions_healthy` | there were at most this many state changes among healthy members |
+/// | `disturbed_transitions_max` | no member changed the state of any one disturbed member more than this many times |
+/// | `bytes_per_member_per_s`, `bytes_per_member_per_s_max` | the mean (maximum) send rate per member is at most this value |
+/// | `bytes_per_records` | the mean bytes sent per member over the run are at most this multiple of the size of all certificates and notes |
 /// | `violations` | exactly these invariants are violated; without this key, none may be |
 /// | `violations_allowed` | these invariants may be violated |
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-#[expect(missing_docs, reason = "the table says it")]
+#[expect(missing_docs, reason = "fields are documented in the table above")]
 pub struct Expect {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub false_removals: Option<u64>,

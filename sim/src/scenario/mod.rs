@@ -1,25 +1,23 @@
-//! Scenario files: which members there are, what happens to them, and what is expected.
+//! Scenario files, which describe the members, the events of a run and the expected results.
 //!
-//! A scenario is TOML with `format = 1`. Unknown keys are errors, and every error names the file, the line
-//! and the key. Times have units: `"500ms"`, `"5s"`, `"2m"`. `t`, `from` and `until` count from the start of
-//! the run; with `start = "converged"` all views are complete then.
+//! A scenario is a TOML file with `format = 1`. Unknown keys are rejected, and every error reports the file, line and key. Durations have units: `"500ms"`, `"5s"`, `"2m"`. `t`, `from` and `until` are relative to the start of the run. With `start = "converged"`, all views are complete at that point.
 //!
 //! | key | default | meaning |
 //! |---|---|---|
-//! | `format` | needed | 1 |
-//! | `name` | needed | the name of the scenario in all output |
-//! | `members` | needed | how many members there are at the start; `--members` overrides it |
-//! | `seeds` | `[1]` | a list, or `{ from, count }`; `--seed` overrides it |
-//! | `until` | needed | how long the run lasts |
-//! | `start` | `"converged"` | or `"bootstrap"`: all members start at once and know only the first |
+//! | `format` | required | 1 |
+//! | `name` | required | the name of the scenario in all output |
+//! | `members` | required | initial number of members; overridden by `--members` |
+//! | `seeds` | `[1]` | a list, or `{ from, count }`; overridden by `--seed` |
+//! | `until` | required | duration of the run |
+//! | `start` | `"converged"` | or `"bootstrap"`: all members start concurrently and know only the first member |
 //! | `preset` | `"lan"` | or `"wan"`, `"local"` |
 //! | `crypto` | `"ideal"` | or `"real"` |
-//! | `stack` | `"core"` | or `"node"`: members with their QUIC and TLS, for up to about 100 members |
-//! | `cpu` | | makes work take time (see [`cpu`](crate::world)): `{ share = 0.1 }` gives each member a tenth of a core, `{ cores = 2 }` lets all members share one machine |
-//! | `[network_params]` | | of the CA: `p_byz` (0.1), `epsilon` (0.001) or `rings`; `members` (expected members), `patience` (how long a member may pause without being reported down; from the preset), `lease` (24 h) |
-//! | `[links]` | | `latency` (uniform 0.5 to 5 ms): `{ kind = "uniform", min, max }`, `{ kind = "exp", min, mean, max }`, `{ kind = "fixed", value }`; `loss`, `duplicate`, `reorder` (shares of packets), `bandwidth` (bytes per second that each member can send) |
-//! | `[[adversary]]` | | `strategy`, `members`, `from` (start), `until` (end), `params`: see [`adversary`](crate::adversary). With `params = { around = N }` the members that `members` counts are the ones directly before member N on the rings; with `inside` N is one of them |
-//! | `[[at]]` | | `t` and `do`. With `every` it repeats until `until` (end of the run), at random moments with this time between on average |
+//! | `stack` | `"core"` | or `"node"`: members run with QUIC and TLS; suitable for up to about 100 members |
+//! | `cpu` | | simulates CPU time (see [`cpu`](crate::world)): `{ share = 0.1 }` gives each member a tenth of a core, `{ cores = 2 }` runs all members on one shared machine |
+//! | `[network_params]` | | set by the CA: `p_byz` (0.1), `epsilon` (0.001) or `rings`; `members` (expected number), `patience` (longest pause before a member may be reported down; defaults to the preset), `lease` (24 h) |
+//! | `[links]` | | `latency` (uniform 0.5 to 5 ms): `{ kind = "uniform", min, max }`, `{ kind = "exp", min, mean, max }`, `{ kind = "fixed", value }`; `loss`, `duplicate`, `reorder` (fractions of packets), `bandwidth` (bytes per second that each member can send) |
+//! | `[[adversary]]` | | `strategy`, `members`, `from` (start), `until` (end), `params`: see [`adversary`](crate::adversary). With `params = { around = N }`, the members counted by `members` are those directly before member N on the rings; with `inside`, they include N |
+//! | `[[at]]` | | `t` and `do`. With `every`, the entry repeats at random times with that mean interval, up to `until` (end of the run) |
 //! | `[expect]` | | see [`Expect`] |
 //!
 //! `do` is one of:
@@ -28,28 +26,24 @@
 //! |---|---|
 //! | `crash = SELECTOR` | processes crash |
 //! | `kill = SELECTOR` | processes crash, and their hosts send their wills to their ring neighbours |
-//! | `restart = SELECTOR` | crashed members start again from their disks |
-//! | `leave = SELECTOR` | members leave in order, and end 2 s later |
-//! | `join = { count, contacts }` | new members start. Each knows as many live members as it needs contacts: `"correct"` ones (usual), any of `"all"`, or `"liars"` (Byzantine ones) |
-//! | `pause = { members, for }` | processes stop, but their clocks go on; packets wait. A pause that is not longer than the network's patience excuses nothing |
-//! | `latency = { members, add, for }` | packets from and to these members, or all packets, take longer |
-//! | `loss = { members, rate, for }` | packets from and to these members, or all packets, are lost more often |
-//! | `skew = { members, by }` | wall clocks are ahead, or behind: `"-30s"`; `"0s"` ends it |
-//! | `partition = { groups, oneway, for }` | packets pass only within a group; with `oneway` also from a group to later ones. Members in no group form one more, the last |
+//! | `restart = SELECTOR` | crashed members restart from their persisted state |
+//! | `leave = SELECTOR` | members leave gracefully and exit 2 s later |
+//! | `join = { count, contacts }` | new members start. Each gets the required number of live contacts, chosen from `"correct"` members (default), `"all"` members, or `"liars"` (Byzantine members) |
+//! | `pause = { members, for }` | processes are suspended while their clocks keep running, and packets are queued. A pause within the network's patience does not excuse a removal |
+//! | `latency = { members, add, for }` | adds latency to packets to and from these members, or to all packets |
+//! | `loss = { members, rate, for }` | adds loss to packets to and from these members, or to all packets |
+//! | `skew = { members, by }` | sets wall clocks ahead, or behind (`"-30s"`); `"0s"` resets them |
+//! | `partition = { groups, oneway, for }` | packets pass only within a group, and with `oneway` also from a group to later groups. Unlisted members form an additional, last group |
 //! | `heal = {}` | ends partitions |
-//! | `certificate = { members, valid }` | the CA gives members new certificates that end after this time |
-//! | `revoke = { members, to }` | the CA revokes members, and an operator hands its new list to the members `to` (usual: one random member). All others get it from each other |
-//! | `rotate = SELECTOR` | the CA replaces its root, and gives these members its list and new certificates. The former root stays valid |
-//! | `tamper = SELECTOR` | an attacker without a key holds back, replays and forges these members' packets. Needs `stack = "node"`, and excuses nothing |
-//! | `publish = { members, bytes }` | members publish a new value of this size in place of their last one |
+//! | `certificate = { members, valid }` | the CA issues new certificates that expire after `valid` |
+//! | `revoke = { members, to }` | the CA revokes members, and an operator delivers the new list to the members in `to` (default: one random member). The remaining members receive it by gossip |
+//! | `rotate = SELECTOR` | the CA rotates its root, and gives these members its revocation list and new certificates. The previous root stays valid |
+//! | `tamper = SELECTOR` | an attacker without a key delays, replays and forges these members' packets. Requires `stack = "node"`, and does not excuse a removal |
+//! | `publish = { members, bytes }` | members replace their published value with a new value of this size |
 //!
-//! Without `for` it lasts until the end of the run.
+//! Without `for`, a disturbance lasts until the end of the run.
 //!
-//! A SELECTOR is `{ count = 3 }`, `{ fraction = 0.2 }` or `{ ids = [3, 7] }`. The first two draw from the
-//! correct running members that no other selector took; the draw follows from the seed and the table. A
-//! fraction counts of all members that run, and is at least one. A member that starts again can be drawn
-//! again. New members get the numbers from `members` on, in the order in which they join, so `ids` may name
-//! them, also in an adversary.
+//! A SELECTOR is `{ count = 3 }`, `{ fraction = 0.2 }` or `{ ids = [3, 7] }`. The first two forms sample from the correct, running members that no other selector has taken; the sample is determined by the seed and the table. A fraction is relative to all running members and selects at least one. A restarted member can be sampled again. New members are numbered from `members` upwards in join order, so `ids` can refer to them, even in an adversary.
 
 mod action;
 mod document;
@@ -69,107 +63,107 @@ use crate::world::{Setup, World, cpu::Cpu, net::Latency, pki::Crypto, quic::Stac
 use core::time::Duration;
 use ifrit_core::{
     id::NetworkId,
-    params::{self, ParamsError, Preset, Wish},
+    params::{self, NetworkSpec, ParamsError, Preset},
 };
 use serde::Serialize;
 use std::path::Path;
 
-/// A checked scenario.
+/// A validated scenario.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Scenario {
-    /// The path of its file, as it was given.
+    /// Path of the scenario file, as given by the user.
     #[serde(skip)]
     pub file: String,
-    /// Always 1.
+    /// Format version. Always 1.
     pub format: u32,
-    /// Its name in all output.
+    /// Name of the scenario, used in all output.
     pub name: String,
-    /// How many members there are at the start.
+    /// Initial number of members.
     pub members: usize,
-    /// The seeds with which it runs.
+    /// Seeds to run the scenario with.
     #[serde(serialize_with = "write::seeds")]
     pub seeds: Vec<u64>,
-    /// How long the run lasts.
+    /// Duration of the run.
     #[serde(serialize_with = "write::span")]
     pub until: Duration,
-    /// How it starts.
+    /// Initial state of the members.
     pub start: Start,
-    /// The kind of network, which sets usual latencies.
+    /// The network preset, which determines the typical latencies.
     #[serde(serialize_with = "write::preset")]
     pub preset: Preset,
-    /// How members sign.
+    /// The signature scheme used by members.
     #[serde(serialize_with = "write::crypto")]
     pub crypto: Crypto,
-    /// What a member consists of.
+    /// The protocol stack that each member runs.
     pub stack: Stack,
-    /// How much processor time members have; `None`: as much as they want.
+    /// CPU time available to members, or `None` for unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu: Option<Cpu>,
-    /// The parameters that the CA fixes.
+    /// Network parameters set by the CA.
     pub network_params: NetworkParams,
-    /// How links behave.
-    pub links: Links,
+    /// Link characteristics.
+    pub links: LinkConditions,
     /// The Byzantine members.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub adversary: Vec<Adversary>,
     /// The timeline.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub at: Vec<At>,
-    /// What is expected of the run.
+    /// Expected results of the run.
     pub expect: Expect,
 }
 
-/// How a run starts.
+/// The initial state of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Start {
     /// All views are complete and equal.
     Converged,
-    /// All members start at once, and know only the first.
+    /// All members start concurrently and know only the first member.
     Bootstrap,
 }
 
-/// The parameters that the CA fixes, as far as the scenario gives them.
+/// The network parameters set by the CA, where the scenario specifies them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct NetworkParams {
-    /// The share of members that may be Byzantine.
+    /// Fraction of members that may be Byzantine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub p_byz: Option<f64>,
     /// The accepted probability that a member has too many Byzantine predecessors.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub epsilon: Option<f64>,
-    /// The number of rings, instead of the two above.
+    /// The number of rings, as an alternative to `p_byz` and `epsilon`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rings: Option<u8>,
     /// The expected number of members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub members: Option<u32>,
-    /// How long a healthy member may pause without being reported down.
+    /// Longest time for which a healthy member may pause without being reported down.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "write::some_span")]
     pub patience: Option<Duration>,
-    /// The lease of notes.
+    /// Validity period of a note.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "write::some_span")]
     pub lease: Option<Duration>,
 }
 
-/// How links behave.
+/// Characteristics of the simulated links.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct Links {
-    /// How long a packet takes.
+pub struct LinkConditions {
+    /// One-way packet latency.
     #[serde(serialize_with = "write::latency")]
     pub latency: Latency,
-    /// The share of packets that are lost.
+    /// Fraction of packets lost.
     pub loss: f64,
-    /// The share that arrives twice. QUIC drops the copy, so it matters only with `stack = "node"`.
+    /// Fraction of packets duplicated. QUIC drops duplicates, so this only matters with `stack = "node"`.
     pub duplicate: f64,
-    /// The share that is delayed, so that later packets arrive first.
+    /// Fraction of packets delayed so that later packets overtake them.
     pub reorder: f64,
     /// Bytes per second that each member can send.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<u64>,
 }
 
-impl Default for Links {
+impl Default for LinkConditions {
     fn default() -> Self {
         Self {
             latency: Latency::Uniform(Duration::from_micros(500), Duration::from_millis(5)),
@@ -181,28 +175,28 @@ impl Default for Links {
     }
 }
 
-/// Byzantine members that work together.
+/// A group of colluding Byzantine members.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Adversary {
-    /// The name of their strategy.
+    /// Name of the strategy.
     pub strategy: String,
-    /// Which members.
+    /// The members that follow the strategy.
     pub members: Selector,
-    /// When they begin.
+    /// Time at which the attack starts.
     #[serde(serialize_with = "write::span")]
     pub from: Duration,
-    /// When they stop; `None`: at the end of the run.
+    /// Time at which the attack stops, or `None` for the end of the run.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "write::some_span")]
     pub until: Option<Duration>,
     /// The parameters of the strategy.
     #[serde(skip_serializing_if = "toml::Table::is_empty")]
     pub params: toml::Table,
-    /// Its line in the file.
+    /// Line number in the scenario file.
     #[serde(skip)]
     pub line: Line,
 }
 
-/// A line of the file. It does not count when scenarios are compared.
+/// A line number in a scenario file. Ignored when scenarios are compared.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Line(pub usize);
 
@@ -213,19 +207,18 @@ impl PartialEq for Line {
 }
 
 impl Scenario {
-    /// Reads and checks a file. `members` overrides the number in the file. `generated:SEED` stands for a
-    /// random [scenario](crate::scenario).
+    /// Reads and validates a scenario file. `members` overrides the member count in the file. The path `generated:SEED` denotes a random [scenario](crate::scenario).
     ///
     /// # Errors
-    /// The file cannot be read, or is not valid.
+    /// Fails if the file cannot be read or is invalid.
     pub fn read(path: &Path, members: Option<usize>) -> Result<Self, Error> {
         Self::parse(&path.display().to_string(), &Self::text(path)?, members)
     }
 
-    /// Reads the text of a file, or of the scenario that `generated:SEED` stands for.
+    /// Returns the text of a scenario file, or of the generated scenario for `generated:SEED`.
     ///
     /// # Errors
-    /// The file cannot be read.
+    /// Fails if the file cannot be read.
     pub fn text(path: &Path) -> Result<String, Error> {
         let file = path.display().to_string();
         if let Some(seed) = generated_seed(&file) {
@@ -239,32 +232,32 @@ impl Scenario {
         })
     }
 
-    /// Checks the text of a file. `members` overrides the number in the file.
+    /// Parses and validates a scenario. `members` overrides the member count in the text.
     ///
     /// # Errors
-    /// The text is not valid.
+    /// Fails if the text is not a valid scenario.
     pub fn parse(file: &str, text: &str, members: Option<usize>) -> Result<Self, Error> {
         parse::scenario(file, text, members)
     }
 
-    /// Writes the scenario as TOML. Comments are lost, lists are written in full, and usual values appear.
+    /// Serialises the scenario as TOML. Comments are lost, lists are expanded, and defaults are written explicitly.
     ///
     /// # Panics
-    /// Never: the type can always be written.
+    /// Never panics: serialising this type cannot fail.
     pub fn to_toml(&self) -> String {
-        toml::to_string(self).expect("tables come last, and all keys are texts")
+        toml::to_string(self).expect("tables come last and all keys are strings")
     }
 
-    /// The network to ask the CA for.
-    pub fn wish(&self) -> Wish {
+    /// Returns the spec of the network that the CA should create.
+    pub fn network_spec(&self) -> NetworkSpec {
         let params = &self.network_params;
-        let usual = Wish::default();
-        let ppm = |rate: Option<f64>, usual| rate.map_or(usual, self::ppm);
+        let default = NetworkSpec::default();
+        let ppm = |rate: Option<f64>, default| rate.map_or(default, self::ppm);
         let members = params.members.unwrap_or_else(|| u32::try_from(self.members).unwrap_or(u32::MAX));
-        Wish {
+        NetworkSpec {
             members,
-            byzantine_ppm: ppm(params.p_byz, usual.byzantine_ppm),
-            epsilon_ppm: ppm(params.epsilon, usual.epsilon_ppm),
+            byzantine_ppm: ppm(params.p_byz, default.byzantine_ppm),
+            epsilon_ppm: ppm(params.epsilon, default.epsilon_ppm),
             rings: params.rings,
             preset: self.preset,
             patience: params.patience,
@@ -272,19 +265,19 @@ impl Scenario {
         }
     }
 
-    /// The parameters of its network, with another id.
+    /// Returns the scenario's network parameters, with a placeholder network id.
     ///
     /// # Errors
-    /// There can be no such network.
+    /// Fails if the parameters are invalid.
     pub(crate) fn network(&self) -> Result<params::NetworkParams, ParamsError> {
-        params::NetworkParams::new(NetworkId([0; 32]), &self.wish())
+        params::NetworkParams::new(NetworkId([0; 32]), &self.network_spec())
     }
 
-    /// How to make the world of a run in which `newcomers` join later.
+    /// Returns the world setup for a run in which `newcomers` members join later.
     pub fn setup(&self, seed: u64, newcomers: usize) -> Setup {
         Setup {
             newcomers,
-            wish: self.wish(),
+            spec: self.network_spec(),
             latency: self.links.latency,
             loss_ppm: ppm(self.links.loss),
             // Members with TLS always use real signatures.
@@ -294,7 +287,7 @@ impl Scenario {
         }
     }
 
-    /// The world at the start of a run.
+    /// Creates the initial world for a run.
     pub fn world(&self, seed: u64, newcomers: usize) -> World {
         let setup = self.setup(seed, newcomers);
         let mut world = match self.start {
@@ -304,17 +297,19 @@ impl Scenario {
         world.net.conditions.duplicate_ppm = ppm(self.links.duplicate);
         world.net.conditions.reorder_ppm = ppm(self.links.reorder);
         world.net.conditions.bandwidth = self.links.bandwidth;
-        self.cpu.into_iter().for_each(|cpu| world.limit_cpu(cpu));
+        if let Some(cpu) = self.cpu {
+            world.limit_cpu(cpu);
+        }
         world
     }
 
-    /// An error at a line of the file.
+    /// Creates an error for the given line of the scenario file.
     pub(crate) fn error(&self, line: Line, key: &str, reason: impl Into<String>) -> Error {
         Error { file: self.file.clone(), line: line.0, key: key.into(), reason: reason.into() }
     }
 }
 
-/// A share in parts per million.
+/// Converts a fraction to parts per million.
 pub(crate) fn ppm(rate: f64) -> u32 {
     (rate * 1e6).round() as u32
 }

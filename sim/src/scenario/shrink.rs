@@ -1,70 +1,66 @@
-//! Shrinks a failing scenario: removes everything that the failure does not need.
+//! Shrinks a failing scenario by removing everything that is not needed to reproduce the failure.
 //!
-//! It tries big changes first: an earlier end, fewer entries of the timeline, better links, fewer
-//! adversaries, fewer members, and then smaller numbers. A change stays if the scenario still fails in one of
-//! the same ways. This repeats until no change stays.
+//! Large changes are tried first: a shorter run, fewer timeline entries, better links, fewer adversaries, fewer members, and finally smaller numbers. A change is accepted if the scenario still shows one of the original failures. This repeats until no change is accepted.
 
-use super::{Action, Links, Scenario, Selector};
+use super::{Action, LinkConditions, Scenario, Selector};
 use crate::world::net::Latency;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-/// How a run fails: the names of invariants and expectations.
+/// The names of the invariants and expectations that a run violates.
 pub type Failures = BTreeSet<String>;
 
-/// A smaller scenario.
+/// The result of shrinking a scenario.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ShrinkResult {
-    /// The scenario.
+    /// The shrunk scenario.
     pub scenario: Scenario,
-    /// How many runs that took.
+    /// Number of runs used.
     pub runs: usize,
-    /// Whether every further change would make it pass. Otherwise the limit of runs ended the search.
-    pub is_least: bool,
+    /// Whether every further change would make the scenario pass. If `false`, the run limit was reached first.
+    pub is_minimal: bool,
 }
 
-/// Shrinks `scenario`, which fails in `failures`, with at most `runs` runs. `fails` runs a scenario, and
-/// returns its failures; a scenario that cannot run has none. `tell` gets each change that stays, and the
-/// scenario so far.
+/// Shrinks `scenario`, which fails with `failures`, using at most `runs` runs. `fails` runs a candidate and returns its failures, or none if it cannot run. `on_progress` is called with each accepted change and the resulting scenario.
 pub fn shrink(
     scenario: Scenario,
     failures: &Failures,
     runs: usize,
     mut fails: impl FnMut(&Scenario) -> Failures,
-    mut tell: impl FnMut(&str, &Scenario),
+    mut on_progress: impl FnMut(&str, &Scenario),
 ) -> ShrinkResult {
     let mut best = scenario;
     let mut left = runs;
     let mut passes = PASSES.iter().cycle();
-    let mut in_vain = 0;
-    while in_vain < PASSES.len() {
-        let pass = passes.next().expect("a cycle has no end");
-        let mut went = false;
-        // After a change that stays, the list of further changes is built again, and the search continues at
-        // the same place in it.
+    let mut stalled_passes = 0;
+    while stalled_passes < PASSES.len() {
+        let pass = passes.next().expect("cycle is infinite");
+        let mut progressed = false;
+        // After each accepted change, rebuild the candidate list and continue at the same index.
         let mut skip = 0;
         while let Some((what, smaller)) = pass(&best).into_iter().nth(skip) {
             if left == 0 {
-                return ShrinkResult { scenario: best, runs, is_least: false };
+                return ShrinkResult { scenario: best, runs, is_minimal: false };
             }
             left -= 1;
             if fails(&smaller).is_disjoint(failures) {
                 skip += 1;
                 continue;
             }
-            tell(&what, &smaller);
-            (best, went) = (smaller, true);
+            on_progress(&what, &smaller);
+            best = smaller;
+            progressed = true;
         }
-        in_vain = if went { 0 } else { in_vain + 1 };
+        stalled_passes = if progressed { 0 } else { stalled_passes + 1 };
     }
-    ShrinkResult { scenario: best, runs: runs - left, is_least: true }
+    ShrinkResult { scenario: best, runs: runs - left, is_minimal: true }
 }
 
 type Candidates = Vec<(String, Scenario)>;
 
 const PASSES: &[fn(&Scenario) -> Candidates] = &[end, timeline, links, adversaries, members, numbers];
 
-/// The scenario with this change; `None` if the change does nothing.
+/// Returns a copy of the scenario with `change` applied, or `None` if the change has no effect.
 fn changed(from: &Scenario, change: impl FnOnce(&mut Scenario)) -> Option<Scenario> {
     let mut to = from.clone();
     change(&mut to);
@@ -75,7 +71,7 @@ fn end(scenario: &Scenario) -> Candidates {
     let shorter = |part: u32| {
         let secs = (scenario.until.as_secs() * u64::from(part)).div_ceil(8).max(1);
         let until = Duration::from_secs(secs).min(scenario.until);
-        Some((format!("the end, to {secs} s"), changed(scenario, |to| to.until = until)?))
+        Some((format!("the time after {secs} s"), changed(scenario, |to| to.until = until)?))
     };
     [1, 2, 4, 6, 7].into_iter().filter_map(shorter).collect()
 }
@@ -89,15 +85,15 @@ fn timeline(scenario: &Scenario) -> Candidates {
 }
 
 fn links(scenario: &Scenario) -> Candidates {
-    let set = |what: &str, change: fn(&mut Links)| {
+    let set = |what: &str, change: fn(&mut LinkConditions)| {
         Some((what.to_owned(), changed(scenario, |to| change(&mut to.links))?))
     };
     let changes = [
         set("loss", |links| links.loss = 0.0),
         set("duplicates", |links| links.duplicate = 0.0),
         set("reordering", |links| links.reorder = 0.0),
-        set("the bandwidth's limit", |links| links.bandwidth = None),
-        set("chance in latency", |links| links.latency = Latency::Fixed(Duration::from_millis(2))),
+        set("the bandwidth limit", |links| links.bandwidth = None),
+        set("latency jitter", |links| links.latency = Latency::Fixed(Duration::from_millis(2))),
     ];
     changes.into_iter().flatten().collect()
 }
@@ -113,18 +109,18 @@ fn adversaries(scenario: &Scenario) -> Candidates {
 fn members(scenario: &Scenario) -> Candidates {
     let all = scenario.members;
     let fewer = |members: usize| {
-        Some((format!("members, to {members}"), changed(scenario, |to| to.members = members)?))
+        Some((format!("members beyond {members}"), changed(scenario, |to| to.members = members)?))
     };
     let fewer_rings = |rings: u8| {
         let params = |to: &mut Scenario| to.network_params.rings = Some(rings);
-        (scenario.wish().rings.is_none_or(|now| rings < now))
-            .then(|| Some((format!("rings, to {rings}"), changed(scenario, params)?)))?
+        (scenario.network_spec().rings.is_none_or(|now| rings < now))
+            .then(|| Some((format!("rings beyond {rings}"), changed(scenario, params)?)))?
     };
     let sizes = [all / 4, all / 2, all * 3 / 4, all.saturating_sub(1)].into_iter().filter(|fewer| *fewer > 0);
     sizes.filter_map(fewer).chain([1, 3, 5, 7, 11].into_iter().filter_map(fewer_rings)).collect()
 }
 
-/// Halves and rounds the counts, times and rates that are left.
+/// Halves and rounds the remaining counts, times and rates.
 fn numbers(scenario: &Scenario) -> Candidates {
     let mut candidates = Vec::new();
     for entry in 0..scenario.at.len() {
@@ -135,11 +131,11 @@ fn numbers(scenario: &Scenario) -> Candidates {
         );
         candidates.extend(
             changed(scenario, |to| halve(span(&mut to.at[entry].action)))
-                .map(|to| (format!("half the span {what}"), to)),
+                .map(|to| (format!("half the duration {what}"), to)),
         );
         candidates.extend(
             changed(scenario, |to| to.at[entry].t = earlier(to.at[entry].t))
-                .map(|to| (format!("the wait {what}"), to)),
+                .map(|to| (format!("the delay {what}"), to)),
         );
         candidates.extend(
             changed(scenario, |to| to.at[entry].every = None).map(|to| (format!("repetition {what}"), to)),
@@ -153,11 +149,11 @@ fn numbers(scenario: &Scenario) -> Candidates {
         );
         candidates.extend(
             changed(scenario, |to| to.adversary[entry].from = Duration::ZERO)
-                .map(|to| (format!("the wait {what}"), to)),
+                .map(|to| (format!("the delay {what}"), to)),
         );
         candidates.extend(
             changed(scenario, |to| to.adversary[entry].until = None)
-                .map(|to| (format!("the end {what}"), to)),
+                .map(|to| (format!("the end time {what}"), to)),
         );
         candidates.extend(
             changed(scenario, |to| to.adversary[entry].params.clear())
@@ -176,12 +172,12 @@ fn fewer(selector: Option<&mut Selector>) {
     }
 }
 
-/// Half, in whole seconds.
+/// Halves a time, rounding down to whole seconds.
 fn earlier(at: Duration) -> Duration {
     Duration::from_secs(at.as_secs() / 2)
 }
 
-/// Half, in whole seconds if possible.
+/// Halves a duration, rounding down to whole seconds where possible.
 fn halve(span: Option<&mut Duration>) {
     if let Some(span) = span {
         let whole = Duration::from_secs(span.as_secs() / 2);
@@ -253,8 +249,7 @@ mod tests {
         names.iter().map(|name| (*name).to_owned()).collect()
     }
 
-    /// A made-up failure that needs a crash of two members, a false accuser, five members, and 12 s after the
-    /// crash.
+    /// A synthetic failure that requires a crash of two members, a false accuser, five members, and 12 s of run time after the crash.
     fn fails(scenario: &Scenario) -> Failures {
         let crash = scenario.at.iter().find(|at| matches!(at.action, Action::Crash(Selector::Count(2..))));
         let liar = scenario.adversary.iter().any(|entry| entry.strategy == "false-accuser");
@@ -269,12 +264,12 @@ mod tests {
     }
 
     #[test]
-    fn what_the_failure_does_not_need_goes() {
+    fn shrinking_removes_everything_irrelevant_to_failure() {
         let scenario = Scenario::parse("big.toml", TEXT, None).unwrap();
-        let mut told = 0;
-        let shrunk = shrink(scenario, &failures(&["some-invariant"]), 1000, fails, |_, _| told += 1);
+        let mut changes = 0;
+        let shrunk = shrink(scenario, &failures(&["some-invariant"]), 1000, fails, |_, _| changes += 1);
         let small = &shrunk.scenario;
-        assert!(shrunk.is_least && told > 5, "{told}");
+        assert!(shrunk.is_minimal && changes > 5, "{changes}");
         assert_eq!((small.members, small.at.len(), small.adversary.len()), (5, 1, 1), "{}", small.to_toml());
         assert_eq!(small.adversary[0].members, Selector::Count(1));
         assert!(matches!(small.at[0].action, Action::Crash(Selector::Count(2))));
@@ -282,11 +277,11 @@ mod tests {
         assert!(small.until < Duration::from_secs(16), "{:?}", small.until);
         assert_eq!(fails(small), failures(&["some-invariant"]));
         let again = Scenario::parse("small.toml", &small.to_toml(), None).unwrap();
-        assert_eq!(again.to_toml(), small.to_toml(), "it can be written and read");
+        assert_eq!(again.to_toml(), small.to_toml(), "scenario round-trips through TOML");
     }
 
     #[test]
-    fn runs_are_limited() {
+    fn shrinking_stops_at_run_limit() {
         let scenario = Scenario::parse("big.toml", TEXT, None).unwrap();
         let mut runs = 0;
         let count = |scenario: &Scenario| {
@@ -294,6 +289,6 @@ mod tests {
             fails(scenario)
         };
         let shrunk = shrink(scenario, &failures(&["some-invariant"]), 7, count, |_, _| {});
-        assert_eq!((shrunk.runs, shrunk.is_least, runs), (7, false, 7));
+        assert_eq!((shrunk.runs, shrunk.is_minimal, runs), (7, false, 7));
     }
 }

@@ -1,44 +1,44 @@
-//! Writes the values of a scenario that TOML has no type for.
+//! Serialisers for scenario values that have no native TOML type.
 
 use crate::world::{net::Latency, pki::Crypto};
 use core::time::Duration;
 use ifrit_core::params::Preset;
 use serde::{Serialize, Serializer};
 
-fn words(span: Duration) -> String {
+fn format_span(span: Duration) -> String {
     humantime::format_duration(span).to_string()
 }
 
-pub(super) fn span<S: Serializer>(span: &Duration, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_str(&words(*span))
+pub(super) fn span<S: Serializer>(span: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&format_span(*span))
 }
 
-pub(super) fn some_span<S: Serializer>(span: &Option<Duration>, to: S) -> Result<S::Ok, S::Error> {
-    span.map(words).serialize(to)
+pub(super) fn some_span<S: Serializer>(span: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
+    span.map(format_span).serialize(serializer)
 }
 
-pub(super) fn signed_ms<S: Serializer>(ms: &i64, to: S) -> Result<S::Ok, S::Error> {
+pub(super) fn signed_ms<S: Serializer>(ms: &i64, serializer: S) -> Result<S::Ok, S::Error> {
     let sign = if *ms < 0 { "-" } else { "" };
-    to.serialize_str(&format!("{sign}{}", words(Duration::from_millis(ms.unsigned_abs()))))
+    serializer.serialize_str(&format!("{sign}{}", format_span(Duration::from_millis(ms.unsigned_abs()))))
 }
 
-pub(super) fn preset<S: Serializer>(preset: &Preset, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_str(match preset {
+pub(super) fn preset<S: Serializer>(preset: &Preset, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(match preset {
         Preset::Lan => "lan",
         Preset::Wan => "wan",
         Preset::Local => "local",
     })
 }
 
-pub(super) fn crypto<S: Serializer>(crypto: &Crypto, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_str(match crypto {
+pub(super) fn crypto<S: Serializer>(crypto: &Crypto, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(match crypto {
         Crypto::Ideal => "ideal",
         Crypto::Real => "real",
     })
 }
 
-/// A list, or a range if the list is long.
-pub(super) fn seeds<S: Serializer>(seeds: &[u64], to: S) -> Result<S::Ok, S::Error> {
+/// Serialises seeds as a list, or as a range if the list is long and contiguous.
+pub(super) fn seeds<S: Serializer>(seeds: &[u64], serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
     struct Range {
         from: u64,
@@ -46,21 +46,26 @@ pub(super) fn seeds<S: Serializer>(seeds: &[u64], to: S) -> Result<S::Ok, S::Err
     }
     match seeds {
         [from, .., last] if seeds.len() > 8 && last - from == seeds.len() as u64 - 1 => {
-            Range { from: *from, count: seeds.len() }.serialize(to)
+            Range { from: *from, count: seeds.len() }.serialize(serializer)
         }
-        _ => seeds.serialize(to),
+        _ => seeds.serialize(serializer),
     }
 }
 
-pub(super) fn latency<S: Serializer>(latency: &Latency, to: S) -> Result<S::Ok, S::Error> {
+pub(super) fn latency<S: Serializer>(latency: &Latency, serializer: S) -> Result<S::Ok, S::Error> {
     let entries: Vec<(&str, String)> = match *latency {
-        Latency::Fixed(value) => vec![("kind", "fixed".into()), ("value", words(value))],
+        Latency::Fixed(value) => vec![("kind", "fixed".into()), ("value", format_span(value))],
         Latency::Uniform(min, max) => {
-            vec![("kind", "uniform".into()), ("min", words(min)), ("max", words(max))]
+            vec![("kind", "uniform".into()), ("min", format_span(min)), ("max", format_span(max))]
         }
         Latency::Exponential { min, mean, max } => {
-            vec![("kind", "exp".into()), ("min", words(min)), ("mean", words(mean)), ("max", words(max))]
+            vec![
+                ("kind", "exp".into()),
+                ("min", format_span(min)),
+                ("mean", format_span(mean)),
+                ("max", format_span(max)),
+            ]
         }
     };
-    to.collect_map(entries)
+    serializer.collect_map(entries)
 }

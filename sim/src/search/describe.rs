@@ -1,4 +1,4 @@
-//! Describes a plan and its run in sentences.
+//! Describes a plan and its execution in prose.
 
 use super::{
     plan::{self, FIRSTS, Kind, LOSSES, PERIODS, Plan, SPREADS, Step},
@@ -7,37 +7,36 @@ use super::{
 use crate::testing::{Transcript, letter};
 use std::fmt::Write as _;
 
-/// Runs a plan, and describes it: the order on the ring, what each step does, and the removal if there is
-/// one. With `all`, it adds what each member observes.
+/// Runs a plan and describes it: the ring order, each step, and the resulting removal, if any. If `all` is set, also includes each member's observations.
 pub fn show(plan: &Plan, all: bool) -> (String, Option<Harm>) {
     let mut playout = Playout::new(plan, &mut Networks::new());
     let mut text = setting(plan, &playout);
     for (at, step) in plan.steps.iter().enumerate() {
-        writeln!(text, "{}. {}", at + 1, sentence(&playout, *step)).expect("a string");
+        writeln!(text, "{}. {}", at + 1, sentence(&playout, *step)).expect("writing to a String cannot fail");
     }
-    let mut transcript = Transcript::new(&playout.world, "What the members observe", "");
+    let mut transcript = Transcript::new(&playout.world, "Member observations", "");
     while playout.advance() {
         transcript.update(&playout.world);
     }
     transcript.update(&playout.world);
     if all {
-        writeln!(text, "\n{}", transcript.finish(&playout.world)).expect("a string");
+        writeln!(text, "\n{}", transcript.finish(&playout.world)).expect("writing to a String cannot fail");
     }
     let harm = playout.result.harm;
     match &harm {
-        None => text += "Nobody is removed.",
+        None => text += "No member is removed.",
         Some(Harm { at, observer, accusation }) => {
             let name = |id| letter(playout.world.index(id));
             write!(
                 text,
-                "After {:.2} s {} reports {} down, which runs, is connected and correct: {} accuses it on ring {}.",
+                "After {:.2} s, {} reports {} down although it is correct, running and connected: {} accuses it on ring {}.",
                 at.as_secs_f64(),
                 letter(*observer),
                 name(&accusation.accused),
                 name(&accusation.accuser),
                 accusation.ring
             )
-            .expect("a string");
+            .expect("writing to a String cannot fail");
         }
     }
     (text, harm)
@@ -48,7 +47,7 @@ fn names(members: impl IntoIterator<Item = usize>) -> String {
     match names.split_last() {
         Some((last, [])) => last.clone(),
         Some((last, others)) => format!("{} and {last}", others.join(", ")),
-        None => "nobody".into(),
+        None => "no member".into(),
     }
 }
 
@@ -59,7 +58,7 @@ fn setting(plan: &Plan, playout: &Playout<'_>) -> String {
     let off = SPREADS[usize::from(plan.world[plan::SPREAD])] / 1000;
     let whose = match plan.world[plan::WHOSE] {
         0 | 1 => names([roles.victim]),
-        _ => "every second other correct member".into(),
+        _ => "every second correct member other than the victim".into(),
     };
     let clocks = match (off, plan.world[plan::WHOSE] % 2) {
         (0, _) => "All clocks agree.".into(),
@@ -73,9 +72,9 @@ fn setting(plan: &Plan, playout: &Playout<'_>) -> String {
     let byzantine = if roles.liars.len() == 1 { "is Byzantine" } else { "are Byzantine" };
     let row = roles.liars.iter().rev().chain([&roles.victim]).map(|member| letter(*member).to_string());
     format!(
-        "{members} members, {} rings, Δ = {} ms. {} {byzantine}. On ring {ring}, {} stand in a row. {clocks}{loss}\n",
+        "{members} members, {} rings, Δ = {} ms. {} {byzantine}. On ring {ring}, {} are consecutive. {clocks}{loss}\n",
         params.rings,
-        (params.answer_time / 2).as_millis(),
+        (params.rebuttal_timeout / 2).as_millis(),
         names(roles.liars.iter().copied()),
         row.collect::<Vec<_>>().join(", "),
     )
@@ -85,10 +84,10 @@ fn sentence(playout: &Playout<'_>, step: Step) -> String {
     let what = match Kind::of(step[plan::KIND]) {
         Kind::Note => note(playout, step),
         Kind::Accuse => accuse(playout, step),
-        Kind::Again => {
-            format!("{} shows an old note again to {}", speaker(playout, step), told(playout, step))
+        Kind::Replay => {
+            format!("{} replays an old note to {}", speaker(playout, step), recipients(playout, step))
         }
-        Kind::Silence => format!("{} says nothing at all to {}", speaker(playout, step), told(playout, step)),
+        Kind::Silence => format!("{} stops sending to {}", speaker(playout, step), recipients(playout, step)),
         Kind::Crash => format!("{} crashes", bystander(playout, step)),
         Kind::CutOff if step[plan::NEAR] > 1 => {
             format!(
@@ -98,19 +97,19 @@ fn sentence(playout: &Playout<'_>, step: Step) -> String {
             )
         }
         Kind::CutOff => format!("{} is cut off", bystander(playout, step)),
-        Kind::Join if step[plan::NEAR] > 1 => "a liar joins".into(),
+        Kind::Join if step[plan::NEAR] > 1 => "a Byzantine member joins".into(),
         Kind::Join => "a correct member joins".into(),
     };
     let first = match FIRSTS[usize::from(step[plan::FIRST])] {
-        0 => "At once".into(),
+        0 => "At the start".into(),
         first => format!("After {}Δ", eighths(first)),
     };
-    let turns = matches!(Kind::of(step[plan::KIND]), Kind::Silence | Kind::Crash | Kind::CutOff);
+    let toggles = matches!(Kind::of(step[plan::KIND]), Kind::Silence | Kind::Crash | Kind::CutOff);
     match PERIODS[usize::from(step[plan::EVERY])] {
         0 => format!("{first} {what}."),
         _ if Kind::of(step[plan::KIND]) == Kind::Join => format!("{first} {what}."),
-        period if turns => {
-            format!("{first} {what}; that ends, and begins again, every {}Δ.", eighths(period))
+        period if toggles => {
+            format!("{first} {what}; this toggles every {}Δ.", eighths(period))
         }
         period => format!("{first}, and then every {}Δ, {what}.", eighths(period)),
     }
@@ -134,28 +133,28 @@ fn bystander(playout: &Playout<'_>, step: Step) -> char {
     letter(playout.roles.bystander(step[plan::WHO]))
 }
 
-fn told(playout: &Playout<'_>, step: Step) -> String {
+fn recipients(playout: &Playout<'_>, step: Step) -> String {
     side(playout, step, step[plan::NEAR] > 0, step[plan::FAR] > 0)
 }
 
 fn side(playout: &Playout<'_>, step: Step, near: bool, far: bool) -> String {
     let camp = || names(playout.sides(step).0);
     match (near, far) {
-        (true, true) => "everybody".into(),
+        (true, true) => "all members".into(),
         (true, false) => camp(),
-        (false, true) => format!("everybody but {}", camp()),
-        (false, false) => "nobody".into(),
+        (false, true) => format!("all members except {}", camp()),
+        (false, false) => "no member".into(),
     }
 }
 
 fn note(playout: &Playout<'_>, step: Step) -> String {
-    let word = |word: u8| ["", "it is live", "it is degraded", "it leaves"][usize::from(word)];
+    let word = |word: u8| ["", "it is live", "it is degraded", "it is leaving"][usize::from(word)];
     let (near, far) = (step[plan::NEAR], step[plan::FAR]);
     let one = |word_of: u8, to_near, to_far| {
-        format!("tells {} that {}", side(playout, step, to_near, to_far), word(word_of))
+        format!("announces to {} that {}", side(playout, step, to_near, to_far), word(word_of))
     };
     let mut words = match (near, far) {
-        (0, 0) => vec!["says nothing".into()],
+        (0, 0) => vec!["sends nothing".into()],
         (near, far) if near == far => vec![one(near, true, true)],
         (near, 0) => vec![one(near, true, false)],
         (0, far) => vec![one(far, false, true)],
@@ -166,16 +165,16 @@ fn note(playout: &Playout<'_>, step: Step) -> String {
     }
     let epoch = match step[plan::EPOCH] {
         0 | 1 => "",
-        2 => ", in the epoch of its last note",
-        3 => ", in an older epoch",
-        _ => ", in an epoch far ahead",
+        2 => ", with the epoch of its last note",
+        3 => ", with an older epoch",
+        _ => ", with a far-future epoch",
     };
     let date = match step[plan::DATE] {
         0 => "",
-        1 => ", dated just less than the allowance ahead",
-        2 => ", dated just more than the allowance ahead",
-        3 => ", just before its lease ends",
-        _ => ", just after its lease has ended",
+        1 => ", post-dated by just under the maximum clock skew",
+        2 => ", post-dated by just over the maximum clock skew",
+        3 => ", just before its lease expires",
+        _ => ", just after its lease has expired",
     };
     let more = match step[plan::MORE] {
         0 => "",
@@ -187,10 +186,12 @@ fn note(playout: &Playout<'_>, step: Step) -> String {
 }
 
 fn accuse(playout: &Playout<'_>, step: Step) -> String {
-    let (accuser, to) = (speaker(playout, step), told(playout, step));
+    let (accuser, to) = (speaker(playout, step), recipients(playout, step));
     match playout.accused(step)[..] {
-        [] => format!("{accuser} accuses nobody"),
-        [(accused, ring)] => format!("{accuser} accuses {} on ring {ring} and tells {to}", letter(accused)),
-        _ => format!("{accuser} accuses all correct members that it can, on every ring, and tells {to}"),
+        [] => format!("{accuser} accuses no member"),
+        [(accused, ring)] => {
+            format!("{accuser} accuses {} on ring {ring} and sends the accusation to {to}", letter(accused))
+        }
+        _ => format!("{accuser} accuses every correct member it can, on every ring, and notifies {to}"),
     }
 }

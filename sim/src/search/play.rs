@@ -1,4 +1,4 @@
-//! Runs a plan with the real core, and scores how near it came to a removal.
+//! Runs a plan against the real core, and scores how close it came to a removal.
 
 use super::{
     plan::{self, FIRSTS, Kind, LOSSES, PERIODS, Plan, SIZES, SPREADS, Step},
@@ -27,19 +27,19 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// A run ends after this many Δ: the last step comes after five, and an answer may take two.
+/// Maximum length of a run, in multiples of Δ. The last step starts after 5Δ, and a rebuttal may take 2Δ.
 const END: u32 = 12;
-/// A run ends earlier if the score has not grown for this many Δ.
-const PATIENCE: u32 = 2;
+/// Time without a score improvement after which a run ends early, in multiples of Δ.
+const STALL_LIMIT: u32 = 2;
 
-/// The removal of a correct member that the promise covers.
+/// The removal of a correct member that is covered by the guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Harm {
     /// The time since the first step.
     pub at: Duration,
-    /// The correct member that declared it down.
+    /// The correct member that declared the victim down.
     pub observer: usize,
-    /// The evidence.
+    /// The accusation that caused the removal.
     pub accusation: Arc<Accusation>,
 }
 
@@ -47,61 +47,60 @@ pub struct Harm {
 #[derive(Clone, Debug, Default)]
 pub(super) struct PlayoutResult {
     pub(super) harm: Option<Harm>,
-    /// How near it came, in thousandths: see [`Playout::score`].
+    /// Closeness to a removal, in thousandths. See [`Playout::score`].
     pub(super) score: u32,
 }
 
-/// Runs a plan until its end, or until the first removal.
+/// Runs a plan to completion or until the first removal.
 pub(super) fn play(plan: &Plan, networks: &mut Networks) -> PlayoutResult {
     let mut playout = Playout::new(plan, networks);
     while playout.advance() {}
     playout.result
 }
 
-/// The networks of small worlds, by size and seed. Making one takes longer than a run, so they are kept.
+/// Cache of small-world networks, by size and seed. Creating a network takes longer than a run.
 pub(super) type Networks = BTreeMap<(u8, u8), Arc<Pki>>;
 
-/// The run of a plan.
+/// The execution state of a plan.
 #[derive(Debug)]
 pub(super) struct Playout<'a> {
     plan: &'a Plan,
     pub(super) world: World,
     pub(super) roles: Roles,
     ids: Vec<MemberId>,
-    /// Half of the time to answer. All steps are planned in it.
+    /// Half the rebuttal timeout. All steps are scheduled in this unit.
     delta: Duration,
     start: Mono,
-    /// By step: when it happens next.
+    /// Per step, the time of its next occurrence.
     due: Vec<Option<Mono>>,
-    /// By step: how often it happened.
+    /// Per step, the number of occurrences so far.
     done: Vec<u32>,
-    looks: u32,
-    /// When the score last grew.
-    grew: Mono,
-    looked: Mono,
-    /// By Byzantine member: the last epoch in which it wrote a note.
+    checks: u32,
+    /// Time at which the score last increased.
+    last_improved: Mono,
+    last_checked: Mono,
+    /// Per Byzantine member, the epoch of the latest note that it signed.
     epochs: BTreeMap<usize, u64>,
-    /// Notes that can be repeated.
+    /// Notes available for replay.
     old: Vec<Bundle>,
     silent: BTreeMap<usize, Muted>,
     pub(super) result: PlayoutResult,
 }
 
-/// The members to which a Byzantine one sends nothing at all.
+/// The peers to which a Byzantine member sends nothing.
 type Muted = Arc<Mutex<BTreeSet<MemberId>>>;
 
-/// Wraps the honest core of a Byzantine member. The core pings and gossips, but sends nothing about the
-/// Byzantine members, passes on no accusation, and hears nothing about itself.
+/// Wraps the unmodified core of a Byzantine member. The core pings and gossips, but sends no records about Byzantine members, forwards no accusations, and receives no records about itself.
 #[derive(Debug)]
-struct HonestHalf {
+struct CoreFilter {
     colluders: Arc<Vec<MemberId>>,
     silent: Muted,
 }
 
-impl Interceptor for HonestHalf {
+impl Interceptor for CoreFilter {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         let hides = |bundle: &Bundle| self.colluders.contains(&bundle.id) || !bundle.accusations.is_empty();
-        !self.silent.lock().expect("nothing panics with it").contains(&to)
+        !self.silent.lock().expect("mutex is not poisoned").contains(&to)
             && ctx.send_filtered(to, message, hides)
     }
 
@@ -116,11 +115,12 @@ impl<'a> Playout<'a> {
         let joins = plan.steps.iter().filter(|step| Kind::of(step[plan::KIND]) == Kind::Join);
         let newcomers: Vec<bool> = joins.map(|step| step[plan::NEAR] > 1).collect();
         let mut setup = Setup::new(members, u64::from(plan.world[plan::SEED])).rings(rings);
-        (setup.newcomers, setup.disk) = (newcomers.len(), None);
-        let make = || Pki::new(&setup.wish, setup.crypto, CounterRng::new(setup.seed)).shared();
+        setup.newcomers = newcomers.len();
+        setup.disk = None;
+        let make = || Pki::new(&setup.spec, setup.crypto, CounterRng::new(setup.seed)).shared();
         let key = (plan.world[plan::SIZE], plan.world[plan::SEED]);
         let network = Arc::clone(networks.entry(key).or_insert_with(make));
-        let mut world = World::within(network, setup).converge();
+        let mut world = World::with_pki(network, setup).converge();
         let roles = Roles::of(plan, &world, members, &newcomers);
         let ids: Vec<MemberId> = (0..world.len()).map(|member| world.id(member)).collect();
         set_clocks(plan, &roles, &mut world);
@@ -132,11 +132,11 @@ impl<'a> Playout<'a> {
             let muted = Muted::default();
             world.corrupt(
                 *liar,
-                Box::new(HonestHalf { colluders: Arc::clone(&colluders), silent: Arc::clone(&muted) }),
+                Box::new(CoreFilter { colluders: Arc::clone(&colluders), silent: Arc::clone(&muted) }),
             );
             silent.insert(*liar, muted);
         }
-        let (delta, start) = (world.params().answer_time / 2, world.now());
+        let (delta, start) = (world.params().rebuttal_timeout / 2, world.now());
         let first = |step: &Step| Some(start + delta / 8 * FIRSTS[usize::from(step[plan::FIRST])]);
         let view = world.member(roles.victim).view();
         let note = |id: &MemberId| Some(Bundle { note: Some(view.note(id)?.to_vec()), ..Bundle::of(*id) });
@@ -152,20 +152,20 @@ impl<'a> Playout<'a> {
             ids,
             delta,
             start,
-            looks: 0,
-            grew: start,
-            looked: start,
+            checks: 0,
+            last_improved: start,
+            last_checked: start,
             silent,
             result: PlayoutResult::default(),
         }
     }
 
-    /// Runs until the next event. Returns whether the run goes on.
+    /// Runs until the next event. Returns `true` if the run should continue.
     pub(super) fn advance(&mut self) -> bool {
-        let look = self.start + self.delta / 8 * (self.looks + 1);
+        let next_check = self.start + self.delta / 8 * (self.checks + 1);
         let next = (0..self.due.len()).filter_map(|at| Some((self.due[at]?, at))).min();
         match next {
-            Some((at, step)) if at < look => {
+            Some((at, step)) if at < next_check => {
                 self.world.run_until(at);
                 self.act(step);
                 let period = PERIODS[usize::from(self.plan.steps[step][plan::EVERY])];
@@ -173,37 +173,37 @@ impl<'a> Playout<'a> {
                 self.done[step] += 1;
             }
             _ => {
-                self.world.run_until(look);
-                self.looks += 1;
-                self.look(look);
+                self.world.run_until(next_check);
+                self.checks += 1;
+                self.check(next_check);
             }
         }
         let waits = self.due.iter().zip(&self.done).any(|(due, done)| due.is_some() && *done == 0);
         let over = self.world.now() >= self.start + self.delta * END;
-        let idle = !waits && self.world.now() >= self.grew + self.delta * PATIENCE;
+        let idle = !waits && self.world.now() >= self.last_improved + self.delta * STALL_LIMIT;
         self.result.harm.is_none() && !over && !idle
     }
 
     fn act(&mut self, at: usize) {
         let (step, again) = (self.plan.steps[at], self.done[at] % 2 == 1);
         match Kind::of(step[plan::KIND]) {
-            Kind::Note => self.speak(step),
+            Kind::Note => self.send_notes(step),
             Kind::Accuse => self.accuse(step),
-            Kind::Again => {
+            Kind::Replay => {
                 let back = usize::from(step[plan::EPOCH]) * 5 + usize::from(step[plan::DATE]);
                 let old = self.old[self.old.len() - 1 - back % self.old.len()].clone();
-                self.tell(self.speaker(step), &self.told(step), &old);
+                self.send(self.speaker(step), &self.recipients(step), &old);
             }
             Kind::Silence => {
-                let told = if again { Vec::new() } else { self.told(step) };
-                let muted = told.into_iter().map(|member| self.ids[member]).collect();
-                *self.silent[&self.speaker(step)].lock().expect("nothing panics with it") = muted;
+                let recipients = if again { Vec::new() } else { self.recipients(step) };
+                let muted = recipients.into_iter().map(|member| self.ids[member]).collect();
+                *self.silent[&self.speaker(step)].lock().expect("mutex is not poisoned") = muted;
             }
             Kind::Crash if again => self.world.start(self.roles.bystander(step[plan::WHO])),
             Kind::Crash => self.world.crash(self.roles.bystander(step[plan::WHO])),
             Kind::CutOff if again => self.world.heal(),
             Kind::CutOff => {
-                let with = self.roles.liars.first().filter(|_| step[plan::NEAR] > 1);
+                let with = if step[plan::NEAR] > 1 { self.roles.liars.first() } else { None };
                 let group = with.copied().into_iter().chain([self.roles.bystander(step[plan::WHO])]);
                 self.world.partition(&[group.collect()], false);
             }
@@ -220,57 +220,60 @@ impl<'a> Playout<'a> {
     pub(super) fn speaker(&self, step: Step) -> usize {
         let all = self.roles.liars.len() + self.roles.fresh.len();
         let at = usize::from(step[plan::WHO]) % all;
-        *self.roles.liars.iter().chain(&self.roles.fresh).nth(at).expect("below their number")
+        *self.roles.liars.iter().chain(&self.roles.fresh).nth(at).expect("index is in range")
     }
 
-    /// The correct members of the step's side, and all others.
+    /// Splits the correct members into the step's camp and the rest.
     pub(super) fn sides(&self, step: Step) -> (Vec<usize>, Vec<usize>) {
         let near: BTreeSet<usize> = match step[plan::CAMP] {
             0 => [self.roles.victim].into(),
             1 => self.roles.neighbours(self.plan),
             _ => self.roles.correct.iter().copied().step_by(2).collect(),
         };
-        let hears = |member: &usize| !self.roles.lies(*member);
-        (0..self.world.len()).filter(hears).partition(|member| near.contains(member))
+        let is_correct = |member: &usize| !self.roles.is_byzantine(*member);
+        (0..self.world.len()).filter(is_correct).partition(|member| near.contains(member))
     }
 
-    /// The members that a step reaches, if all of them get the same.
-    fn told(&self, step: Step) -> Vec<usize> {
+    /// Returns the recipients of a step that sends the same message to all of them.
+    fn recipients(&self, step: Step) -> Vec<usize> {
         let (near, far) = self.sides(step);
-        let near = near.into_iter().filter(|_| step[plan::NEAR] > 0);
-        near.chain(far.into_iter().filter(|_| step[plan::FAR] > 0)).collect()
+        let near = if step[plan::NEAR] > 0 { near } else { Vec::new() };
+        let far = if step[plan::FAR] > 0 { far } else { Vec::new() };
+        [near, far].concat()
     }
 
-    fn tell(&mut self, from: usize, to: &[usize], bundle: &Bundle) {
+    fn send(&mut self, from: usize, to: &[usize], bundle: &Bundle) {
         let frame = records(core::slice::from_ref(bundle));
-        to.iter().for_each(|to| self.world.inject_frame(from, *to, Lane::Urgent, &frame));
+        for to in to {
+            self.world.inject_frame(from, *to, Lane::Urgent, &frame);
+        }
     }
 
-    /// Writes one note for each side, or one for both if they get the same.
-    fn speak(&mut self, step: Step) {
+    /// Sends one note to each side, or a single note if both sides get the same claim.
+    fn send_notes(&mut self, step: Step) {
         let liar = self.speaker(step);
         if self.world.running_member(liar).is_none() {
             return;
         }
         let (near, far) = self.sides(step);
         let (to_near, to_far) = (step[plan::NEAR], step[plan::FAR]);
-        let mut words = match to_near == to_far {
+        let mut claims = match to_near == to_far {
             true => vec![(to_near, [near, far].concat())],
             false => vec![(to_far, far), (to_near, near)],
         };
-        words.retain(|(word, _)| *word > 0);
+        claims.retain(|(claim, _)| *claim > 0);
         if step[plan::EPOCH] == 1 {
-            words.reverse();
+            claims.reverse();
         }
         let times = if step[plan::MORE] == 3 { 4 } else { 1 };
-        for (word, to) in words.iter().flat_map(|words| core::iter::repeat_n(words, times)) {
-            let bundle = self.note(liar, step, *word);
-            self.tell(liar, to, &bundle);
+        for (claim, to) in claims.iter().flat_map(|claims| core::iter::repeat_n(claims, times)) {
+            let bundle = self.note(liar, step, *claim);
+            self.send(liar, to, &bundle);
             self.old.push(bundle);
         }
     }
 
-    fn note(&mut self, liar: usize, step: Step, word: u8) -> Bundle {
+    fn note(&mut self, liar: usize, step: Step, claim: u8) -> Bundle {
         let own = self.world.sees(liar, liar).map_or(0, |own| own.epoch);
         let date = self.date(step[plan::DATE]);
         let last = self.epochs.entry(liar).or_insert(own);
@@ -282,38 +285,41 @@ impl<'a> Playout<'a> {
         };
         *last = epoch.max(*last);
         let note = self.world.note(liar, 0, |fields| {
-            (fields.epoch, fields.degraded, fields.leaving) = (epoch, word == 2, word == 3);
+            fields.epoch = epoch;
+            fields.degraded = claim == 2;
+            fields.leaving = claim == 3;
             let (rings, off) = (self.roles.rings.len(), self.roles.rings.len().saturating_sub(1) / 2);
             let off = match step[plan::MORE] {
                 1 => 0..off,
                 2 => rings - off..rings,
                 _ => 0..0,
             };
-            off.for_each(|ring| fields.mask.disable(ring as u8));
+            for ring in off {
+                fields.mask.disable(ring as u8);
+            }
         });
         let bundle = Bundle::of(self.ids[liar]).note(&note);
-        // Nobody knows a new member yet.
+        // Peers do not have a new member's certificate yet.
         let is_new = self.roles.fresh.contains(&liar);
         if is_new { bundle.certificate(self.world.certificate(liar)) } else { bundle }
     }
 
-    /// The lowest epoch of a note, which is its date: none, or one so close to a limit that correct clocks
-    /// may disagree.
+    /// Returns the minimum epoch of a note, which is its timestamp: either 0, or a time so close to a validity limit that correct clocks may disagree.
     fn date(&self, gene: u8) -> u64 {
         let params = self.world.params();
         let half = (SPREADS[usize::from(self.plan.world[plan::SPREAD])] / 2).max(500);
         let ms = |span: Duration| span.as_millis() as i64;
         let off = match gene {
             0 => return 0,
-            1 => ms(params.allowance) - half,
-            2 => ms(params.allowance) + half,
+            1 => ms(params.max_clock_skew) - half,
+            2 => ms(params.max_clock_skew) + half,
             3 => half - ms(params.lease),
             _ => -half - ms(params.lease),
         };
         self.world.wall().0.saturating_add_signed(off)
     }
 
-    /// Whom the step accuses, and on which rings: those on which the accusation can be valid.
+    /// Returns the members that the step accuses, each with a ring on which the accusation can be valid.
     pub(super) fn accused(&self, step: Step) -> Vec<(usize, u8)> {
         let accuser = self.speaker(step);
         let one = |accused: usize| {
@@ -340,68 +346,74 @@ impl<'a> Playout<'a> {
     }
 
     fn accuse(&mut self, step: Step) {
-        let (accuser, told) = (self.speaker(step), self.told(step));
+        let (accuser, recipients) = (self.speaker(step), self.recipients(step));
         for (accused, ring) in self.accused(step) {
             let known = || self.world.running_member(accuser)?.view().member(&self.ids[accused]);
-            let said = self.epochs.get(&accused).copied();
-            let Some(epoch) = said.or_else(|| known().map(|seen| seen.epoch)) else { continue };
-            let fields =
-                accusation::Fields { accused: self.ids[accused], epoch, ring, accuser: self.ids[accuser] };
+            let signed = self.epochs.get(&accused).copied();
+            let Some(epoch) = signed.or_else(|| known().map(|seen| seen.epoch)) else { continue };
+            let fields = accusation::AccusationFields {
+                accused: self.ids[accused],
+                epoch,
+                ring,
+                accuser: self.ids[accuser],
+            };
             let accusation = self.world.pki().accuse(&self.world.scalar(accuser), fields);
-            self.tell(accuser, &told, &Bundle::of(self.ids[accused]).accusation(&accusation));
+            self.send(accuser, &recipients, &Bundle::of(self.ids[accused]).accusation(&accusation));
         }
     }
 
-    /// Looks for a removal, and updates the score.
-    fn look(&mut self, now: Mono) {
-        let judges = self.judges();
-        let removed = self.world.observations_since(self.looked).iter().find_map(|seen| {
+    /// Checks for a removal and updates the score.
+    fn check(&mut self, now: Mono) {
+        let observers = self.observers();
+        let removed = self.world.observations_since(self.last_checked).iter().find_map(|seen| {
             let Notification::Down { accusation } = &seen.notice else { return None };
             let subject = self.world.index(&accusation.accused);
-            let counts = judges.contains(&seen.observer) && judges.contains(&subject);
+            let counts = observers.contains(&seen.observer) && observers.contains(&subject);
             let (at, accusation) = (seen.at.since(self.start), Arc::clone(accusation));
             counts.then_some(Harm { at, observer: seen.observer, accusation })
         });
-        self.looked = Mono(now.0 + 1);
+        self.last_checked = Mono(now.0 + 1);
         self.result.harm = removed;
-        let score = self.score(&judges);
+        let score = self.score(&observers);
         if score > self.result.score {
-            (self.result.score, self.grew) = (score, now);
+            self.result.score = score;
+            self.last_improved = now;
         }
     }
 
-    /// The covered members, and the new members that have joined.
-    fn judges(&self) -> Vec<usize> {
+    /// Returns the covered members, plus the correct newcomers that have joined.
+    fn observers(&self) -> Vec<usize> {
         let first = self.roles.liars.len() + self.roles.correct.len();
         let joined = |new: &usize| {
-            !self.roles.lies(*new) && self.world.running_member(*new).is_some_and(|new| new.view().joined())
+            !self.roles.is_byzantine(*new)
+                && self.world.running_member(*new).is_some_and(|new| new.view().joined())
         };
         self.roles.covered.iter().copied().chain((first..self.world.len()).filter(joined)).collect()
     }
 
-    /// How near a removal is, in thousandths of the time that an accused member has to answer.
+    /// Returns how close the run is to a removal, in thousandths of the rebuttal timeout.
     ///
-    /// The score is highest for an old accusation that its victim sees no reason to answer, because its own
-    /// view differs. An old accusation that the victim answers counts less. So does the time for which a
-    /// Byzantine member could have accused.
-    fn score(&self, judges: &[usize]) -> u32 {
-        let answer = self.world.params().answer_time;
-        let share = |span: Duration| (span.as_micros() * 1000 / answer.as_micros()).min(1000) as u32;
+    /// The score is highest for an old accusation that the victim has no reason to rebut because its own view differs. An old accusation that the victim rebuts counts for less, as does the time during which a Byzantine member could have made an accusation.
+    fn score(&self, observers: &[usize]) -> u32 {
+        let timeout = self.world.params().rebuttal_timeout;
+        let share = |span: Duration| (span.as_micros() * 1000 / timeout.as_micros()).min(1000) as u32;
         let states = |judge: &usize| -> Vec<Option<State>> {
             let view = self.world.member(*judge).view();
             self.ids.iter().map(|id| view.state_of(id)).collect()
         };
-        let seen: Vec<Vec<Option<State>>> = judges.iter().map(states).collect();
-        let (mut unanswered, mut late, mut possible) = (0, 0, 0);
-        for (observer, by) in judges.iter().zip(&seen) {
+        let seen: Vec<Vec<Option<State>>> = observers.iter().map(states).collect();
+        let (mut unrebutted, mut late, mut possible) = (0, 0, 0);
+        for (observer, by) in observers.iter().zip(&seen) {
             let (view, now) = (self.world.member(*observer).view(), self.world.clocks(*observer).mono);
-            for (subject, own) in judges.iter().zip(&seen).filter(|(subject, _)| *subject != observer) {
+            for (subject, own) in observers.iter().zip(&seen).filter(|(subject, _)| *subject != observer) {
                 if by[*subject] == Some(State::Accused) {
-                    for charge in
-                        view.suspicion(&self.ids[*subject]).into_iter().flat_map(|held| held.accusations)
+                    for charge in view
+                        .suspicion(&self.ids[*subject])
+                        .into_iter()
+                        .flat_map(|suspicion| suspicion.accusations)
                     {
-                        let answers = self.may_answer(*subject, &charge.accusation, own);
-                        let worst = if answers { &mut late } else { &mut unanswered };
+                        let rebuts = self.may_rebut(*subject, &charge.accusation, own);
+                        let worst = if rebuts { &mut late } else { &mut unrebutted };
                         *worst = (*worst).max(charge.since.map_or(0, |since| share(now.since(since))));
                     }
                 }
@@ -410,7 +422,9 @@ impl<'a> Playout<'a> {
                     let over: Vec<usize> = over.collect();
                     let blind = over.iter().any(|member| own[*member] == Some(State::Live));
                     let next = before(ring, *subject).nth(over.len());
-                    if !next.is_some_and(|next| self.roles.lies(next) && (blind || own[next].is_none())) {
+                    if !next
+                        .is_some_and(|next| self.roles.is_byzantine(next) && (blind || own[next].is_none()))
+                    {
                         continue;
                     }
                     let rests_on = over.into_iter().chain(next);
@@ -420,17 +434,16 @@ impl<'a> Playout<'a> {
                 }
             }
         }
-        unanswered * 4 + late + possible
+        unrebutted * 4 + late + possible
     }
 
-    /// Whether the accused has a reason to answer: in its `own` view, no member between the two is live
-    /// without an accusation.
-    fn may_answer(&self, accused: usize, accusation: &Accusation, own: &[Option<State>]) -> bool {
+    /// Returns `true` if the accused has a reason to rebut: in its `own` view, no member between it and the accuser is live and unaccused.
+    fn may_rebut(&self, accused: usize, accusation: &Accusation, own: &[Option<State>]) -> bool {
         let accuser = self.world.index(&accusation.accuser);
         let mut between = before(&self.roles.rings[usize::from(accusation.ring)], accused)
             .take_while(|member| *member != accuser);
-        let answered = self.world.member(accused).view().epoch() > accusation.epoch;
-        answered || own[accuser].is_some() && between.all(|member| own[member] != Some(State::Live))
+        let rebutted = self.world.member(accused).view().epoch() > accusation.epoch;
+        rebutted || own[accuser].is_some() && between.all(|member| own[member] != Some(State::Live))
     }
 }
 
@@ -438,16 +451,18 @@ fn is_out(state: Option<State>) -> bool {
     !state.is_some_and(State::is_live)
 }
 
-/// Sets some correct clocks wrong, all in one direction, so that no two differ by more than the plan says.
+/// Skews some correct clocks, all in the same direction, so that no two differ by more than the plan allows.
 fn set_clocks(plan: &Plan, roles: &Roles, world: &mut World) {
     let off = SPREADS[usize::from(plan.world[plan::SPREAD])];
     let half: Vec<usize> =
         roles.correct.iter().copied().filter(|member| *member != roles.victim).step_by(2).collect();
-    let (whose, off) = match plan.world[plan::WHOSE] {
+    let (skewed, off) = match plan.world[plan::WHOSE] {
         0 => (vec![roles.victim], -off),
         1 => (vec![roles.victim], off),
         2 => (half, -off),
         _ => (half, off),
     };
-    whose.into_iter().for_each(|member| world.skew(member, off));
+    for member in skewed {
+        world.skew(member, off);
+    }
 }

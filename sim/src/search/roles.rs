@@ -1,4 +1,4 @@
-//! The roles of the members in a plan, and whom the promise covers.
+//! The roles of the members in a plan, and which members the guarantee covers.
 
 use super::plan::{self, Kind, Plan};
 use crate::world::World;
@@ -6,18 +6,17 @@ use std::collections::BTreeSet;
 
 #[derive(Clone, Debug)]
 pub(super) struct Roles {
-    /// By ring: the members in order, with those that join later.
+    /// Per ring, the members in ring order, including those that join later.
     pub(super) rings: Vec<Vec<usize>>,
-    /// The first Byzantine members. The first of them stands directly before the victim on the plan's ring,
-    /// the next before that.
+    /// The initial Byzantine members, ordered backwards from the victim's direct predecessor on the plan's ring.
     pub(super) liars: Vec<usize>,
     /// Byzantine members that join later.
     pub(super) fresh: Vec<usize>,
-    /// The target. The removal of any other covered member counts as much.
+    /// The target of the attack. Removing any other covered member counts equally.
     pub(super) victim: usize,
-    /// The correct members at the start.
+    /// The initial correct members.
     pub(super) correct: Vec<usize>,
-    /// The correct members that the promise covers, and that are not disturbed.
+    /// The undisturbed correct members that the guarantee covers.
     pub(super) covered: BTreeSet<usize>,
 }
 
@@ -27,42 +26,45 @@ impl Roles {
         let rings: Vec<Vec<usize>> = (0..count).map(|ring| world.ring(ring)).collect();
         let victim = usize::from(plan.world[plan::VICTIM]) % members;
         let ring = &rings[usize::from(plan.world[plan::RING] % count)];
-        let many = [2, 3, 1][usize::from(plan.world[plan::LIARS])];
-        let liars: Vec<usize> = before(ring, victim).filter(|member| *member < members).take(many).collect();
+        let liar_count = [2, 3, 1][usize::from(plan.world[plan::LIARS])];
+        let liars: Vec<usize> =
+            before(ring, victim).filter(|member| *member < members).take(liar_count).collect();
         let correct: Vec<usize> = (0..members).filter(|member| !liars.contains(member)).collect();
         let fresh = (0..).zip(newcomers).filter(|(_, lies)| **lies).map(|(at, _)| members + at).collect();
         let mut roles = Self { rings, liars, fresh, victim, correct, covered: BTreeSet::new() };
-        let unsteady = roles.unsteady(plan).chain((members..world.len()).filter(|new| !roles.lies(*new)));
-        roles.covered = roles.cover(unsteady.collect(), usize::from(world.params().tolerance));
+        let disturbed =
+            roles.disturbed(plan).chain((members..world.len()).filter(|new| !roles.is_byzantine(*new)));
+        roles.covered = roles.cover(disturbed.collect(), usize::from(world.params().tolerance));
         roles
     }
 
-    pub(super) fn lies(&self, member: usize) -> bool {
+    pub(super) fn is_byzantine(&self, member: usize) -> bool {
         self.liars.contains(&member) || self.fresh.contains(&member)
     }
 
-    /// A correct member other than the victim, for disturbances.
+    /// Returns a correct member other than the victim, to be the target of a disturbance.
     pub(super) fn bystander(&self, who: u8) -> usize {
         let others: Vec<usize> =
             self.correct.iter().copied().filter(|member| *member != self.victim).collect();
         others[usize::from(who) % others.len()]
     }
 
-    /// The correct members that the plan crashes or cuts off.
-    fn unsteady<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = usize> + 'a {
+    /// Returns the correct members that the plan crashes or cuts off.
+    fn disturbed<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = usize> + 'a {
         let hit = |step: &&plan::Step| matches!(Kind::of(step[plan::KIND]), Kind::Crash | Kind::CutOff);
         plan.steps.iter().filter(hit).map(|step| self.bystander(step[plan::WHO]))
     }
 
-    /// The promise: a member with at most t Byzantine ones directly before it is not removed. Members that
-    /// may be away are skipped. So are members that the promise does not cover, because they may be removed.
+    /// Returns the members covered by the guarantee that a member with at most t Byzantine predecessors is not removed. When finding predecessors, members that may be absent are skipped, as are uncovered members, which may be removed.
     fn cover(&self, mut away: BTreeSet<usize>, tolerance: usize) -> BTreeSet<usize> {
         loop {
-            let lies_before = |ring: &&Vec<usize>, member: usize| {
-                before(ring, member).find(|other| !away.contains(other)).is_some_and(|other| self.lies(other))
+            let has_byzantine_predecessor = |ring: &&Vec<usize>, member: usize| {
+                before(ring, member)
+                    .find(|other| !away.contains(other))
+                    .is_some_and(|other| self.is_byzantine(other))
             };
             let exposed = |member: &usize| {
-                self.rings.iter().filter(|ring| lies_before(ring, *member)).count() > tolerance
+                self.rings.iter().filter(|ring| has_byzantine_predecessor(ring, *member)).count() > tolerance
             };
             let steady = self.correct.iter().copied().filter(|member| !away.contains(member));
             let (open, covered): (BTreeSet<usize>, BTreeSet<usize>) = steady.partition(exposed);
@@ -73,7 +75,7 @@ impl Roles {
         }
     }
 
-    /// The rings on which only Byzantine and absent members are between `accuser` and `accused`.
+    /// Returns the rings on which only Byzantine and absent members separate `accuser` from `accused`.
     pub(super) fn reach(&self, accuser: usize, accused: usize) -> Vec<u8> {
         let is_next = |ring: &Vec<usize>| {
             let solid = |other: &usize| *other == accuser || self.covered.contains(other);
@@ -82,24 +84,24 @@ impl Roles {
         (0..).zip(&self.rings).filter(|(_, ring)| is_next(ring)).map(|(number, _)| number).collect()
     }
 
-    /// The neighbours of the victim on the plan's ring, and the victim itself.
+    /// Returns the victim and its neighbours on the plan's ring.
     pub(super) fn neighbours(&self, plan: &Plan) -> BTreeSet<usize> {
         let ring = &self.rings[usize::from(plan.world[plan::RING]) % self.rings.len()];
-        let solid = |member: &usize| !self.lies(*member);
+        let solid = |member: &usize| !self.is_byzantine(*member);
         let one = before(ring, self.victim).find(solid);
         let other = after(ring, self.victim).find(solid);
         [Some(self.victim), one, other].into_iter().flatten().collect()
     }
 }
 
-/// All other members on a ring, backwards from the one directly before `member`.
+/// Iterates backwards over all other members of a ring, starting directly before `member`.
 pub(super) fn before(ring: &[usize], member: usize) -> impl Iterator<Item = usize> + '_ {
-    let place = ring.iter().position(|other| *other == member).expect("everybody is on every ring");
+    let place = ring.iter().position(|other| *other == member).expect("every member is on every ring");
     ring[..place].iter().rev().chain(ring[place + 1..].iter().rev()).copied()
 }
 
-/// All other members on a ring, from the one directly after `member` on.
+/// Iterates over all other members of a ring, starting directly after `member`.
 fn after(ring: &[usize], member: usize) -> impl Iterator<Item = usize> + '_ {
-    let place = ring.iter().position(|other| *other == member).expect("everybody is on every ring");
+    let place = ring.iter().position(|other| *other == member).expect("every member is on every ring");
     ring[place + 1..].iter().chain(&ring[..place]).copied()
 }

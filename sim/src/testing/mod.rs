@@ -1,4 +1,4 @@
-//! Helpers for tests: records signed with any member's key, and transcripts of runs.
+//! Test helpers for signing records with any member's key and producing run transcripts.
 
 mod records;
 mod transcript;

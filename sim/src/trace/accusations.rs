@@ -1,15 +1,15 @@
-//! Counts who accused whom.
+//! Counts accusations per pair of accuser and accused.
 
 use super::Edge;
 use ifrit_core::time::Mono;
 use std::collections::BTreeMap;
 
-/// Pairs that are counted one by one; all others are only counted together.
-const COUNTED: usize = 50_000;
-/// Pairs in the trace.
-const KEPT: usize = 2_000;
+/// Maximum number of pairs tracked individually. Further pairs are only counted in aggregate.
+const TRACKED_MAX: usize = 50_000;
+/// Maximum number of pairs in the trace.
+const EDGES_MAX: usize = 2_000;
 
-/// Which accusation: who accuses whom, at which epoch, on which ring.
+/// Identifies an accusation by accuser, accused, epoch and ring.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AccusationKey {
     pub(super) accuser: usize,
@@ -20,12 +20,12 @@ pub(super) struct AccusationKey {
 
 #[derive(Debug, Default)]
 pub(super) struct AccusationLog {
-    /// By (accused, accuser).
+    /// Statistics keyed by (accused, accuser).
     pairs: BTreeMap<(usize, usize), Pair>,
-    /// By member: the highest epoch with which it answered.
-    answered: BTreeMap<usize, u64>,
-    /// Accusations of the pairs that are not counted one by one.
-    beyond: u64,
+    /// Per member, the highest epoch of its rebuttals.
+    rebutted: BTreeMap<usize, u64>,
+    /// Number of accusations for pairs that are not tracked individually.
+    untracked: u64,
 }
 
 #[derive(Debug)]
@@ -46,7 +46,7 @@ struct Pair {
 struct Rings([u64; 4]);
 
 impl Rings {
-    /// Whether it was not in the set yet.
+    /// Adds a ring. Returns `true` if it was not already in the set.
     fn insert(&mut self, ring: u8) -> bool {
         let (word, bit) = (usize::from(ring / 64), 1 << (ring % 64));
         let is_new = self.0[word] & bit == 0;
@@ -64,41 +64,41 @@ impl Rings {
 }
 
 impl AccusationLog {
-    /// A correct member considers this accusation valid, or is accused by it.
-    pub(super) fn accused(&mut self, charge: AccusationKey, at: Mono) {
-        if let Some(pair) = self.pair(charge, at) {
-            pair.accuse(charge, at);
+    /// Records an accusation that a correct member considers valid or is the target of.
+    pub(super) fn accused(&mut self, accusation: AccusationKey, at: Mono) {
+        if let Some(pair) = self.pair(accusation, at) {
+            pair.accuse(accusation, at);
         }
     }
 
-    /// A correct member has declared the accused down because of this accusation.
-    pub(super) fn down(&mut self, charge: AccusationKey, at: Mono) {
-        if let Some(pair) = self.pair(charge, at) {
-            pair.accuse(charge, at);
+    /// Records that a correct member declared the accused down because of this accusation.
+    pub(super) fn down(&mut self, accusation: AccusationKey, at: Mono) {
+        if let Some(pair) = self.pair(accusation, at) {
+            pair.accuse(accusation, at);
             pair.downs += 1;
         }
     }
 
-    /// A note of `member` with this epoch answers all accusations at lower ones. Called once per observer.
-    pub(super) fn answered(&mut self, member: usize, epoch: u64) {
-        let answered = self.answered.entry(member).or_insert(0);
-        if *answered >= epoch {
+    /// Records a note of `member` that rebuts all accusations with lower epochs. Called once per observer.
+    pub(super) fn rebutted(&mut self, member: usize, epoch: u64) {
+        let rebutted = self.rebutted.entry(member).or_insert(0);
+        if *rebutted >= epoch {
             return;
         }
-        *answered = epoch;
+        *rebutted = epoch;
         for pair in self.pairs.range_mut((member, 0)..=(member, usize::MAX)).map(|(_, pair)| pair) {
-            pair.answer(epoch);
+            pair.rebut(epoch);
         }
     }
 
-    fn pair(&mut self, charge: AccusationKey, at: Mono) -> Option<&mut Pair> {
-        let key = (charge.accused, charge.accuser);
-        if self.pairs.len() >= COUNTED && !self.pairs.contains_key(&key) {
-            self.beyond += 1;
+    fn pair(&mut self, accusation: AccusationKey, at: Mono) -> Option<&mut Pair> {
+        let key = (accusation.accused, accusation.accuser);
+        if self.pairs.len() >= TRACKED_MAX && !self.pairs.contains_key(&key) {
+            self.untracked += 1;
             return None;
         }
         Some(self.pairs.entry(key).or_insert_with(|| Pair {
-            epoch: charge.epoch,
+            epoch: accusation.epoch,
             open: Rings::default(),
             count: 0,
             rebutted: 0,
@@ -109,37 +109,39 @@ impl AccusationLog {
         }))
     }
 
-    /// The edges: first those that led to a removal, then by count.
+    /// Returns the edges, sorted by number of removals and then by count.
     pub(super) fn finish(self, left_out: &mut Vec<String>) -> Vec<Edge> {
         let mut edges: Vec<_> = self.pairs.into_iter().map(|(key, pair)| pair.edge(key)).collect();
         edges.sort_by_key(|edge| std::cmp::Reverse((edge.downs, edge.count)));
-        if edges.len() > KEPT {
-            let (rest, all) = (edges.len() - KEPT, edges.len());
-            left_out.push(format!("{rest} of {all} pairs of accuser and accused: those with the fewest"));
-            edges.truncate(KEPT);
+        if edges.len() > EDGES_MAX {
+            let (rest, all) = (edges.len() - EDGES_MAX, edges.len());
+            left_out.push(format!("{rest} of {all} accuser/accused pairs (the least frequent)"));
+            edges.truncate(EDGES_MAX);
         }
-        if self.beyond > 0 {
-            left_out
-                .push(format!("notices of accusations beyond the first {COUNTED} pairs: {}", self.beyond));
+        if self.untracked > 0 {
+            left_out.push(format!(
+                "accusation notifications beyond the first {TRACKED_MAX} pairs: {}",
+                self.untracked
+            ));
         }
         edges
     }
 }
 
 impl Pair {
-    fn accuse(&mut self, charge: AccusationKey, at: Mono) {
-        self.answer(charge.epoch);
-        self.epoch = self.epoch.max(charge.epoch);
-        // An accusation of an older epoch was counted before; some member received it only now.
-        if charge.epoch == self.epoch && self.open.insert(charge.ring) {
+    fn accuse(&mut self, accusation: AccusationKey, at: Mono) {
+        self.rebut(accusation.epoch);
+        self.epoch = self.epoch.max(accusation.epoch);
+        // An accusation with an older epoch has already been counted, and merely reached this member late.
+        if accusation.epoch == self.epoch && self.open.insert(accusation.ring) {
             self.count += 1;
             self.last = at;
-            self.rings.insert(charge.ring);
+            self.rings.insert(accusation.ring);
         }
     }
 
-    /// Accusations at lower epochs are answered.
-    fn answer(&mut self, epoch: u64) {
+    /// Marks accusations with lower epochs as rebutted.
+    fn rebut(&mut self, epoch: u64) {
         if self.epoch < epoch {
             self.rebutted += core::mem::take(&mut self.open).count();
         }
@@ -164,23 +166,23 @@ mod tests {
     use super::*;
     use crate::trace::Seconds;
 
-    fn charge(accuser: usize, accused: usize, epoch: u64, ring: u8) -> AccusationKey {
+    fn accusation(accuser: usize, accused: usize, epoch: u64, ring: u8) -> AccusationKey {
         AccusationKey { accuser, accused, epoch, ring }
     }
 
     #[test]
-    fn an_accusation_counts_once_however_many_hear_of_it() {
+    fn accusation_is_counted_once_across_observers() {
         let mut accusations = AccusationLog::default();
         for observer in 0..50 {
-            accusations.accused(charge(1, 2, 10, 3), Mono(1_000_000_000 + observer));
-            accusations.accused(charge(1, 2, 10, 200), Mono(1_500_000_000 + observer));
+            accusations.accused(accusation(1, 2, 10, 3), Mono(1_000_000_000 + observer));
+            accusations.accused(accusation(1, 2, 10, 200), Mono(1_500_000_000 + observer));
         }
         for _ in 0..50 {
-            accusations.answered(2, 11);
+            accusations.rebutted(2, 11);
         }
-        accusations.accused(charge(1, 2, 11, 3), Mono(2_000_000_000));
-        accusations.accused(charge(1, 2, 10, 3), Mono(2_500_000_000));
-        accusations.down(charge(1, 2, 11, 3), Mono(4_000_000_000));
+        accusations.accused(accusation(1, 2, 11, 3), Mono(2_000_000_000));
+        accusations.accused(accusation(1, 2, 10, 3), Mono(2_500_000_000));
+        accusations.down(accusation(1, 2, 11, 3), Mono(4_000_000_000));
         let mut left_out = Vec::new();
         let edges = accusations.finish(&mut left_out);
         let expected = Edge {
@@ -197,15 +199,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_is_said_and_the_weightiest_stays() {
+    fn truncation_is_reported_and_keeps_top_edges() {
         let mut accusations = AccusationLog::default();
-        for accuser in 0..COUNTED {
-            accusations.accused(charge(accuser, 7, 1, 0), Mono(0));
+        for accuser in 0..TRACKED_MAX {
+            accusations.accused(accusation(accuser, 7, 1, 0), Mono(0));
         }
-        accusations.accused(charge(COUNTED, 7, 1, 0), Mono(0));
-        accusations.down(charge(COUNTED - 1, 7, 1, 0), Mono(0));
+        accusations.accused(accusation(TRACKED_MAX, 7, 1, 0), Mono(0));
+        accusations.down(accusation(TRACKED_MAX - 1, 7, 1, 0), Mono(0));
         let mut left_out = Vec::new();
         let edges = accusations.finish(&mut left_out);
-        assert_eq!((edges.len(), edges[0].accuser, left_out.len()), (KEPT, COUNTED - 1, 2));
+        assert_eq!((edges.len(), edges[0].accuser, left_out.len()), (EDGES_MAX, TRACKED_MAX - 1, 2));
     }
 }

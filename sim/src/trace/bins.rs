@@ -1,31 +1,31 @@
-//! Values over time in a limited number of bins. When there are too many, neighbours are merged.
+//! A time series with a bounded number of bins. Adjacent bins are merged when the limit is exceeded.
 
-/// What can share a bin.
+/// A value that can be merged with others in the same bin.
 pub(super) trait Merge {
-    /// Merges a later value into this one. They stand for `own` and `of_later` seconds.
+    /// Merges a later value into `self`. The two values cover `own` and `of_later` seconds respectively.
     fn merge(&mut self, later: &Self, own: u64, of_later: u64);
 }
 
 #[derive(Debug)]
 pub(super) struct Bins<T> {
-    most: usize,
+    capacity: usize,
     bins: Vec<T>,
-    /// How many seconds a bin stands for.
-    every: u64,
-    /// How many seconds the last one stands for so far.
+    /// Width of a bin in seconds.
+    width_s: u64,
+    /// Number of seconds that the last bin covers so far.
     filled: u64,
 }
 
 impl<T: Merge> Bins<T> {
-    /// For at most `most` bins, an even number.
-    pub(super) fn new(most: usize) -> Self {
-        Self { most, bins: Vec::new(), every: 1, filled: 0 }
+    /// Creates a series with at most `capacity` bins. `capacity` must be even.
+    pub(super) fn new(capacity: usize) -> Self {
+        Self { capacity, bins: Vec::new(), width_s: 1, filled: 0 }
     }
 
-    /// Adds the value of one second.
+    /// Adds the value for one second.
     pub(super) fn push(&mut self, value: T) {
         match self.bins.last_mut() {
-            Some(last) if self.filled < self.every => {
+            Some(last) if self.filled < self.width_s => {
                 last.merge(&value, self.filled, 1);
                 self.filled += 1;
             }
@@ -34,25 +34,25 @@ impl<T: Merge> Bins<T> {
                 self.filled = 1;
             }
         }
-        if self.bins.len() > self.most {
+        if self.bins.len() > self.capacity {
             self.halve();
         }
     }
 
-    /// Merges each two neighbours. Their number is odd, so the last one, which is not full, stays alone.
+    /// Merges adjacent bins in pairs. The bin count is odd, so the last, partially filled bin is left unmerged.
     fn halve(&mut self) {
         let mut bins = core::mem::take(&mut self.bins).into_iter();
         while let Some(mut bin) = bins.next() {
             if let Some(later) = bins.next() {
-                bin.merge(&later, self.every, self.every);
+                bin.merge(&later, self.width_s, self.width_s);
             }
             self.bins.push(bin);
         }
-        self.every *= 2;
+        self.width_s *= 2;
     }
 
-    /// The values, and how many seconds each stands for.
+    /// Returns the bins and their width in seconds.
     pub(super) fn finish(self) -> (Vec<T>, u64) {
-        (self.bins, self.every)
+        (self.bins, self.width_s)
     }
 }

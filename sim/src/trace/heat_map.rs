@@ -1,20 +1,20 @@
-//! Builds a heat map: a row for some members, a column for some seconds.
+//! Builds a heat map in which rows are groups of members and columns are time intervals.
 
 use super::{
     HeatMap,
     bins::{Bins, Merge},
 };
 
-/// Most rows: each is then at least four pixels high.
+/// Maximum number of rows, which keeps each row at least three pixels high.
 const ROWS: usize = 100;
-/// Most columns.
+/// Maximum number of columns.
 const COLUMNS: usize = 240;
 
 #[derive(Debug)]
 pub(super) struct HeatMapBuilder {
     members: usize,
     members_per_row: usize,
-    /// By column, then by row: per mille.
+    /// Per-mille values, indexed by column and then by row.
     columns: Bins<Vec<u16>>,
 }
 
@@ -24,17 +24,17 @@ impl HeatMapBuilder {
         Self { members, members_per_row, columns: Bins::new(COLUMNS) }
     }
 
-    /// Adds one second: the wrong pairs of each member.
+    /// Adds one second of data: the number of wrong pairs for each member.
     pub(super) fn push(&mut self, wrong: &[u32]) {
         let cells = wrong.chunks(self.members_per_row).map(|row| self.cell(row)).collect();
         self.columns.push(cells);
     }
 
-    /// The share of wrong pairs in a row, per mille, rounded up so that a single pair shows.
+    /// Returns the fraction of wrong pairs in a row, per mille, rounded up so that a single pair is visible.
     fn cell(&self, row: &[u32]) -> u16 {
         let wrong: u64 = row.iter().map(|wrong| u64::from(*wrong)).sum();
         let pairs = (row.len() * self.members.saturating_sub(1)).max(1) as u64;
-        u16::try_from((wrong * 1000).div_ceil(pairs).min(1000)).expect("at most 1000")
+        u16::try_from((wrong * 1000).div_ceil(pairs).min(1000)).expect("value is at most 1000")
     }
 
     pub(super) fn finish(self) -> HeatMap {
@@ -51,7 +51,9 @@ impl HeatMapBuilder {
 
 impl Merge for Vec<u16> {
     fn merge(&mut self, later: &Self, _: u64, _: u64) {
-        self.iter_mut().zip(later).for_each(|(own, later)| *own = (*own).max(*later));
+        for (own, later) in self.iter_mut().zip(later) {
+            *own = (*own).max(*later);
+        }
     }
 }
 
@@ -60,31 +62,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_wrong_pair_shows_in_the_largest_run() {
+    fn single_wrong_pair_is_visible_at_any_run_size() {
         for (members, seconds) in [(1, 1), (7, 240), (100, 241), (101, 482), (1000, 3600), (10_000, 961)] {
             let mut map = HeatMapBuilder::new(members);
-            let strange = seconds / 3;
+            let wrong_second = seconds / 3;
             for second in 0..seconds {
                 let mut wrong = vec![0; members];
-                wrong[members / 2] = u32::from(second == strange && members > 1);
+                wrong[members / 2] = u32::from(second == wrong_second && members > 1);
                 map.push(&wrong);
             }
             let heat = map.finish();
             assert!(heat.cells.len() <= ROWS && heat.cells[0].len() <= COLUMNS, "{members} {seconds}");
             let columns = (seconds as f64 / heat.column_s).ceil();
-            assert_eq!(heat.cells[0].len() as f64, columns, "{members} {seconds}: no stretch is missing");
+            assert_eq!(
+                heat.cells[0].len() as f64,
+                columns,
+                "{members} {seconds}: columns cover the whole run"
+            );
             let lit: Vec<_> = (0..heat.cells.len())
                 .flat_map(|row| (0..heat.cells[row].len()).map(move |column| (row, column)))
                 .filter(|(row, column)| heat.cells[*row][*column] > 0)
                 .collect();
-            let column = (strange as f64 / heat.column_s) as usize;
+            let column = (wrong_second as f64 / heat.column_s) as usize;
             let expected = (members > 1).then_some((members / 2 / heat.members_per_row, column));
             assert_eq!(lit, Vec::from_iter(expected), "{members} {seconds}");
         }
     }
 
     #[test]
-    fn a_view_that_is_all_wrong_is_full() {
+    fn completely_wrong_view_saturates_cell() {
         let mut map = HeatMapBuilder::new(5);
         map.push(&[4, 2, 0, 0, 0]);
         assert_eq!(map.finish().cells, [[1000], [500], [0], [0], [0]]);

@@ -1,23 +1,24 @@
-//! Short labels for the entries of a timeline.
+//! Short labels for timeline entries.
 
 use crate::scenario::Action;
 
-/// The label of an entry that concerned this many members.
+/// Returns the label for an entry that affected the given number of members.
 pub(super) fn label(action: &Action, members: usize) -> String {
-    let of =
-        |what: &str| if members == 0 { format!("{what}, everybody") } else { format!("{what} of {members}") };
+    let of = |what: &str| {
+        if members == 0 { format!("{what}, all members") } else { format!("{what} of {members}") }
+    };
     match action {
         Action::Crash(_) => of("crash"),
         Action::Kill(_) => of("kill"),
         Action::Rotate(_) => "root rotation".into(),
         Action::Tamper(_) => of("tampering"),
         Action::Restart(_) => of("restart"),
-        Action::Leave(_) => of("leaving"),
+        Action::Leave(_) => of("departure"),
         Action::Join { count, .. } => format!("{count} join"),
         Action::Heal {} => "healed".into(),
         Action::Pause { .. } => of("pause"),
         Action::Latency { add, .. } => of(&format!("latency +{add:?}")),
-        Action::Skew { by_ms: 0, .. } => of("clock set right"),
+        Action::Skew { by_ms: 0, .. } => of("clock reset"),
         Action::Skew { by_ms, .. } => of(&format!("clock {:+} s", *by_ms as f64 / 1e3)),
         Action::Loss { rate, .. } => of(&format!("loss {} %", (rate * 1e5).round() / 1e3)),
         Action::Partition { groups, oneway, .. } => {
@@ -27,14 +28,14 @@ pub(super) fn label(action: &Action, members: usize) -> String {
                 groups => format!("{way}: {members} in {groups} groups, and the rest"),
             }
         }
-        Action::Certificate { .. } => of("short certificate"),
+        Action::Certificate { .. } => of("short-lived certificate"),
         Action::Revoke { .. } => of("revocation"),
         Action::Publish { .. } => of("new values"),
     }
 }
 
-/// Whether an entry without an end lasts: until the run ends, or until another entry ends it.
-pub(super) fn lasts(action: &Action) -> bool {
+/// Returns `true` if an entry without a duration stays in effect until the run ends or another entry ends it.
+pub(super) fn is_ongoing(action: &Action) -> bool {
     match action {
         Action::Skew { by_ms, .. } => *by_ms != 0,
         Action::Pause { .. }

@@ -1,13 +1,10 @@
-//! The trace of a run: all that a report shows, and what [`replay`] needs to check that a repeated run is the
-//! same.
+//! The trace of a run: everything that a report shows, and everything that [`replay`] needs to verify that a rerun is identical.
 //!
 //! ```text
 //!   run ── notifications, seconds ──► TraceRecorder ──► Trace ── JSON ──► report, replay
 //! ```
 //!
-//! A trace is one JSON object. It stays small for any run: what grows with the members or with time is put
-//! into bins, and what grows with the pairs of members has a limit; [`Trace::left_out`] says what is missing.
-//! Lists of members are in the order of their numbers. Times are seconds of virtual time.
+//! A trace is a single JSON object that stays small for any run. Data that grows with the number of members or with time is binned, and data that grows with the number of member pairs is capped. [`Trace::left_out`] lists the omissions. Member lists are sorted by index, and times are in seconds of virtual time.
 
 mod accusations;
 mod bins;
@@ -21,7 +18,7 @@ mod samples;
 
 pub use json::ReadError;
 pub use recorder::TraceRecorder;
-pub use replay::{Difference, Repetition, repeat};
+pub use replay::{Difference, ReplayResult, rerun};
 
 use crate::run::{Expectation, Outcome, Rates};
 use serde::{Deserialize, Serialize};
@@ -35,34 +32,34 @@ pub const TRACE: &str = "ifrit-sim";
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Trace {
-    /// Always [`TRACE`], so that a reader knows which kind of file it has.
+    /// File type marker. Always [`TRACE`].
     pub trace: String,
-    /// Always [`FORMAT`].
+    /// Format version. Always [`FORMAT`].
     pub format: u32,
     /// The scenario, the seed and the network.
     pub header: Header,
-    /// What the scenario expected, and what was seen.
+    /// The scenario's expectations and the observed values.
     pub expectations: Vec<Expectation>,
     /// The outcome, as `--json` prints it.
     pub outcome: Outcome,
-    /// The disturbances and the times of adversaries, in the order in which they began.
+    /// Disturbances and adversary activity periods, ordered by start time.
     pub bands: Vec<Band>,
-    /// How the views were over time.
+    /// View statistics over time.
     pub samples: Vec<Sample>,
-    /// Who accused whom: first the pairs that led to a removal, then the most frequent.
+    /// Accusations per member pair. Pairs that led to a removal come first, then the most frequent.
     pub edges: Vec<Edge>,
-    /// Which members were declared down, and why.
+    /// The members that were declared down, with the evidence.
     #[serde(rename = "outs")]
     pub removals: Vec<Removal>,
-    /// Which members had a wrong view, and when.
+    /// Heat map of the members whose views were wrong, over time.
     pub observers: HeatMap,
-    /// Which members others saw wrongly, and when.
+    /// Heat map of the members whose state was wrong in other views, over time.
     pub subjects: HeatMap,
     /// The order of the members on the first rings.
     pub rings: Vec<Ring>,
-    /// Single members: all if they are few, else the unusual ones first.
+    /// Per-member summaries. In large runs, unusual members are kept in preference to others.
     pub members: Vec<MemberSummary>,
-    /// What is missing in this trace, one sentence each.
+    /// Descriptions of the data omitted from this trace.
     pub left_out: Vec<String>,
 }
 
@@ -72,9 +69,9 @@ pub struct Trace {
 pub struct Header {
     /// The scenario's name.
     pub name: String,
-    /// The scenario's file, as it was given.
+    /// Path of the scenario file, as given by the user.
     pub path: String,
-    /// Its text.
+    /// Text of the scenario file.
     pub scenario: String,
     /// The seed.
     pub seed: u64,
@@ -82,95 +79,94 @@ pub struct Header {
     pub members_override: Option<usize>,
     /// The version of the simulator.
     pub version: String,
-    /// How many members there are, with those that join later.
+    /// Number of members, including those that join later.
     pub members: usize,
     /// The number of rings.
     pub rings: u8,
-    /// How many Byzantine members among a member's predecessors do no harm.
+    /// Number of Byzantine predecessors that a member tolerates.
     pub tolerance: u8,
-    /// Δ.
+    /// The message delay bound Δ.
     pub delta_s: f64,
-    /// The time within which all know of a crash.
+    /// Time within which all members detect a crash.
     pub detection_s: f64,
-    /// How long the run lasts.
+    /// Duration of the run.
     pub until_s: f64,
 }
 
-/// Something that lasts for a time: a disturbance, or an adversary.
+/// A time interval during which a disturbance or an adversary is active.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Band {
     /// The key of `do` in the scenario, or `lie` for an adversary.
     pub kind: String,
-    /// A short text: `crash of 1`, `false-accuser`.
+    /// A short label, such as `crash of 1` or `false-accuser`.
     pub label: String,
-    /// When it began.
+    /// Start time.
     pub from_s: f64,
-    /// When it ended: `null` if it lasted until the end of the run; its begin if it was a moment.
+    /// End time: `null` if the band lasted until the end of the run, and equal to `from_s` if it was instantaneous.
     pub until_s: Option<f64>,
-    /// The members that it concerned, at most [`BAND_MEMBERS`]; empty if it concerned all.
+    /// Up to [`BAND_MEMBERS`] of the affected members. Empty if all members were affected.
     pub members: Vec<usize>,
-    /// How many members it concerned.
+    /// Number of affected members.
     pub struck: usize,
 }
 
-/// How many members a [`Band`] lists.
+/// Maximum number of members listed in a [`Band`].
 pub const BAND_MEMBERS: usize = 64;
 
-/// The views over one or more seconds.
+/// View statistics for an interval of one or more seconds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sample {
-    /// When this time ended.
+    /// End time of the interval.
     pub at_s: f64,
-    /// How many live members were in the views of correct running members.
+    /// Number of live members in the views of correct, running members.
     pub view: Spread,
-    /// How many there should have been.
+    /// Expected number of live members.
     pub expected: Spread,
-    /// In how many pairs (observer, subject) the observer was wrong; the most of this time.
+    /// Peak number of (observer, subject) pairs in which the observer was wrong.
     pub wrong: u64,
-    /// Bytes that one correct member sends per second.
+    /// Bytes sent per second per correct member.
     pub bytes: Rates,
-    /// The digest of the run until then, in hex.
+    /// Hex-encoded digest of the run up to `at_s`.
     pub digest: String,
 }
 
-/// The least, the mean and the most.
+/// Minimum, mean and maximum of a set of counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Spread {
-    /// The least.
+    /// The minimum.
     pub min: u32,
     /// The mean.
     pub mean: f64,
-    /// The most.
+    /// The maximum.
     pub max: u32,
 }
 
-/// All accusations of one member by one other.
+/// All accusations made by one member against another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Edge {
-    /// Who accused.
+    /// The accusing member.
     pub accuser: usize,
-    /// Who was accused.
+    /// The accused member.
     pub accused: usize,
-    /// Different accusations (by epoch and ring) that a correct member considered valid, or that the accused
-    /// had to answer.
+    /// Number of distinct accusations (by epoch and ring) that a correct member considered valid or that the accused had to rebut.
     pub count: u32,
-    /// How many of them a newer note of the accused answered.
+    /// Number of accusations rebutted by a newer note of the accused.
     pub rebutted: u32,
-    /// How many correct members declared the accused down because of one of them.
+    /// Number of correct members that declared the accused down because of these accusations.
     pub downs: u32,
-    /// When the first of them was first seen.
+    /// Time at which the first accusation was first seen.
     pub first_s: Seconds,
-    /// When the last of them was first seen.
+    /// Time at which the last accusation was first seen.
     pub last_s: Seconds,
     /// The rings of the accusations.
     pub rings: Vec<u8>,
 }
 
-/// Whole milliseconds, written as seconds: exact, and short in JSON.
+/// A whole number of milliseconds, serialised as seconds so that it is both exact and short in JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "f64", into = "f64")]
 pub struct Seconds(pub u64);
@@ -197,52 +193,51 @@ impl From<ifrit_core::time::Mono> for Seconds {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Removal {
-    /// The member.
+    /// The removed member.
     pub subject: usize,
-    /// The state that it was really in.
+    /// The member's actual state.
     pub was: SubjectState,
-    /// How many members declared it down.
+    /// Number of observers that declared the member down.
     pub observers: usize,
-    /// When the first one did.
+    /// Time at which the first observer declared the member down.
     pub first_s: Seconds,
-    /// When the last one did.
+    /// Time at which the last observer declared the member down.
     pub last_s: Seconds,
-    /// The first one.
+    /// The first observer.
     pub observer: usize,
-    /// Who accused it, in the evidence of the first one.
+    /// The accuser in the first observer's evidence.
     pub accuser: usize,
-    /// The ring of that accusation.
+    /// The ring of the accusation in that evidence.
     pub ring: u8,
-    /// The epoch of that accusation.
+    /// The epoch of the accusation in that evidence.
     pub epoch: u64,
 }
 
-/// The real state of a member when it was declared down.
+/// The actual state of a member when it was declared down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SubjectState {
-    /// Correct, running and reachable: the removal was wrong.
+    /// Correct, running and reachable, so the removal was false.
     Healthy,
     /// Correct and running, but cut off from the observer.
     Apart,
-    /// Correct and running, but it or the observer was disturbed: paused, lossy, or with a wrong clock.
+    /// Correct and running, but the member or the observer was disturbed by a pause, packet loss or clock skew.
     Disturbed,
     /// Byzantine.
     Liar,
-    /// Not running, or it had left.
+    /// Not running, or already left.
     Gone,
 }
 
-/// How wrong views were: a row for some members, a column for some seconds.
+/// A heat map of view errors, in which rows are groups of members and columns are time intervals.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HeatMap {
-    /// How many members a row stands for; the last may stand for fewer.
+    /// Number of members per row. The last row may have fewer.
     pub members_per_row: usize,
-    /// How many seconds a column stands for.
+    /// Width of a column in seconds.
     pub column_s: f64,
-    /// By row, then by column: the share of the row's pairs that were wrong, per mille, rounded up; the worst
-    /// of the time.
+    /// Peak fraction of wrong pairs in each interval, per mille and rounded up, indexed by row and then by column.
     pub cells: Vec<Vec<u16>>,
 }
 
@@ -250,44 +245,44 @@ pub struct HeatMap {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Ring {
-    /// The number of the ring.
+    /// Index of the ring.
     pub ring: u8,
-    /// The members in order.
+    /// The members in ring order.
     pub order: Vec<usize>,
 }
 
-/// What happened to one member.
+/// Summary of one member's run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MemberSummary {
-    /// Its number.
+    /// The member's index.
     pub member: usize,
-    /// Its strategy, if it is Byzantine.
+    /// The member's strategy, if it is Byzantine.
     pub lies: Option<String>,
-    /// Its state at the end.
+    /// The member's final state.
     pub fate: FinalState,
-    /// Whether any member saw it as degraded.
+    /// Whether any observer saw the member as degraded.
     pub degraded: bool,
-    /// Whether it was disturbed or cut off.
+    /// Whether the member was disturbed or cut off.
     pub disturbed: bool,
-    /// How many seconds its view was wrong.
+    /// Seconds for which the member's view was wrong.
     pub wrong_s: u32,
-    /// How many seconds another's view was wrong about it.
+    /// Seconds for which another member's view was wrong about this member.
     pub wronged_s: u32,
-    /// How many bytes it sent.
+    /// Number of bytes sent by the member.
     pub sent: u64,
 }
 
-/// The state of a member at the end.
+/// The state of a member at the end of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FinalState {
-    /// It runs.
+    /// Still running.
     Runs,
-    /// It crashed, and did not start again.
+    /// Crashed and not restarted.
     Crashed,
-    /// It left in order.
+    /// Left gracefully.
     Left,
-    /// It never started.
+    /// Never started.
     Absent,
 }

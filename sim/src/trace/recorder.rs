@@ -1,5 +1,4 @@
-//! Records the trace of a run: a constant amount of work per notification, and one comparison of all views
-//! per virtual second.
+//! Records the trace of a run, at constant cost per notification plus one comparison of all views per virtual second.
 
 use super::{
     BAND_MEMBERS, Band, FORMAT, FinalState, Header, MemberSummary, Ring, Sample, Seconds, SubjectState,
@@ -22,30 +21,30 @@ use crate::{
 use ifrit_core::{accusation::Accusation, action::Notification, time::Mono};
 use std::collections::BTreeMap;
 
-/// Most bands in a trace.
+/// Maximum number of bands in a trace.
 const BANDS: usize = 200;
-/// How many rings are drawn.
+/// Number of rings drawn in a report.
 const RINGS: u8 = 2;
-/// Most members in a trace; of more, the unusual ones are kept.
+/// Maximum number of member summaries in a trace. Unusual members take priority.
 const SUMMARIES: usize = 1_000;
 
 /// A [`Listener`](crate::Listener) that records a run; [`finish`](Self::finish) turns it into a trace.
 #[derive(Debug)]
 pub struct TraceRecorder {
     header: Header,
-    /// When the run started.
+    /// Start time of the run.
     origin: Mono,
-    /// When it last took a sample.
-    looked: Mono,
+    /// Time of the last sample.
+    last_sampled: Mono,
     samples: Bins<Sample>,
     bands: Vec<Band>,
     accusations: AccusationLog,
     removals: RemovalLog,
     observers: HeatMapBuilder,
     subjects: HeatMapBuilder,
-    lies: BTreeMap<usize, String>,
+    strategies: BTreeMap<usize, String>,
     counts: Vec<MemberCounts>,
-    /// How many wrong pairs each member is in, as observer and as subject, in the present second.
+    /// Per member, the number of wrong pairs in the current second as observer (`wrong`) and as subject (`wronged`).
     wrong: Vec<u32>,
     wronged: Vec<u32>,
     expectations: Vec<Expectation>,
@@ -54,19 +53,19 @@ pub struct TraceRecorder {
     left_out: Vec<String>,
 }
 
-/// The counts of one member.
+/// Counters for one member.
 #[derive(Clone, Debug, Default)]
 struct MemberCounts {
     degraded: bool,
     disturbed: bool,
     wrong_s: u32,
     wronged_s: u32,
-    /// Bytes sent until the last sample.
+    /// Bytes sent as of the last sample.
     sent: u64,
 }
 
 impl TraceRecorder {
-    /// For a run of `scenario`, whose file contains `text`. `members_override` is the value of `--members`.
+    /// Creates a recorder for a run of `scenario`, whose file contains `text`. `members_override` is the value of `--members`.
     pub fn new(scenario: &Scenario, text: &str, seed: u64, members_override: Option<usize>) -> Self {
         let header = Header {
             name: scenario.name.clone(),
@@ -85,14 +84,14 @@ impl TraceRecorder {
         Self {
             header,
             origin: Mono(0),
-            looked: Mono(0),
-            samples: Bins::new(samples::MOST),
+            last_sampled: Mono(0),
+            samples: Bins::new(samples::SAMPLES_MAX),
             bands: Vec::new(),
             accusations: AccusationLog::default(),
             removals: RemovalLog::default(),
             observers: HeatMapBuilder::new(0),
             subjects: HeatMapBuilder::new(0),
-            lies: BTreeMap::new(),
+            strategies: BTreeMap::new(),
             counts: Vec::new(),
             wrong: Vec::new(),
             wronged: Vec::new(),
@@ -103,22 +102,22 @@ impl TraceRecorder {
         }
     }
 
-    /// The trace of the run, which had this outcome.
+    /// Builds the trace of a run with the given outcome.
     pub fn finish(mut self, outcome: Outcome) -> Trace {
         let mut left_out = self.left_out;
         self.bands.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
         if self.bands.len() > BANDS {
-            left_out.push(format!("{} of {} events: the last", self.bands.len() - BANDS, self.bands.len()));
+            left_out.push(format!("the last {} of {} events", self.bands.len() - BANDS, self.bands.len()));
             self.bands.truncate(BANDS);
         }
         let (samples, every) = self.samples.finish();
         if every > 1 {
-            left_out.push(format!("moments: a sample stands for {every} s"));
+            left_out.push(format!("per-second detail: each sample covers {every} s"));
         }
         let (observers, subjects) = (self.observers.finish(), self.subjects.finish());
         if observers.members_per_row > 1 {
             let each = observers.members_per_row;
-            left_out.push(format!("single members in the pictures of wrong views: a row stands for {each}"));
+            left_out.push(format!("per-member detail in the heat maps: each row covers {each} members"));
         }
         Trace {
             trace: TRACE.into(),
@@ -149,11 +148,13 @@ impl TraceRecorder {
         });
     }
 
-    /// Ends all bands of a kind that still last, or those of exactly these members.
+    /// Ends all open bands of the given kind, or only those that affect exactly `members`.
     fn close(&mut self, kind: &str, now_s: f64, members: Option<&[usize]>) {
-        let lasts = |band: &&mut Band| band.kind == kind && band.until_s.is_none_or(|until| until > now_s);
-        let meant = |band: &&mut Band| members.is_none_or(|members| band.members == members);
-        self.bands.iter_mut().filter(lasts).filter(meant).for_each(|band| band.until_s = Some(now_s));
+        let is_open = |band: &&mut Band| band.kind == kind && band.until_s.is_none_or(|until| until > now_s);
+        let is_selected = |band: &&mut Band| members.is_none_or(|members| band.members == members);
+        for band in self.bands.iter_mut().filter(is_open).filter(is_selected) {
+            band.until_s = Some(now_s);
+        }
     }
 
     fn seconds(&self, at: Mono) -> Seconds {
@@ -164,13 +165,18 @@ impl TraceRecorder {
         Mono(at.0.saturating_sub(self.origin.0))
     }
 
-    /// Compares the views that count with what they should be. Returns the sizes of both.
-    fn compare(&mut self, views: &Views, right: &Expected, looks: &[usize]) -> (Vec<u32>, Vec<u32>) {
+    /// Compares the checked views with the expected views. Returns the actual and expected sizes.
+    fn compare(
+        &mut self,
+        views: &Views,
+        expected_views: &Expected,
+        observers: &[usize],
+    ) -> (Vec<u32>, Vec<u32>) {
         self.wrong.fill(0);
         self.wronged.fill(0);
         let (mut sizes, mut expected) = (Vec::new(), Vec::new());
-        for observer in looks {
-            let Some((live, matters)) = right.of(*observer) else { continue };
+        for observer in observers {
+            let Some((live, matters)) = expected_views.of(*observer) else { continue };
             let words = views.row(*observer).iter().zip(live).zip(matters);
             for (word, ((seen, live), matters)) in words.enumerate() {
                 let mut differ = (seen ^ live) & matters;
@@ -188,84 +194,90 @@ impl TraceRecorder {
 }
 
 impl Listener for TraceRecorder {
-    fn on_adversary(&mut self, how: &Adversary, liars: &[usize]) {
-        let (from, until) = (how.from.as_secs_f64(), how.until.map(|until| until.as_secs_f64()));
-        self.band("lie", how.strategy.clone(), from, until, liars);
-        self.lies.extend(liars.iter().map(|liar| (*liar, how.strategy.clone())));
+    fn on_adversary(&mut self, adversary: &Adversary, liars: &[usize]) {
+        let (from, until) = (adversary.from.as_secs_f64(), adversary.until.map(|until| until.as_secs_f64()));
+        self.band("lie", adversary.strategy.clone(), from, until, liars);
+        self.strategies.extend(liars.iter().map(|liar| (*liar, adversary.strategy.clone())));
     }
 
     fn on_start(&mut self, snapshot: &Snapshot<'_>) {
         let members = snapshot.world.len();
         let params = snapshot.params;
-        (self.origin, self.looked) = (snapshot.now(), snapshot.now());
+        self.origin = snapshot.now();
+        self.last_sampled = snapshot.now();
         self.header.members = members;
-        (self.header.rings, self.header.tolerance) = (params.rings, params.tolerance);
-        (self.header.delta_s, self.header.detection_s) =
-            (params.delta.as_secs_f64(), params.detection.as_secs_f64());
-        (self.observers, self.subjects) = (HeatMapBuilder::new(members), HeatMapBuilder::new(members));
+        self.header.rings = params.rings;
+        self.header.tolerance = params.tolerance;
+        self.header.delta_s = params.delta.as_secs_f64();
+        self.header.detection_s = params.detection.as_secs_f64();
+        self.observers = HeatMapBuilder::new(members);
+        self.subjects = HeatMapBuilder::new(members);
         let count = |member| MemberCounts { sent: snapshot.world.sent(member), ..MemberCounts::default() };
         self.counts = (0..members).map(count).collect();
-        (self.wrong, self.wronged) = (vec![0; members], vec![0; members]);
+        self.wrong = vec![0; members];
+        self.wronged = vec![0; members];
     }
 
-    fn on_action(&mut self, snapshot: &Snapshot<'_>, what: &Action, members: &[usize]) {
+    fn on_action(&mut self, snapshot: &Snapshot<'_>, action: &Action, members: &[usize]) {
         let now_s = self.seconds(snapshot.now()).into();
-        match what {
+        match action {
             Action::Heal {} => self.close("partition", now_s, None),
             Action::Partition { .. } => self.close("partition", now_s, None),
             Action::Skew { .. } => self.close("skew", now_s, Some(members)),
             _ => {}
         }
-        let until_s = match what.span() {
+        let until_s = match action.span() {
             Some(span) => Some(now_s + span.as_secs_f64()),
-            None if labels::lasts(what) => None,
+            None if labels::is_ongoing(action) => None,
             None => Some(now_s),
         };
-        self.band(what.name(), labels::label(what, members.len()), now_s, until_s, members);
+        self.band(action.name(), labels::label(action, members.len()), now_s, until_s, members);
     }
 
     /// Ignores the notifications of Byzantine members.
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, what: &Observation) {
-        if !snapshot.truth.facts[what.observer].correct {
+    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation) {
+        if !snapshot.truth.facts[observation.observer].correct {
             return;
         }
-        let at = self.since_origin(what.at);
-        let charge = |accusation: &Accusation| AccusationKey {
+        let at = self.since_origin(observation.at);
+        let key = |accusation: &Accusation| AccusationKey {
             accuser: snapshot.world.index(&accusation.accuser),
             accused: snapshot.world.index(&accusation.accused),
             epoch: accusation.epoch,
             ring: accusation.ring,
         };
-        match &what.notice {
+        match &observation.notice {
             Notification::Accused { accusation } | Notification::AccusedMyself { accusation } => {
-                self.accusations.accused(charge(accusation), at);
+                self.accusations.accused(key(accusation), at);
             }
             Notification::Down { accusation } => {
-                let charge = charge(accusation);
-                self.accusations.down(charge, at);
-                let was = was(snapshot.truth, what.observer, &charge, what.at);
-                self.removals.down(what.observer, charge, was, at.into());
+                let key = key(accusation);
+                self.accusations.down(key, at);
+                let was = subject_state(snapshot.truth, observation.observer, &key, observation.at);
+                self.removals.down(observation.observer, key, was, at.into());
             }
             Notification::Rebutted { member, epoch }
             | Notification::Updated { member, epoch }
             | Notification::Up { member, epoch } => {
-                self.accusations.answered(snapshot.world.index(member), *epoch);
+                self.accusations.rebutted(snapshot.world.index(member), *epoch);
             }
             Notification::Degraded { member } => self.counts[snapshot.world.index(member)].degraded = true,
             _ => {}
         }
     }
 
-    fn on_second(&mut self, snapshot: &Snapshot<'_>, right: &Expected) {
-        let span = snapshot.now().since(self.looked);
+    fn on_second(&mut self, snapshot: &Snapshot<'_>, expected_views: &Expected) {
+        let span = snapshot.now().since(self.last_sampled);
         if span.is_zero() {
             return;
         }
-        self.looked = snapshot.now();
-        let looks: Vec<_> = (0..self.counts.len()).filter(|member| right.of(*member).is_some()).collect();
-        let (view, expected) = self.compare(snapshot.views, right, &looks);
-        let runs =
-            |member: &usize| snapshot.truth.facts[*member].correct && snapshot.truth.facts[*member].runs();
+        self.last_sampled = snapshot.now();
+        let observers: Vec<_> =
+            (0..self.counts.len()).filter(|member| expected_views.of(*member).is_some()).collect();
+        let (view, expected) = self.compare(snapshot.views, expected_views, &observers);
+        let runs = |member: &usize| {
+            snapshot.truth.facts[*member].correct && snapshot.truth.facts[*member].is_running()
+        };
         let sent = |member: usize| snapshot.world.sent(member) - self.counts[member].sent;
         let sent = (0..self.counts.len()).filter(runs).map(sent).collect();
         self.samples.push(Sample {
@@ -288,9 +300,11 @@ impl Listener for TraceRecorder {
 
     fn on_end(&mut self, snapshot: &Snapshot<'_>, expectations: Vec<Expectation>) {
         self.expectations = expectations;
-        self.members = summaries(snapshot, &self.counts, &self.lies, &mut self.left_out);
+        self.members = summaries(snapshot, &self.counts, &self.strategies, &mut self.left_out);
         let mut shown = vec![false; self.counts.len()];
-        self.members.iter().for_each(|summary| shown[summary.member] = true);
+        for summary in &self.members {
+            shown[summary.member] = true;
+        }
         let ring = |ring| Ring {
             ring,
             order: snapshot.world.ring(ring).into_iter().filter(|member| shown[*member]).collect(),
@@ -299,17 +313,15 @@ impl Listener for TraceRecorder {
     }
 }
 
-fn was(truth: &GroundTruth, observer: usize, charge: &AccusationKey, at: Mono) -> SubjectState {
-    let fact = &truth.facts[charge.accused];
+fn subject_state(truth: &GroundTruth, observer: usize, key: &AccusationKey, at: Mono) -> SubjectState {
+    let fact = &truth.facts[key.accused];
     if !fact.correct {
         SubjectState::Liar
-    } else if !fact.runs() || fact.left.is_some() || charge.epoch < fact.born {
+    } else if !fact.is_running() || fact.left.is_some() || key.epoch < fact.first_epoch {
         SubjectState::Gone
-    } else if !truth.connected(observer, charge.accused) {
+    } else if !truth.connected(observer, key.accused) {
         SubjectState::Apart
-    } else if truth.removal(observer, charge.accused, charge.epoch, at)
-        == crate::world::snapshot::Removal::False
-    {
+    } else if truth.removal(observer, key.accused, key.epoch, at) == crate::world::snapshot::Removal::False {
         SubjectState::Healthy
     } else {
         SubjectState::Disturbed
@@ -319,13 +331,13 @@ fn was(truth: &GroundTruth, observer: usize, charge: &AccusationKey, at: Mono) -
 fn summaries(
     snapshot: &Snapshot<'_>,
     counts: &[MemberCounts],
-    lies: &BTreeMap<usize, String>,
+    strategies: &BTreeMap<usize, String>,
     left_out: &mut Vec<String>,
 ) -> Vec<MemberSummary> {
     let summary = |(member, count): (usize, &MemberCounts)| MemberSummary {
         member,
-        lies: lies.get(&member).cloned(),
-        fate: fate(snapshot.truth, member),
+        lies: strategies.get(&member).cloned(),
+        fate: final_state(snapshot.truth, member),
         degraded: count.degraded,
         disturbed: count.disturbed,
         wrong_s: count.wrong_s,
@@ -335,7 +347,7 @@ fn summaries(
     let mut summaries: Vec<_> = counts.iter().enumerate().map(summary).collect();
     if summaries.len() > SUMMARIES {
         left_out.push(format!(
-            "{} of {} members: the most ordinary",
+            "{} of {} members (the least notable)",
             summaries.len() - SUMMARIES,
             summaries.len()
         ));
@@ -353,7 +365,7 @@ fn summaries(
     summaries
 }
 
-fn fate(truth: &GroundTruth, member: usize) -> FinalState {
+fn final_state(truth: &GroundTruth, member: usize) -> FinalState {
     let fact = &truth.facts[member];
     match (fact.started, fact.left, fact.crashed) {
         (None, _, _) => FinalState::Absent,

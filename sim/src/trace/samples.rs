@@ -3,8 +3,8 @@
 use super::{Sample, Seconds, Spread, bins::Merge};
 use crate::run::Rates;
 
-/// Most samples in a trace.
-pub(super) const MOST: usize = 600;
+/// Maximum number of samples in a trace.
+pub(super) const SAMPLES_MAX: usize = 600;
 
 impl Merge for Sample {
     fn merge(&mut self, later: &Self, own: u64, of_later: u64) {
@@ -28,26 +28,26 @@ impl Merge for Sample {
     }
 }
 
-/// The least, the mean and the most of some counts; all 0 if there are none.
+/// Returns the minimum, mean and maximum of `counts`, or all zeros if it is empty.
 pub(super) fn spread(counts: &[u32]) -> Spread {
     let (Some(min), Some(max)) = (counts.iter().min(), counts.iter().max()) else { return Spread::default() };
     let sum: u64 = counts.iter().map(|count| u64::from(*count)).sum();
-    Spread { min: *min, mean: short(sum as f64 / counts.len() as f64), max: *max }
+    Spread { min: *min, mean: round(sum as f64 / counts.len() as f64), max: *max }
 }
 
-/// The rates at which members sent these bytes.
+/// Computes send rates from the bytes that each member sent in `seconds`.
 pub(super) fn bytes(mut sent: Vec<u64>, seconds: f64) -> Rates {
     let Some(last) = sent.len().checked_sub(1) else { return Rates::default() };
     let sum: u64 = sent.iter().sum();
-    let mean = short(sum as f64 / sent.len() as f64 / seconds);
+    let mean = round(sum as f64 / sent.len() as f64 / seconds);
     let rank = (sent.len() * 99).div_ceil(100) - 1;
     let p99 = *sent.select_nth_unstable(rank).1;
     let max = *sent.select_nth_unstable(last).1;
-    Rates { mean, p99: short(p99 as f64 / seconds), max: short(max as f64 / seconds) }
+    Rates { mean, p99: round(p99 as f64 / seconds), max: round(max as f64 / seconds) }
 }
 
-/// Rounds to three digits after the point, to keep the file short.
-fn short(value: f64) -> f64 {
+/// Rounds to three decimal places to keep the file small.
+fn round(value: f64) -> f64 {
     Seconds::from(value).into()
 }
 
@@ -69,13 +69,15 @@ mod tests {
     }
 
     #[test]
-    fn a_long_run_has_few_samples_that_lose_no_peak() {
+    fn long_run_is_downsampled_without_losing_peaks() {
         for seconds in [1, 599, 600, 601, 602, 1200, 1201, 5000, 100_000] {
-            let mut samples = Bins::new(MOST);
-            (1..=seconds).for_each(|second| samples.push(sample(second)));
+            let mut samples = Bins::new(SAMPLES_MAX);
+            for second in 1..=seconds {
+                samples.push(sample(second));
+            }
             let (kept, every) = samples.finish();
-            assert!(kept.len() <= MOST && kept.len() as u64 * every >= seconds, "{seconds}");
-            assert_eq!(kept.len() as u64, seconds.div_ceil(every), "{seconds}: no stretch is missing");
+            assert!(kept.len() <= SAMPLES_MAX && kept.len() as u64 * every >= seconds, "{seconds}");
+            assert_eq!(kept.len() as u64, seconds.div_ceil(every), "{seconds}: samples cover the whole run");
             let last = kept.last().unwrap();
             assert_eq!((last.at_s, last.digest.as_str()), (seconds as f64, seconds.to_string().as_str()));
             let mut before = 0;
@@ -91,9 +93,9 @@ mod tests {
     }
 
     #[test]
-    fn traffic_is_told_by_mean_p99_and_most() {
-        let told = bytes((1..=200).rev().collect(), 1.0);
-        assert_eq!((told.mean, told.p99, told.max), (100.5, 198.0, 200.0));
+    fn traffic_is_summarised_as_mean_p99_and_max() {
+        let rates = bytes((1..=200).rev().collect(), 1.0);
+        assert_eq!((rates.mean, rates.p99, rates.max), (100.5, 198.0, 200.0));
         assert_eq!(bytes(vec![14], 2.0), Rates { mean: 7.0, p99: 7.0, max: 7.0 });
         assert_eq!(bytes(Vec::new(), 1.0), Rates::default());
     }

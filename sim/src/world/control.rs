@@ -1,4 +1,4 @@
-//! What a test or a scenario does to a world.
+//! Operations that tests and scenarios perform on a world.
 
 use super::{
     World,
@@ -16,18 +16,18 @@ use ifrit_core::{
     config::{Config, LocalIdentity, PersistedState, RecoveryPolicy, Seeds},
     crypto::P256Signer,
     event::{Command, Event, SetValue},
-    seed::Seed,
+    seed::RngSeed,
     shared::SharedView,
     time::{Mono, Now},
 };
 use ifrit_node::{Node, NodeConfig, NodeEvent, limits::Limits, pki::Identity};
 
-/// The time between a member's goodbye and the end of its process.
-const GOODBYE: Duration = Duration::from_secs(2);
+/// Delay between a member announcing its departure and its process exiting.
+const LEAVE_DELAY: Duration = Duration::from_secs(2);
 
-/// Processes.
+/// Process control.
 impl World {
-    /// Starts a stopped member from its disk. It ends at once if its disk says that the CA has revoked it.
+    /// Starts a stopped member from its disk. The member exits immediately if its persisted state shows that it is revoked.
     pub fn start(&mut self, node: usize) {
         if self.schedule.is_stopped(node) {
             let stored = self.disk(node);
@@ -35,7 +35,7 @@ impl World {
         }
     }
 
-    /// Starts a stopped member with this disk and this view.
+    /// Starts a stopped member with the given persisted state and view.
     pub(super) fn start_with(&mut self, node: usize, stored: PersistedState, view: &SharedView) {
         let from_disk = !stored.records.is_empty();
         self.processes[node].had_records = from_disk || !view.is_empty();
@@ -54,20 +54,20 @@ impl World {
         self.processes[node].uptime.start(now);
         self.processes[node].program = program;
         self.processes[node].remembered = if from_disk { self.known_to(node) } else { Vec::new() };
-        self.act(node);
+        self.drain_actions(node);
         if self.processes[node].adversary.is_some() {
-            self.schedule.plan(node, now, EventKind::AdversaryWake);
+            self.schedule.enqueue(node, now, EventKind::AdversaryWake);
         }
     }
 
-    /// The other members in a member's view.
+    /// Returns the other members in the view of `node`.
     fn known_to(&self, node: usize) -> Vec<usize> {
         let Some(member) = self.running_member(node) else { return Vec::new() };
         let view = member.view();
         view.members().map(|known| self.index(&known.id)).filter(|known| *known != node).collect()
     }
 
-    /// Everything that a core has if it starts now.
+    /// Returns the inputs for a core that starts now.
     pub(super) fn process_init(&self, node: usize, stored: PersistedState, view: SharedView) -> ProcessInit {
         let Process { credentials, addr, seeds, clock, .. } = &self.processes[node];
         ProcessInit {
@@ -76,7 +76,7 @@ impl World {
                 root: self.pki.root().clone(),
                 addrs: vec![*addr],
                 tags: Vec::new(),
-                seeds: Seeds::named(u16::try_from(seeds.len()).expect("few seeds")),
+                seeds: Seeds::named(u16::try_from(seeds.len()).expect("seed count fits in u16")),
                 recovery: RecoveryPolicy::default(),
                 verifier: self.pki.verifier(),
             },
@@ -86,24 +86,24 @@ impl World {
             },
             stored,
             view,
-            seed: Seed(self.rng.bytes(Decision::Run, node, u64::from(self.schedule.life(node)))),
+            seed: RngSeed(self.rng.bytes(Decision::Run, node, u64::from(self.schedule.incarnation(node)))),
             now: clock.at(self.now()),
         }
     }
 
     fn spawn_quic(&self, node: usize, stored: PersistedState) -> Option<QuicNode> {
         let Process { credentials, addr, seeds, clock, .. } = &self.processes[node];
-        let signer = P256Signer::from_scalar(&credentials.scalar).expect("a key's scalar");
+        let signer = P256Signer::from_scalar(&credentials.scalar).expect("scalar is valid");
         let identity = Identity::new(self.pki.root().der(), &credentials.certificate, signer);
-        let life = u64::from(self.schedule.life(node)) + 1;
+        let life = u64::from(self.schedule.incarnation(node)) + 1;
         let config = NodeConfig {
-            identity: identity.expect("the world's certificates are right"),
+            identity: identity.expect("simulated certificates are valid"),
             addrs: vec![*addr],
             tags: Vec::new(),
             seeds: seeds.iter().map(|seed| self.processes[*seed].addr.to_string()).collect(),
             contacts: None,
             stored,
-            seed: Seed(self.rng.bytes(Decision::Run, node, life)),
+            seed: RngSeed(self.rng.bytes(Decision::Run, node, life)),
             limits: Limits::default(),
             recovery: RecoveryPolicy::default(),
         };
@@ -111,73 +111,74 @@ impl World {
         QuicNode::start(config, self.quic_origin, clock.at(self.now()), tls_rng)
     }
 
-    /// Ends a process without a goodbye. Its disk stays.
+    /// Terminates a process abruptly. Its disk is preserved.
     pub fn crash(&mut self, node: usize) {
         let now = self.now();
         self.schedule.stop(node);
-        self.net.forget(node);
+        self.net.reset_endpoint(node);
         let process = &mut self.processes[node];
         process.uptime.stop(now);
         process.program = None;
         process.timer = WakeTimer::default();
     }
 
-    /// Ends a process in good order: a real node says goodbye to its peers.
+    /// Stops a process gracefully. A full node notifies its peers first.
     pub(super) fn stop(&mut self, node: usize) {
         self.with_node(node, |node, now| node.stop(now));
         self.crash(node);
     }
 
-    /// Crashes a member, and starts it again from its disk.
+    /// Crashes a member and restarts it from its disk.
     pub fn restart(&mut self, node: usize) {
         self.crash(node);
         self.start(node);
     }
 
-    /// Crashes a member, and starts it again from another disk: an old backup, say.
+    /// Crashes a member and restarts it from a different disk, such as an old backup.
     pub fn restart_with_disk(&mut self, node: usize, disk: PersistedState) {
         self.crash(node);
         self.processes[node].disk = Disk::new(disk);
         self.start(node);
     }
 
-    /// The present content of a member's disk.
+    /// Returns the current contents of a member's disk.
     pub fn disk(&self, node: usize) -> PersistedState {
         self.processes[node].disk.read(&self.id(node))
     }
 
-    /// A member says goodbye; its process ends two seconds later. Runs the world for these.
+    /// Makes a member leave gracefully, and runs the world until its process exits two seconds later.
     pub fn leave(&mut self, node: usize) {
         self.start_leaving(node);
-        self.run_for(GOODBYE);
+        self.run_for(LEAVE_DELAY);
     }
 
-    /// A member says goodbye; its process ends two seconds later.
+    /// Makes a member start leaving gracefully. Its process exits two seconds later.
     pub fn start_leaving(&mut self, node: usize) {
-        // A member that leaves already refuses to leave again.
+        // The command fails if the member is already leaving.
         self.command(node, Command::Leave).ok();
-        self.schedule.plan(node, self.now() + GOODBYE, EventKind::Stop);
+        self.schedule.enqueue(node, self.now() + LEAVE_DELAY, EventKind::Stop);
     }
 
-    /// Stops a member's machine for a while. What arrives waits. The clocks continue, so the first event
-    /// afterwards is an overdue wake-up.
+    /// Pauses a member's machine for `span`. Incoming events are queued. The clocks keep running, so the first event after resuming is an overdue wake-up.
     pub fn pause(&mut self, node: usize, span: Duration) {
         if self.schedule.is_running(node) {
             self.schedule.pause(node);
-            self.schedule.plan(node, self.now() + span, EventKind::Resume);
+            self.schedule.enqueue(node, self.now() + span, EventKind::Resume);
         }
     }
 
     pub(super) fn resume(&mut self, node: usize) {
         let backlog = self.schedule.resume(node);
-        self.tell(node, Event::Wake);
-        backlog.into_iter().for_each(|event| self.handle(event));
+        self.deliver_event(node, Event::Wake);
+        for event in backlog {
+            self.handle(event);
+        }
     }
 
     /// Limits the CPU time of members from now on.
     pub fn limit_cpu(&mut self, cpu: Cpu) {
         self.schedule.limit_cpu(cpu);
-        // No event is being handled, so this only takes note of the work done without a limit.
+        // No event is being handled, so this only records the work done so far as a baseline.
         for (node, process) in self.processes.iter().enumerate() {
             let work = match &process.program {
                 Some(Program::Quic(quic)) => quic.work(),
@@ -187,16 +188,16 @@ impl World {
         }
     }
 
-    /// Lets the application of a real node do something; `None` if the node does not run.
+    /// Calls `act` on a full node, as its application would. Returns `None` if the node is not running.
     pub fn with_node<T>(&mut self, index: usize, act: impl FnOnce(&mut Node, Now) -> T) -> Option<T> {
         let now = self.clocks(index);
         let Some(Program::Quic(quic)) = &mut self.processes[index].program else { return None };
         let result = quic.with(|node| act(node, now));
-        self.act(index);
+        self.drain_actions(index);
         Some(result)
     }
 
-    /// What the application of a real node received since the last call, without news of members.
+    /// Returns the events that a full node's application has received since the last call, excluding membership updates.
     pub fn take_node_events(&mut self, index: usize) -> Vec<NodeEvent> {
         match &mut self.processes[index].program {
             Some(Program::Quic(quic)) => quic.take_events(),
@@ -205,19 +206,20 @@ impl World {
     }
 }
 
-/// Applications.
+/// Application actions.
 impl World {
-    /// A member publishes a value, or removes it.
+    /// Makes a member publish a value, or remove it if `value` is `None`.
     ///
     /// # Panics
-    /// If the member refuses it.
+    /// Panics if the member rejects the value.
     pub fn publish(&mut self, node: usize, key: &str, value: Option<&[u8]>) {
         let change = SetValue { key: key.into(), value: value.map(<[u8]>::to_vec), lifetime: None };
-        self.command(node, Command::SetValues(vec![change])).expect("small values of a member that runs");
+        self.command(node, Command::SetValues(vec![change]))
+            .expect("member is running and value is small enough");
     }
 }
 
-/// The surroundings of members.
+/// Control of the members' environment.
 impl World {
     /// Partitions the network; see [`Conditions::partition`](crate::world::Conditions::partition).
     pub fn partition(&mut self, groups: &[Vec<usize>], oneway: bool) {
@@ -234,12 +236,12 @@ impl World {
         self.processes[node].clock.ahead_ms = ahead_ms;
     }
 
-    /// The members that `node` knows as seeds from its next start on.
+    /// Sets the seeds that `node` uses from its next start onwards.
     pub fn set_seeds(&mut self, node: usize, seeds: Vec<usize>) {
         self.processes[node].seeds = seeds;
     }
 
-    /// The CA renews a member's certificate: it expires after `valid`, by the world's wall clock.
+    /// Renews a member's certificate so that it expires after `valid`, measured on the world's wall clock.
     pub fn renew_certificate(&mut self, node: usize, valid: Duration) {
         let now = self.wall();
         let certificate = self.pki.renew(&self.scalar(node), self.id(node), now, now + valid);
@@ -247,7 +249,7 @@ impl World {
         self.command(node, Command::SetCertificate(certificate)).ok();
     }
 
-    /// Gives a member a certificate of the CA's next root. After a restart it uses its former one again.
+    /// Gives a member a certificate issued under the CA's next root. After a restart, the member reverts to its previous certificate.
     pub(crate) fn certify_by_successor(&mut self, node: usize) {
         let certificate = self.pki.renew_by_successor(&self.scalar(node), self.id(node), self.wall());
         self.command(node, Command::SetCertificate(certificate)).ok();
@@ -262,25 +264,25 @@ impl World {
         let signer = self.pki.signer(&self.scalar(node));
         let stats = AdversaryStats::default();
         self.processes[node].adversary = Some(Adversary { interceptor, signer, stats });
-        self.schedule.plan_for_any_life(node, self.now(), EventKind::AdversaryWake);
+        self.schedule.enqueue_for_any_incarnation(node, self.now(), EventKind::AdversaryWake);
     }
 
-    /// Puts an attacker without a key on a member's network path. It holds back, replays and forges packets of real nodes.
+    /// Places an attacker without a key on a member's network path, where it delays, replays and forges the packets of full nodes.
     pub fn tamper_with(&mut self, node: usize) {
         self.net.tamperer.add_victim(node);
     }
 
-    /// Counts a member as Byzantine: a test will act in its name.
+    /// Marks a member as Byzantine, so that a test can act on its behalf.
     pub fn mark_byzantine(&mut self, node: usize) {
         self.processes[node].is_correct = false;
     }
 
-    /// What the adversary of a member has done so far.
+    /// Returns the statistics of a member's adversary.
     pub fn adversary_stats(&self, node: usize) -> AdversaryStats {
         self.processes[node].adversary.as_ref().map(|adversary| adversary.stats).unwrap_or_default()
     }
 
-    /// Adversaries that have ended their own processes since the last call, and when.
+    /// Returns the adversaries that have crashed their own processes since the last call, with the crash times.
     pub fn take_crashed_adversaries(&mut self) -> Vec<(Mono, usize)> {
         core::mem::take(&mut self.crashed_adversaries)
     }

@@ -1,13 +1,8 @@
-//! Worlds that begin as if they had run for a long time.
+//! Worlds that start in a converged state, as if they had been running for a long time.
 //!
-//! In such a world all members have the same records. So one view is built from everybody's first note, and
-//! all members start from it at the same moment, each with copies of only what it changes. They join through
-//! contacts of that view, as after a restart, and connect to their ring neighbours. That takes less than a
-//! virtual second; [`World::now`] says when it is done.
+//! All members of a converged world have the same records. A single view is therefore built from every member's first note, and all members start from it simultaneously, copying only the parts that they change. They join through contacts in that view, as after a restart, and connect to their ring neighbours. This takes less than a virtual second, and [`World::now`] returns the time at which it finished.
 //!
-//! Three things differ from a bootstrapped world. All monotonic clocks show the same, because the view's
-//! times are on one clock. Seed 0 of a member is some other member, not the first. And no application was
-//! notified that the others are up.
+//! A converged world differs from a bootstrapped world in three ways. All monotonic clocks are equal, because the view's timestamps come from a single clock. A member's seed 0 is a random other member rather than the first. Applications receive no notifications that the other members are up.
 
 use super::{
     START_SPREAD, Setup, World,
@@ -20,21 +15,20 @@ use crate::rng::{Decision, below};
 use core::time::Duration;
 use ifrit_core::{config::PersistedState, shared::SharedView, time::Mono};
 
-/// How long members have known each other when the world begins.
+/// Time for which members have already known each other when the world starts.
 const KNOWN: Duration = Duration::from_secs(3600);
-/// The longest time to connect.
-const CONNECTING: Duration = Duration::from_secs(60);
-/// The longest time to join.
-const JOINING: Duration = Duration::from_secs(120);
+/// Timeout for all members to connect.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for all members to join.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl World {
-    /// A world in which all members but newcomers run, all views are equal and complete, and ring neighbours
-    /// are linked. World time is not 0.
+    /// Creates a world in which all members except newcomers are running, all views are equal and complete, and ring neighbours are linked. World time is not 0 on return.
     ///
-    /// Nobody has joined one by one: see [`World::bootstrapped`] for that. Real nodes do it here too.
+    /// Members do not join individually unless they are full nodes. Use [`World::bootstrapped`] to simulate the joins.
     ///
     /// # Panics
-    /// If to connect takes more than a virtual minute.
+    /// Panics if connecting takes more than a virtual minute.
     pub fn converged(setup: Setup) -> Self {
         match setup.stack {
             Stack::Node => Self::bootstrapped(setup),
@@ -42,15 +36,15 @@ impl World {
         }
     }
 
-    /// Makes a world in which nobody runs yet [converged](Self::converged).
+    /// Brings a world with no running members into the [converged](Self::converged) state.
     ///
     /// # Panics
-    /// If to connect takes more than a virtual minute.
+    /// Panics if connecting takes more than a virtual minute.
     pub fn converge(mut self) -> Self {
         let origin = KNOWN + Duration::from_nanos(self.rng.bits(Decision::Clock, 0, 0, 1) >> 20);
         for node in 0..self.setup.members {
             self.processes[node].clock = Clock { origin, ahead_ms: 0 };
-            self.processes[node].seeds = self.some_other(node).into_iter().collect();
+            self.processes[node].seeds = self.random_peer(node).into_iter().collect();
         }
         let view = self.first_view();
         for node in 0..self.setup.members {
@@ -59,31 +53,30 @@ impl World {
             self.processes[node].disk = disk;
             self.start_with(node, PersistedState::default(), &view);
         }
-        let took = self.run_until_condition(CONNECTING, |world| world.has_converged() && world.all_linked());
-        assert!(took.is_some(), "not connected after {CONNECTING:?}:\n{}", self.explain());
+        let took =
+            self.run_until_condition(CONNECT_TIMEOUT, |world| world.has_converged() && world.all_linked());
+        assert!(took.is_some(), "not connected after {CONNECT_TIMEOUT:?}:\n{}", self.explain());
         self
     }
 
-    /// A world in which all members but newcomers have started and joined, and all views are equal and
-    /// complete.
+    /// Creates a world in which all members except newcomers have started and joined, and all views are equal and complete.
     ///
     /// # Panics
-    /// If that takes more than two virtual minutes.
+    /// Panics if convergence takes more than two virtual minutes.
     pub fn bootstrapped(setup: Setup) -> Self {
         let mut world = Self::bootstrap(setup);
         world.run_for(START_SPREAD);
-        world.converge_within(JOINING);
+        world.converge_within(JOIN_TIMEOUT);
         world
     }
 
-    fn some_other(&self, node: usize) -> Option<usize> {
+    fn random_peer(&self, node: usize) -> Option<usize> {
         let others = self.setup.members - 1;
         let at = below(self.rng.bits(Decision::Choice, node, 0, 0), others as u64) as usize;
         (others > 0).then(|| at + usize::from(at >= node))
     }
 
-    /// A view of the notes that all members would issue if they started now: epochs and signatures follow
-    /// from keys and clocks.
+    /// Builds a view from the notes that all members would issue if they started now. Their epochs and signatures are determined by the keys and clocks.
     fn first_view(&self) -> SharedView {
         let records: Vec<(&[u8], Vec<u8>)> = (0..self.setup.members)
             .filter_map(|node| {

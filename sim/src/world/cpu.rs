@@ -1,19 +1,11 @@
-//! CPU time: what work costs members, and what waits for it.
+//! CPU time model: the cost of a member's work, and the queueing that it causes.
 //!
-//! Without `cpu` in a scenario, work takes no time. With it, each member is a process with one thread. The
-//! time of an event is its counted work, at the prices in this file, and never the time that it took here: so
-//! runs repeat. Until the event is done everything else waits, the member's own timers included, and what it
-//! sends leaves afterwards. An adversary works for free beside its honest member: attackers may have better
-//! machines.
+//! Unless a scenario sets `cpu`, work takes no time. If it does, each member is a single-threaded process. The duration of an event is computed from its work counters and the costs in this file, never measured, so runs are reproducible. While an event is being handled, everything else waits, including the member's own timers, and outgoing messages leave only when it completes. An adversary's work is free and runs alongside its member's, because attackers may have better machines.
 //!
-//! - **Order.** With `stack = "node"`, packets wait in order of arrival; the rest is production's code. With
-//!   the core alone, frames wait behind everything else, more important lanes first, and the peers of a lane
-//!   take turns, as in a good driver.
-//! - **Bounds.** A socket holds `SOCKET_ROOM` packets; more are lost. Frames wait at their senders, as in
-//!   QUIC.
+//! - **Ordering.** With `stack = "node"`, packets are queued in arrival order and production code does the rest. With the bare core, frames are handled after all other events, higher-priority lanes first and round-robin between the peers of a lane, as a well-behaved driver would do.
+//! - **Limits.** A socket buffers `SOCKET_CAPACITY` packets and drops any excess. Frames are queued at the sender, as in QUIC.
 //!
-//! It is off by default: an idle member uses 0.2 % of a core, so nearly all runs would show the same and take
-//! longer.
+//! The model is disabled by default. An idle member uses 0.2 % of a core, so nearly all runs would give the same results but take longer.
 
 use super::event::SimEvent;
 use core::time::Duration;
@@ -22,78 +14,76 @@ use ifrit_node::TransportCounters as LinkCounters;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How much CPU time members have.
+/// The CPU time available to members.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Cpu {
-    /// Each has this share of a core, above 0, as with a CPU limit in Linux: it runs at full speed until it has used its
-    /// quota for 100 ms, and is throttled from then on.
+    /// Each member gets this fraction of a core, which must be positive. As with a Linux CPU limit, a member runs at full speed until it has used its quota for a 100 ms period, and is then throttled.
     Share(f64),
-    /// All run on one machine with this many cores.
+    /// All members share one machine with this many cores.
     Cores(usize),
 }
 
-// What work costs, in ns. All but START and WAKE are measured by `cargo bench -p ifrit-sim --bench cpu`.
+// Costs in nanoseconds. All except START and WAKE are measured by `cargo bench -p ifrit-sim --bench cpu`.
 
-/// A process starts: the time until `ifrit agent` says "started".
+/// Cost of starting a process, measured until `ifrit agent` logs "started".
 pub(super) const START: u64 = 6_000_000;
-/// A process continues after it slept or gave its core away, with cold caches. An idle agent in a network of
-/// 64 takes 100 ms a minute by `/proc/PID/schedstat`, for 18 wakes and packets a second.
+/// Cost of resuming a process with cold caches after it slept or yielded its core. According to `/proc/PID/schedstat`, an idle agent in a 64-member network uses 100 ms per minute for 18 wake-ups and packets per second.
 const WAKE: u64 = 90_000;
-/// A UDP packet is received: system call, QUIC, decryption.
+/// Cost of receiving a UDP packet: system call, QUIC processing and decryption.
 pub(super) const PACKET_IN: u64 = 8_000;
-/// A UDP packet is sent.
+/// Cost of sending a UDP packet.
 pub(super) const PACKET_OUT: u64 = 8_000;
-/// One end's share of a handshake.
+/// Cost of a handshake for one endpoint.
 pub(super) const HANDSHAKE: u64 = 500_000;
-/// The core handles an event, without what its content costs.
+/// Fixed cost of handling an event in the core, excluding its payload.
 pub(super) const EVENT: u64 = 2_000;
-/// The core signs.
+/// Cost of creating a signature in the core.
 const SIGN: u64 = 170_000;
-/// A unit of the core's own count of work: frames and signature checks.
+/// Cost of one unit of the core's work counter, which covers frames and signature checks.
 const UNIT: u64 = 20;
 
-/// A process that shares a core yields after this time, in ns: Linux's base slice.
+/// Time slice on a shared core in nanoseconds, equal to Linux's base slice.
 const SLICE: u64 = 3_000_000;
 /// The period of a CPU quota: the default of `cpu.cfs_period_us`.
 const QUOTA_PERIOD: Duration = Duration::from_millis(100);
-/// UDP packets that fit a socket: full ones in 416 kB, the most that Linux gives an ordinary user.
-const SOCKET_ROOM: usize = 180;
+/// Number of UDP packets that a socket can buffer: full-size packets in 416 kB, Linux's limit for unprivileged users.
+const SOCKET_CAPACITY: usize = 180;
 
-/// What a core has done so far, without its events.
-pub(super) fn core_work(done: &Counters) -> u64 {
-    UNIT * done.work + SIGN * done.signed
+/// Returns the total cost of a core's work so far, excluding the fixed cost per event.
+pub(super) fn core_work(counters: &Counters) -> u64 {
+    UNIT * counters.work + SIGN * counters.signed
 }
 
-/// What the links of a QUIC node have done so far.
-pub(super) fn link_work(done: &LinkCounters) -> u64 {
-    let packets = PACKET_IN * done.datagrams_in + PACKET_OUT * done.datagrams_out;
-    let events = EVENT * (done.frames_in + done.pings_in);
-    packets + events + HANDSHAKE * (done.dials + done.accepts + done.accepts_failed)
+/// Returns the total cost of a QUIC node's link-level work so far.
+pub(super) fn link_work(counters: &LinkCounters) -> u64 {
+    let packets = PACKET_IN * counters.datagrams_in + PACKET_OUT * counters.datagrams_out;
+    let events = EVENT * (counters.frames_in + counters.pings_in);
+    packets + events + HANDSHAKE * (counters.dials + counters.accepts + counters.accepts_failed)
 }
 
-/// The order in which events are handled: by class, then by turn, then as they came.
+/// Sort key for queued events: class, then round-robin turn, then arrival order.
 type Priority = (usize, u64, u64);
 
-/// What waits for a member's process, and what it has used.
+/// The event queue and CPU accounting of a member's process.
 #[derive(Debug, Default)]
 struct ProcessQueue {
-    /// When the last event is done.
-    busy: Mono,
+    /// Time at which the last event completes.
+    busy_until: Mono,
     waiting: BTreeMap<Priority, SimEvent>,
-    /// UDP packets among them.
+    /// Number of UDP packets in `waiting`.
     packets: usize,
     /// The last turn of each peer in each class of frames.
     turns: BTreeMap<(usize, usize), u64>,
     /// The turn that each class has reached.
     reached: [u64; 1 + Lane::ALL.len()],
-    /// Used of its slice of a shared core, in ns.
+    /// Nanoseconds used of the current time slice on a shared core.
     slice: u64,
-    /// With a share of a core: when its quota has paid for all its work.
+    /// With [`Cpu::Share`], the time by which the quota covers all work done so far.
     paid: Mono,
-    /// All work by the member's counters when they were last read.
+    /// Total work according to the member's counters when they were last read.
     counted: u64,
-    /// All work charged.
+    /// Total work charged.
     worked: u64,
 }
 
@@ -120,31 +110,31 @@ impl ProcessQueue {
     }
 }
 
-/// The event that is handled now.
+/// The event currently being handled.
 #[derive(Clone, Copy, Debug)]
-struct Working {
+struct CurrentEvent {
     node: usize,
-    /// When its turn came.
+    /// Time at which the process became ready to run.
     since: Mono,
-    /// When it began.
+    /// Time at which handling began.
     began: Mono,
-    /// What it has taken so far, in ns.
+    /// Nanoseconds spent so far.
     spent: u64,
 }
 
-/// The processors of all members, and what waits for them.
+/// The processors of all members, and their queued events.
 #[derive(Debug)]
 pub(super) struct Processors {
     cpu: Cpu,
-    /// When each core of the shared machine is free; empty if each member has its own.
+    /// Time at which each core of the shared machine becomes free. Empty if each member has its own core.
     cores: Vec<Mono>,
     processes: Vec<ProcessQueue>,
-    /// Members for which something waits, by when they can continue.
+    /// Members with queued events, ordered by the time at which they can run.
     ready: BTreeSet<(Mono, usize)>,
     sequence: u64,
-    /// The moment for which the world has planned to look again.
+    /// Time at which the world is next scheduled to poll the processors.
     planned: Option<Mono>,
-    working: Option<Working>,
+    working: Option<CurrentEvent>,
 }
 
 impl Processors {
@@ -157,36 +147,36 @@ impl Processors {
     pub(super) fn enqueue(&mut self, event: SimEvent, now: Mono) {
         let process = &mut self.processes[event.node];
         if process.waiting.is_empty() {
-            self.ready.insert((process.busy.max(now), event.node));
+            self.ready.insert((process.busy_until.max(now), event.node));
         }
         self.sequence += 1;
         process.push(event, self.sequence);
     }
 
     pub(super) fn is_socket_full(&self, node: usize) -> bool {
-        self.processes[node].packets >= SOCKET_ROOM
+        self.processes[node].packets >= SOCKET_CAPACITY
     }
 
-    /// Whether packets wait for a process that is busy.
+    /// Returns `true` if packets are queued for a busy process.
     pub(super) fn is_behind(&self, node: usize) -> bool {
         self.processes[node].packets > 0
     }
 
-    /// Which member continues next, and when. Those that work now may stand before it, one for each core.
+    /// Returns the next member to run, and when. It may be preceded in `ready` by one busy member per core.
     fn next(&self) -> Option<(Mono, (Mono, usize))> {
         let free = self.cores.iter().min().copied().unwrap_or(Mono(0));
         let first = self.ready.iter().take(self.cores.len() + 1);
-        first.map(|place| (free.max(place.0).max(self.processes[place.1].busy), *place)).min()
+        first.map(|place| (free.max(place.0).max(self.processes[place.1].busy_until), *place)).min()
     }
 
-    /// Begins the next event that can be handled now.
+    /// Starts handling the next event that is ready at `now`.
     pub(super) fn begin(&mut self, now: Mono) -> Option<SimEvent> {
         let (_, place) = self.next().filter(|(at, _)| *at <= now)?;
         self.ready.remove(&place);
         let (since, node) = place;
         let process = &mut self.processes[node];
-        let continues = process.busy == now && (self.cores.is_empty() || process.slice > 0);
-        self.working = Some(Working { node, since, began: now, spent: 0 });
+        let continues = process.busy_until == now && (self.cores.is_empty() || process.slice > 0);
+        self.working = Some(CurrentEvent { node, since, began: now, spent: 0 });
         let event = process.pop();
         if !continues {
             self.charge(WAKE);
@@ -194,38 +184,37 @@ impl Processors {
         event
     }
 
-    /// Ends the event that is handled now.
+    /// Finishes the event currently being handled.
     pub(super) fn end(&mut self, now: Mono) {
-        let Some(Working { node, since, spent, .. }) = self.working.take() else { return };
+        let Some(CurrentEvent { node, since, spent, .. }) = self.working.take() else { return };
         let process = &mut self.processes[node];
-        process.busy = now + Duration::from_nanos(spent);
+        process.busy_until = now + Duration::from_nanos(spent);
         process.slice += spent;
         let keeps_core = !process.waiting.is_empty() && process.slice < SLICE;
         if !keeps_core {
             process.slice = 0;
         }
         if !process.waiting.is_empty() {
-            self.ready.insert((if keeps_core { since } else { process.busy }, node));
+            self.ready.insert((if keeps_core { since } else { process.busy_until }, node));
         }
         if let Some(core) = self.cores.iter_mut().min() {
-            *core = process.busy;
+            *core = process.busy_until;
         }
     }
 
-    /// When the next waiting event can be handled; `None` if nothing waits or the world looks again earlier
-    /// anyway.
+    /// Returns the time at which the next queued event can be handled, or `None` if nothing is queued or an earlier poll is already scheduled.
     pub(super) fn plan(&mut self) -> Option<Mono> {
         let (at, _) = self.next()?;
         let is_earlier = self.planned.is_none_or(|planned| at < planned);
         is_earlier.then(|| *self.planned.insert(at))
     }
 
-    /// The planned moment has come.
+    /// Clears the scheduled poll once its time has been reached.
     pub(super) fn forget_plan(&mut self) {
         self.planned = None;
     }
 
-    /// Charges the member whose event is handled now, in ns.
+    /// Charges `work` nanoseconds to the member whose event is being handled.
     pub(super) fn charge(&mut self, work: u64) {
         let Some(working) = &mut self.working else { return };
         let process = &mut self.processes[working.node];
@@ -239,14 +228,14 @@ impl Processors {
         }
     }
 
-    /// Charges that member for what was added to the counters of `node` since the last call.
+    /// Charges the current member for the increase in the counters of `node` since the last call.
     pub(super) fn charge_total(&mut self, node: usize, total: u64) {
         let before = core::mem::replace(&mut self.processes[node].counted, total);
-        // Another life counts from 0.
+        // The counters restart from 0 when the process restarts.
         self.charge(total.checked_sub(before).unwrap_or(total));
     }
 
-    /// How long the event that is handled now has taken so far.
+    /// Returns the time spent on the current event so far.
     pub(super) fn spent(&self) -> Duration {
         Duration::from_nanos(self.working.map_or(0, |working| working.spent))
     }
@@ -269,12 +258,12 @@ mod tests {
         EventKind::Link(LinkEvent::Redeliver { link: Link { peer, generation: 1 }, lane })
     }
 
-    /// (ms, member, sender of the frame) of each event that was handled; each takes 1 ms.
+    /// Handles events at a cost of 1 ms each, and returns (time in ms, member, frame sender) for every event.
     fn serve(processors: &mut Processors, ms: u64) -> Vec<(u64, usize, usize)> {
         let mut served = Vec::new();
         for now in (0..ms * 1_000_000).step_by(100_000) {
             while let Some(event) = processors.begin(Mono(now)) {
-                processors.working.as_mut().expect("begun").spent = 0;
+                processors.working.as_mut().expect("an event is in progress").spent = 0;
                 processors.charge(1_000_000);
                 processors.end(Mono(now));
                 let peer = event.kind.frame().map_or(99, |(_, peer)| peer);
@@ -285,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_wait_behind_all_else_and_peers_take_turns() {
+    fn frames_have_lowest_priority_and_are_round_robin() {
         let mut processors = Processors::new(Cpu::Share(1.0), 1);
         let frames =
             [(5, Lane::Sync), (6, Lane::Records), (6, Lane::Records), (7, Lane::Records), (8, Lane::Urgent)];
@@ -298,21 +287,27 @@ mod tests {
     }
 
     #[test]
-    fn a_process_is_throttled_after_its_quota_and_a_machine_works_on_as_much_as_it_has_cores() {
+    fn quota_throttles_process_and_cores_limit_parallelism() {
         let at = |cpu| {
             let mut processors = Processors::new(cpu, 3);
-            (0..3).for_each(|node| processors.enqueue(event(node, EventKind::Wake), Mono(0)));
-            (0..3).for_each(|node| processors.enqueue(event(node, EventKind::Wake), Mono(0)));
+            for node in 0..3 {
+                processors.enqueue(event(node, EventKind::Wake), Mono(0));
+            }
+            for node in 0..3 {
+                processors.enqueue(event(node, EventKind::Wake), Mono(0));
+            }
             serve(&mut processors, 40).into_iter().map(|(ms, node, _)| (ms, node)).collect::<Vec<_>>()
         };
         let mut processors = Processors::new(Cpu::Share(0.1), 1);
-        (0..13).for_each(|_| processors.enqueue(event(0, EventKind::Wake), Mono(0)));
+        for _ in 0..13 {
+            processors.enqueue(event(0, EventKind::Wake), Mono(0));
+        }
         let starts: Vec<_> = serve(&mut processors, 40).into_iter().map(|(ms, ..)| ms).collect();
-        assert_eq!(starts[9..], [9, 10, 11, 20], "a quota of 10 ms, then 1 ms in 10");
+        assert_eq!(starts[9..], [9, 10, 11, 20], "10 ms of quota, then 1 ms in every 10 ms");
         assert_eq!(
             at(Cpu::Cores(2)),
             [(0, 0), (0, 1), (1, 0), (1, 1), (2, 2), (3, 2)],
-            "each keeps its core for a slice"
+            "each process keeps its core for a time slice"
         );
     }
 }

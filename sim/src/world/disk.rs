@@ -1,6 +1,6 @@
-//! The disk of a member.
+//! A member's simulated disk.
 
-use ifrit_core::{action::Persist, config::PersistedState, id::MemberId, member::Member, shared::Snapshot};
+use ifrit_core::{action::Persist, config::PersistedState, id::MemberId, member::Protocol, shared::Snapshot};
 
 #[derive(Debug, Default)]
 pub(super) struct Disk {
@@ -11,7 +11,7 @@ pub(super) struct Disk {
 #[derive(Clone, Debug)]
 pub(super) enum Records {
     Bytes(Vec<u8>),
-    /// Becomes bytes only when it is read, so that 10⁴ disks share each record.
+    /// A snapshot that is serialised only when read, so that 10⁴ disks can share each record.
     Saved(Snapshot),
 }
 
@@ -28,9 +28,9 @@ pub(super) enum DiskWrite {
 }
 
 impl DiskWrite {
-    /// What the core wants to save; `None` if a test's state machine asks for records.
-    pub(super) fn new(what: Persist, member: Option<&Member>) -> Option<Self> {
-        match what {
+    /// Creates the write that the core requested. Returns `None` if a test state machine asks to persist records.
+    pub(super) fn new(request: Persist, member: Option<&Protocol>) -> Option<Self> {
+        match request {
             Persist::EpochCeiling(ceiling) => Some(Self::EpochCeiling(ceiling)),
             Persist::Records => Some(Self::Records(Records::Saved(member?.view().saved()))),
         }
@@ -49,7 +49,7 @@ impl Disk {
         }
     }
 
-    /// Its content, as the member `me` reads it.
+    /// Returns the disk contents as read by the member `me`.
     pub(super) fn read(&self, me: &MemberId) -> PersistedState {
         let records = match &self.records {
             Records::Bytes(bytes) => bytes.clone(),

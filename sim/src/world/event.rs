@@ -1,16 +1,16 @@
-//! Everything that can wait in the queue of a world.
+//! The events in a world's queue.
 
 use super::{disk::DiskWrite, interceptor::Effect};
 use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{event::Lane, id::MemberId, time::Mono};
 use std::rc::Rc;
 
-/// Something that happens to one process. Millions of them wait in a large world, so rare and large parts are boxed.
+/// An event for one process. A large world queues millions of events, so rare, large payloads are boxed.
 #[derive(Debug)]
 pub(super) struct SimEvent {
-    /// The number of the member.
+    /// Index of the member.
     pub(super) node: usize,
-    /// The life of the process that the event is for; `None`: the one that runs then.
+    /// The process incarnation that the event targets, or `None` for whichever is running at the time.
     pub(super) life: Option<u32>,
     pub(super) kind: EventKind,
 }
@@ -18,67 +18,67 @@ pub(super) struct SimEvent {
 #[derive(Debug)]
 pub(super) enum EventKind {
     Start,
-    /// The process ends in good order.
+    /// The process exits gracefully.
     Stop,
-    /// The machine continues after a pause.
+    /// The machine resumes after a pause.
     Resume,
-    /// A processor is free for an event that waits.
+    /// A processor becomes free for a queued event.
     CpuFree,
-    /// The state machine has asked to be woken now.
+    /// A wake-up requested by the state machine is due.
     Wake,
-    /// The adversary of the process has asked to be woken now.
+    /// A wake-up requested by the process's adversary is due.
     AdversaryWake,
-    /// The adversary of the process does something to it.
+    /// The adversary applies an effect to its own process.
     Effect(Effect),
     Link(LinkEvent),
-    /// A UDP packet of a QUIC node arrives.
+    /// A UDP packet arrives at a QUIC node.
     Udp {
         from: SocketAddr,
         ecn: Option<u8>,
         bytes: Rc<[u8]>,
     },
-    /// A datagram found no link.
+    /// A datagram could not be sent because there was no link.
     Unsent {
         token: u64,
     },
-    /// The disk has written.
+    /// A disk write has completed.
     Persisted {
         seq: u64,
         write: Option<Box<DiskWrite>>,
     },
 }
 
-/// What happens on the links of a member.
+/// An event on one of a member's links.
 #[derive(Debug)]
 pub(super) enum LinkEvent {
     Packet {
         link: Link,
         packet: Packet,
     },
-    /// A frame of which packets were lost is sent again, for the `attempt`th time.
+    /// A frame that lost packets is retransmitted for the `attempt`th time.
     Retransmit {
         link: Link,
         lane: Lane,
         sequence: u32,
         attempt: u32,
     },
-    /// A refused frame is offered again.
+    /// A refused frame is redelivered.
     Redeliver {
         link: Link,
         lane: Lane,
     },
-    /// QUIC sends probes, because a ping is not acknowledged.
+    /// QUIC sends probes because a ping has not been acknowledged.
     Probe {
         link: Link,
         ping: Mono,
         attempt: u32,
     },
-    /// Bytes of a lane have left.
+    /// Bytes queued on a lane have been written.
     Written {
         link: Link,
         lane: Lane,
     },
-    /// Has a link been silent for too long?
+    /// Checks whether any link has been idle for too long.
     IdleCheck,
     /// The dialer sends the next flight of a handshake.
     Dial(Box<Dial>),
@@ -87,7 +87,7 @@ pub(super) enum LinkEvent {
         from: usize,
         dial: Box<Dial>,
     },
-    /// The dialer sees the link up.
+    /// The link comes up at the dialer.
     Connected {
         link: Link,
         dial: Box<Dial>,
@@ -95,20 +95,20 @@ pub(super) enum LinkEvent {
     DialFailed(Box<Dial>),
 }
 
-/// A link as one end names it.
+/// Identifies a link from the perspective of one end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Link {
     /// The member at the other end.
     pub(super) peer: usize,
-    /// Counts the links of this pair.
+    /// Distinguishes successive links between the same pair of members.
     pub(super) generation: u32,
 }
 
-/// `sent` and `acks` are in world time.
+/// A simulated packet. `sent` and `acks` are in world time.
 #[derive(Clone, Debug)]
 pub(super) struct Packet {
     pub(super) sent: Mono,
-    /// Everything that the peer sent until then is acknowledged.
+    /// Acknowledges everything that the peer sent up to this time.
     pub(super) acks: Mono,
     pub(super) payload: Payload,
 }
@@ -116,49 +116,49 @@ pub(super) struct Packet {
 #[derive(Clone, Debug)]
 pub(super) enum Payload {
     Datagram(Rc<[u8]>),
-    /// The last packet of a frame carries all of it.
+    /// A whole frame, modelled as being carried by its last packet.
     Frame {
         lane: Lane,
         sequence: u32,
         bytes: Rc<[u8]>,
     },
-    /// Only acknowledges, and says for how long it was held back.
+    /// A pure acknowledgement, with its ack delay.
     Ack {
-        held_back: Duration,
+        ack_delay: Duration,
     },
-    /// Closes the link, or says that it is unknown here (a stateless reset).
+    /// Closes the link, or signals that the link is unknown to the sender (a stateless reset).
     Close,
 }
 
-/// A handshake, as the dialer sees it.
+/// The dialer's state of a handshake.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Dial {
-    /// The member that listens at the address, if any.
+    /// The member listening at the dialled address, if any.
     pub(super) target: Option<usize>,
-    /// The member that must answer; `None` for a seed.
+    /// The expected peer, or `None` when dialling a seed.
     pub(super) expect: Option<MemberId>,
-    /// Whether `target` is the member that must answer.
+    /// Whether `target` is the expected peer.
     pub(super) is_expected: bool,
-    /// The number of the seed.
+    /// Index of the seed being dialled, if any.
     pub(super) seed: Option<u16>,
     pub(super) started: Mono,
-    /// Knocks sent.
-    pub(super) knocks: u32,
-    /// Flights that have arrived, of three.
+    /// Number of dial probes sent.
+    pub(super) probes: u32,
+    /// Number of handshake flights delivered, out of three.
     pub(super) flights: u8,
     pub(super) attempt: u32,
-    /// The number of its first fault decision.
+    /// Index of the dial's first fault decision.
     pub(super) count: u64,
 }
 
 impl EventKind {
-    /// Whether it comes out of the socket. Frames of simulated links wait in queues of their own.
+    /// Returns `true` if the event occupies the socket buffer. Frames on simulated links have their own queues.
     pub(super) fn is_packet(&self) -> bool {
         matches!(self, Self::Udp { .. })
             || matches!(self, Self::Link(LinkEvent::Packet { .. })) && self.frame().is_none()
     }
 
-    /// The lane and the sender of a frame.
+    /// Returns the lane and sender if the event delivers a frame.
     pub(super) fn frame(&self) -> Option<(Lane, usize)> {
         match self {
             Self::Link(

@@ -1,61 +1,59 @@
-//! What makes a member Byzantine: an interceptor between an honest member and the network. It has that
-//! member's key, and no other.
+//! Interceptors make a member Byzantine by sitting between its unmodified core and the network. An interceptor has only that member's key.
 
 use ifrit_core::{
     crypto::Signer,
     event::Lane,
     id::MemberId,
-    member::Member,
+    member::Protocol,
     params::NetworkParams,
     time::{Mono, Now},
 };
 use std::{fmt, time::Duration};
 
-/// A message as the core sees it.
+/// A message as seen by the core.
 #[derive(Clone, Copy, Debug)]
 pub enum Message<'a> {
-    /// Unreliable.
+    /// An unreliable datagram.
     Datagram(&'a [u8]),
-    /// Reliable, and in order within its lane.
+    /// A reliable frame, ordered within its lane.
     Frame(Lane, &'a [u8]),
 }
 
-/// Sees everything that its honest member sends and receives, and acts on its own. Every method may send
-/// through the [`AdversaryCtx`].
+/// Observes everything that its member sends and receives, and can act independently. Every method may send through the [`AdversaryCtx`].
 pub trait Interceptor: fmt::Debug + Send {
-    /// The member sends a message. `false` drops it.
+    /// Called when the member sends a message. Return `false` to drop it.
     fn on_send(&mut self, _ctx: &mut AdversaryCtx<'_>, _to: MemberId, _message: Message<'_>) -> bool {
         true
     }
 
-    /// A message arrives. `false` hides it from the member.
+    /// Called when a message arrives. Return `false` to hide it from the member.
     fn on_receive(&mut self, _ctx: &mut AdversaryCtx<'_>, _from: MemberId, _message: Message<'_>) -> bool {
         true
     }
 
-    /// The member has just started, or the time asked for with [`AdversaryCtx::wake_at`] has come.
+    /// Called when the member starts, and at the time requested with [`AdversaryCtx::wake_at`].
     fn on_wake(&mut self, _ctx: &mut AdversaryCtx<'_>) {}
 
-    /// How long frames of others wait before it confirms that it has read them.
+    /// Returns the delay before incoming frames are acknowledged as read.
     fn read_delay(&self) -> Duration {
         Duration::ZERO
     }
 }
 
-/// What an adversary has done so far.
+/// Counters of an adversary's actions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AdversaryStats {
-    /// Messages that it sent itself.
+    /// Number of messages that the adversary sent itself.
     pub sent: u64,
-    /// Messages of its member that it dropped.
+    /// Number of the member's outgoing messages that the adversary dropped.
     pub withheld: u64,
-    /// Messages that it hid from its member.
+    /// Number of incoming messages that the adversary hid from its member.
     pub hidden: u64,
-    /// Dials, closed links, and other things that it did to its own process.
+    /// Number of dials, link closures and other effects on the adversary's own process.
     pub effects: u64,
 }
 
-/// An adversary as its process keeps it.
+/// The adversary state stored in a process.
 #[derive(Debug)]
 pub(super) struct Adversary {
     pub(super) interceptor: Box<dyn Interceptor>,
@@ -63,20 +61,20 @@ pub(super) struct Adversary {
     pub(super) stats: AdversaryStats,
 }
 
-/// What an adversary can reach: its own key, its own links, its own view.
+/// The resources available to an adversary: its own key, links and view.
 #[derive(Debug)]
 pub struct AdversaryCtx<'a> {
-    /// Its clocks.
+    /// The member's clocks.
     pub now: Now,
-    /// Its member's id.
+    /// The member's id.
     pub id: MemberId,
-    /// The network.
+    /// The network parameters.
     pub params: &'a NetworkParams,
-    /// Its member's key.
+    /// The signer for the member's key.
     pub signer: &'a mut dyn Signer,
-    /// Its honest member; `None` while that member is sending.
-    pub member: Option<&'a Member>,
-    /// Members to which it has a link.
+    /// The member's core, or `None` while the core is sending.
+    pub member: Option<&'a Protocol>,
+    /// The peers to which the member has a link.
     pub peers: &'a [MemberId],
     pub(crate) actions: Vec<AdversaryAction>,
     pub(crate) wake_at: Option<Mono>,
@@ -89,7 +87,7 @@ pub(crate) enum AdversaryAction {
     Effect(Effect),
 }
 
-/// What changes the surroundings of its member: it happens when that member's turn is over.
+/// A change to the member's environment, applied after the member has finished handling the current event.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Effect {
     Dial(MemberId),
@@ -109,7 +107,7 @@ impl AdversaryCtx<'_> {
         self.actions.push(AdversaryAction::Frame(to, lane, bytes));
     }
 
-    /// Dials a member. Nothing happens if there is a link already, or nobody answers.
+    /// Dials a member. Has no effect if a link already exists or the member does not respond.
     pub fn dial(&mut self, to: MemberId) {
         self.actions.push(AdversaryAction::Effect(Effect::Dial(to)));
     }
@@ -119,17 +117,17 @@ impl AdversaryCtx<'_> {
         self.actions.push(AdversaryAction::Effect(Effect::CloseLink(to)));
     }
 
-    /// Drops this share of its own packets from now on, in and out, in ppm.
+    /// Starts dropping `ppm` parts per million of the member's incoming and outgoing packets.
     pub fn drop_packets(&mut self, ppm: u32) {
         self.actions.push(AdversaryAction::Effect(Effect::DropPackets { ppm }));
     }
 
-    /// Ends its own process without a goodbye.
+    /// Crashes the member's process.
     pub fn crash(&mut self) {
         self.actions.push(AdversaryAction::Effect(Effect::Crash));
     }
 
-    /// Asks for [`Interceptor::on_wake`] at `at`, on its own clock.
+    /// Schedules a call to [`Interceptor::on_wake`] at `at`, on the member's own clock.
     pub fn wake_at(&mut self, at: Mono) {
         self.wake_at = Some(at);
     }

@@ -1,20 +1,20 @@
 //! A deterministic world: members, virtual time, and the network between them.
 //!
-//! [`World`] passes events between parts that do not know each other:
+//! [`World`] routes events between otherwise independent components:
 //!
 //! ```text
-//!   Schedule ── due event ──► World ── Event ──► Process (the core, or a real node)
+//!   Schedule ── due event ──► World ── Event ──► Process (the core, or a full node)
 //!      ▲                     ▲    │                  │
 //!      └── later events ── Net ◄──┴───── Action ─────┘      An Interceptor sees and changes what a Byzantine member sends and receives.
 //! ```
 //!
 //! | file | content |
 //! |---|---|
-//! | `run` | how an event reaches a process, and what its actions do |
-//! | `schedule`, `cpu` | what happens next, in which life of a process, and who has CPU time |
-//! | `process`, [`state_machine`], [`quic`] | a member's machine, and what runs there |
+//! | `run` | event delivery to processes, and execution of their actions |
+//! | `schedule`, `cpu` | event ordering, process incarnations and CPU time |
+//! | `process`, [`state_machine`], [`quic`] | a member's machine and the program that runs on it |
 //! | [`net`] | links, handshakes, latency, loss, partitions |
-//! | [`interceptor`] | what makes a member Byzantine |
+//! | [`interceptor`] | Byzantine behaviour |
 //! | `control`, `views`, `converged` | actions and queries for tests; a world that has already converged |
 
 mod control;
@@ -65,8 +65,8 @@ use ifrit_core::{
     action::Notification,
     id::MemberId,
     mask::Mask,
-    member::Member,
-    params::{Params, Wish},
+    member::Protocol,
+    params::{NetworkSpec, Params},
     rings::Rings,
     shared::{NoInterning, RecordInterner, SharedView},
     time::{Mono, Now, Wall},
@@ -77,43 +77,42 @@ use std::{
     time::Instant,
 };
 
-/// What a world is made from.
+/// Configuration of a world.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// Members at the start.
+    /// Initial number of members.
     pub members: usize,
-    /// Members that can start later. They are numbered after the others.
+    /// Number of members that can start later. They are numbered after the initial members.
     pub newcomers: usize,
-    /// Decides everything that is random.
+    /// Seed for all random decisions.
     pub seed: u64,
-    /// What the CA fixes. It expects `members` members, unless changed.
-    pub wish: Wish,
-    /// How long packets take.
+    /// Network parameters set by the CA. The expected member count defaults to `members`.
+    pub spec: NetworkSpec,
+    /// One-way packet latency.
     pub latency: Latency,
-    /// Loss of every packet, in ppm.
+    /// Loss rate for all packets, in ppm.
     pub loss_ppm: u32,
-    /// How members sign.
+    /// The signature scheme used by members.
     pub crypto: Crypto,
-    /// How long a disk takes to write; `None`: it never finishes.
+    /// Duration of a disk write, or `None` if writes never complete.
     pub disk: Option<Duration>,
-    /// Starts the state machine of a process, with [`Stack::Core`].
+    /// Creates the state machine of a process. Only used with [`Stack::Core`].
     pub spawn: Spawn,
-    /// Whether cores run, or real nodes.
+    /// Whether members run as bare cores or as full nodes.
     pub stack: Stack,
-    /// Whether equal records and hash trees are kept once for all members. Only memory and time depend on it.
+    /// Whether identical records and hash trees are shared between members. Only affects memory use and speed.
     pub is_sharing: bool,
 }
 
 impl Setup {
-    /// `members` with the defaults: LAN preset, rings for 10 % Byzantine members, 0.5 to 5 ms one way, no
-    /// loss, ideal signatures.
+    /// Creates a setup with the defaults: LAN preset, enough rings for 10 % Byzantine members, one-way latency of 0.5 to 5 ms, no loss, and ideal signatures.
     pub fn new(members: usize, seed: u64) -> Self {
         let expected = u32::try_from(members).expect("at most 2³² members");
         Self {
             members,
             newcomers: 0,
             seed,
-            wish: Wish { members: expected, ..Wish::default() },
+            spec: NetworkSpec { members: expected, ..NetworkSpec::default() },
             latency: Latency::Uniform(Duration::from_micros(500), Duration::from_millis(5)),
             loss_ppm: 0,
             crypto: Crypto::Ideal,
@@ -124,15 +123,16 @@ impl Setup {
         }
     }
 
-    /// With [real nodes](quic), and so with real signatures.
+    /// Uses [full nodes](quic), which implies real signatures.
     pub fn quic(mut self) -> Self {
-        (self.stack, self.crypto) = (Stack::Node, Crypto::Real);
+        self.stack = Stack::Node;
+        self.crypto = Crypto::Real;
         self
     }
 
-    /// With this many rings.
+    /// Sets the number of rings.
     pub fn rings(mut self, rings: u8) -> Self {
-        self.wish.rings = Some(rings);
+        self.spec.rings = Some(rings);
         self
     }
 }
@@ -140,9 +140,9 @@ impl Setup {
 /// A notification that an application received.
 #[derive(Clone, Debug)]
 pub struct Observation {
-    /// When, in world time.
+    /// World time at which the notification was received.
     pub at: Mono,
-    /// The member of that application.
+    /// The member whose application received the notification.
     pub observer: usize,
     /// The notification.
     pub notice: Notification,
@@ -151,15 +151,15 @@ pub struct Observation {
 /// A message from one member to another.
 #[derive(Clone, Debug)]
 pub struct SentMessage {
-    /// When it was sent, in world time.
+    /// World time at which the message was sent.
     pub at: Mono,
     /// The sender.
     pub from: usize,
     /// The receiver.
     pub to: usize,
-    /// Whether it is a frame; otherwise it is a datagram.
+    /// Whether the message is a frame rather than a datagram.
     pub frame: bool,
-    /// Its content.
+    /// The message payload.
     pub bytes: Vec<u8>,
 }
 
@@ -173,47 +173,46 @@ pub struct World {
     /// The network between the members.
     pub net: Net,
     processes: Vec<Process>,
-    /// Looked up, never iterated over.
+    /// Only used for lookups, never iterated.
     by_id: HashMap<MemberId, usize>,
     by_addr: HashMap<SocketAddr, usize>,
-    /// The empty view from which members start. All views share its store of records.
+    /// The empty view from which members start. All views share its record store.
     empty_view: SharedView,
-    /// What `Mono(0)` is for real nodes.
+    /// The instant that corresponds to `Mono(0)` for full nodes.
     quic_origin: Instant,
-    /// How often each state machine has dialled each other member, seeds aside.
+    /// Number of dials per (dialer, peer) pair, excluding seed dials.
     dials: BTreeMap<(usize, usize), u64>,
     observations: Vec<Observation>,
-    /// `None` until [`World::record_messages`].
+    /// Recorded messages. `None` until [`World::record_messages`] is called.
     messages: Option<Vec<SentMessage>>,
-    /// Adversaries that ended their own processes, and when.
+    /// Adversaries that crashed their own processes, with the crash times.
     crashed_adversaries: Vec<(Mono, usize)>,
     digest: Digest,
     events_handled: u64,
 }
 
-/// How often conditions are checked.
+/// Interval at which conditions are polled.
 const CHECK_PERIOD: Duration = Duration::from_millis(50);
-/// Members that start together start within this time.
+/// Window over which the start times of bootstrapping members are spread.
 const START_SPREAD: Duration = Duration::from_millis(200);
 
 impl World {
-    /// A world in which nobody runs yet. All members but the first know the first as seed 0.
+    /// Creates a world with no running members. Every other member has the first member as seed 0.
     pub fn new(setup: Setup) -> Self {
-        let pki = Pki::new(&setup.wish, setup.crypto, CounterRng::new(setup.seed));
-        Self::within(Arc::new(pki), setup)
+        let pki = Pki::new(&setup.spec, setup.crypto, CounterRng::new(setup.seed));
+        Self::with_pki(Arc::new(pki), setup)
     }
 
-    /// The same with the keys and certificates of an earlier world with the same wish, signatures and seed,
-    /// because making them takes longer than a short run.
-    pub fn within(pki: Arc<Pki>, setup: Setup) -> Self {
+    /// Like [`new`](Self::new), but reuses the keys and certificates of an earlier world with the same spec, signature scheme and seed. Generating them takes longer than a short run.
+    pub fn with_pki(pki: Arc<Pki>, setup: Setup) -> Self {
         let is_ideal = setup.stack == Stack::Node && setup.crypto == Crypto::Ideal;
-        assert!(!is_ideal, "real nodes check real signatures");
+        assert!(!is_ideal, "full nodes require real signatures");
         let members = setup.members + setup.newcomers;
         let rng = CounterRng::new(setup.seed);
         let conditions = Conditions::new(rng, members, setup.latency, setup.loss_ppm);
         let store: Arc<dyn RecordInterner> =
             if setup.is_sharing { Arc::new(RecordStore::default()) } else { Arc::new(NoInterning) };
-        let empty_view = SharedView::nobody(*pki.params(), store);
+        let empty_view = SharedView::empty(*pki.params(), store);
         let mut world = Self {
             setup,
             pki,
@@ -232,18 +231,20 @@ impl World {
             digest: Digest::default(),
             events_handled: 0,
         };
-        (0..members).for_each(|index| world.add_process(index));
+        for index in 0..members {
+            world.add_process(index);
+        }
         world
     }
 
-    /// All members but newcomers start within 200 ms. Nobody has joined yet.
+    /// Creates a world in which all members except newcomers start within 200 ms. No member has joined yet.
     pub fn bootstrap(setup: Setup) -> Self {
         let mut world = Self::new(setup);
-        world.schedule.plan(0, Mono(0), EventKind::Start);
+        world.schedule.enqueue(0, Mono(0), EventKind::Start);
         for node in 1..world.setup.members {
             let bits = world.rng.bits(Decision::Start, node, 0, 0);
-            let at = Mono(0) + Latency::Uniform(Duration::ZERO, START_SPREAD).draw(bits);
-            world.schedule.plan(node, at, EventKind::Start);
+            let at = Mono(0) + Latency::Uniform(Duration::ZERO, START_SPREAD).sample(bits);
+            world.schedule.enqueue(node, at, EventKind::Start);
         }
         world
     }
@@ -272,7 +273,7 @@ impl World {
         });
     }
 
-    /// Runs until `at`, which becomes the time.
+    /// Handles all events up to `at`, and advances the clock to `at`.
     pub fn run_until(&mut self, at: Mono) {
         while let Some(event) = self.schedule.pop(at) {
             self.handle(event);
@@ -280,7 +281,7 @@ impl World {
         self.schedule.advance_to(at);
     }
 
-    /// Runs until `at`, or until an application receives a notification. Returns whether it is `at` now.
+    /// Runs until `at` or until an application receives a notification. Returns `true` if `at` was reached.
     pub fn run_until_notified(&mut self, at: Mono) -> bool {
         while self.observations.is_empty() {
             let Some(event) = self.schedule.pop(at) else {
@@ -297,8 +298,7 @@ impl World {
         self.run_until(self.now() + span);
     }
 
-    /// Runs until `condition` is true, at most for `limit`. Returns how long that took, if it became true.
-    /// Checks the condition every 50 ms.
+    /// Runs until `condition` holds, polling it every 50 ms. Returns the elapsed time, or `None` if `limit` is reached first.
     pub fn run_until_condition(
         &mut self,
         limit: Duration,
@@ -316,75 +316,75 @@ impl World {
         }
     }
 
-    /// World time.
+    /// Returns the current world time.
     pub fn now(&self) -> Mono {
         self.schedule.now()
     }
 
-    /// The world's wall clock, by which certificates are issued.
+    /// Returns the world's wall-clock time, which is used to issue certificates.
     pub fn wall(&self) -> Wall {
         Clock::default().at(self.now()).wall
     }
 
-    /// The clocks of a member.
+    /// Returns a member's clocks.
     pub fn clocks(&self, index: usize) -> Now {
         self.processes[index].clock.at(self.now())
     }
 
-    /// How many members there are, running or not.
+    /// Returns the number of members, whether running or not.
     pub fn len(&self) -> usize {
         self.processes.len()
     }
 
-    /// Whether there are none.
+    /// Returns `true` if the world has no members.
     pub fn is_empty(&self) -> bool {
         self.processes.is_empty()
     }
 
-    /// The id of a member.
+    /// Returns a member's id.
     pub fn id(&self, index: usize) -> MemberId {
         self.processes[index].credentials.id
     }
 
-    /// The number of a member.
+    /// Returns the index of the member with the given id.
     ///
     /// # Panics
-    /// If no member has this id.
+    /// Panics if no member has this id.
     pub fn index(&self, id: &MemberId) -> usize {
         self.by_id[id]
     }
 
-    /// The number of a member, if there is one with this id.
+    /// Returns the index of the member with the given id, if there is one.
     pub fn find(&self, id: &MemberId) -> Option<usize> {
         self.by_id.get(id).copied()
     }
 
-    /// The certificate of a member, DER.
+    /// Returns a member's DER-encoded certificate.
     pub fn certificate(&self, index: usize) -> &[u8] {
         &self.processes[index].credentials.certificate
     }
 
-    /// The secret scalar of a member's key, for tests that sign in its name.
+    /// Returns the secret scalar of a member's key, for tests that sign on its behalf.
     pub fn scalar(&self, index: usize) -> [u8; 32] {
         self.processes[index].credentials.scalar
     }
 
-    /// Keys, certificates and parameters of the network.
+    /// Returns the network's keys, certificates and parameters.
     pub fn pki(&self) -> &Pki {
         &self.pki
     }
 
-    /// Periods and bounds of the network.
+    /// Returns the network's timing parameters and limits.
     pub fn params(&self) -> Params {
         Params::derive(self.pki.params())
     }
 
-    /// The random decisions of this world.
+    /// Returns the world's source of random decisions.
     pub(crate) fn rng(&self) -> CounterRng {
         self.rng
     }
 
-    /// All members in the order of `ring`, running or not.
+    /// Returns all members in the order of `ring`, whether running or not.
     pub fn ring(&self, ring: u8) -> Vec<usize> {
         let params = self.pki.params();
         let rings = Rings::new(params.id, params.rings);
@@ -393,30 +393,30 @@ impl World {
         order
     }
 
-    /// The member `steps` after `of` on `ring`, or before it if negative.
+    /// Returns the member `steps` positions after `of` on `ring`, or before it if `steps` is negative.
     ///
     /// # Panics
-    /// If there is no such member.
+    /// Panics if there is no such member.
     pub fn along(&self, ring: u8, of: usize, steps: isize) -> usize {
         let order = self.ring(ring);
-        let place = order.iter().position(|node| *node == of).expect("everybody is on every ring");
+        let place = order.iter().position(|node| *node == of).expect("every member is on every ring");
         order[(place as isize + steps).rem_euclid(order.len() as isize) as usize]
     }
 
-    /// The core of a running member.
+    /// Returns the core of a running member.
     ///
     /// # Panics
-    /// If it does not run, or runs a test's state machine.
-    pub fn member(&self, index: usize) -> &Member {
-        self.running_member(index).expect("a running, real member")
+    /// Panics if the member is not running, or runs a test state machine.
+    pub fn member(&self, index: usize) -> &Protocol {
+        self.running_member(index).expect("member is running a real core")
     }
 
-    /// The core of a member, alone or in a real node, if it runs.
-    pub fn running_member(&self, index: usize) -> Option<&Member> {
+    /// Returns a member's core, whether bare or inside a full node, or `None` if it is not running.
+    pub fn running_member(&self, index: usize) -> Option<&Protocol> {
         self.processes[index].member()
     }
 
-    /// What runs in a process, with [`Stack::Core`].
+    /// Returns the state machine of a process that runs with [`Stack::Core`].
     pub fn state_machine(&self, index: usize) -> Option<&dyn StateMachine> {
         match self.processes[index].program.as_ref()? {
             Program::Core(machine) => Some(&**machine),
@@ -424,29 +424,29 @@ impl World {
         }
     }
 
-    /// The members that it knows as seeds.
+    /// Returns a member's seeds.
     pub fn seeds(&self, index: usize) -> &[usize] {
         &self.processes[index].seeds
     }
 
-    /// Whether it had a view on its disk when it started.
+    /// Returns `true` if the member had a persisted view when it started.
     pub fn had_records(&self, index: usize) -> bool {
         self.processes[index].had_records
     }
 
-    /// All members that a member knew when it started: its seeds, and those on its disk.
+    /// Returns the peers that a member knew at startup: its seeds and the members on its disk.
     pub fn contacts(&self, index: usize) -> impl Iterator<Item = usize> {
         let process = &self.processes[index];
         process.seeds.iter().chain(&process.remembered).copied()
     }
 
-    /// The rings on which a running member can be accused.
+    /// Returns the ring mask of a running member: the rings on which it can be accused.
     pub fn own_mask(&self, index: usize) -> Option<Mask> {
         let member = self.running_member(index)?;
         member.view().member(&self.id(index)).map(|own| own.mask)
     }
 
-    /// The members to which a member has a link.
+    /// Returns the peers to which a member has a link.
     pub fn linked(&self, index: usize) -> Vec<usize> {
         match (self.setup.stack, self.running_member(index)) {
             (Stack::Node, Some(member)) => member.view().links().map(|id| self.index(id)).collect(),
@@ -454,74 +454,74 @@ impl World {
         }
     }
 
-    /// How often each member has dialled each other, seeds aside.
+    /// Returns the number of dials per (dialer, peer) pair, excluding seed dials.
     pub(crate) fn all_dials(&self) -> &BTreeMap<(usize, usize), u64> {
         &self.dials
     }
 
-    /// How often a member has dialled another, seeds aside.
+    /// Returns the number of times `dialer` has dialled `peer`, excluding seed dials.
     pub fn dials(&self, dialer: usize, peer: usize) -> u64 {
         self.dials.get(&(dialer, peer)).copied().unwrap_or(0)
     }
 
-    /// All notifications of all applications, in order.
+    /// Returns the notifications received by all applications, in chronological order.
     pub fn observations(&self) -> &[Observation] {
         &self.observations
     }
 
-    /// The notifications since this moment.
+    /// Returns the notifications received at or after `since`.
     pub fn observations_since(&self, since: Mono) -> &[Observation] {
         let first = self.observations.partition_point(|seen| seen.at < since);
         &self.observations[first..]
     }
 
-    /// Takes the notifications since the last call, so that the world need not keep them.
+    /// Removes and returns the notifications received since the last call, so that they do not accumulate.
     pub fn take_observations(&mut self) -> Vec<Observation> {
         core::mem::take(&mut self.observations)
     }
 
-    /// Keeps all messages between cores from now on. For small worlds and short runs.
+    /// Starts recording all messages between cores. Intended for small worlds and short runs.
     pub fn record_messages(&mut self) {
         self.messages.get_or_insert_default();
     }
 
-    /// The messages since this moment, if [`World::record_messages`] was called before.
+    /// Returns the messages sent at or after `since`. Empty unless [`World::record_messages`] has been called.
     pub fn messages_since(&self, since: Mono) -> &[SentMessage] {
         let messages = self.messages.as_deref().unwrap_or_default();
         &messages[messages.partition_point(|message| message.at < since)..]
     }
 
-    /// A running digest of all actions of all members: equal runs have equal digests.
+    /// Returns a running digest of all member actions. Identical runs have the same digest.
     pub fn digest(&self) -> u64 {
         self.digest.0
     }
 
-    /// How many events members have handled.
+    /// Returns the number of events that members have handled.
     pub fn events_handled(&self) -> u64 {
         self.events_handled
     }
 
-    /// Bytes that a member has sent, with the headers of UDP, IP and QUIC.
+    /// Returns the number of bytes that a member has sent, including UDP, IP and QUIC headers.
     pub fn sent(&self, index: usize) -> u64 {
         self.net.sent(index)
     }
 
-    /// How long a member's processes have run, pauses included.
+    /// Returns a member's total uptime, including pauses.
     pub fn uptime(&self, index: usize) -> Duration {
         self.processes[index].uptime.total(self.now())
     }
 
-    /// The CPU time that a member has used since [`World::limit_cpu`].
+    /// Returns the CPU time that a member has used since [`World::limit_cpu`] was called.
     pub fn cpu_time(&self, index: usize) -> Duration {
         self.schedule.cpu_time(index)
     }
 
-    /// The most wake-ups in a row after which a member did nothing but ask for the next one at once.
+    /// Returns the longest run of consecutive wake-ups in which a member only requested another immediate wake-up.
     pub fn idle_wakeups(&self, index: usize) -> u32 {
         self.processes[index].idle_wakeups.longest()
     }
 
-    /// The size of the certificates and notes of all running members together.
+    /// Returns the total size of the certificates and notes of all running members.
     pub fn records_bytes(&self) -> u64 {
         let size = |node: usize| {
             let member = self.running_member(node);
@@ -532,7 +532,7 @@ impl World {
     }
 }
 
-/// A running digest of everything that members do.
+/// A running digest of all member actions.
 #[derive(Clone, Copy, Debug, Default)]
 struct Digest(u64);
 
@@ -541,7 +541,7 @@ impl Digest {
         let mut state = words.iter().fold(self.0, |state, word| mix(state ^ word));
         let mut chunks = bytes.chunks_exact(8);
         for chunk in chunks.by_ref() {
-            state = mix(state ^ u64::from_le_bytes(chunk.try_into().expect("8 bytes")));
+            state = mix(state ^ u64::from_le_bytes(chunk.try_into().expect("chunk is 8 bytes long")));
         }
         let mut last = [0; 8];
         last[..chunks.remainder().len()].copy_from_slice(chunks.remainder());

@@ -1,4 +1,4 @@
-//! One member of the world: its credentials, its machine, and what runs there.
+//! A simulated member: its credentials, its host, and the program it runs.
 
 use super::{
     disk::Disk,
@@ -10,7 +10,7 @@ use super::{
 use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{
     counters::Counters,
-    member::Member,
+    member::Protocol,
     time::{Mono, Now, Wall},
 };
 
@@ -18,17 +18,17 @@ use ifrit_core::{
 pub(super) struct Process {
     pub(super) credentials: Credentials,
     pub(super) addr: SocketAddr,
-    /// `None` while it does not run.
+    /// `None` while the process is stopped.
     pub(super) program: Option<Program>,
     pub(super) adversary: Option<Adversary>,
-    /// Whether it keeps to the protocol.
+    /// Whether the member follows the protocol.
     pub(super) is_correct: bool,
     pub(super) disk: Disk,
-    /// Whether it began this life with a view of an earlier one.
+    /// Whether this incarnation started with a view persisted by an earlier one.
     pub(super) had_records: bool,
-    /// The members that its disk knew then.
+    /// Members stored on disk when this incarnation started.
     pub(super) remembered: Vec<usize>,
-    /// The members that it knows as seeds, by seed number.
+    /// The configured seeds, indexed by seed number.
     pub(super) seeds: Vec<usize>,
     pub(super) clock: Clock,
     pub(super) timer: WakeTimer,
@@ -36,18 +36,18 @@ pub(super) struct Process {
     pub(super) uptime: Uptime,
 }
 
-/// What runs in a process.
+/// The program that a process runs.
 #[derive(Debug)]
 pub(super) enum Program {
-    /// The core, or a test's state machine, on simulated links.
+    /// The core, or a test state machine, on simulated links.
     Core(Box<dyn StateMachine>),
-    /// A whole node on virtual UDP.
+    /// A full node on virtual UDP.
     Quic(Box<QuicNode>),
 }
 
 impl Process {
-    /// The core in it, if it runs one.
-    pub(super) fn member(&self) -> Option<&Member> {
+    /// Returns the process's core, if it is running one.
+    pub(super) fn member(&self) -> Option<&Protocol> {
         match self.program.as_ref()? {
             Program::Core(machine) => member_of(&**machine),
             Program::Quic(node) => Some(node.member()),
@@ -55,7 +55,7 @@ impl Process {
     }
 }
 
-/// When a member wants to be woken, and when the world's queue will do so.
+/// A member's wake-up deadline, and the corresponding entry in the world's event queue.
 #[derive(Debug, Default)]
 pub(super) struct WakeTimer {
     due: Option<Mono>,
@@ -64,8 +64,7 @@ pub(super) struct WakeTimer {
 }
 
 impl WakeTimer {
-    /// Sets the deadline. Returns the moment that must be put into the queue, if none is there that is early
-    /// enough.
+    /// Sets the deadline. Returns the time to enqueue, unless an early enough wake-up is already queued.
     pub(super) fn set(&mut self, due: Option<Mono>) -> Option<Mono> {
         self.due = due;
         self.queue()
@@ -77,10 +76,9 @@ impl WakeTimer {
         is_earlier.then(|| *self.queued.insert(due))
     }
 
-    /// A wake-up came out of the queue. If the deadline has moved since, returns what must be put into the
-    /// queue instead.
+    /// Handles a dequeued wake-up. If the deadline has moved in the meantime, returns the time to enqueue instead.
     pub(super) fn fired(&mut self, now: Mono) -> Option<Mono> {
-        // One that came while the process was paused is handled later than it was due.
+        // A wake-up that expired while the process was paused is handled late.
         if self.queued.is_some_and(|queued| queued <= now) {
             self.queued = None;
         }
@@ -92,21 +90,21 @@ impl WakeTimer {
     }
 }
 
-/// Wake-ups in a row after which a member did nothing but ask for the next one at once.
+/// Counts consecutive wake-ups in which a member did nothing but request another immediate wake-up.
 #[derive(Debug, Default)]
 pub(super) struct IdleWakeups {
-    /// The member's counters at the last one: they show work that leads to no action.
+    /// The member's counters at the previous wake-up, used to detect work that produces no action.
     counters: Option<Box<Counters>>,
-    row: u32,
+    streak: u32,
     longest: u32,
 }
 
 impl IdleWakeups {
-    /// Counts a wake-up; `counters` are given if it led to no action.
+    /// Records a wake-up. `counters` is `Some` if the wake-up produced no action.
     pub(super) fn count(&mut self, counters: Option<Counters>) {
         let is_idle = counters.is_some() && self.counters.as_deref() == counters.as_ref();
-        self.row = if is_idle { self.row + 1 } else { 0 };
-        self.longest = self.longest.max(self.row);
+        self.streak = if is_idle { self.streak + 1 } else { 0 };
+        self.longest = self.longest.max(self.streak);
         if !is_idle {
             self.counters = counters.map(Box::new);
         }
@@ -117,7 +115,7 @@ impl IdleWakeups {
     }
 }
 
-/// How long a member's processes have run, pauses included.
+/// Total running time of a member's processes, including pauses.
 #[derive(Debug, Default)]
 pub(super) struct Uptime {
     since: Option<Mono>,
@@ -130,7 +128,8 @@ impl Uptime {
     }
 
     pub(super) fn stop(&mut self, now: Mono) {
-        (self.earlier, self.since) = (self.total(now), None);
+        self.earlier = self.total(now);
+        self.since = None;
     }
 
     pub(super) fn total(&self, now: Mono) -> Duration {
@@ -138,23 +137,23 @@ impl Uptime {
     }
 }
 
-/// A machine's clocks relative to the world's.
+/// A host's clocks, relative to world time.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Clock {
-    /// What its monotonic clock showed when the world began.
+    /// Reading of the monotonic clock at the start of the simulation.
     pub(super) origin: Duration,
-    /// How far its wall clock is ahead, in ms.
+    /// Offset of the wall clock, in ms.
     pub(super) ahead_ms: i64,
 }
 
 impl Clock {
-    /// Both clocks at a moment of world time.
+    /// Returns both clock readings at the given world time.
     pub(super) fn at(&self, world: Mono) -> Now {
         let wall = WALL_START.0 + world.0 / 1_000_000;
         Now { mono: world + self.origin, wall: Wall(wall.saturating_add_signed(self.ahead_ms)) }
     }
 
-    /// World time at a moment of its monotonic clock.
+    /// Converts a reading of the monotonic clock to world time.
     pub(super) fn to_world(self, mono: Mono) -> Mono {
         if mono == Mono::NEVER { mono } else { mono - self.origin }
     }

@@ -1,18 +1,17 @@
-//! A queue in order of time.
+//! A time-ordered event queue.
 
 use ifrit_core::time::Mono;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Nanoseconds in a slot of time: less than most packets take, so that few events are planned for the present slot.
+/// Length of a time slot in nanoseconds. Shorter than most packet latencies, so few events are scheduled into the current slot.
 const SLOT: u64 = 1 << 18;
 
-/// Planned events, in order of time. Events for the same moment keep the order in which they were planned.
+/// Scheduled events, ordered by time. Events scheduled for the same instant keep their insertion order.
 ///
-/// A large world has a million of them, and a heap would read memory all over the place for each. So they are only
-/// appended to their slot of time, which is sorted when it begins.
+/// A large world has a million pending events, and a binary heap would incur scattered memory accesses for each. Instead, events are appended to their time slot, which is sorted when it becomes current.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
-    /// The number of the present slot, and all events until its end, in order.
+    /// Index of the current slot. `soon` contains all events up to the end of that slot, sorted.
     slot: u64,
     soon: VecDeque<(Mono, T)>,
     later: BTreeMap<u64, Vec<(Mono, T)>>,
@@ -33,13 +32,14 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Takes the next event, if it is planned for `limit` or earlier.
+    /// Removes and returns the next event if it is scheduled at or before `limit`.
     pub(crate) fn pop(&mut self, limit: Mono) -> Option<(Mono, T)> {
         if self.soon.is_empty() {
             let next = self.later.first_entry().filter(|next| *next.key() <= limit.0 / SLOT)?;
             let (slot, mut events) = next.remove_entry();
             events.sort_by_cached_key(|(at, _)| *at);
-            (self.slot, self.soon) = (slot, events.into());
+            self.slot = slot;
+            self.soon = events.into();
         }
         self.soon.front().filter(|(at, _)| *at <= limit)?;
         self.soon.pop_front()
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn order_is_time_then_sequence() {
+    fn events_are_ordered_by_time_then_insertion() {
         let mut queue = Queue::default();
         for (at, name) in [(5, "c"), (1, "a"), (5, "d"), (1, "b"), (9, "e")] {
             queue.push(Mono(at * SLOT / 4), name);

@@ -1,4 +1,4 @@
-//! Keeps each record once, no matter how many members have it, and each part of their hash trees.
+//! Interns records and hash tree parts, so that each is stored once regardless of how many members have it.
 
 use ifrit_core::{
     accusation::Accusation,
@@ -14,7 +14,7 @@ use std::{
     sync::{Arc, Mutex, Weak},
 };
 
-/// Records by hash. Looked up, never iterated over: their order cannot change a run.
+/// Records, keyed by hash. The tables are never iterated, so their order cannot affect a run.
 #[derive(Default)]
 pub(super) struct RecordStore {
     certificates: Table<Certificate>,
@@ -23,7 +23,7 @@ pub(super) struct RecordStore {
     runs: Table<Run>,
 }
 
-/// By the first bytes of the hash.
+/// Weak references, keyed by a prefix of the hash.
 struct Table<T>(Mutex<HashMap<u64, Weak<T>>>);
 
 impl<T> Default for Table<T> {
@@ -33,22 +33,22 @@ impl<T> Default for Table<T> {
 }
 
 impl<T: PartialEq> Table<T> {
-    fn find(&self, key: u64, like: &T) -> Option<Arc<T>> {
-        let table = self.0.lock().expect("no comparison panics");
-        table.get(&key).and_then(Weak::upgrade).filter(|held| **held == *like)
+    fn find(&self, key: u64, value: &T) -> Option<Arc<T>> {
+        let table = self.0.lock().expect("lock is not poisoned");
+        table.get(&key).and_then(Weak::upgrade).filter(|stored| **stored == *value)
     }
 
     fn insert(&self, key: u64, new: &Arc<T>) {
-        let mut table = self.0.lock().expect("no comparison panics");
+        let mut table = self.0.lock().expect("lock is not poisoned");
         if table.len() == table.capacity() {
-            table.retain(|_, held| held.strong_count() > 0);
+            table.retain(|_, stored| stored.strong_count() > 0);
         }
         table.insert(key, Arc::downgrade(new));
     }
 
-    /// Two records with one hash may differ in their signatures: then both are kept.
-    fn keep(&self, hash: Hash, new: T) -> Arc<T> {
-        let key = u64::from_le_bytes(hash[..8].try_into().expect("8 of 32"));
+    /// Interns `new`. Two records with the same hash may differ in their signatures, in which case both are kept.
+    fn intern(&self, hash: Hash, new: T) -> Arc<T> {
+        let key = u64::from_le_bytes(hash[..8].try_into().expect("slice is 8 bytes long"));
         self.find(key, &new).unwrap_or_else(|| {
             let new = Arc::new(new);
             self.insert(key, &new);
@@ -59,15 +59,15 @@ impl<T: PartialEq> Table<T> {
 
 impl RecordInterner for RecordStore {
     fn certificate(&self, new: Certificate) -> Arc<Certificate> {
-        self.certificates.keep(new.hash, new)
+        self.certificates.intern(new.hash, new)
     }
 
     fn note(&self, new: Note) -> Arc<Note> {
-        self.notes.keep(*new.hash(), new)
+        self.notes.intern(*new.hash(), new)
     }
 
     fn accusation(&self, new: Accusation) -> Arc<Accusation> {
-        self.accusations.keep(*new.hash(), new)
+        self.accusations.intern(*new.hash(), new)
     }
 }
 
@@ -76,7 +76,7 @@ impl RunStore for RecordStore {
         self.runs.find(run.fingerprint(), run)
     }
 
-    fn keep_run(&self, run: &Arc<Run>) {
+    fn store_run(&self, run: &Arc<Run>) {
         self.runs.insert(run.fingerprint(), run);
     }
 }
@@ -92,13 +92,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_records_are_kept_once_and_forgotten_with_their_last_holder() {
+    fn equal_records_are_interned_and_freed_on_last_drop() {
         let table = Table::default();
-        let (one, two) = (table.keep([1; 32], "a"), table.keep([1; 32], "a"));
+        let (one, two) = (table.intern([1; 32], "a"), table.intern([1; 32], "a"));
         assert!(Arc::ptr_eq(&one, &two));
-        assert!(!Arc::ptr_eq(&one, &table.keep([1; 32], "b")), "another signature");
+        assert!(!Arc::ptr_eq(&one, &table.intern([1; 32], "b")), "different signature");
         drop((one, two));
-        (2..100).for_each(|hash| drop(table.keep([hash; 32], "c")));
-        assert!(table.0.lock().expect("unused").len() < 50);
+        for hash in 2..100 {
+            drop(table.intern([hash; 32], "c"));
+        }
+        assert!(table.0.lock().expect("lock is not poisoned").len() < 50);
     }
 }

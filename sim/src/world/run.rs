@@ -1,4 +1,4 @@
-//! How an event reaches a process, and what the process does then.
+//! Delivers events to processes and executes the resulting actions.
 
 use super::{
     Observation, SentMessage, World, cpu,
@@ -22,13 +22,12 @@ use ifrit_core::{
 use ifrit_node::Input;
 use std::rc::Rc;
 
-/// How long a turn takes after which the member has more to do at once: about the cost of 64 signature
-/// checks.
+/// Duration of a turn after which the member has more work ready: roughly the cost of 64 signature checks.
 const TURN: Duration = Duration::from_micros(500);
 
-/// Events in.
+/// Event delivery.
 impl World {
-    /// An event is due. If CPU time is limited, it waits until its process has some.
+    /// Handles a due event. If CPU time is limited, the event is queued until its process is scheduled.
     pub(super) fn handle(&mut self, event: SimEvent) {
         match self.schedule.admit(event) {
             Admission::Handle(event) => return self.dispatch(event),
@@ -44,7 +43,7 @@ impl World {
             self.dispatch(event);
             self.schedule.end_work();
         }
-        self.schedule.plan_work();
+        self.schedule.schedule_work();
     }
 
     fn dispatch(&mut self, event: SimEvent) {
@@ -60,19 +59,19 @@ impl World {
             EventKind::CpuFree => {}
             EventKind::Wake => self.wake(node),
             EventKind::AdversaryWake => self.wake_adversary(node),
-            EventKind::Effect(effect) => self.carry_out(node, effect),
+            EventKind::Effect(effect) => self.apply_effect(node, effect),
             EventKind::Link(event) => self.handle_link_event(node, event),
             EventKind::Udp { from, ecn, bytes } => {
                 let input = Input::Datagram { from, local: None, ecn, bytes: &bytes };
-                // Only commands are ever refused.
-                self.give_quic(node, input).ok();
+                // Only commands can be rejected.
+                self.deliver_quic_input(node, input).ok();
             }
-            EventKind::Unsent { token } => self.tell(node, Event::SendFailed { token }),
+            EventKind::Unsent { token } => self.deliver_event(node, Event::SendFailed { token }),
             EventKind::Persisted { seq, write } => {
                 if let Some(write) = write {
                     self.processes[node].disk.write(*write);
                 }
-                self.tell(node, Event::Persisted { seq });
+                self.deliver_event(node, Event::Persisted { seq });
             }
         }
     }
@@ -92,7 +91,7 @@ impl World {
             LinkEvent::Written { link, lane } => {
                 if let Some(bytes) = net.take_written(node, link, lane) {
                     let member = self.id(link.peer);
-                    self.tell(node, Event::Written { member, lane, bytes });
+                    self.deliver_event(node, Event::Written { member, lane, bytes });
                 }
             }
             LinkEvent::IdleCheck => {
@@ -127,19 +126,19 @@ impl World {
         let now = self.now();
         let timer = &mut self.processes[node].timer;
         if let Some(at) = timer.fired(now) {
-            self.schedule.plan(node, at, EventKind::Wake);
+            self.schedule.enqueue(node, at, EventKind::Wake);
         } else if timer.is_due(now) {
             let before = self.digest.0;
-            self.tell(node, Event::Wake);
+            self.deliver_event(node, Event::Wake);
             let has_acted = before != self.digest.0;
             self.count_idle_wakeup(node, has_acted);
         }
     }
 
-    /// Checks whether a member that was woken did something, or only asks for the next wake-up at once.
+    /// Records whether a woken member made progress or merely requested another immediate wake-up.
     fn count_idle_wakeup(&mut self, node: usize, has_acted: bool) {
         let is_idle = !has_acted && self.processes[node].timer.is_due(self.now() + TURN);
-        let counters = self.running_member(node).filter(|_| is_idle).map(|member| member.counters());
+        let counters = if is_idle { self.running_member(node).map(|member| member.counters()) } else { None };
         self.processes[node].idle_wakeups.count(counters);
     }
 
@@ -151,18 +150,27 @@ impl World {
         self.net.end_outage(&mut self.schedule, node, link, packet.acks);
         let sent_before = self.net.packets_sent(node, link);
         match packet.payload {
-            Payload::Ack { .. } => return alive.into_iter().for_each(|alive| self.tell(node, alive)),
+            Payload::Ack { .. } => {
+                if let Some(alive) = alive {
+                    self.deliver_event(node, alive);
+                }
+                return;
+            }
             Payload::Close => {
                 self.net.drop_end(node, link.peer);
-                return self.tell(node, Event::LinkDown { member: from });
+                return self.deliver_event(node, Event::LinkDown { member: from });
             }
             Payload::Datagram(bytes) => {
-                // A refused datagram is lost.
-                self.give(node, Event::Datagram { from, bytes: &bytes }).ok();
-                alive.into_iter().for_each(|alive| self.tell(node, alive));
+                // A rejected datagram is dropped.
+                self.try_deliver_event(node, Event::Datagram { from, bytes: &bytes }).ok();
+                if let Some(alive) = alive {
+                    self.deliver_event(node, alive);
+                }
             }
             Payload::Frame { lane, sequence, bytes } => {
-                alive.into_iter().for_each(|alive| self.tell(node, alive));
+                if let Some(alive) = alive {
+                    self.deliver_event(node, alive);
+                }
                 let adversary = self.processes[node].adversary.as_ref();
                 let read_delay =
                     adversary.map_or(Duration::ZERO, |adversary| adversary.interceptor.read_delay());
@@ -176,13 +184,13 @@ impl World {
         }
     }
 
-    /// Gives a member `first`, and then all frames that have waited for it.
+    /// Delivers `first` to the member, followed by all frames queued behind it.
     fn deliver_frames(&mut self, node: usize, link: Link, lane: Lane, first: Option<Rc<[u8]>>) {
         let from = self.id(link.peer);
         let mut next = first.or_else(|| self.net.next_frame(node, link, lane));
         while let Some(bytes) = next {
-            let given = self.give(node, Event::Frame { from, lane, bytes: &bytes });
-            self.net.frame_handled(&mut self.schedule, node, link, lane, given.is_err().then_some(bytes));
+            let result = self.try_deliver_event(node, Event::Frame { from, lane, bytes: &bytes });
+            self.net.frame_handled(&mut self.schedule, node, link, lane, result.is_err().then_some(bytes));
             next = self.net.next_frame(node, link, lane);
         }
     }
@@ -191,14 +199,14 @@ impl World {
         let member = self.id(link.peer);
         self.net.open(&mut self.schedule, node, link, &member);
         let certificate = self.certificate(link.peer).to_vec();
-        self.tell(node, Event::LinkUp { member, certificate: &certificate });
+        self.deliver_event(node, Event::LinkUp { member, certificate: &certificate });
     }
 
-    /// The link to `peer`, if there is one, is gone.
+    /// Drops the link to `peer`, if any, and notifies the member.
     fn lose_link(&mut self, node: usize, peer: usize) {
         if self.net.drop_end(node, peer) {
             let member = self.id(peer);
-            self.tell(node, Event::LinkDown { member });
+            self.deliver_event(node, Event::LinkDown { member });
         }
     }
 
@@ -206,10 +214,10 @@ impl World {
         if !self.net.is_wanted(node, &dial) {
             return;
         }
-        if (dial.attempt, dial.knocks) == (0, 0)
+        if (dial.attempt, dial.probes) == (0, 0)
             && let Some(member) = dial.expect
         {
-            self.tell(node, Event::Dialing { member });
+            self.deliver_event(node, Event::Dialing { member });
         }
         if let Some(peer) = self.net.continue_dial(&mut self.schedule, node, dial) {
             self.finish_dial(node, peer, &dial);
@@ -219,43 +227,43 @@ impl World {
     fn finish_dial(&mut self, node: usize, peer: usize, dial: &Dial) {
         if let Some(seed) = dial.seed {
             let member = self.id(peer);
-            self.tell(node, Event::SeedUp { seed, member });
+            self.deliver_event(node, Event::SeedUp { seed, member });
         }
     }
 
     fn fail_dial(&mut self, node: usize, dial: &Dial) {
-        self.net.doubt(node, dial);
+        self.net.mark_unreachable(node, dial);
         if let Some(seed) = dial.seed {
-            self.tell(node, Event::SeedDown { seed });
+            self.deliver_event(node, Event::SeedDown { seed });
         }
         if let Some(member) = dial.expect
-            && self.net.forget_dial(node, &member)
+            && self.net.cancel_dial(node, &member)
         {
-            self.tell(node, Event::LinkDown { member });
+            self.deliver_event(node, Event::LinkDown { member });
         }
     }
 
-    /// Gives a member an event that it does not refuse.
+    /// Delivers an event that the member must accept.
     ///
     /// # Panics
-    /// If it refuses: that is a bug of the core, since all actions of the last event were carried out.
-    pub(super) fn tell(&mut self, node: usize, event: Event<'_>) {
-        if let Err(refused) = self.give(node, event.clone()) {
-            panic!("{node} refuses {event:?}: {refused}");
+    /// Panics if the member rejects the event. This indicates a bug in the core, since all actions from the previous event have been executed.
+    pub(super) fn deliver_event(&mut self, node: usize, event: Event<'_>) {
+        if let Err(refused) = self.try_deliver_event(node, event.clone()) {
+            panic!("member {node} rejected {event:?}: {refused}");
         }
     }
 
-    /// Gives a member an event, and carries out its actions.
-    pub(super) fn give(&mut self, node: usize, event: Event<'_>) -> Result<(), Refused> {
+    /// Delivers an event to a member and executes the resulting actions.
+    pub(super) fn try_deliver_event(&mut self, node: usize, event: Event<'_>) -> Result<(), Refused> {
         if self.setup.stack == Stack::Node {
             return match event {
-                Event::Wake => self.give_quic(node, Input::Wake),
-                Event::Persisted { seq } => self.give_quic(node, Input::Persisted { seq }),
-                Event::Command(command) => self.give_quic(node, Input::Command(command)),
+                Event::Wake => self.deliver_quic_input(node, Input::Wake),
+                Event::Persisted { seq } => self.deliver_quic_input(node, Input::Persisted { seq }),
+                Event::Command(command) => self.deliver_quic_input(node, Input::Command(command)),
                 _ => Ok(()),
             };
         }
-        if !self.lets_in(node, &event) {
+        if !self.allows_inbound(node, &event) {
             return Ok(());
         }
         let now = self.clocks(node);
@@ -267,56 +275,56 @@ impl World {
             let work = self.running_member(node).map_or(0, |member| cpu::core_work(&member.counters()));
             self.schedule.charge_total(node, work);
         }
-        self.act(node);
+        self.drain_actions(node);
         result
     }
 
-    fn give_quic(&mut self, node: usize, input: Input<'_>) -> Result<(), Refused> {
+    fn deliver_quic_input(&mut self, node: usize, input: Input<'_>) -> Result<(), Refused> {
         let now = self.clocks(node);
         let Some(Program::Quic(quic)) = &mut self.processes[node].program else { return Ok(()) };
         self.events_handled += 1;
         let result = quic.handle(now, input);
-        self.act(node);
+        self.drain_actions(node);
         result
     }
 
-    /// Gives a command to a member, as its application would.
+    /// Submits a command to a member, as its application would.
     ///
     /// # Errors
-    /// Why the member refuses it.
+    /// Returns an error if the member rejects the command.
     pub fn command(&mut self, node: usize, command: Command) -> Result<(), Refused> {
-        self.give(node, Event::Command(command))
+        self.try_deliver_event(node, Event::Command(command))
     }
 }
 
-/// Actions out.
+/// Action execution.
 impl World {
-    /// Carries out everything that a process wants to do.
-    pub(super) fn act(&mut self, node: usize) {
-        // The program is taken out, because an adversary does not see its member while that is sending.
+    /// Executes all pending actions of a process.
+    pub(super) fn drain_actions(&mut self, node: usize) {
+        // Take the program out: an adversary cannot inspect its member while the member is sending.
         match self.processes[node].program.take() {
             Some(Program::Core(mut machine)) => {
-                self.act_as_core(node, &mut *machine);
+                self.drain_core_actions(node, &mut *machine);
                 self.processes[node].program = Some(Program::Core(machine));
             }
             Some(Program::Quic(mut quic)) => {
-                self.act_as_quic(node, &mut quic);
+                self.drain_quic_actions(node, &mut quic);
                 self.processes[node].program = Some(Program::Quic(quic));
             }
             None => {}
         }
     }
 
-    fn act_as_core(&mut self, node: usize, machine: &mut dyn StateMachine) {
+    fn drain_core_actions(&mut self, node: usize, machine: &mut dyn StateMachine) {
         let mut persist = Vec::new();
         loop {
             match machine.poll_action() {
                 Action::Wait { until, .. } => {
-                    self.plan_wake(node, until);
+                    self.schedule_wake(node, until);
                     break;
                 }
                 Action::Persist { seq, what } => persist.push((seq, what)),
-                action => self.carry_out_action(node, action),
+                action => self.execute_action(node, action),
             }
         }
         for (seq, what) in persist {
@@ -324,12 +332,12 @@ impl World {
         }
     }
 
-    fn act_as_quic(&mut self, node: usize, quic: &mut QuicNode) {
+    fn drain_quic_actions(&mut self, node: usize, quic: &mut QuicNode) {
         let now = self.clocks(node);
         loop {
             match quic.poll(now) {
                 Step::Send { to, ecn, segment, bytes, first } => {
-                    // Packets leave when the work before them is done.
+                    // Packets are sent only after the preceding work has completed.
                     self.charge_quic(node, quic);
                     for (number, bytes) in (first..).zip(bytes.chunks(segment)) {
                         self.send_udp(node, to, ecn, bytes, number);
@@ -339,7 +347,7 @@ impl World {
                 Step::Notify(notice) => self.observe(node, notice),
                 Step::Wait { until } => {
                     self.charge_quic(node, quic);
-                    return self.plan_wake(node, until);
+                    return self.schedule_wake(node, until);
                 }
             }
         }
@@ -353,14 +361,14 @@ impl World {
 
     fn send_udp(&mut self, node: usize, to: SocketAddr, ecn: Option<u8>, bytes: &[u8], number: u64) {
         self.digest.add(&[self.now().0, 10, node as u64], bytes);
-        let count = u64::from(self.schedule.life(node)) << 40 | number;
+        let count = u64::from(self.schedule.incarnation(node)) << 40 | number;
         let to = self.by_addr.get(&to).copied();
         let to = to.filter(|to| self.tamper(node, *to, bytes, count));
         let packet = UdpPacket { from: self.processes[node].addr, to, ecn, bytes };
         self.net.send_udp(&mut self.schedule, node, packet, count);
     }
 
-    /// Shows a packet to the attacker on the path. Returns whether it passes.
+    /// Passes a packet to the on-path attacker. Returns `true` if the packet is forwarded.
     fn tamper(&mut self, from: usize, to: usize, bytes: &[u8], count: u64) -> bool {
         let bits = CounterRng::new(self.setup.seed).bits(Decision::Liar, from, to, count);
         let (passes, injected) =
@@ -368,32 +376,32 @@ impl World {
         for packet in injected {
             let udp =
                 EventKind::Udp { from: self.processes[packet.from].addr, ecn: None, bytes: packet.bytes };
-            self.schedule.plan_for_any_life(packet.to, self.now() + packet.delay, udp);
+            self.schedule.enqueue_for_any_incarnation(packet.to, self.now() + packet.delay, udp);
         }
         passes
     }
 
-    fn plan_wake(&mut self, node: usize, until: Option<Mono>) {
+    fn schedule_wake(&mut self, node: usize, until: Option<Mono>) {
         let clock = self.processes[node].clock;
         let due = until.map(|until| clock.to_world(until)).filter(|due| *due != Mono::NEVER);
         let due = due.map(|due| due.max(self.now() + TURN));
         if let Some(at) = self.processes[node].timer.set(due) {
-            self.schedule.plan(node, at, EventKind::Wake);
+            self.schedule.enqueue(node, at, EventKind::Wake);
         }
     }
 
     fn write_to_disk(&mut self, node: usize, seq: u64, write: impl FnOnce() -> Option<DiskWrite>) {
-        if let Some(takes) = self.setup.disk {
-            let at = self.now() + takes;
-            self.schedule.plan(node, at, EventKind::Persisted { seq, write: write().map(Box::new) });
+        if let Some(latency) = self.setup.disk {
+            let at = self.now() + latency;
+            self.schedule.enqueue(node, at, EventKind::Persisted { seq, write: write().map(Box::new) });
         }
     }
 
-    fn carry_out_action(&mut self, node: usize, action: Action<'_>) {
+    fn execute_action(&mut self, node: usize, action: Action<'_>) {
         match action {
             Action::Datagram { to, token, bytes } => {
                 self.digest_action(1, node, Some(&to), bytes);
-                if self.lets_out(node, to, Message::Datagram(bytes)) {
+                if self.allows_outbound(node, to, Message::Datagram(bytes)) {
                     let peer = self.find(&to).unwrap_or(node);
                     self.record_message(node, peer, false, bytes);
                     self.send_datagram(node, peer, Some(token), bytes);
@@ -401,7 +409,7 @@ impl World {
             }
             Action::Frame { to, lane, bytes } => {
                 self.digest_action(2 + lane as u64, node, Some(&to), bytes);
-                if self.lets_out(node, to, Message::Frame(lane, bytes))
+                if self.allows_outbound(node, to, Message::Frame(lane, bytes))
                     && let Some(peer) = self.find(&to)
                 {
                     self.record_message(node, peer, true, bytes);
@@ -428,9 +436,10 @@ impl World {
         }
     }
 
-    fn digest_action(&mut self, kind: u64, node: usize, whom: Option<&MemberId>, bytes: &[u8]) {
-        let whom = whom.map_or(u64::MAX, |id| u64::from_le_bytes(id.0[..8].try_into().expect("8 of 32")));
-        self.digest.add(&[self.now().0, kind, node as u64, whom], bytes);
+    fn digest_action(&mut self, kind: u64, node: usize, subject: Option<&MemberId>, bytes: &[u8]) {
+        let subject = subject
+            .map_or(u64::MAX, |id| u64::from_le_bytes(id.0[..8].try_into().expect("slice is 8 bytes long")));
+        self.digest.add(&[self.now().0, kind, node as u64, subject], bytes);
     }
 
     fn record_message(&mut self, from: usize, to: usize, frame: bool, bytes: &[u8]) {
@@ -449,16 +458,16 @@ impl World {
         if !self.net.send_datagram(&mut self.schedule, node, peer, bytes)
             && let Some(token) = token
         {
-            self.schedule.plan(node, self.now(), EventKind::Unsent { token });
+            self.schedule.enqueue(node, self.now(), EventKind::Unsent { token });
         }
     }
 
-    /// Sends a datagram over an existing link as if the member had. Nothing happens without a link.
+    /// Sends a datagram on behalf of `from`. Does nothing if there is no link.
     pub fn inject_datagram(&mut self, from: usize, to: usize, bytes: &[u8]) {
         self.send_datagram(from, to, None, bytes);
     }
 
-    /// Sends a frame over an existing link as if the member had. Nothing happens without a link.
+    /// Sends a frame on behalf of `from`. Does nothing if there is no link.
     pub fn inject_frame(&mut self, from: usize, to: usize, lane: Lane, bytes: &[u8]) {
         if self.setup.stack == Stack::Core {
             return self.net.send_frame(&mut self.schedule, from, to, lane, bytes);
@@ -466,29 +475,30 @@ impl World {
         let (now, to) = (self.clocks(from), self.id(to));
         if let Some(Program::Quic(quic)) = &mut self.processes[from].program {
             quic.send_frame(now, to, lane, bytes);
-            self.act(from);
+            self.drain_actions(from);
         }
     }
 
-    /// A process without a key sends a will to `to` (R25). A refused one is lost.
+    /// Sends a will to `to` from a process without a key (R25). A rejected will is dropped.
     pub fn send_will(&mut self, to: usize, will: &[u8]) {
         match self.setup.stack {
-            Stack::Core => self.give(to, Event::Will { bytes: will }).ok(),
+            Stack::Core => self.try_deliver_event(to, Event::Will { bytes: will }).ok(),
             Stack::Node => {
                 let from = self.processes[to].addr;
-                self.give_quic(to, Input::Datagram { from, local: None, ecn: None, bytes: will }).ok()
+                self.deliver_quic_input(to, Input::Datagram { from, local: None, ecn: None, bytes: will })
+                    .ok()
             }
         };
     }
 
-    /// Dials a member at the address that it has given.
+    /// Dials a member at its advertised address.
     fn dial(&mut self, node: usize, member: MemberId, addr: SocketAddr, is_down: bool) {
         self.net.expect_link(node, member);
         let target = self.by_addr.get(&addr).copied().filter(|target| *target != node);
         let is_expected = target.is_some_and(|target| self.id(target) == member);
         let dial = Dial::new(target, Some(member), is_expected);
         if is_down {
-            self.net.doubt(node, &dial);
+            self.net.mark_unreachable(node, &dial);
         }
         self.net.dial(&mut self.schedule, node, dial);
     }
@@ -504,7 +514,7 @@ impl World {
     }
 
     fn close_link(&mut self, node: usize, member: &MemberId) {
-        self.net.forget_dial(node, member);
+        self.net.cancel_dial(node, member);
         if let Some(peer) = self.find(member) {
             self.net.close(&mut self.schedule, node, peer);
         }
@@ -513,23 +523,23 @@ impl World {
 
 /// Adversaries.
 impl World {
-    /// Whether the adversary of a process, if it has one, lets its member see an event.
-    fn lets_in(&mut self, node: usize, event: &Event<'_>) -> bool {
+    /// Returns `true` unless the process's adversary hides the event from its member.
+    fn allows_inbound(&mut self, node: usize, event: &Event<'_>) -> bool {
         let (from, message) = match *event {
             Event::Datagram { from, bytes } => (from, Message::Datagram(bytes)),
             Event::Frame { from, lane, bytes } => (from, Message::Frame(lane, bytes)),
             _ => return true,
         };
-        let passes = self.ask_adversary(node, |adversary, ctx| adversary.on_receive(ctx, from, message));
+        let passes = self.with_adversary(node, |adversary, ctx| adversary.on_receive(ctx, from, message));
         if !passes && let Some(adversary) = &mut self.processes[node].adversary {
             adversary.stats.hidden += 1;
         }
         passes
     }
 
-    /// Whether the adversary of a process, if it has one, lets a message of its member pass.
-    fn lets_out(&mut self, node: usize, to: MemberId, message: Message<'_>) -> bool {
-        let passes = self.ask_adversary(node, |adversary, ctx| adversary.on_send(ctx, to, message));
+    /// Returns `true` unless the process's adversary withholds the outgoing message.
+    fn allows_outbound(&mut self, node: usize, to: MemberId, message: Message<'_>) -> bool {
+        let passes = self.with_adversary(node, |adversary, ctx| adversary.on_send(ctx, to, message));
         if !passes && let Some(adversary) = &mut self.processes[node].adversary {
             adversary.stats.withheld += 1;
         }
@@ -537,17 +547,17 @@ impl World {
     }
 
     fn wake_adversary(&mut self, node: usize) {
-        self.ask_adversary(node, |adversary, ctx| {
+        self.with_adversary(node, |adversary, ctx| {
             adversary.on_wake(ctx);
             true
         });
     }
 
-    /// Asks the adversary of a process, and carries out its actions. Without one the answer is `true`.
-    fn ask_adversary(
+    /// Calls `call` on the process's adversary and executes its actions. Returns `true` if there is no adversary.
+    fn with_adversary(
         &mut self,
         node: usize,
-        ask: impl FnOnce(&mut dyn Interceptor, &mut AdversaryCtx<'_>) -> bool,
+        call: impl FnOnce(&mut dyn Interceptor, &mut AdversaryCtx<'_>) -> bool,
     ) -> bool {
         let Some(mut adversary) = self.processes[node].adversary.take() else { return true };
         let peers: Vec<_> = self.linked(node).into_iter().map(|peer| self.id(peer)).collect();
@@ -561,20 +571,20 @@ impl World {
             actions: Vec::new(),
             wake_at: None,
         };
-        let answer = ask(&mut *adversary.interceptor, &mut ctx);
+        let result = call(&mut *adversary.interceptor, &mut ctx);
         let (actions, wake_at) = (ctx.actions, ctx.wake_at);
         self.processes[node].adversary = Some(adversary);
         for action in actions {
-            self.carry_out_adversary_action(node, action);
+            self.execute_adversary_action(node, action);
         }
         if let Some(at) = wake_at {
             let at = self.processes[node].clock.to_world(at).max(self.now() + TURN);
-            self.schedule.plan(node, at, EventKind::AdversaryWake);
+            self.schedule.enqueue(node, at, EventKind::AdversaryWake);
         }
-        answer
+        result
     }
 
-    fn carry_out_adversary_action(&mut self, node: usize, action: AdversaryAction) {
+    fn execute_adversary_action(&mut self, node: usize, action: AdversaryAction) {
         if let Some(adversary) = &mut self.processes[node].adversary {
             match action {
                 AdversaryAction::Effect(_) => adversary.stats.effects += 1,
@@ -588,17 +598,17 @@ impl World {
             }
             AdversaryAction::Frame(to, lane, bytes) => {
                 let peer = self.find(&to).unwrap_or(node);
-                if self.setup.stack == Stack::Node || self.net.has_room(node, peer, lane) {
+                if self.setup.stack == Stack::Node || self.net.has_capacity(node, peer, lane) {
                     self.inject_frame(node, peer, lane, &bytes);
                 }
             }
             AdversaryAction::Effect(effect) => {
-                self.schedule.plan(node, self.now(), EventKind::Effect(effect));
+                self.schedule.enqueue(node, self.now(), EventKind::Effect(effect));
             }
         }
     }
 
-    fn carry_out(&mut self, node: usize, effect: Effect) {
+    fn apply_effect(&mut self, node: usize, effect: Effect) {
         match effect {
             // A real node manages its own links.
             Effect::Dial(_) | Effect::CloseLink(_) if self.setup.stack == Stack::Node => {}
@@ -609,7 +619,7 @@ impl World {
             }
             Effect::CloseLink(to) => {
                 self.close_link(node, &to);
-                self.tell(node, Event::LinkDown { member: to });
+                self.deliver_event(node, Event::LinkDown { member: to });
             }
             Effect::DropPackets { ppm } => self.net.conditions.adversary_loss_ppm[node] = ppm,
             Effect::Crash => {

@@ -1,4 +1,4 @@
-//! Virtual time: what happens next, which life of a process it is for, and who has CPU time.
+//! Virtual time: the event queue, process incarnations, and CPU scheduling.
 
 use super::{
     cpu::{Cpu, Processors},
@@ -13,15 +13,15 @@ use std::collections::VecDeque;
 pub(super) struct Schedule {
     now: Mono,
     queue: Queue<SimEvent>,
-    lives: Vec<Life>,
-    /// `None`: work takes no time.
+    incarnations: Vec<Incarnation>,
+    /// `None` if processing takes no time.
     cpu: Option<Box<Processors>>,
 }
 
-/// The present life of a member's process.
+/// The current incarnation of a member's process.
 #[derive(Debug)]
-struct Life {
-    /// Counts starts and ends: events for an earlier life are dropped.
+struct Incarnation {
+    /// Incremented on every start and stop. Events for an earlier incarnation are dropped.
     number: u32,
     state: ProcessState,
 }
@@ -30,42 +30,43 @@ struct Life {
 enum ProcessState {
     Stopped,
     Running,
-    /// Its machine stands still; what arrives waits.
+    /// The host is frozen, and incoming events are queued.
     Paused(VecDeque<SimEvent>),
 }
 
-/// What happens to an event that is due.
+/// The scheduling decision for a due event.
 pub(super) enum Admission {
-    /// It is handled now.
+    /// The event is handled now.
     Handle(SimEvent),
-    /// It waits for CPU time.
+    /// The event is queued until CPU time is available.
     Wait,
-    /// A packet that found no room in the socket.
+    /// The packet is dropped because the socket buffer is full.
     Drop(SimEvent),
 }
 
 impl Schedule {
     pub(super) fn new(members: usize) -> Self {
-        let lives = (0..members).map(|_| Life { number: 0, state: ProcessState::Stopped }).collect();
-        Self { now: Mono(0), queue: Queue::default(), lives, cpu: None }
+        let incarnations =
+            (0..members).map(|_| Incarnation { number: 0, state: ProcessState::Stopped }).collect();
+        Self { now: Mono(0), queue: Queue::default(), incarnations, cpu: None }
     }
 
     pub(super) fn now(&self) -> Mono {
         self.now
     }
 
-    /// Plans an event for the present life of a process.
-    pub(super) fn plan(&mut self, node: usize, at: Mono, kind: EventKind) {
-        let life = Some(self.lives[node].number);
+    /// Schedules an event for the current incarnation of a process.
+    pub(super) fn enqueue(&mut self, node: usize, at: Mono, kind: EventKind) {
+        let life = Some(self.incarnations[node].number);
         self.queue.push(at, SimEvent { node, life, kind });
     }
 
-    /// Plans an event for the life that the process has at that time.
-    pub(super) fn plan_for_any_life(&mut self, node: usize, at: Mono, kind: EventKind) {
+    /// Schedules an event for whichever incarnation of the process is current at that time.
+    pub(super) fn enqueue_for_any_incarnation(&mut self, node: usize, at: Mono, kind: EventKind) {
         self.queue.push(at, SimEvent { node, life: None, kind });
     }
 
-    /// Takes the next event until `limit`; its time becomes now.
+    /// Pops the next event due by `limit` and advances the clock to it.
     pub(super) fn pop(&mut self, limit: Mono) -> Option<SimEvent> {
         let (at, event) = self.queue.pop(limit)?;
         self.advance_to(at);
@@ -77,50 +78,49 @@ impl Schedule {
     }
 
     pub(super) fn start(&mut self, node: usize) {
-        let life = &mut self.lives[node];
-        life.number += 1;
-        life.state = ProcessState::Running;
+        let incarnation = &mut self.incarnations[node];
+        incarnation.number += 1;
+        incarnation.state = ProcessState::Running;
     }
 
     pub(super) fn stop(&mut self, node: usize) {
-        let life = &mut self.lives[node];
-        life.number += 1;
-        life.state = ProcessState::Stopped;
+        let incarnation = &mut self.incarnations[node];
+        incarnation.number += 1;
+        incarnation.state = ProcessState::Stopped;
     }
 
     pub(super) fn pause(&mut self, node: usize) {
-        self.lives[node].state = ProcessState::Paused(VecDeque::new());
+        self.incarnations[node].state = ProcessState::Paused(VecDeque::new());
     }
 
-    /// Ends a pause; what has arrived meanwhile.
+    /// Resumes a paused process and returns the events that arrived during the pause.
     pub(super) fn resume(&mut self, node: usize) -> VecDeque<SimEvent> {
-        match core::mem::replace(&mut self.lives[node].state, ProcessState::Running) {
+        match core::mem::replace(&mut self.incarnations[node].state, ProcessState::Running) {
             ProcessState::Paused(backlog) => backlog,
             ProcessState::Stopped | ProcessState::Running => VecDeque::new(),
         }
     }
 
-    pub(super) fn life(&self, node: usize) -> u32 {
-        self.lives[node].number
+    pub(super) fn incarnation(&self, node: usize) -> u32 {
+        self.incarnations[node].number
     }
 
-    /// Whether it runs and is not paused.
+    /// Returns `true` if the process is running and not paused.
     pub(super) fn is_running(&self, node: usize) -> bool {
-        matches!(self.lives[node].state, ProcessState::Running)
+        matches!(self.incarnations[node].state, ProcessState::Running)
     }
 
     pub(super) fn is_stopped(&self, node: usize) -> bool {
-        matches!(self.lives[node].state, ProcessState::Stopped)
+        matches!(self.incarnations[node].state, ProcessState::Stopped)
     }
 
-    /// What the process has to handle now. `None`: the event was for an earlier life, waits until a pause is
-    /// over, or means nothing to a process in this state.
+    /// Returns the event if the process must handle it now. Returns `None` if it belongs to an earlier incarnation, is deferred by a pause, or does not apply in the process's current state.
     pub(super) fn deliver(&mut self, event: SimEvent) -> Option<EventKind> {
-        let life = &mut self.lives[event.node];
-        if event.life.is_some_and(|number| number != life.number) {
+        let incarnation = &mut self.incarnations[event.node];
+        if event.life.is_some_and(|number| number != incarnation.number) {
             return None;
         }
-        match (&mut life.state, &event.kind) {
+        match (&mut incarnation.state, &event.kind) {
             (ProcessState::Stopped, EventKind::Start) | (ProcessState::Paused(_), EventKind::Resume) => {
                 Some(event.kind)
             }
@@ -136,10 +136,10 @@ impl Schedule {
     }
 }
 
-/// CPU time. Without a limit all of this costs nothing.
+/// CPU accounting. These methods are no-ops unless CPU time is limited.
 impl Schedule {
     pub(super) fn limit_cpu(&mut self, cpu: Cpu) {
-        self.cpu = Some(Box::new(Processors::new(cpu, self.lives.len())));
+        self.cpu = Some(Box::new(Processors::new(cpu, self.incarnations.len())));
     }
 
     pub(super) fn is_cpu_limited(&self) -> bool {
@@ -152,7 +152,7 @@ impl Schedule {
         let Some(cpu) = &mut self.cpu else { return Admission::Handle(event) };
         match event.kind {
             EventKind::CpuFree => cpu.forget_plan(),
-            // The process does not do this itself.
+            // These events are external to the process.
             EventKind::AdversaryWake | EventKind::Effect(_) | EventKind::Stop | EventKind::Resume => {
                 return Admission::Handle(event);
             }
@@ -164,7 +164,7 @@ impl Schedule {
         Admission::Wait
     }
 
-    /// The next event whose process has CPU time now; [`Self::end_work`] follows when it is handled.
+    /// Returns the next event whose process can run now. Call [`Self::end_work`] after handling it.
     pub(super) fn begin_work(&mut self) -> Option<SimEvent> {
         self.cpu.as_mut()?.begin(self.now)
     }
@@ -175,34 +175,33 @@ impl Schedule {
         }
     }
 
-    /// Plans the moment at which the next waiting event can be handled.
-    pub(super) fn plan_work(&mut self) {
+    /// Schedules a wake-up for the time at which the next queued event can be handled.
+    pub(super) fn schedule_work(&mut self) {
         if let Some(at) = self.cpu.as_mut().and_then(|cpu| cpu.plan()) {
-            self.plan_for_any_life(0, at, EventKind::CpuFree);
+            self.enqueue_for_any_incarnation(0, at, EventKind::CpuFree);
         }
     }
 
-    /// Charges the member whose event is handled now, in ns.
+    /// Charges `work` ns to the member whose event is being handled.
     pub(super) fn charge(&mut self, work: u64) {
         if let Some(cpu) = &mut self.cpu {
             cpu.charge(work);
         }
     }
 
-    /// Charges that member for what it has done since the last call, given all that its process has done so
-    /// far.
+    /// Charges that member for the work done since the previous call, given its process's cumulative `total`.
     pub(super) fn charge_total(&mut self, node: usize, total: u64) {
         if let Some(cpu) = &mut self.cpu {
             cpu.charge_total(node, total);
         }
     }
 
-    /// How long the event that is handled now has taken so far: what it sends leaves that much later.
+    /// Returns the time spent on the current event so far. Outgoing packets are delayed by this amount.
     pub(super) fn spent(&self) -> Duration {
         self.cpu.as_ref().map_or(Duration::ZERO, |cpu| cpu.spent())
     }
 
-    /// Whether packets wait for a process that is busy.
+    /// Returns `true` if packets are queued because the process is busy.
     pub(super) fn is_behind(&self, node: usize) -> bool {
         self.cpu.as_ref().is_some_and(|cpu| cpu.is_behind(node))
     }

@@ -1,33 +1,32 @@
-//! What a process runs on simulated links: the core, or a test's own state machine with the same contract.
+//! The program that a process runs on simulated links: the core, or a test state machine with the same contract.
 
 use ifrit_core::{
     action::Action,
     config::{Config, ConfigError, LocalIdentity, PersistedState},
     event::{Event, Refused},
-    member::Member,
-    seed::Seed,
+    member::Protocol,
+    seed::RngSeed,
     shared::SharedView,
     time::Now,
 };
 use std::{any::Any, fmt};
 
-/// Everything that a process has when it starts.
+/// The initial state of a process.
 #[derive(Debug)]
 pub struct ProcessInit {
-    /// The member's number in the world.
+    /// The member's index in the world.
     pub index: usize,
-    /// The network, and what the member says of itself.
+    /// The network configuration and the member's advertised details.
     pub config: Config,
-    /// Its certificate and key.
+    /// The member's certificate and key.
     pub identity: LocalIdentity,
-    /// Its disk.
+    /// The state loaded from disk.
     pub stored: PersistedState,
-    /// The view to start from. It is empty except in a [converged](crate::World::converged) world, and keeps
-    /// each record once.
+    /// The initial view, which interns records. Empty except in a [converged](crate::World::converged) world.
     pub view: SharedView,
-    /// The seed of this run, another one at each start.
-    pub seed: Seed,
-    /// Its clocks.
+    /// The RNG seed, which differs on every start.
+    pub seed: RngSeed,
+    /// The current clock readings.
     pub now: Now,
 }
 
@@ -37,11 +36,11 @@ pub trait StateMachine: fmt::Debug {
     fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused>;
     /// See [`Member::poll_action`].
     fn poll_action(&mut self) -> Action<'_>;
-    /// Lets tests look inside. The world looks for a [`Member`] there.
-    fn any(&self) -> &dyn Any;
+    /// Returns the state for downcasting in tests. The world tries to downcast it to a [`Member`].
+    fn as_any(&self) -> &dyn Any;
 }
 
-impl StateMachine for Member {
+impl StateMachine for Protocol {
     fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
         Self::handle(self, now, event)
     }
@@ -50,27 +49,27 @@ impl StateMachine for Member {
         Self::poll_action(self)
     }
 
-    fn any(&self) -> &dyn Any {
+    fn as_any(&self) -> &dyn Any {
         self
     }
 }
 
-pub(super) fn member_of(machine: &dyn StateMachine) -> Option<&Member> {
-    machine.any().downcast_ref()
+pub(super) fn member_of(machine: &dyn StateMachine) -> Option<&Protocol> {
+    machine.as_any().downcast_ref()
 }
 
-/// Starts a state machine. `None`: the process ends as soon as it has begun.
+/// Starts a state machine. Returns `None` if the process exits immediately.
 pub type Spawn = fn(ProcessInit) -> Option<Box<dyn StateMachine>>;
 
-/// Starts a real member. `None` if its disk says that the CA has revoked it (R14).
+/// Starts a real member. Returns `None` if its persisted state shows that the CA has revoked it (R14).
 ///
 /// # Panics
-/// If the core refuses what the world made, for any other reason.
+/// Panics if the core rejects the generated configuration for any other reason.
 pub fn spawn_member(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
     let ProcessInit { config, identity, stored, view, seed, now, .. } = init;
-    let member = Member::sharing(config, identity, stored, &view, seed, now);
+    let member = Protocol::sharing(config, identity, stored, &view, seed, now);
     match member {
         Err(ConfigError::Revoked(_)) => None,
-        member => Some(Box::new(member.expect("the world's certificates and clocks are right"))),
+        member => Some(Box::new(member.expect("simulated certificates and clocks are valid"))),
     }
 }

@@ -1,4 +1,4 @@
-//! What members see of each other: questions for tests and checks.
+//! Queries on the members' views, for tests and invariant checks.
 
 use super::World;
 use core::{fmt::Write as _, time::Duration};
@@ -10,57 +10,56 @@ use ifrit_core::{
 use std::collections::{BTreeMap, BTreeSet};
 
 impl World {
-    /// Members whose process runs or is paused.
+    /// Returns the members whose process is running or paused.
     pub fn running(&self) -> Vec<usize> {
         (0..self.len()).filter(|node| !self.schedule.is_stopped(*node)).collect()
     }
 
-    /// Correct members that run.
+    /// Returns the running correct members.
     pub fn correct(&self) -> Vec<usize> {
         self.running().into_iter().filter(|node| self.processes[*node].is_correct).collect()
     }
 
-    /// How `observer` sees `subject`.
+    /// Returns the entry for `subject` in `observer`'s view.
     pub fn sees(&self, observer: usize, subject: usize) -> Option<MemberView> {
         self.member(observer).view().member(&self.id(subject))
     }
 
-    /// Whether `subject` is live for `observer`.
+    /// Returns `true` if `subject` is live in `observer`'s view.
     pub fn sees_live(&self, observer: usize, subject: usize) -> bool {
         self.sees(observer, subject).is_some_and(|view| view.state.is_live())
     }
 
-    /// The values of `subject` that `observer` has.
+    /// Returns `subject`'s values as stored by `observer`.
     pub fn values(&self, observer: usize, subject: usize) -> BTreeMap<String, Vec<u8>> {
         let view = self.member(observer).view();
         view.values(&self.id(subject)).map(|(key, value)| (key.to_owned(), value.to_vec())).collect()
     }
 
-    /// Whether all correct members have the values of `subject` that it has itself.
+    /// Returns `true` if all correct members have `subject`'s current values.
     pub fn all_have_values_of(&self, subject: usize) -> bool {
         let own = self.values(subject, subject);
         self.correct().into_iter().all(|observer| self.values(observer, subject) == own)
     }
 
-    /// Whether `subject` is in `state` for every other correct member.
+    /// Returns `true` if `subject` is in `state` in the view of every other correct member.
     pub fn all_see(&self, subject: usize, state: State) -> bool {
         let mut others = self.correct().into_iter().filter(|node| *node != subject);
         others.all(|observer| self.sees(observer, subject).is_some_and(|view| view.state == state))
     }
 
-    /// The members that are live for `observer`.
+    /// Returns the members that are live in `observer`'s view.
     pub fn live_view(&self, observer: usize) -> BTreeSet<usize> {
         let view = self.member(observer).view();
         view.members().filter(|member| member.state.is_live()).map(|member| self.index(&member.id)).collect()
     }
 
-    /// Whether the members of `group` have joined and have equal views, in which exactly `group` is live.
+    /// Returns `true` if all members of `group` have joined and have identical views in which exactly `group` is live.
     pub fn agree(&self, group: &[usize]) -> bool {
         self.have_view(group, group)
     }
 
-    /// Whether all correct running members have joined and have equal views, in which exactly the running
-    /// members are live.
+    /// Returns `true` if all running correct members have joined and have identical views in which exactly the running members are live.
     pub fn has_converged(&self) -> bool {
         self.have_view(&self.correct(), &self.running())
     }
@@ -68,20 +67,20 @@ impl World {
     fn have_view(&self, observers: &[usize], live: &[usize]) -> bool {
         let Some(first) = observers.first() else { return true };
         let digest = self.member(*first).view().digest();
-        let is_alike = |node: &usize| {
+        let is_matching = |node: &usize| {
             let view = self.member(*node).view();
             view.joined() && view.live() == live.len() && view.digest() == digest
         };
-        observers.iter().all(is_alike) && self.live_view(*first) == live.iter().copied().collect()
+        observers.iter().all(is_matching) && self.live_view(*first) == live.iter().copied().collect()
     }
 
     /// Runs until the world has [converged](Self::has_converged), then checks each view member by member.
     ///
     /// # Panics
-    /// If that takes longer than `limit`. The message says who sees what.
+    /// Panics with a summary of each view if convergence takes longer than `limit`.
     pub fn converge_within(&mut self, limit: Duration) -> Duration {
         let Some(took) = self.run_until_condition(limit, Self::has_converged) else {
-            panic!("views are not right after {limit:?}:\n{}", self.explain())
+            panic!("views did not converge within {limit:?}:\n{}", self.explain())
         };
         let running: BTreeSet<_> = self.running().into_iter().collect();
         for node in self.correct() {
@@ -90,7 +89,7 @@ impl World {
         took
     }
 
-    /// Whether all correct running members have links to all of their ring neighbours.
+    /// Returns `true` if every running correct member has links to all of its ring neighbours.
     pub fn all_linked(&self) -> bool {
         self.correct().into_iter().all(|node| {
             let view = self.member(node).view();
@@ -99,7 +98,7 @@ impl World {
         })
     }
 
-    /// What each correct member sees wrongly, a line each.
+    /// Describes the errors in each correct member's view, one line per member.
     pub fn explain(&self) -> String {
         let running: BTreeSet<_> = self.running().into_iter().collect();
         let mut text = String::new();
@@ -116,13 +115,12 @@ impl World {
                 view.joined(),
                 view.live(),
             )
-            .expect("a string takes everything");
+            .expect("writing to a String cannot fail");
         }
         text
     }
 
-    /// (when, observer, subject): since `since`, a correct member reported a correct one down, and both still
-    /// run.
+    /// Returns (time, observer, subject) for each time since `since` that a correct member reported another correct member down. Only members that are still running are included.
     pub fn removals(&self, since: Mono) -> Vec<(Mono, usize, usize)> {
         let correct: BTreeSet<_> = self.correct().into_iter().collect();
         let downs = self.observations_since(since).iter().filter_map(|seen| match &seen.notice {

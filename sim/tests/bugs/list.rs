@@ -2,7 +2,7 @@
 
 use ifrit_core::planted::Bug;
 
-/// The first scenario that fails catches the bug.
+/// Candidate scenarios for each bug, tried in order until one fails.
 pub(crate) const SCENARIOS: &[(Bug, &[&str])] = &[
     (Bug::NonPredecessor, &["generated:2"]),
     (Bug::IgnoredMask, &["chain.toml"]),

@@ -1,10 +1,6 @@
-//! Checks the checks: every planted bug must be caught, and a sweep must reach every mark.
+//! Tests the checks themselves: every planted bug must be caught, and a sweep must reach every mark.
 //!
-//! This runs only with `--cfg ifrit_bug`, which `.ci/bug-rustc` sets:
-//! `RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/bug-rustc cargo test -p ifrit-sim --test bugs -- --nocapture`. Debug
-//! assertions are off, so that invariants and expectations must catch the bugs. `scripts` has the bugs that
-//! no scenario catches by chance. For a bug that its list does not catch, the first test tries 32 generated
-//! seeds, or `EXPLORE=N`, because any change of the core changes what happens by chance.
+//! Only built with `--cfg ifrit_bug`, which `.ci/bug-rustc` sets: `RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/bug-rustc cargo test -p ifrit-sim --test bugs -- --nocapture`. Debug assertions are disabled, so the bugs must be caught by invariants and expectations. `scripts` covers the bugs that no scenario triggers by chance. If the listed scenarios miss a bug, the first test tries 32 generated seeds (or `EXPLORE=N`), because any change to the core alters the random runs.
 #![cfg(ifrit_bug)]
 
 mod list;
@@ -26,25 +22,26 @@ use std::{
     sync::{Mutex, MutexGuard},
 };
 
-/// The planted bug and the counts of marks belong to the whole process.
-static PROCESS: Mutex<()> = Mutex::new(());
+/// Serialises the tests, because the planted bug and the mark counters are process-global.
+static GLOBAL_LOCK: Mutex<()> = Mutex::new(());
 
-fn alone() -> MutexGuard<'static, ()> {
-    PROCESS.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+fn lock_globals() -> MutexGuard<'static, ()> {
+    GLOBAL_LOCK.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
 }
 
-/// Runs `generated:SEED`, or a scenario file with each of its seeds. A run starts when its outcome is needed.
+/// Lazily runs `generated:SEED`, or a scenario file with each of its seeds.
 fn outcomes(name: &str) -> impl Iterator<Item = Outcome> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/bugs").join(name);
     let is_file = scenario::generated_seed(name).is_none();
-    let scenario = Scenario::read(if is_file { &path } else { Path::new(name) }, None).expect("a scenario");
+    let scenario =
+        Scenario::read(if is_file { &path } else { Path::new(name) }, None).expect("scenario is valid");
     let seeds = scenario.seeds.clone();
     seeds
         .into_iter()
-        .map(move |seed| ifrit_sim::run(&scenario, seed, Options::default()).expect("it can be run"))
+        .map(move |seed| ifrit_sim::run(&scenario, seed, Options::default()).expect("scenario can be run"))
 }
 
-/// The first violation.
+/// Returns the first violation, if any.
 fn caught_by(outcomes: impl Iterator<Item = Outcome>) -> Option<String> {
     let mut failed = outcomes.filter(|outcome| !outcome.passed());
     let broken = failed.find_map(|outcome| outcome.violations.into_iter().next());
@@ -53,24 +50,25 @@ fn caught_by(outcomes: impl Iterator<Item = Outcome>) -> Option<String> {
 
 fn with_bug<T>(bug: Bug, run: impl FnOnce() -> T) -> T {
     plant(Some(bug));
-    let seen = run();
+    let result = run();
     plant(None);
-    seen
+    result
 }
 
-/// `ONLY=A,B` plants only these bugs.
-fn is_asked_for(bug: Bug) -> bool {
+/// Returns `true` if `bug` is selected. `ONLY=A,B` restricts the test to those bugs.
+fn is_selected(bug: Bug) -> bool {
     let only = std::env::var("ONLY");
     only.map_or(true, |only| only.split(',').any(|name| name == format!("{bug:?}")))
 }
 
 #[test]
 fn every_planted_bug_is_caught() {
-    let _alone = alone();
-    let more: u64 = std::env::var("EXPLORE").map_or(32, |many| many.parse().expect("a number"));
+    let _guard = lock_globals();
+    let more: u64 =
+        std::env::var("EXPLORE").map_or(32, |many| many.parse().expect("EXPLORE must be a number"));
     let (mut missed, mut broken, mut used) = (Vec::new(), Vec::new(), BTreeSet::new());
     println!("{:20} {:22} caught by", "bug", "scenario or script");
-    for bug in Bug::ALL.iter().copied().filter(|bug| is_asked_for(*bug)) {
+    for bug in Bug::ALL.iter().copied().filter(|bug| is_selected(*bug)) {
         if let Some((_, name, script)) = scripts::SCRIPTS
             .iter()
             .chain(talk::SCRIPTS)
@@ -79,21 +77,25 @@ fn every_planted_bug_is_caught() {
             .find(|(scripted, ..)| *scripted == bug)
         {
             match with_bug(bug, script) {
-                Err(how) => println!("{:20} {name:22} {how}", format!("{bug:?}")),
+                Err(reason) => println!("{:20} {name:22} {reason}", format!("{bug:?}")),
                 Ok(()) => {
                     println!("{:20} {name:22} NOT CAUGHT: {}", format!("{bug:?}"), bug.about());
                     missed.push(bug);
                 }
             }
-            broken.extend(script().err().map(|how| format!("{name}: {how}")));
+            broken.extend(script().err().map(|reason| format!("{name}: {reason}")));
             continue;
         }
         let listed =
             list::SCENARIOS.iter().filter(|(listed, _)| *listed == bug).flat_map(|(_, names)| names.iter());
         let names = listed.map(|name| (*name).to_owned()).chain((0..more).map(scenario::generated_name));
         match names.into_iter().find_map(|name| Some((with_bug(bug, || caught_by(outcomes(&name)))?, name))) {
-            Some((how, name)) => {
-                println!("{:20} {name:22} {}", format!("{bug:?}"), how.chars().take(110).collect::<String>());
+            Some((reason, name)) => {
+                println!(
+                    "{:20} {name:22} {}",
+                    format!("{bug:?}"),
+                    reason.chars().take(110).collect::<String>()
+                );
                 used.insert(name);
             }
             None => {
@@ -103,35 +105,42 @@ fn every_planted_bug_is_caught() {
         }
     }
     for name in used {
-        broken.extend(caught_by(outcomes(&name)).map(|how| format!("{name}: {how}")));
+        broken.extend(caught_by(outcomes(&name)).map(|reason| format!("{name}: {reason}")));
     }
-    assert!(broken.is_empty(), "they fail without a bug: {broken:#?}");
-    assert_eq!(missed, [], "not caught");
+    assert!(broken.is_empty(), "failed without a planted bug: {broken:#?}");
+    assert_eq!(missed, [], "bugs were not caught");
 }
 
-/// The sweep reaches every rule. CI's own sweep takes the same seeds. If few of them reach a mark, extend
-/// `scenario::generate`.
+/// Checks that the sweep exercises every rule. The CI sweep uses the same seeds. If only a few seeds reach a mark, extend `scenario::generate`.
 #[test]
-fn a_sweep_of_256_seeds_reaches_every_mark() {
+fn sweep_of_256_seeds_reaches_every_mark() {
     const SEEDS: u64 = 256;
-    let _alone = alone();
-    Mark::ALL.iter().for_each(|mark| _ = take_count(*mark));
+    let _guard = lock_globals();
+    for mark in Mark::ALL {
+        _ = take_count(*mark);
+    }
     let (mut seeds, mut failed) = (vec![0; Mark::ALL.len()], Vec::new());
     for seed in 0..SEEDS {
-        if let Some(how) = caught_by(outcomes(&scenario::generated_name(seed))) {
-            println!("seed {seed}: {how}");
+        if let Some(reason) = caught_by(outcomes(&scenario::generated_name(seed))) {
+            println!("seed {seed}: {reason}");
             failed.push(seed);
         }
-        Mark::ALL.iter().zip(&mut seeds).for_each(|(mark, seeds)| *seeds += u64::from(take_count(*mark) > 0));
+        for (mark, seeds) in Mark::ALL.iter().zip(&mut seeds) {
+            *seeds += u64::from(take_count(*mark) > 0);
+        }
     }
-    // A quarantine lasts so long that members answer before its end, unless they cannot.
-    assert_eq!(scripts::circle(), Ok(()));
-    Mark::ALL.iter().zip(&mut seeds).for_each(|(mark, seeds)| *seeds += u64::from(take_count(*mark) > 0));
+    // Members normally rebut before their quarantine ends, so reaching its expiry takes a script.
+    assert_eq!(scripts::cycle(), Ok(()));
+    for (mark, seeds) in Mark::ALL.iter().zip(&mut seeds) {
+        *seeds += u64::from(take_count(*mark) > 0);
+    }
     let mut marks: Vec<_> = Mark::ALL.iter().zip(seeds).map(|(mark, seeds)| (seeds, *mark)).collect();
     marks.sort();
-    println!("the rarest of {} marks, by how many of {SEEDS} seeds reach them:", marks.len());
-    marks.iter().take(12).for_each(|(seeds, mark)| println!("{seeds:5} {mark:?}: {}", mark.about()));
-    assert_eq!(failed, Vec::<u64>::new(), "they fail with no bug on");
+    println!("rarest of {} marks, by number of seeds (out of {SEEDS}) that reach them:", marks.len());
+    for (seeds, mark) in marks.iter().take(12) {
+        println!("{seeds:5} {mark:?}: {}", mark.about());
+    }
+    assert_eq!(failed, Vec::<u64>::new(), "seeds failed without a planted bug");
     let never: Vec<_> = marks.iter().filter(|(seeds, _)| *seeds == 0).map(|(_, mark)| *mark).collect();
-    assert_eq!(never, [], "no seed reaches them");
+    assert_eq!(never, [], "marks were not reached by any seed");
 }

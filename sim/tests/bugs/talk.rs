@@ -1,4 +1,4 @@
-//! Scripts about who sends what to whom: pushes, requests, links, contacts and clocks.
+//! Scripts for message flow: pushes, requests, links, contacts and clocks.
 
 use crate::{
     scripts::{Script, check},
@@ -25,49 +25,51 @@ use std::{
     time::Duration,
 };
 
-/// The scripts, by the bug that each catches.
+/// The scripts, each with the bug that it catches.
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
-    (Bug::RenewalsShared, "told_that_it_is_out", told_that_it_is_out),
+    (Bug::RenewalsShared, "per_peer_renewals", per_peer_renewals),
     (Bug::NoHeal, "down_without_links", down_without_links),
     (Bug::PushAll, "further_rings", further_rings),
     (Bug::StallHides, "announces_and_stalls", announces_and_stalls),
-    (Bug::ClockExpires, "a_year_ahead", a_year_ahead),
-    (Bug::WaitsStay, "links_that_flap", links_that_flap),
-    (Bug::StallerKept, "a_contact_that_stalls", a_contact_that_stalls),
-    (Bug::StrangersRefused, "a_stranger_accuses", a_stranger_accuses),
+    (Bug::ClockExpires, "clock_year_ahead", clock_year_ahead),
+    (Bug::WaitsStay, "flapping_links", flapping_links),
+    (Bug::StallerKept, "stalling_contact", stalling_contact),
+    (Bug::StrangersRefused, "non_neighbour_accuses", non_neighbour_accuses),
 ];
 
-/// R3: a member renews its note for a peer that reports it as down. One peer that always does so must not use
-/// up the renewals for others.
-fn told_that_it_is_out() -> Result<(), String> {
+/// R3: a member renews its note when a peer reports it down. A peer that does so constantly must not exhaust the renewals available to other peers.
+fn per_peer_renewals() -> Result<(), String> {
     let mut world = converged(20, 1);
     let peers = [1, -1].map(|step| world.along(0, 3, step));
-    let tell = |world: &mut World, peer: usize| {
+    let report_down = |world: &mut World, peer: usize| {
         let epoch = world.sees(3, 3).map_or(0, |view| view.epoch);
         world.inject_frame(peer, 3, Lane::Urgent, &hello(epoch));
         world.run_for(s(2));
         world.sees(3, 3).is_some_and(|view| view.epoch > epoch)
     };
-    let heard = (0..5).filter(|_| tell(&mut world, peers[0])).count();
-    check(heard == 2, format!("one liar had {heard} renewals"))?;
-    check(tell(&mut world, peers[1]), "another says so, and it does not renew its note")
+    let renewals = (0..5).filter(|_| report_down(&mut world, peers[0])).count();
+    check(renewals == 2, format!("a single attacker triggered {renewals} renewals"))?;
+    check(report_down(&mut world, peers[1]), "member did not renew its note for a second peer")
 }
 
-/// A member that is down is dialled when its links have ended.
+/// A member that is down is dialled once its links have closed.
 fn down_without_links() -> Result<(), String> {
     let mut world = converged(20, 1);
     world.crash(3);
     world.run_for(s(70));
     let dials = |world: &World| (0..20).map(|node| world.dials(node, 3)).sum::<u64>();
     let before = dials(&world);
-    check(world.run_until_condition(s(60), |world| dials(world) > before).is_some(), "nobody dials it")
+    check(
+        world.run_until_condition(s(60), |world| dials(world) > before).is_some(),
+        "down member was never dialled",
+    )
 }
 
-/// Counts the pushed frames with accusations of one member.
+/// Counts pushed frames that contain accusations against the given member.
 #[derive(Debug)]
-struct Counts(MemberId, Arc<AtomicUsize>);
+struct PushCounter(MemberId, Arc<AtomicUsize>);
 
-impl Interceptor for Counts {
+impl Interceptor for PushCounter {
     fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
         let accuses = |bundle: &Bundle| bundle.id == self.0 && !bundle.accusations.is_empty();
         if let Message::Frame(Lane::Urgent, frame) = message
@@ -79,37 +81,37 @@ impl Interceptor for Counts {
     }
 }
 
-/// R7: of the accusations of a crashed member only the first is pushed. The others follow when views are
-/// compared.
+/// R7: only the first accusation against a crashed member is pushed. The rest spread through view comparisons.
 fn further_rings() -> Result<(), String> {
     let mut world = World::converged(Setup::new(30, 1).rings(23));
-    let heard = Arc::new(AtomicUsize::new(0));
-    let counts = Counts(world.id(3), Arc::clone(&heard));
+    let counter = Arc::new(AtomicUsize::new(0));
+    let counts = PushCounter(world.id(3), Arc::clone(&counter));
     world.corrupt(8, Box::new(counts));
     world.crash(3);
     world.run_for(world.params().detection);
-    let heard = heard.load(Ordering::Relaxed);
-    check(heard > 0, "nothing was pushed")?;
-    check(heard <= 20, format!("one accused was pushed {heard} times to one member"))
+    let pushes = counter.load(Ordering::Relaxed);
+    check(pushes > 0, "nothing was pushed")?;
+    check(pushes <= 20, format!("accusations against one member were pushed {heard} times to the same peer"))
 }
 
 /// Announces new records, but never sends them.
 #[derive(Debug)]
-struct Stalls;
+struct StallingAnnouncer;
 
-impl Interceptor for Stalls {
+impl Interceptor for StallingAnnouncer {
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
         !matches!(message, Message::Frame(Lane::Records, frame) if frame.first() == Some(&FRAME_RECORDS))
     }
 }
 
-/// R7: if a member announces a record but does not send it, another one is asked for it, long before views
-/// are compared.
+/// R7: if a peer announces a record but does not send it, the record is requested from another peer long before the next view comparison.
 fn announces_and_stalls() -> Result<(), String> {
     let mut world = converged(20, 2);
-    (1..20).step_by(2).for_each(|liar| world.corrupt(liar, Box::new(Stalls)));
+    for attacker in (1..20).step_by(2) {
+        world.corrupt(attacker, Box::new(StallingAnnouncer));
+    }
     for round in 0..5 {
-        // The second note in a short time is announced, not pushed.
+        // A second note in quick succession is announced rather than pushed.
         let tags = vec![round];
         for tags in [Vec::new(), tags.clone()] {
             world.command(0, Command::SetTags(tags)).map_err(|refused| refused.to_string())?;
@@ -119,86 +121,93 @@ fn announces_and_stalls() -> Result<(), String> {
         let all = |world: &World| {
             world.correct().iter().all(|node| world.sees(*node, 0).is_some_and(|view| view.tags == tags))
         };
-        let told = world.run_until_condition(limit, all);
-        check(told.is_some(), format!("in round {round} not all know of it after {limit:?}"))?;
+        let propagated = world.run_until_condition(limit, all);
+        check(
+            propagated.is_some(),
+            format!("update in round {round} did not reach all members within {limit:?}"),
+        )?;
     }
     Ok(())
 }
 
-/// R9: a clock that is a year ahead expires no lease.
-fn a_year_ahead() -> Result<(), String> {
+/// R9: a clock that is a year ahead does not expire any leases.
+fn clock_year_ahead() -> Result<(), String> {
     let mut world = converged(12, 1);
     world.skew(3, 365 * 24 * 3_600_000);
     world.run_for(s(2));
     let live = world.live_view(3).len();
-    check(live == 12, format!("it holds {live} of 12 live"))
+    check(live == 12, format!("only {live} of 12 members are live"))
 }
 
-/// Ends all its links now and then.
+/// Closes all links periodically.
 #[derive(Debug)]
-struct Flaps(Duration);
+struct LinkFlapper(Duration);
 
-impl Interceptor for Flaps {
+impl Interceptor for LinkFlapper {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
-        ctx.peers.iter().for_each(|peer| ctx.close_link(*peer));
+        for peer in ctx.peers {
+            ctx.close_link(*peer);
+        }
         ctx.wake_at(ctx.now.mono + self.0);
     }
 }
 
-/// R12: a reachable member is dialled again after 5 s, however often its links end.
-fn links_that_flap() -> Result<(), String> {
+/// R12: a reachable member is redialled after 5 s, no matter how often its links close.
+fn flapping_links() -> Result<(), String> {
     let (mut world, every) = (converged(20, 1), s(20));
-    world.corrupt(3, Box::new(Flaps(every)));
+    world.corrupt(3, Box::new(LinkFlapper(every)));
     world.run_for(every * 6 + s(8));
-    check(world.all_linked(), "not all have their links back 8 s after they ended")
+    check(world.all_linked(), "links were not re-established within 8 s")
 }
 
-/// Greets a new member, and sends it nothing more.
+/// Sends a newcomer a hello, but no other frames.
 #[derive(Debug)]
-struct Greets(MemberId);
+struct HelloOnly(MemberId);
 
-impl Interceptor for Greets {
+impl Interceptor for HelloOnly {
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         to != self.0 || !matches!(message, Message::Frame(_, frame) if frame.first() != Some(&FRAME_HELLO))
     }
 }
 
 /// R16: a newcomer does not wait for a contact that sends no records.
-fn a_contact_that_stalls() -> Result<(), String> {
+fn stalling_contact() -> Result<(), String> {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(20, 1).rings(7) });
     let newcomer = world.id(20);
-    world.corrupt(4, Box::new(Greets(newcomer)));
+    world.corrupt(4, Box::new(HelloOnly(newcomer)));
     world.set_seeds(20, vec![4, 9]);
     world.start(20);
     let limit = world.params().delta * 6;
     let joined = world.run_until_condition(limit, |world| world.member(20).view().joined());
-    check(joined.is_some(), format!("it is not joined after {limit:?}"))
+    check(joined.is_some(), format!("newcomer did not join within {limit:?}"))
 }
 
 /// Dials one member, and accuses it directly.
 #[derive(Debug)]
-struct Accuses(MemberId);
+struct DirectAccuser(MemberId);
 
-impl Interceptor for Accuses {
+impl Interceptor for DirectAccuser {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + ms(500));
         ctx.dial(self.0);
-        if let Some(word) = ctx.accuse(self.0, 0) {
-            ctx.send_records(self.0, &[Bundle::of(self.0).accusation(&word)]);
+        if let Some(accusation) = ctx.accuse(self.0, 0) {
+            ctx.send_records(self.0, &[Bundle::of(self.0).accusation(&accusation)]);
         }
     }
 }
 
-/// An accused member must also receive accusations from members that are not its neighbours in its own view.
-/// They may be its neighbours in other views.
-fn a_stranger_accuses() -> Result<(), String> {
+/// An accused member must also accept accusations from members that are not its neighbours in its own view, because they may be its neighbours in other views.
+fn non_neighbour_accuses() -> Result<(), String> {
     let mut world = World::converged(Setup::new(60, 1).rings(3));
     let neighbours: Vec<_> = world.member(3).view().neighbours().copied().collect();
-    let stranger = (0..60).find(|node| *node != 3 && !neighbours.contains(&world.id(*node))).ok_or("none")?;
+    let accuser = (0..60)
+        .find(|node| *node != 3 && !neighbours.contains(&world.id(*node)))
+        .ok_or("no non-neighbour found")?;
     let victim = world.id(3);
-    world.corrupt(stranger, Box::new(Accuses(victim)));
+    world.corrupt(accuser, Box::new(DirectAccuser(victim)));
     world.run_for(s(5));
-    let heard = |notice: &Notification| matches!(notice, Notification::AccusedMyself { .. });
-    let told = world.observations_since(Mono(0)).iter().any(|seen| seen.observer == 3 && heard(&seen.notice));
-    check(told, "it does not hear of it")
+    let is_accused = |notice: &Notification| matches!(notice, Notification::AccusedMyself { .. });
+    let is_notified =
+        world.observations_since(Mono(0)).iter().any(|seen| seen.observer == 3 && is_accused(&seen.notice));
+    check(is_notified, "accused member was not notified")
 }

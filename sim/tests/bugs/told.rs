@@ -1,7 +1,7 @@
-//! A member that receives only what a script sends it.
+//! A harness that isolates one member, so that it receives only what a script sends it.
 
 use ifrit_core::{
-    accusation::{Accusation, Fields},
+    accusation::{Accusation, AccusationFields},
     action::Notification,
     id::MemberId,
     note::Note,
@@ -22,12 +22,12 @@ pub(crate) fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
 
-/// A converged network with 7 rings.
+/// Returns a converged network with 7 rings.
 pub(crate) fn converged(members: usize, seed: u64) -> World {
     World::converged(Setup::new(members, seed).rings(7))
 }
 
-/// The note with the last bit of its signature flipped.
+/// Returns a copy of the bundle with the last bit of the note's signature flipped.
 pub(crate) fn garbled(bundle: &Bundle) -> Bundle {
     let mut garbled = bundle.clone();
     if let Some(last) = garbled.note.as_mut().and_then(|note| note.last_mut()) {
@@ -36,94 +36,95 @@ pub(crate) fn garbled(bundle: &Bundle) -> Bundle {
     garbled
 }
 
-/// Receives the frames of one peer only, and sends none. Pings still pass.
+/// Accepts frames from one peer only and sends none. Pings are unaffected.
 #[derive(Debug)]
-struct Apart {
-    teller: MemberId,
+struct Isolated {
+    sender: MemberId,
 }
 
-impl Interceptor for Apart {
+impl Interceptor for Isolated {
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
         matches!(message, Message::Datagram(_))
     }
 
     fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, from: MemberId, message: Message<'_>) -> bool {
-        from == self.teller || matches!(message, Message::Datagram(_))
+        from == self.sender || matches!(message, Message::Datagram(_))
     }
 }
 
-/// A network in which one member knows only what another one sends it.
-pub(crate) struct Told {
+/// A network in which the observer receives records from a single sender only.
+pub(crate) struct Harness {
     pub(crate) world: World,
     observer: usize,
-    teller: usize,
+    sender: usize,
 }
 
-impl Told {
-    /// The observer, unless a script chooses another.
+impl Harness {
+    /// The default observer.
     pub(crate) const OBSERVER: usize = 0;
 
-    /// A converged network in which the sender is none of `aside`.
-    pub(crate) fn new(members: usize, seed: u64, aside: &[usize]) -> Self {
+    /// Creates a converged network in which the sender is not in `excluded`.
+    pub(crate) fn new(members: usize, seed: u64, excluded: &[usize]) -> Self {
         let world = converged(members, seed);
         let linked = world.linked(Self::OBSERVER);
-        let teller = linked.into_iter().find(|peer| !aside.contains(peer)).expect("many have a link");
-        Self::of(world, Self::OBSERVER, teller)
+        let sender =
+            linked.into_iter().find(|peer| !excluded.contains(peer)).expect("observer has a suitable link");
+        Self::of(world, Self::OBSERVER, sender)
     }
 
-    pub(crate) fn of(mut world: World, observer: usize, teller: usize) -> Self {
-        let apart = Apart { teller: world.id(teller) };
-        world.corrupt(observer, Box::new(apart));
-        Self { world, observer, teller }
+    pub(crate) fn of(mut world: World, observer: usize, sender: usize) -> Self {
+        let isolated = Isolated { sender: world.id(sender) };
+        world.corrupt(observer, Box::new(isolated));
+        Self { world, observer, sender }
     }
 
-    /// Sends the observer these records, and waits until they arrive.
-    pub(crate) fn tell(&mut self, bundles: &[Bundle]) {
-        self.world.send_records(self.teller, self.observer, bundles);
+    /// Sends the bundles to the observer and waits for them to arrive.
+    pub(crate) fn send(&mut self, bundles: &[Bundle]) {
+        self.world.send_records(self.sender, self.observer, bundles);
         self.world.run_for(ms(10));
     }
 
-    /// The same, with a frame for each.
-    pub(crate) fn tell_each(&mut self, bundles: &[Bundle]) {
+    /// Like `send`, but uses one frame per bundle.
+    pub(crate) fn send_each(&mut self, bundles: &[Bundle]) {
         for bundle in bundles {
-            self.world.send_records(self.teller, self.observer, std::slice::from_ref(bundle));
+            self.world.send_records(self.sender, self.observer, std::slice::from_ref(bundle));
         }
         self.world.run_for(ms(10));
     }
 
-    pub(crate) fn note(&mut self, owner: usize, note: &Note) {
-        self.tell(&[Bundle::of(self.world.id(owner)).note(note)]);
+    pub(crate) fn send_note(&mut self, owner: usize, send_note: &Note) {
+        self.send(&[Bundle::of(self.world.id(owner)).note(send_note)]);
     }
 
-    /// An accusation (ring, accuser, accused) at the epoch that the observer knows.
-    pub(crate) fn word(&self, (ring, accuser, accused): (u8, usize, usize)) -> Accusation {
+    /// Signs an accusation (ring, accuser, accused) for the epoch in the observer's view.
+    pub(crate) fn sign_accusation(&self, (ring, accuser, accused): (u8, usize, usize)) -> Accusation {
         let (epoch, world) = (self.sees(accused).epoch, &self.world);
-        let fields = Fields { accused: world.id(accused), epoch, ring, accuser: world.id(accuser) };
+        let fields = AccusationFields { accused: world.id(accused), epoch, ring, accuser: world.id(accuser) };
         world.pki().accuse(&world.scalar(accuser), fields)
     }
 
-    pub(crate) fn accused(&mut self, word: (u8, usize, usize)) {
-        let accusation = self.word(word);
-        self.tell(&[Bundle::of(self.world.id(word.2)).accusation(&accusation)]);
+    pub(crate) fn send_accusation(&mut self, spec: (u8, usize, usize)) {
+        let accusation = self.sign_accusation(spec);
+        self.send(&[Bundle::of(self.world.id(spec.2)).accusation(&accusation)]);
     }
 
     pub(crate) fn before(&self, ring: u8, of: usize, steps: isize) -> usize {
         self.world.along(ring, of, -steps)
     }
 
-    /// How the observer sees `subject`.
+    /// Returns the entry for `subject` in the observer's view.
     pub(crate) fn sees(&self, subject: usize) -> MemberView {
-        self.world.sees(self.observer, subject).expect("it is known")
+        self.world.sees(self.observer, subject).expect("subject is in the observer's view")
     }
 
-    /// Whether the observer has put any member Down.
-    pub(crate) fn put_down(&self) -> bool {
+    /// Returns `true` if the observer has reported any member Down.
+    pub(crate) fn has_reported_down(&self) -> bool {
         let mut seen = self.world.observations().iter().filter(|seen| seen.observer == self.observer);
         seen.any(|seen| matches!(seen.notice, Notification::Down { .. }))
     }
 
     pub(crate) fn explain(&self, subject: usize) -> Explanation {
         let id = self.world.id(subject);
-        self.world.member(self.observer).view().explain(&id).expect("it is known")
+        self.world.member(self.observer).view().explain(&id).expect("subject is in the observer's view")
     }
 }

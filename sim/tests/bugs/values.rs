@@ -1,4 +1,4 @@
-//! Scripts about values.
+//! Scripts for published values.
 
 use crate::{
     scripts::{Script, check},
@@ -10,17 +10,17 @@ use ifrit_sim::{
     world::{AdversaryCtx, Interceptor, Message},
 };
 
-/// The scripts, by the bug that each catches.
+/// The scripts, each with the bug that it catches.
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
-    (Bug::MixedValues, "a_relay_changes_values", a_relay_changes_values),
-    (Bug::OldRunKept, "a_new_run", a_new_run),
+    (Bug::MixedValues, "tampering_relay", tampering_relay),
+    (Bug::OldRunKept, "restart_clears_values", restart_clears_values),
 ];
 
-/// Changes the last byte of all values that it sends.
+/// Corrupts the last byte of every outgoing values frame.
 #[derive(Debug)]
-struct Changes;
+struct TamperingRelay;
 
-impl Interceptor for Changes {
+impl Interceptor for TamperingRelay {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(lane, [FRAME_VALUES, rest @ .., last]) = message else { return true };
         ctx.send_frame(to, lane, [&[FRAME_VALUES][..], rest, &[last ^ 1]].concat());
@@ -29,26 +29,28 @@ impl Interceptor for Changes {
 }
 
 fn all_have(world: &World, owner: usize, value: Option<&[u8]>) -> bool {
-    let held = |node| world.values(node, owner).get("a").map(Vec::as_slice) == value;
-    world.correct().into_iter().filter(|node| *node != owner).all(held)
+    let has_value = |node| world.values(node, owner).get("a").map(Vec::as_slice) == value;
+    world.correct().into_iter().filter(|node| *node != owner).all(has_value)
 }
 
-/// R18: members reject values that a relay has changed.
-fn a_relay_changes_values() -> Result<(), String> {
+/// R18: members reject values that a relay has modified.
+fn tampering_relay() -> Result<(), String> {
     let mut world = converged(16, 1);
-    [2, 5, 8, 11].into_iter().for_each(|liar| world.corrupt(liar, Box::new(Changes)));
+    for attacker in [2, 5, 8, 11] {
+        world.corrupt(attacker, Box::new(TamperingRelay));
+    }
     world.publish(3, "a", Some(b"1"));
     world.run_for(s(20));
-    check(all_have(&world, 3, Some(b"1")), "some have what no member published")
+    check(all_have(&world, 3, Some(b"1")), "some members stored values that were never published")
 }
 
-/// R23: members forget the values of an earlier run.
-fn a_new_run() -> Result<(), String> {
+/// R23: members discard the values of an earlier run.
+fn restart_clears_values() -> Result<(), String> {
     let mut world = converged(12, 1);
     world.publish(3, "a", Some(b"1"));
     world.run_for(s(3));
-    check(all_have(&world, 3, Some(b"1")), "not all have the value")?;
+    check(all_have(&world, 3, Some(b"1")), "value did not reach all members")?;
     world.restart(3);
     world.run_for(s(30));
-    check(all_have(&world, 3, None), "values of an earlier run are left")
+    check(all_have(&world, 3, None), "values from the previous run were not discarded")
 }

@@ -1,9 +1,9 @@
-//! Members that are recorded, as `ifrit agent --record` does it.
+//! Members whose inputs are recorded, as with `ifrit agent --record`.
 
 use ifrit_core::{
     action::Action,
     event::{Event, Refused},
-    member::Member,
+    member::Protocol,
     recorder::Recorder,
     time::Now,
 };
@@ -11,22 +11,22 @@ use ifrit_sim::world::{ProcessInit, StateMachine};
 use std::{any::Any, cell::RefCell};
 
 thread_local! {
-    /// The traces of processes that have ended, with the number of the member.
+    /// Traces of terminated processes, each with the member's index.
     static TRACES: RefCell<Vec<(usize, Vec<u8>)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A member that is recorded.
+/// A member with an attached recorder.
 #[derive(Debug)]
 struct Recorded<const WAITING_MAX: usize> {
     index: usize,
-    member: Member,
+    member: Protocol,
     recorder: Recorder,
 }
 
 pub(crate) fn recorded<const WAITING_MAX: usize>(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
     let ProcessInit { index, config, identity, stored, seed, now, .. } = init;
     let started = Recorder::start(config, identity, stored, seed, now, WAITING_MAX);
-    let (member, recorder) = started.expect("a member of this world");
+    let (member, recorder) = started.expect("simulated configuration is valid");
     Some(Box::new(Recorded::<WAITING_MAX> { index, member, recorder }))
 }
 
@@ -39,7 +39,7 @@ impl<const WAITING_MAX: usize> StateMachine for Recorded<WAITING_MAX> {
         self.recorder.poll_action(&mut self.member)
     }
 
-    fn any(&self) -> &dyn Any {
+    fn as_any(&self) -> &dyn Any {
         &self.member
     }
 }
@@ -51,7 +51,7 @@ impl<const WAITING_MAX: usize> Drop for Recorded<WAITING_MAX> {
     }
 }
 
-/// The traces of processes that have ended since the last call.
+/// Returns the traces of the processes that have terminated since the last call.
 pub(crate) fn take_traces() -> Vec<(usize, Vec<u8>)> {
     TRACES.with_borrow_mut(std::mem::take)
 }

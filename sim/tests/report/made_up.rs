@@ -1,4 +1,4 @@
-//! A made-up trace with one of everything.
+//! A synthetic trace that exercises every feature of the report.
 
 use ifrit_sim::{
     Detection, Expectation, FalseRemovals, HeldOut, Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes,
@@ -9,7 +9,7 @@ use ifrit_sim::{
     },
 };
 
-/// Ten members for a minute: 3 is Byzantine, 5 crashes and is noticed late, 7 is removed wrongly.
+/// Returns a one-minute trace of ten members: 3 is Byzantine, 5 crashes and is detected late, and 7 is falsely removed.
 pub(crate) fn trace() -> Trace {
     Trace {
         trace: TRACE.into(),
@@ -33,7 +33,7 @@ pub(crate) fn trace() -> Trace {
         ],
         samples: (1..=60).map(sample).collect(),
         edges: vec![edge(3, 7, 40, 38, 1), edge(2, 5, 1, 0, 8), edge(3, 8, 12, 12, 0)],
-        removals: vec![out(7, SubjectState::Healthy, 1, 3), out(5, SubjectState::Gone, 8, 2)],
+        removals: vec![removal(7, SubjectState::Healthy, 1, 3), removal(5, SubjectState::Gone, 8, 2)],
         observers: heat(5),
         subjects: heat(7),
         rings: (0..2)
@@ -107,7 +107,7 @@ fn edge(accuser: usize, accused: usize, count: u32, rebutted: u32, downs: u32) -
     }
 }
 
-fn out(subject: usize, was: SubjectState, observers: usize, accuser: usize) -> Removal {
+fn removal(subject: usize, was: SubjectState, observers: usize, accuser: usize) -> Removal {
     Removal {
         subject,
         was,

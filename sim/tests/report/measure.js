@@ -1,33 +1,33 @@
-// What only a browser knows of a page, as lines of text. Runs in tests only: a report has no script.
+// Reports layout properties of a page as lines of text. Used only in tests; reports contain no scripts.
 const lines = [];
-const told = (kind, what) => lines.push(kind + "\t" + what);
-const shown = (element) => (element.textContent || "").trim().slice(0, 60);
+const report = (kind, what) => lines.push(kind + "\t" + what);
+const excerpt = (element) => (element.textContent || "").trim().slice(0, 60);
 const texts = [...document.querySelectorAll("main *")].filter(
   (element) => !element.closest("title, style, details") && [...element.childNodes].some((node) => node.nodeType === 3 && node.data.trim()),
 );
-told("dark", matchMedia("(prefers-color-scheme: dark)").matches);
-told("width", document.documentElement.scrollWidth + " of " + innerWidth);
-told("texts", texts.length);
+report("dark", matchMedia("(prefers-color-scheme: dark)").matches);
+report("width", document.documentElement.scrollWidth + " of " + innerWidth);
+report("texts", texts.length);
 
-// No text leaves the window, or the picture that it stands in.
+// Text must not overflow the window or its enclosing SVG.
 for (const element of texts) {
   const box = element.getBoundingClientRect();
   const frame = element.ownerSVGElement ? element.ownerSVGElement.getBoundingClientRect() : { left: 0, right: innerWidth, top: 0, bottom: 1e9 };
-  if (box.left < frame.left - 1 || box.right > frame.right + 1 || box.top < frame.top - 1 || box.bottom > frame.bottom + 1) told("outside", shown(element));
+  if (box.left < frame.left - 1 || box.right > frame.right + 1 || box.top < frame.top - 1 || box.bottom > frame.bottom + 1) report("outside", excerpt(element));
 }
 
-// No two texts of a picture stand over each other.
+// Text elements within an SVG must not overlap.
 for (const svg of document.querySelectorAll("main svg")) {
   const placed = [...svg.querySelectorAll("text")].map((text) => [text, text.getBoundingClientRect()]);
   for (const [i, [text, a]] of placed.entries())
     for (const [other, b] of placed.slice(i + 1)) {
       const wide = Math.min(a.right, b.right) - Math.max(a.left, b.left);
       const high = Math.min(a.bottom, b.bottom) - Math.max(a.top, b.top);
-      if (wide > 2 && high > 3) told("overlap", shown(text) + " / " + shown(other));
+      if (wide > 2 && high > 3) report("overlap", excerpt(text) + " / " + excerpt(other));
     }
 }
 
-// Every text is told apart from what is behind it: WCAG AA, 4.5 to 1.
+// Text must have a contrast ratio of at least 4.5:1 with its background (WCAG AA).
 const channels = (colour) => (colour.match(/[\d.]+/g) || []).map(Number);
 const light = (colour) => {
   const [r, g, b] = channels(colour).map((value) => ((value /= 255) <= 0.04045 ? value / 12.92 : ((value + 0.055) / 1.055) ** 2.4));
@@ -50,13 +50,13 @@ for (const element of texts) {
   const [a, b] = [light(element.ownerSVGElement ? style.fill : style.color), light(behind(element))];
   const contrast = (Math.max(a, b) + 0.05) / (Math.min(a, b) + 0.05);
   least = Math.min(least, contrast);
-  if (contrast < 4.5) told("faint", contrast.toFixed(2) + " " + shown(element));
+  if (contrast < 4.5) report("faint", contrast.toFixed(2) + " " + excerpt(element));
 }
-told("contrast", least.toFixed(2));
+report("contrast", least.toFixed(2));
 
-// Every picture has a name for those who do not see it.
+// Every SVG must have an accessible name.
 for (const svg of document.querySelectorAll("main svg"))
-  if (!svg.getAttribute("aria-label") && svg.getAttribute("aria-hidden") !== "true") told("nameless", svg.outerHTML.slice(0, 60));
+  if (!svg.getAttribute("aria-label") && svg.getAttribute("aria-hidden") !== "true") report("nameless", svg.outerHTML.slice(0, 60));
 
 const out = document.createElement("pre");
 out.id = "measured";

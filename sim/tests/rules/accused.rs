@@ -1,4 +1,4 @@
-//! R1, R3: false accusations are answered, and cost the accusers their rings.
+//! R1, R3: false accusations are rebutted, and the accusers' rings are disabled.
 
 use super::{converged, s};
 use ifrit_core::{action::Notification, event::Lane, id::MemberId, time::Mono, view::State};
@@ -9,8 +9,14 @@ use ifrit_sim::{
 };
 use std::time::Duration;
 
-/// Each of `accusers` (ring, member) accuses `accused` every `every`, for `span`.
-fn slander(world: &mut World, accusers: &[(u8, usize)], accused: usize, every: Duration, span: Duration) {
+/// Has each (ring, member) in `accusers` accuse `accused` at intervals of `every` for `span`.
+fn accuse_repeatedly(
+    world: &mut World,
+    accusers: &[(u8, usize)],
+    accused: usize,
+    every: Duration,
+    span: Duration,
+) {
     let end = world.now() + span;
     while world.now() < end {
         for (ring, accuser) in accusers {
@@ -21,54 +27,54 @@ fn slander(world: &mut World, accusers: &[(u8, usize)], accused: usize, every: D
 }
 
 #[test]
-fn r3_a_false_accusation_is_answered() {
+fn r3_false_accusation_is_rebutted() {
     for seed in 1..=5 {
         let mut world = converged(20, 7, seed);
-        let (victim, liar) = (3, world.along(2, 3, -1));
+        let (victim, attacker) = (3, world.along(2, 3, -1));
         let epoch = world.sees(victim, victim).unwrap().epoch;
         let since = world.now();
-        world.accuse_to_all(liar, victim, 2);
+        world.accuse_to_all(attacker, victim, 2);
         world.run_for(s(1));
-        let told = world
+        let notified = world
             .observations_since(since)
             .iter()
             .any(|seen| seen.observer == victim && matches!(seen.notice, Notification::AccusedMyself { .. }));
-        assert!(told, "seed {seed}: the victim is told");
+        assert!(notified, "seed {seed}: victim was not notified");
         let higher = |world: &World, node: usize| world.sees(node, victim).unwrap().epoch > epoch;
         assert!(
             world.correct().iter().all(|node| higher(&world, *node)),
-            "seed {seed}: everybody has its answer"
+            "seed {seed}: rebuttal did not reach all members"
         );
         world.converge_within(s(10));
         assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
         let mask = world.sees(victim, victim).unwrap().mask;
-        assert!(!mask.enabled(2), "seed {seed}: a valid accusation costs the accuser its ring");
+        assert!(!mask.enabled(2), "seed {seed}: accuser's ring should be disabled");
     }
 }
 
 #[test]
-fn r3_an_accused_member_hears_of_it_from_others_than_its_accuser() {
+fn r3_accusation_reaches_accused_via_third_party() {
     for seed in 1..=5 {
         let mut world = converged(20, 7, seed);
-        let (victim, liar) = (3, world.along(2, 3, -1));
-        let accusation = world.accuse(liar, victim, 2);
-        let other = (0..7).map(|ring| world.along(ring, liar, 1)).find(|node| *node != victim).unwrap();
+        let (victim, attacker) = (3, world.along(2, 3, -1));
+        let accusation = world.accuse(attacker, victim, 2);
+        let other = (0..7).map(|ring| world.along(ring, attacker, 1)).find(|node| *node != victim).unwrap();
         let since = world.now();
-        world.send_records(liar, other, &[Bundle::of(world.id(victim)).accusation(&accusation)]);
+        world.send_records(attacker, other, &[Bundle::of(world.id(victim)).accusation(&accusation)]);
         world.run_for(world.params().delta / 4);
-        let told = world
+        let notified = world
             .observations_since(since)
             .iter()
             .any(|seen| seen.observer == victim && matches!(seen.notice, Notification::AccusedMyself { .. }));
-        assert!(told, "seed {seed}");
+        assert!(notified, "seed {seed}");
     }
 }
 
-/// Pushes no accusation to this member, as is likely in a large network.
+/// Never pushes accusations to the given member, as is likely in a large network.
 #[derive(Debug)]
-struct PushesNone(MemberId);
+struct NoPushTo(MemberId);
 
-impl Interceptor for PushesNone {
+impl Interceptor for NoPushTo {
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(Lane::Urgent, frame) = message else { return true };
         let accuses = |bundle: &Bundle| bundle.id == to && !bundle.accusations.is_empty();
@@ -77,154 +83,163 @@ impl Interceptor for PushesNone {
 }
 
 #[test]
-fn r7_whom_the_liar_does_not_tell_hears_in_time() {
+fn r7_accused_learns_of_unpushed_accusation_in_time() {
     let victim = 3;
     for seed in 1..=8 {
         let mut world = converged(12, 7, seed);
         let accused = world.id(victim);
         let others = (0..12).filter(|node| *node != victim);
-        others.for_each(|node| world.corrupt(node, Box::new(PushesNone(accused))));
-        let (liar, since, answer) = (world.along(0, victim, -1), world.now(), world.params().answer_time);
-        let accusation = world.accuse(liar, victim, 0);
-        let bundle = Bundle::of(world.id(victim)).accusation(&accusation);
-        for to in world.linked(liar).into_iter().filter(|to| *to != victim) {
-            world.send_records(liar, to, std::slice::from_ref(&bundle));
+        for node in others {
+            world.corrupt(node, Box::new(NoPushTo(accused)));
         }
-        world.run_for(answer);
+        let (attacker, since, timeout) =
+            (world.along(0, victim, -1), world.now(), world.params().rebuttal_timeout);
+        let accusation = world.accuse(attacker, victim, 0);
+        let bundle = Bundle::of(world.id(victim)).accusation(&accusation);
+        for to in world.linked(attacker).into_iter().filter(|to| *to != victim) {
+            world.send_records(attacker, to, std::slice::from_ref(&bundle));
+        }
+        world.run_for(timeout);
         let of_me = |notice: &Notification| matches!(notice, Notification::AccusedMyself { .. });
-        let told = world
+        let notified = world
             .observations_since(since)
             .iter()
             .find(|seen| seen.observer == victim && of_me(&seen.notice));
-        let told = told.map(|seen| seen.at.since(since));
-        // Its neighbours ask for its records after a quarter of the time. Its own comparisons may take longer than it has
-        // to answer.
+        let notified = notified.map(|seen| seen.at.since(since));
+        // Neighbours request the victim's records after a quarter of the rebuttal timeout. The victim's own view comparisons could take longer than the timeout.
         assert!(
-            told.is_some_and(|told| told <= answer * 5 / 16),
-            "seed {seed}: told after {told:?} of {answer:?}"
+            notified.is_some_and(|notified| notified <= timeout * 5 / 16),
+            "seed {seed}: notified after {notified:?}, timeout is {timeout:?}"
         );
     }
 }
 
 #[test]
-fn r3_a_valid_accusation_behind_the_answer_costs_its_ring_too() {
+fn r3_valid_accusation_just_after_rebuttal_disables_ring() {
     let mut world = converged(20, 7, 1);
     let (victim, delta) = (3, world.params().delta);
-    world.run_for(delta); // its first note is no longer new
+    world.run_for(delta); // let the initial note age
     let before = |world: &World, ring: u8| (ring, world.along(ring, victim, -1));
     let [first, behind, late, next] = [0, 1, 2, 3].map(|ring| before(&world, ring));
-    let words = [behind, late].map(|(ring, liar)| (liar, world.accuse(liar, victim, ring)));
-    let tell = |world: &mut World, (liar, accusation): &(usize, _)| {
+    let accusations = [behind, late].map(|(ring, attacker)| (attacker, world.accuse(attacker, victim, ring)));
+    let send = |world: &mut World, (attacker, accusation): &(usize, _)| {
         let bundle = Bundle::of(world.id(victim)).accusation(accusation);
-        world.send_records(*liar, victim, &[bundle]);
+        world.send_records(*attacker, victim, &[bundle]);
     };
     let mask = |world: &World| world.sees(victim, victim).unwrap().mask;
-    slander(&mut world, &[first], victim, delta / 4, delta / 4);
-    assert!(!mask(&world).enabled(0), "the first is answered");
-    tell(&mut world, &words[0]);
+    accuse_repeatedly(&mut world, &[first], victim, delta / 4, delta / 4);
+    assert!(!mask(&world).enabled(0), "first accusation should be rebutted");
+    send(&mut world, &accusations[0]);
     world.run_for(delta);
-    tell(&mut world, &words[1]);
+    send(&mut world, &accusations[1]);
     world.run_for(delta);
-    assert!(mask(&world).enabled(1), "it asks for no answer");
-    slander(&mut world, &[next], victim, delta, delta);
-    let off = [0, 1, 2, 3].map(|ring| !mask(&world).enabled(ring));
-    assert_eq!(off, [true, true, false, true], "the next note tells, but of none that came after a delta");
+    assert!(mask(&world).enabled(1), "stale accusation should not trigger a rebuttal");
+    accuse_repeatedly(&mut world, &[next], victim, delta, delta);
+    let disabled = [0, 1, 2, 3].map(|ring| !mask(&world).enabled(ring));
+    assert_eq!(
+        disabled,
+        [true, true, false, true],
+        "next note should disable rings only for accusations within one delta"
+    );
 }
 
 #[test]
-fn r3_the_accused_on_t_rings_stays_and_is_watched_on_the_others() {
+fn r3_member_accused_on_t_rings_stays_live_and_monitored() {
     let mut world = converged(20, 7, 2);
     let victim = 3;
-    let liars: Vec<_> = (0..3).map(|ring| (ring, world.along(ring, victim, -1))).collect();
-    slander(&mut world, &liars, victim, s(1), s(20));
+    let attackers: Vec<_> = (0..3).map(|ring| (ring, world.along(ring, victim, -1))).collect();
+    accuse_repeatedly(&mut world, &attackers, victim, s(1), s(20));
     assert_eq!(world.removals(Mono(0)), []);
     assert!(world.all_see(victim, State::Live) || world.all_see(victim, State::Accused));
     let mask = world.sees(victim, victim).unwrap().mask;
     assert!((0..3).all(|ring| !mask.enabled(ring)), "{mask:?}");
-    assert_eq!(mask.count(), 4, "t are off, never more");
+    assert_eq!(mask.count(), 4, "exactly t rings should be disabled");
     world.crash(victim);
     let bound = world.params().detection + world.params().delta * 4;
     assert!(world.run_until_condition(bound, |world| world.all_see(victim, State::Down)).is_some());
 }
 
 #[test]
-fn r3_more_liars_than_t_annoy_but_do_not_remove() {
+fn r3_more_than_t_accusers_do_not_remove_member() {
     let mut world = converged(20, 7, 3);
     let victim = 3;
-    let liars: Vec<_> = (0..7).map(|ring| (ring, world.along(ring, victim, -1))).collect();
-    slander(&mut world, &liars, victim, s(1) / 2, s(30));
+    let attackers: Vec<_> = (0..7).map(|ring| (ring, world.along(ring, victim, -1))).collect();
+    accuse_repeatedly(&mut world, &attackers, victim, s(1) / 2, s(30));
     assert_eq!(world.removals(Mono(0)), []);
     world.converge_within(s(10));
 }
 
 #[test]
-fn r1_an_accusation_over_live_members_counts_nowhere() {
+fn r1_accusation_skipping_live_members_is_invalid() {
     let mut world = converged(20, 7, 4);
     let victim = 3;
-    let liar = world.along(2, victim, -3);
+    let attacker = world.along(2, victim, -3);
     let since = world.now();
-    slander(&mut world, &[(2, liar)], victim, s(1), s(20));
+    accuse_repeatedly(&mut world, &[(2, attacker)], victim, s(1), s(20));
     let accused = world
         .observations_since(since)
         .iter()
         .any(|seen| matches!(seen.notice, Notification::Accused { .. }));
-    assert!(!accused, "nobody takes it");
+    assert!(!accused, "no member should accept the accusation");
     assert_eq!(world.removals(Mono(0)), []);
     world.converge_within(s(10));
 }
 
 #[test]
-fn r1_a_disabled_ring_accuses_no_more() {
+fn r1_accusation_on_disabled_ring_is_ignored() {
     let mut world = converged(20, 7, 5);
     let victim = 3;
-    let liar = world.along(2, victim, -1);
-    slander(&mut world, &[(2, liar)], victim, s(2), s(2));
+    let attacker = world.along(2, victim, -1);
+    accuse_repeatedly(&mut world, &[(2, attacker)], victim, s(2), s(2));
     let since = world.now();
     let epoch = world.sees(victim, victim).unwrap().epoch;
-    slander(&mut world, &[(2, liar)], victim, s(1), s(20));
+    accuse_repeatedly(&mut world, &[(2, attacker)], victim, s(1), s(20));
     let accused = world
         .observations_since(since)
         .iter()
         .any(|seen| matches!(seen.notice, Notification::Accused { .. }));
-    assert!(!accused, "the ring is off");
-    assert_eq!(world.sees(victim, victim).unwrap().epoch, epoch, "and needs no answer");
+    assert!(!accused, "accusation on a disabled ring was accepted");
+    assert_eq!(world.sees(victim, victim).unwrap().epoch, epoch, "no rebuttal should be needed");
 }
 
 #[test]
-fn r3_an_answer_arrives_under_loss() {
+fn r3_rebuttal_propagates_under_loss() {
     for seed in 1..=3 {
         let mut world = converged(20, 7, seed);
         world.net.conditions.loss_ppm = 200_000;
         let victim = 3;
-        let liar = world.along(1, victim, -1);
-        slander(&mut world, &[(1, liar)], victim, s(3), s(30));
+        let attacker = world.along(1, victim, -1);
+        accuse_repeatedly(&mut world, &[(1, attacker)], victim, s(3), s(30));
         assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
     }
 }
 
-/// R3: t members that accuse all their successors on every ring, without end, get few answers, and then none,
-/// because their rings are disabled.
+/// R3: t attackers that continuously accuse their successors on every ring trigger only a few rebuttals, and none once their rings are disabled.
 #[test]
-fn r3_what_t_liars_make_others_sign_is_bounded_and_ends() {
+fn r3_rebuttals_forced_by_t_attackers_are_bounded() {
     const MEMBERS: usize = 24;
     let (t, k) = (3, 7);
     let mut world = converged(MEMBERS, k, 1);
     world.run_for(s(10));
-    (0..t).for_each(|liar| world.mark_byzantine(liar));
+    for attacker in 0..t {
+        world.mark_byzantine(attacker);
+    }
     let signed =
         |world: &World| -> u64 { (t..MEMBERS).map(|node| world.member(node).counters().rebuttals).sum() };
     let attack = |world: &mut World, span: Duration| {
         let (before, end) = (signed(world), world.now() + span);
         while world.now() < end {
-            for liar in 0..t {
-                (0..k).for_each(|ring| world.accuse_to_all(liar, world.along(ring, liar, 1), ring));
+            for attacker in 0..t {
+                for ring in 0..k {
+                    world.accuse_to_all(attacker, world.along(ring, attacker, 1), ring);
+                }
             }
             world.run_for(s(1) / 10);
         }
         signed(world) - before
     };
-    let answers = attack(&mut world, s(20));
-    assert!(answers > 0 && answers <= 2 * t as u64 * u64::from(k), "{answers} answers");
-    assert_eq!(attack(&mut world, s(10)), 0, "nothing stands");
+    let rebuttals = attack(&mut world, s(20));
+    assert!(rebuttals > 0 && rebuttals <= 2 * t as u64 * u64::from(k), "{rebuttals} rebuttals");
+    assert_eq!(attack(&mut world, s(10)), 0, "rebuttals should have stopped");
     assert_eq!(world.removals(Mono(0)), []);
 }

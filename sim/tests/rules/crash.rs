@@ -1,4 +1,4 @@
-//! R4, R5, R6: silent members go Down everywhere, and no others do.
+//! R4, R5, R6: unresponsive members, and only those, go Down in every view.
 
 use super::{converged, s};
 use ifrit_core::{accusation::Accusation, action::Notification, tags::FRAME_WANT, time::Mono, view::State};
@@ -11,10 +11,10 @@ use std::{
     time::Duration,
 };
 
-/// Runs until all correct members see `gone` as Down, within the bound and a margin for the last pushes.
-fn all_notice(world: &mut World, gone: &[usize]) {
+/// Runs until all correct members see `gone` as Down, allowing the detection bound plus a margin for the final pushes.
+fn await_detection(world: &mut World, gone: &[usize]) {
     let bound = world.params().detection + world.params().delta * 4;
-    let noticed = world
+    let detected = world
         .run_until_condition(bound, |world| gone.iter().all(|subject| world.all_see(*subject, State::Down)));
     let states: Vec<_> = gone
         .iter()
@@ -26,20 +26,20 @@ fn all_notice(world: &mut World, gone: &[usize]) {
                 .count()
         })
         .collect();
-    assert!(noticed.is_some(), "after {bound:?} so many do not hold {gone:?} down: {states:?}");
+    assert!(detected.is_some(), "{gone:?} not down after {bound:?}; lagging observers for each: {states:?}");
 }
 
-/// Round trips take 600 ms, but pings time out after 150 ms, and Δ is made for less than 300 ms.
+/// Round trips take 600 ms, but pings time out after 150 ms and Δ assumes less than 300 ms.
 #[test]
-fn r4_links_that_are_too_slow_are_told_and_accuse_nobody_for_long() {
+fn r4_slow_links_are_reported_and_accusations_stop() {
     let mut world = converged(12, 23, 1);
     world.net.conditions.latency = world.net.conditions.latency.plus(Duration::from_millis(300));
     world.run_for(s(20));
     let slow = |node| {
-        let told = |seen: &ifrit_sim::world::Observation| {
+        let is_slow_report = |seen: &ifrit_sim::world::Observation| {
             seen.observer == node && matches!(seen.notice, Notification::Slow { .. })
         };
-        world.observations_since(Mono(0)).iter().any(told)
+        world.observations_since(Mono(0)).iter().any(is_slow_report)
     };
     assert!((0..12).all(slow));
     let signed = |world: &World| (0..12).map(|node| world.member(node).counters().accusations).sum::<u64>();
@@ -49,39 +49,43 @@ fn r4_links_that_are_too_slow_are_told_and_accuse_nobody_for_long() {
 }
 
 #[test]
-fn r5_a_crashed_member_goes_down_everywhere() {
+fn r5_crashed_member_goes_down_everywhere() {
     for (members, rings) in [(2, 1), (3, 3), (7, 3), (20, 23)] {
         let mut world = converged(members, rings, 1);
         world.crash(1);
-        all_notice(&mut world, &[1]);
+        await_detection(&mut world, &[1]);
         world.converge_within(s(10));
         assert_eq!(world.removals(Mono(0)), [], "{members} members");
     }
 }
 
 #[test]
-#[ignore = "long: .ci/run runs it"]
-fn r11_no_correct_member_is_held_back_when_many_come_or_go_at_once() {
+#[ignore = "slow; run by .ci/run"]
+fn r11_mass_join_or_crash_does_not_throttle_correct_members() {
     let mut world = World::bootstrap(Setup::new(100, 1));
     world.run_for(s(1) / 5);
     world.converge_within(s(60));
-    (60..100).for_each(|node| world.crash(node));
+    for node in 60..100 {
+        world.crash(node);
+    }
     world.converge_within(s(60));
     let refused: Vec<_> = (0..60).map(|node| world.member(node).counters().refused).collect();
     assert_eq!(refused.iter().sum::<u64>(), 0, "{refused:?}");
 }
 
 #[test]
-fn r5_five_that_crash_at_once_go_down_everywhere() {
+fn r5_five_simultaneous_crashes_are_detected() {
     let mut world = converged(100, 23, 4);
     let gone = [10, 20, 30, 40, 50];
-    gone.iter().for_each(|node| world.crash(*node));
-    all_notice(&mut world, &gone);
+    for node in &gone {
+        world.crash(*node);
+    }
+    await_detection(&mut world, &gone);
     world.converge_within(s(10));
     assert_eq!(world.removals(Mono(0)), []);
 }
 
-/// The seconds from `crashed` until each of `gone` is first accused.
+/// Returns, for each member in `gone`, the seconds from `crashed` to its first accusation.
 fn first_accused(world: &World, gone: &[usize], crashed: Mono) -> Vec<f64> {
     let accused = |subject: usize| {
         world.observations_since(crashed).iter().find_map(|seen| match &seen.notice {
@@ -90,32 +94,38 @@ fn first_accused(world: &World, gone: &[usize], crashed: Mono) -> Vec<f64> {
         })
     };
     gone.iter()
-        .map(|gone| accused(*gone).expect("it is down, so it was accused").since(crashed).as_secs_f64())
+        .map(|gone| {
+            accused(*gone).expect("a down member must have been accused").since(crashed).as_secs_f64()
+        })
         .collect()
 }
 
 #[test]
-fn r5_monitors_take_turns_so_that_a_crash_is_seen_within_one_period() {
+fn r5_staggered_monitors_detect_crash_within_one_period() {
     let mut world = converged(60, 23, 2);
     let params = world.params();
-    let seen = params.ping_period + params.ping_timeout * (params.misses(params.loss_ppm) + 1);
+    let bound = params.ping_period + params.ping_timeout * (params.misses(params.loss_ppm) + 1);
     for gone in [[3, 20], [40, 41], [50, 59]] {
-        // At different times in the monitors' cycle.
+        // Crash at different phases of the monitoring cycle.
         world.run_for(params.ping_period * 7);
         let crashed = world.now();
-        gone.iter().for_each(|node| world.crash(*node));
-        all_notice(&mut world, &gone);
+        for node in &gone {
+            world.crash(*node);
+        }
+        await_detection(&mut world, &gone);
         for took in first_accused(&world, &gone, crashed) {
-            assert!(took <= seen.as_secs_f64(), "accused after {took} s, not {seen:?}");
+            assert!(took <= bound.as_secs_f64(), "accused after {took} s, expected within {bound:?}");
         }
     }
 }
 
 #[test]
-fn r5_dials_that_wait_for_their_turn_accuse_nobody() {
+fn r5_queued_dials_do_not_cause_accusations() {
     let mut world = World::new(Setup::new(40, 1));
-    world.net.conditions.dial_wait = s(4);
-    (0..40).for_each(|node| world.start(node));
+    world.net.conditions.dial_delay = s(4);
+    for node in 0..40 {
+        world.start(node);
+    }
     world.run_for(s(30));
     assert_eq!(world.correct().iter().map(|node| world.live_view(*node).len()).min(), Some(40));
     let accused =
@@ -124,18 +134,18 @@ fn r5_dials_that_wait_for_their_turn_accuse_nobody() {
 }
 
 #[test]
-fn r5_a_dial_begun_before_a_restart_accuses_nobody_after_it() {
-    // With many members on few rings hardly any member is dialled by its monitors, so they must dial.
+fn r5_dial_started_before_restart_does_not_cause_accusation() {
+    // With many members and few rings, hardly any member is dialled by its monitors, so they must dial.
     let mut world = converged(40, 5, 1);
     for turn in 0..20 {
         let gone = turn;
         world.crash(gone);
-        all_notice(&mut world, &[gone]);
-        // Heal attempts dial it now and then, and repeat a first packet after 1, 2 and 4 s.
+        await_detection(&mut world, &[gone]);
+        // Heal attempts dial the member periodically and retransmit the initial packet after 1, 2 and 4 s.
         world.run_for(s(3) + s(1) * turn as u32 / 6);
         let restarted = world.now();
         world.start(gone);
-        // Its answers have higher epochs; lower ones are from its earlier life.
+        // Lower epochs belong to the previous incarnation; rebuttals have higher ones.
         let epoch = world.member(gone).view().epoch();
         world.run_for(s(12));
         let accused: Vec<_> = world
@@ -156,13 +166,13 @@ fn r5_a_dial_begun_before_a_restart_accuses_nobody_after_it() {
 }
 
 #[test]
-fn r7_a_push_leaves_nobody_to_the_digests() {
+fn r7_push_reaches_all_members_without_digest_sync() {
     let mut world = converged(120, 23, 6);
     // Random pushes alone would miss one member in fifty.
     for (gone, others) in [7, 30, 60, 90].into_iter().zip((116..=119).rev()) {
         let crashed = world.now();
         world.crash(gone);
-        all_notice(&mut world, &[gone]);
+        await_detection(&mut world, &[gone]);
         let accused: Vec<Mono> = world
             .observations_since(crashed)
             .iter()
@@ -171,39 +181,49 @@ fn r7_a_push_leaves_nobody_to_the_digests() {
             .collect();
         assert_eq!(accused.len(), others);
         let last = accused[others - 1].since(accused[0]);
-        // Twelve hops of at most 5 ms. Members that receive it only by a comparison would wait up to 400 ms.
-        assert!(last.as_millis() <= 60, "the last heard of it {last:?} after the first");
+        // Twelve hops of at most 5 ms each. A member that relied on a view comparison would wait up to 400 ms.
+        assert!(last.as_millis() <= 60, "last member was notified {last:?} after the first");
     }
 }
 
 #[test]
-fn r5_clocks_that_disagree_or_jump_cost_evenness_only() {
+fn r5_clock_skew_and_jumps_only_affect_ping_spacing() {
     let mut world = converged(30, 23, 3);
-    (0..30).for_each(|node| world.skew(node, node as i64 * 1013 - 9000));
+    for node in 0..30 {
+        world.skew(node, node as i64 * 1013 - 9000);
+    }
     world.run_for(s(20));
-    (0..30).for_each(|node| world.skew(node, 5000 - node as i64 * 777));
+    for node in 0..30 {
+        world.skew(node, 5000 - node as i64 * 777);
+    }
     world.crash(4);
-    all_notice(&mut world, &[4]);
+    await_detection(&mut world, &[4]);
     assert_eq!(world.removals(Mono(0)), []);
 }
 
 #[test]
-fn r1_half_of_the_network_crashes_at_once() {
+fn r1_simultaneous_crash_of_half_the_network_converges() {
     let mut world = converged(40, 23, 5);
     let gone: Vec<_> = (20..40).collect();
-    gone.iter().for_each(|node| world.crash(*node));
+    for node in &gone {
+        world.crash(*node);
+    }
     world.converge_within(s(30));
     assert_eq!(world.removals(Mono(0)), []);
 }
 
 #[test]
-fn r6_a_crashed_member_stays_down_when_the_network_grows() {
+fn r6_crashed_member_stays_down_as_network_grows() {
     let mut world = World::new(Setup::new(30, 6).rings(7));
-    (0..10).for_each(|node| world.start(node));
+    for node in 0..10 {
+        world.start(node);
+    }
     world.converge_within(s(30));
     world.crash(5);
-    all_notice(&mut world, &[5]);
-    (10..30).for_each(|node| world.start(node));
+    await_detection(&mut world, &[5]);
+    for node in 10..30 {
+        world.start(node);
+    }
     world.converge_within(s(30));
     let since = world.now();
     world.run_for(s(30));
@@ -211,11 +231,11 @@ fn r6_a_crashed_member_stays_down_when_the_network_grows() {
     let revived = world.observations_since(since).iter().any(
         |seen| matches!(seen.notice, ifrit_core::action::Notification::Up { member, .. } if member == world.id(5)),
     );
-    assert!(!revived, "nobody took it back");
+    assert!(!revived, "crashed member was revived");
 }
 
 #[test]
-fn r5_loss_removes_nobody() {
+fn r5_loss_causes_no_removals() {
     for (loss_ppm, seed) in [(50_000, 1), (200_000, 2)] {
         let mut world = converged(30, 23, seed);
         world.net.conditions.loss_ppm = loss_ppm;
@@ -226,23 +246,23 @@ fn r5_loss_removes_nobody() {
 }
 
 #[test]
-fn r5_a_crash_is_noticed_under_loss() {
+fn r5_crash_is_detected_under_loss() {
     let mut world = converged(30, 23, 3);
     world.net.conditions.loss_ppm = 200_000;
     world.run_for(s(20));
     world.crash(7);
     let bound = world.params().detection * 2;
-    let noticed = world.run_until_condition(bound, |world| world.all_see(7, State::Down));
-    assert!(noticed.is_some(), "not after {bound:?}");
+    let detected = world.run_until_condition(bound, |world| world.all_see(7, State::Down));
+    assert!(detected.is_some(), "crash not detected within {bound:?}");
     assert_eq!(world.removals(Mono(0)), []);
 }
 
 #[test]
-fn r4_a_paused_observer_that_resumes_removes_nobody() {
+fn r4_resumed_observer_removes_no_members() {
     let mut world = converged(20, 7, 7);
-    let liar = world.along(0, 3, -1);
-    let observer = (0..20).find(|node| ![3, liar].contains(node)).unwrap();
-    world.accuse_to_all(liar, 3, 0);
+    let attacker = world.along(0, 3, -1);
+    let observer = (0..20).find(|node| ![3, attacker].contains(node)).unwrap();
+    world.accuse_to_all(attacker, 3, 0);
     world.run_for(s(1) / 20);
     world.pause(observer, s(10));
     let paused = world.now();
@@ -253,32 +273,33 @@ fn r4_a_paused_observer_that_resumes_removes_nobody() {
         .into_iter()
         .filter(|(_, by, subject)| *by == observer || *subject != observer)
         .collect();
-    assert_eq!(wrong, [], "only the paused one itself may have gone down");
+    assert_eq!(wrong, [], "only the paused member may go down");
 }
 
-/// A late event after a pause is not another pause; otherwise the clock of the world alone would stop the
-/// timers for ever.
+/// A late event after a pause must not count as another pause; otherwise the world's clock alone would stall the timers forever.
 #[test]
-fn r4_one_that_was_paused_wakes_in_time_afterwards() {
+fn r4_member_wakes_on_time_after_pause() {
     let mut world = converged(12, 7, 1);
     world.pause(4, s(5));
     world.run_for(s(30));
-    assert_eq!(world.member(4).counters().stalls, 1, "late but for its pause");
+    assert_eq!(world.member(4).counters().stalls, 1, "only the pause itself should count as a stall");
 }
 
 #[test]
-fn r4_half_of_the_network_pauses_and_removes_nobody() {
+fn r4_paused_half_of_network_removes_no_members() {
     let mut world = converged(20, 7, 8);
     let paused = world.now();
-    (0..10).for_each(|node| world.pause(node, s(10)));
+    for node in 0..10 {
+        world.pause(node, s(10));
+    }
     world.run_for(s(11));
     world.converge_within(s(60));
     let wrong: Vec<_> = world.removals(paused).into_iter().filter(|(_, by, _)| *by < 10).collect();
-    assert_eq!(wrong, [], "those who slept hold nobody down");
+    assert_eq!(wrong, [], "paused members should not report any member down");
 }
 
 #[test]
-fn r11_a_silent_member_does_not_slow_its_neighbours() {
+fn r11_silent_member_does_not_slow_neighbours() {
     #[derive(Debug)]
     struct Silent;
     impl ifrit_sim::world::Interceptor for Silent {
@@ -313,11 +334,11 @@ fn r11_a_silent_member_does_not_slow_its_neighbours() {
     };
     let (took, delta) = spread(true);
     let without = spread(false).0;
-    assert!(took <= delta.max(without), "{took:?}, without it {without:?}");
+    assert!(took <= delta.max(without), "took {took:?}, but {without:?} without the silent member");
 }
 
 #[test]
-fn r13_every_neighbour_is_asked_after_an_accused_member_before_its_age_is_over_in_turn() {
+fn r13_every_neighbour_is_queried_before_accused_goes_down() {
     let mut world = converged(30, 9, 3);
     let crashed = world.id(4);
     world.record_messages();
@@ -325,57 +346,57 @@ fn r13_every_neighbour_is_asked_after_an_accused_member_before_its_age_is_over_i
     world.crash(4);
     world.run_for(s(8));
     for observer in world.correct().into_iter().filter(|node| *node != 4) {
-        let told = |is: fn(&Notification) -> Option<&Accusation>| {
+        let notified_at = |is: fn(&Notification) -> Option<&Accusation>| {
             let of = |seen: &&Observation| {
                 seen.observer == observer && is(&seen.notice).is_some_and(|of| of.accused == crashed)
             };
             world.observations_since(start).iter().find(of).map(|seen| seen.at).unwrap()
         };
-        let accused =
-            told(
-                |notice| {
-                    if let Notification::Accused { accusation } = notice { Some(accusation) } else { None }
-                },
+        let accused = notified_at(|notice| {
+            if let Notification::Accused { accusation } = notice { Some(accusation) } else { None }
+        });
+        let down =
+            notified_at(
+                |notice| if let Notification::Down { accusation } = notice { Some(accusation) } else { None },
             );
-        let down = told(
-            |notice| if let Notification::Down { accusation } = notice { Some(accusation) } else { None },
-        );
-        let mut asked: BTreeMap<usize, usize> = BTreeMap::new();
-        let asks = |said: &&SentMessage| {
-            said.from == observer && said.frame && said.bytes[0] == FRAME_WANT && said.at < down
+        let mut requests: BTreeMap<usize, usize> = BTreeMap::new();
+        let is_request = |message: &&SentMessage| {
+            message.from == observer && message.frame && message.bytes[0] == FRAME_WANT && message.at < down
         };
-        // Requests that go to several members at once. An announced record is requested from one.
-        for said in world.messages_since(accused).iter().filter(asks) {
-            let alike = |other: &&SentMessage| asks(other) && other.at == said.at && other.to != said.to;
+        // Count only requests sent to several members at once. An announced record is requested from a single member.
+        for message in world.messages_since(accused).iter().filter(is_request) {
+            let is_concurrent =
+                |other: &&SentMessage| is_request(other) && other.at == message.at && other.to != message.to;
             if world
-                .messages_since(said.at)
+                .messages_since(message.at)
                 .iter()
-                .take_while(|other| other.at == said.at)
-                .any(|other| alike(&other))
+                .take_while(|other| other.at == message.at)
+                .any(|other| is_concurrent(&other))
             {
-                *asked.entry(said.to).or_default() += 1;
+                *requests.entry(message.to).or_default() += 1;
             }
         }
         let neighbours: BTreeSet<usize> =
             (0..9).flat_map(|ring| [1, -1].map(|way| world.along(ring, observer, way))).collect();
         for peer in neighbours.into_iter().filter(|peer| *peer != 4) {
-            let times = asked.get(&peer).copied().unwrap_or(0);
-            assert!((1..=2).contains(&times), "{observer} asked {peer} {times} times");
+            let times = requests.get(&peer).copied().unwrap_or(0);
+            assert!((1..=2).contains(&times), "{observer} queried {peer} {times} times");
         }
     }
 }
 
-/// While a lease or a certificate ends, the accusations of its owner do not count. That must not be most of
-/// the time.
+/// A member's accusations are ignored while its lease or certificate is about to expire. That window must not cover most of the lifetime.
 #[test]
-fn r9_a_crash_is_known_in_time_where_certificates_are_short() {
-    for life in [60, 500, 3600] {
+fn r9_crash_is_detected_in_time_with_short_certificates() {
+    for lifetime in [60, 500, 3600] {
         let mut world = converged(10, 7, 1);
-        (0..10).for_each(|node| world.renew_certificate(node, s(life)));
+        for node in 0..10 {
+            world.renew_certificate(node, s(lifetime));
+        }
         world.run_for(s(10));
         world.crash(4);
         let known = |world: &World| world.all_see(4, State::Down);
         let bound = world.params().detection;
-        assert!(world.run_until_condition(bound, known).is_some(), "certificates of {life} s");
+        assert!(world.run_until_condition(bound, known).is_some(), "certificate lifetime of {lifetime} s");
     }
 }

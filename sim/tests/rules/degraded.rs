@@ -1,4 +1,4 @@
-//! R8: a member whose own links are bad reports itself as degraded. Nobody else can make it do so.
+//! R8: a member with poor connectivity reports itself as degraded. No other member can force it to.
 
 use super::{converged, s};
 use ifrit_core::{action::Notification, id::MemberId, time::Mono, view::State};
@@ -7,44 +7,44 @@ use ifrit_sim::{
     world::{AdversaryCtx, Interceptor, Message},
 };
 
-const NOBODY: [usize; 0] = [];
+const NO_MEMBERS: [usize; 0] = [];
 
-/// How often the state of a member changed in a view; the most of all views.
+/// Returns the maximum number of state changes of `subject` in any view.
 fn changes(world: &World, subject: usize, since: Mono) -> usize {
     let id = world.id(subject);
-    let mut most = 0;
+    let mut max_count = 0;
     for observer in world.correct().into_iter().filter(|node| *node != subject) {
         let (mut live, mut count) = (true, 0);
         for seen in world.observations_since(since).iter().filter(|seen| seen.observer == observer) {
-            let is = match &seen.notice {
+            let is_live = match &seen.notice {
                 Notification::Up { member, .. } if *member == id => true,
                 Notification::Degraded { member } if *member == id => false,
                 Notification::Down { accusation } if accusation.accused == id => false,
                 _ => continue,
             };
-            count += usize::from(is != live);
-            live = is;
+            count += usize::from(is_live != live);
+            live = is_live;
         }
-        most = most.max(count);
+        max_count = max_count.max(count);
     }
-    most
+    max_count
 }
 
-/// The members that reported themselves as degraded.
+/// Returns the members that reported themselves as degraded.
 fn degraded(world: &World, since: Mono) -> Vec<usize> {
     let own = |seen: &&ifrit_sim::world::Observation| matches!(seen.notice, Notification::Degraded { member } if member == world.id(seen.observer));
     world.observations_since(since).iter().filter(own).map(|seen| seen.observer).collect()
 }
 
-/// The removals of healthy members by healthy ones.
-fn healthy_removals(world: &World, since: Mono, sick: &[usize]) -> Vec<(Mono, usize, usize)> {
-    let healthy = |node: &usize| !sick.contains(node);
+/// Returns the removals of healthy members by healthy members.
+fn healthy_removals(world: &World, since: Mono, unhealthy: &[usize]) -> Vec<(Mono, usize, usize)> {
+    let healthy = |node: &usize| !unhealthy.contains(node);
     world.removals(since).into_iter().filter(|(_, by, of)| healthy(by) && healthy(of)).collect()
 }
 
 #[test]
-#[ignore = "long: .ci/run runs it"]
-fn r8_a_member_with_bad_links_becomes_degraded_and_comes_back_once() {
+#[ignore = "slow; run by .ci/run"]
+fn r8_lossy_member_degrades_and_recovers_once() {
     for (members, seed) in [(20, 1), (50, 2), (100, 3)] {
         let mut world = converged(members, 23, seed);
         let start = world.now();
@@ -55,8 +55,7 @@ fn r8_a_member_with_bad_links_becomes_degraded_and_comes_back_once() {
         assert_eq!(degraded(&world, start), [7], "{members} members");
         assert_eq!(healthy_removals(&world, start, &[7]), [], "{members} members");
         assert!(world.all_see(7, State::Live), "{}", world.explain());
-        // In the seconds before it is degraded, an answer may come too late, here at most twice. Then it goes and
-        // comes back once.
+        // Before the member degrades, a rebuttal may arrive too late (at most twice here). After that, it drops out and returns exactly once.
         assert!(changes(&world, 7, start) <= 6, "{}", changes(&world, 7, start));
         let own = |seen: &&ifrit_sim::world::Observation| {
             seen.observer == 7 && matches!(seen.notice, Notification::Degraded { .. })
@@ -68,14 +67,14 @@ fn r8_a_member_with_bad_links_becomes_degraded_and_comes_back_once() {
 }
 
 #[test]
-fn r8_flapping_is_damped_at_every_size_and_ends_within_a_minute_of_recovery() {
-    for (members, is_deaf) in
+fn r8_flapping_is_damped_and_ends_within_a_minute() {
+    for (members, is_one_way) in
         [3, 4, 5, 9, 24].into_iter().flat_map(|members| [(members, false), (members, true)])
     {
         let mut world = converged(members, 23, members as u64);
         let start = world.now();
         for _ in 0..4 {
-            if is_deaf {
+            if is_one_way {
                 world.partition(&[vec![1]], true);
             } else {
                 world.net.conditions.member_loss_ppm[1] = 800_000;
@@ -86,22 +85,30 @@ fn r8_flapping_is_damped_at_every_size_and_ends_within_a_minute_of_recovery() {
         }
         world.net.conditions.member_loss_ppm[1] = 0;
         let is_live = |world: &World| world.all_see(1, State::Live);
-        assert!(world.run_until_condition(s(60), is_live).is_some(), "{members}, deaf: {is_deaf}");
-        assert_eq!(degraded(&world, start), [1], "{members}, deaf: {is_deaf}");
-        assert!(changes(&world, 1, start) <= 6, "{members}, deaf: {is_deaf}: {}", changes(&world, 1, start));
+        assert!(world.run_until_condition(s(60), is_live).is_some(), "{members}, one-way: {is_one_way}");
+        assert_eq!(degraded(&world, start), [1], "{members}, one-way: {is_one_way}");
+        assert!(
+            changes(&world, 1, start) <= 6,
+            "{members}, one-way: {is_one_way}: {}",
+            changes(&world, 1, start)
+        );
     }
 }
 
 #[test]
-fn r8_attackers_cannot_degrade_a_member_that_reaches_one_correct_member() {
+fn r8_attackers_cannot_degrade_member_with_one_correct_peer() {
     for members in [3, 5, 8] {
         let mut world = converged(members, 23, 1);
         let victim = world.id(0);
-        (2..members).for_each(|attacker| world.corrupt(attacker, Box::new(MuteTo(victim))));
+        for attacker in 2..members {
+            world.corrupt(attacker, Box::new(MuteTo(victim)));
+        }
         for _ in 0..60 {
             let ring = (0..23)
                 .find(|ring| world.along(*ring, 0, -1) >= 2 && world.own_mask(0).unwrap().enabled(*ring));
-            ring.into_iter().for_each(|ring| world.accuse_to_all(world.along(ring, 0, -1), 0, ring));
+            if let Some(ring) = ring {
+                world.accuse_to_all(world.along(ring, 0, -1), 0, ring);
+            }
             world.run_for(s(1));
         }
         assert!(!degraded(&world, Mono(0)).contains(&0), "{members} members");
@@ -109,7 +116,7 @@ fn r8_attackers_cannot_degrade_a_member_that_reaches_one_correct_member() {
 }
 
 #[test]
-fn r8_repeated_outages_of_the_whole_network_degrade_nobody() {
+fn r8_repeated_network_outages_degrade_no_members() {
     let mut world = converged(9, 23, 1);
     for _ in 0..3 {
         world.net.conditions.loss_ppm = 1_000_000;
@@ -117,35 +124,40 @@ fn r8_repeated_outages_of_the_whole_network_degrade_nobody() {
         world.net.conditions.loss_ppm = 0;
         world.converge_within(s(30));
     }
-    assert_eq!(degraded(&world, Mono(0)), NOBODY);
+    assert_eq!(degraded(&world, Mono(0)), NO_MEMBERS);
 }
 
-/// The predecessors of `victim` on its first rings accuse it every second.
-fn slandered(world: &mut World, victim: usize, liars: usize, seconds: u64) {
-    let liars: Vec<_> =
-        (0..u8::try_from(liars).unwrap()).map(|ring| (ring, world.along(ring, victim, -1))).collect();
-    liars.iter().for_each(|(_, liar)| world.mark_byzantine(*liar));
+/// Has the predecessors of `victim` on the first `attackers` rings accuse it once per second.
+fn accuse_repeatedly(world: &mut World, victim: usize, attackers: usize, seconds: u64) {
+    let attackers: Vec<_> =
+        (0..u8::try_from(attackers).unwrap()).map(|ring| (ring, world.along(ring, victim, -1))).collect();
+    for (_, attacker) in &attackers {
+        world.mark_byzantine(*attacker);
+    }
     for _ in 0..seconds {
-        liars.iter().for_each(|(ring, liar)| world.accuse_to_all(*liar, victim, *ring));
+        for (ring, attacker) in &attackers {
+            world.accuse_to_all(*attacker, victim, *ring);
+        }
         world.run_for(s(1));
     }
 }
 
 #[test]
-fn r8_accusations_alone_degrade_nobody() {
+fn r8_accusations_alone_degrade_no_members() {
     let mut world = converged(20, 7, 4);
-    // More than t: the victim must answer for ever (R17), but that says nothing about its links.
-    slandered(&mut world, 3, 5, 60);
-    assert_eq!(degraded(&world, Mono(0)), NOBODY);
+    // With more than t accusers the victim must rebut forever (R17), but that says nothing about its links.
+    accuse_repeatedly(&mut world, 3, 5, 60);
+    assert_eq!(degraded(&world, Mono(0)), NO_MEMBERS);
     world.converge_within(s(10));
 }
 
 #[test]
-fn r8_liars_strain_reports_degrade_nobody_and_keep_nobody_from_it() {
+fn r8_false_loss_reports_neither_cause_nor_block_degradation() {
     use ifrit_sim::adversary::{StrategyInput, strategy};
-    for strain in [0u8, 100] {
+    for late_percent in [0u8, 100] {
         let mut world = converged(30, 9, 5);
-        let params = toml::Table::from_iter([("strain".to_owned(), toml::Value::from(i64::from(strain)))]);
+        let params =
+            toml::Table::from_iter([("strain".to_owned(), toml::Value::from(i64::from(late_percent)))]);
         let ids: Vec<_> = (0..30).map(|node| world.id(node)).collect();
         let colluders = [10, 11, 12, 13];
         for me in colluders {
@@ -157,22 +169,22 @@ fn r8_liars_strain_reports_degrade_nobody_and_keep_nobody_from_it() {
                 from: Mono(0),
                 seed: me as u64,
             };
-            let liar = (strategy("hardship-liar").unwrap().make)(input).unwrap();
-            world.corrupt(me, liar);
+            let attacker = (strategy("hardship-liar").unwrap().make)(input).unwrap();
+            world.corrupt(me, attacker);
         }
         world.net.conditions.loss_ppm = 100_000;
         world.run_for(s(60));
-        assert_eq!(degraded(&world, Mono(0)), NOBODY, "all links are alike; liars say {strain}");
+        assert_eq!(degraded(&world, Mono(0)), NO_MEMBERS, "loss is uniform; attackers report {late_percent}");
         world.net.conditions.loss_ppm = 0;
         world.net.conditions.member_loss_ppm[3] = 800_000;
         world.run_for(s(60));
-        assert_eq!(degraded(&world, Mono(0)), [3], "liars say {strain}");
+        assert_eq!(degraded(&world, Mono(0)), [3], "attackers report {late_percent}");
     }
 }
 
 #[test]
-#[ignore = "long: .ci/run runs it"]
-fn r8_neither_a_restart_nor_a_heal_degrades_anybody() {
+#[ignore = "slow; run by .ci/run"]
+fn r8_restart_and_heal_degrade_no_members() {
     let halves = |n: usize| vec![(0..n / 2).collect::<Vec<_>>()];
     let cases = [
         (2, 3, halves(2)),
@@ -192,7 +204,7 @@ fn r8_neither_a_restart_nor_a_heal_degrades_anybody() {
                 world.run_for(s(25));
                 assert_eq!(
                     degraded(&world, Mono(0)),
-                    NOBODY,
+                    NO_MEMBERS,
                     "{groups:?} of {members}, one way: {oneway}, {cut} s"
                 );
                 assert!(world.has_converged(), "{groups:?} {oneway} {cut}: {}", world.explain());
@@ -206,43 +218,46 @@ fn r8_neither_a_restart_nor_a_heal_degrades_anybody() {
         world.restart(4);
         world.run_for(s(8));
     }
-    assert_eq!(degraded(&world, Mono(0)), NOBODY);
+    assert_eq!(degraded(&world, Mono(0)), NO_MEMBERS);
 }
 
 #[test]
-fn r8_loss_that_strikes_all_degrades_nobody() {
+fn r8_uniform_loss_degrades_no_members() {
     for (seed, loss_ppm) in [(6, 150_000), (7, 200_000), (8, 400_000), (9, 600_000)] {
         let mut world = converged(30, 23, seed);
         world.net.conditions.loss_ppm = loss_ppm;
         world.run_for(s(90));
-        assert_eq!(degraded(&world, Mono(0)), NOBODY, "{loss_ppm} ppm");
+        assert_eq!(degraded(&world, Mono(0)), NO_MEMBERS, "{loss_ppm} ppm");
     }
 }
 
 #[test]
-fn r8_a_mass_crash_and_a_liar_degrade_no_survivor() {
+fn r8_mass_crash_with_attackers_degrades_no_survivor() {
     let mut world = converged(40, 9, 10);
-    let liars: Vec<_> = (0..4).map(|ring| world.along(ring, 3, -1)).collect();
-    (4..40).filter(|node| !liars.contains(node)).take(22).for_each(|node| world.crash(node));
-    // Most pings of survivors come late, but this is the same for all.
+    let attackers: Vec<_> = (0..4).map(|ring| world.along(ring, 3, -1)).collect();
+    for node in (4..40).filter(|node| !attackers.contains(node)).take(22) {
+        world.crash(node);
+    }
+    // Most of the survivors' pings are late, but all survivors are affected equally.
     world.net.conditions.loss_ppm = 600_000;
-    slandered(&mut world, 3, 4, 40);
-    assert_eq!(degraded(&world, Mono(0)), NOBODY);
+    accuse_repeatedly(&mut world, 3, 4, 40);
+    assert_eq!(degraded(&world, Mono(0)), NO_MEMBERS);
 }
 
 #[test]
-fn r8_a_degraded_member_accuses_nobody_is_gossiped_with_and_serves_its_probation() {
+fn r8_degraded_member_syncs_without_accusing_during_probation() {
     let mut world = converged(20, 9, 11);
     world.net.conditions.member_loss_ppm[7] = 800_000;
     let degraded = world.run_until_condition(s(60), |world| world.all_see(7, State::Degraded));
     assert!(degraded.is_some(), "{}", world.explain());
-    // Its links are good again. It directly precedes all members that crash, so it must accuse them (R6), and
-    // would accuse some before it hears from others.
+    // The member's links have recovered. It directly precedes all members that crash, so it would normally have to accuse them (R6), in some cases before learning of the crash from peers.
     world.net.conditions.member_loss_ppm[7] = 0;
     world.run_for(s(2));
     let victims: Vec<_> = (0..6).map(|ring| world.along(ring, 7, 1)).collect();
     let signed = world.member(7).counters().accusations;
-    victims.iter().for_each(|victim| world.crash(*victim));
+    for victim in &victims {
+        world.crash(*victim);
+    }
     world.run_for(s(10));
     assert!(victims.iter().all(|victim| world.sees(7, *victim).unwrap().state == State::Down));
     assert_eq!(world.member(7).counters().accusations, signed);
@@ -250,16 +265,16 @@ fn r8_a_degraded_member_accuses_nobody_is_gossiped_with_and_serves_its_probation
     world.command(other, ifrit_core::event::Command::SetTags(b"news".to_vec())).unwrap();
     world.run_for(s(5));
     assert_eq!(world.sees(7, other).unwrap().tags, b"news");
-    assert!(world.all_see(7, State::Degraded), "a probation takes 30 s");
+    assert!(world.all_see(7, State::Degraded), "probation should last 30 s");
     world.run_for(s(40));
     assert!(world.all_see(7, State::Live), "{}", world.explain());
     assert_eq!(healthy_removals(&world, Mono(0), &[7]), []);
 }
 
 #[test]
-fn r8_one_that_crashes_while_degraded_stays_out_until_its_lease_ends() {
+fn r8_crash_while_degraded_stays_out_until_lease_expires() {
     let mut setup = ifrit_sim::Setup::new(12, 12).rings(9);
-    setup.wish.lease = Some(s(300));
+    setup.spec.lease = Some(s(300));
     let mut world = World::converged(setup);
     world.net.conditions.member_loss_ppm[7] = 800_000;
     assert!(world.run_until_condition(s(60), |world| world.all_see(7, State::Degraded)).is_some());
@@ -278,10 +293,10 @@ fn r8_one_that_crashes_while_degraded_stays_out_until_its_lease_ends() {
         matches!(&seen.notice, Notification::Up { member, .. } if *member == id)
             || matches!(&seen.notice, Notification::Down { accusation } if accusation.accused == id)
     });
-    assert!(!back, "neither accused nor taken back");
+    assert!(!back, "member should be neither accused nor revived");
 }
 
-/// Sends one member neither pings nor pongs.
+/// Drops all pings and pongs to the given member.
 #[derive(Debug)]
 struct MuteTo(MemberId);
 
@@ -291,21 +306,22 @@ impl Interceptor for MuteTo {
     }
 }
 
-/// A degraded member accuses nobody, so a Byzantine member that answers all others stays on the rings that it
-/// monitors.
+/// A degraded member makes no accusations, so an attacker that responds to everyone else remains among the successors that it monitors.
 #[test]
-fn r8_liars_that_answer_all_but_a_degraded_member_do_not_keep_it_degraded() {
+fn r8_selectively_mute_attackers_do_not_block_recovery() {
     let mut world = converged(40, 23, 5);
-    let (sick, id) = (7, world.id(7));
-    world.net.conditions.member_loss_ppm[sick] = 800_000;
-    assert!(world.run_until_condition(s(60), |world| world.all_see(sick, State::Degraded)).is_some());
-    let mut watched: Vec<_> = (0..23).map(|ring| world.along(ring, sick, 1)).collect();
-    watched.sort_unstable();
-    watched.dedup();
-    // More than one in four of them, but less than half.
-    watched.iter().take(6).for_each(|liar| world.corrupt(*liar, Box::new(MuteTo(id))));
-    assert!((13..24).contains(&watched.len()), "{watched:?}");
-    world.net.conditions.member_loss_ppm[sick] = 0;
+    let (unhealthy, id) = (7, world.id(7));
+    world.net.conditions.member_loss_ppm[unhealthy] = 800_000;
+    assert!(world.run_until_condition(s(60), |world| world.all_see(unhealthy, State::Degraded)).is_some());
+    let mut monitored: Vec<_> = (0..23).map(|ring| world.along(ring, unhealthy, 1)).collect();
+    monitored.sort_unstable();
+    monitored.dedup();
+    // Corrupt more than a quarter of the monitored members, but fewer than half.
+    for attacker in monitored.iter().take(6) {
+        world.corrupt(*attacker, Box::new(MuteTo(id)));
+    }
+    assert!((13..24).contains(&monitored.len()), "{monitored:?}");
+    world.net.conditions.member_loss_ppm[unhealthy] = 0;
     world.run_for(s(60));
-    assert!(world.all_see(sick, State::Live), "{}", world.explain());
+    assert!(world.all_see(unhealthy, State::Live), "{}", world.explain());
 }

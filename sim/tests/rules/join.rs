@@ -1,4 +1,4 @@
-//! R16: members join, and views become complete and equal.
+//! R16: members join, and views become complete and identical.
 
 use super::{converged, s};
 use ifrit_core::{
@@ -6,7 +6,7 @@ use ifrit_core::{
     config::{PersistedState, Seeds},
     event::{Command, Lane},
     id::MemberId,
-    merkle::{Prefix, walk::Ask},
+    merkle::{Prefix, walk::WalkRequest},
     tags::{FRAME_DOWN, FRAME_WALK_ASK, FRAME_WALK_TELL},
     time::Mono,
     view::State,
@@ -19,16 +19,20 @@ use ifrit_sim::{
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 #[test]
-fn r16_a_hundred_join_through_one() {
+fn r16_hundred_members_join_through_one_seed() {
     let mut world = World::bootstrap(Setup::new(100, 1));
     world.run_for(s(1) / 5);
     world.converge_within(s(60));
     assert_eq!(world.removals(Mono(0)), []);
     let joined = |seen: &&ifrit_sim::world::Observation| matches!(seen.notice, Notification::Joined { .. });
-    assert_eq!(world.observations().iter().filter(joined).count(), 100, "each is joined once");
+    assert_eq!(
+        world.observations().iter().filter(joined).count(),
+        100,
+        "each member should join exactly once"
+    );
 }
 
-/// A hundred members that join at once through one.
+/// Returns a world in which a hundred members have joined concurrently through one seed.
 fn booted() -> World {
     let mut world = World::bootstrap(Setup::new(100, 1));
     world.run_for(s(1) / 5);
@@ -37,59 +41,57 @@ fn booted() -> World {
 }
 
 #[test]
-fn r16_a_boot_is_fed_by_all_not_by_its_first_member() {
+fn r16_bootstrap_load_is_spread_across_members() {
     let world = booted();
     let mean = (0..100).map(|node| world.sent(node)).sum::<u64>() / 100;
-    assert!(world.sent(0) < 6 * mean, "{} of {mean} on average", world.sent(0));
-    // R7: duplicates come only with the greeting of a new link, once per link.
-    let twice = (0..100).map(|node| world.member(node).counters().duplicates).sum::<u64>() / 100;
-    assert!(twice < 75, "{twice} records per member came twice");
+    assert!(world.sent(0) < 6 * mean, "seed sent {} bytes, mean is {mean}", world.sent(0));
+    // R7: duplicates occur only in the greeting on a new link, once per link.
+    let duplicates = (0..100).map(|node| world.member(node).counters().duplicates).sum::<u64>() / 100;
+    assert!(duplicates < 75, "{duplicates} duplicate records per member");
 }
 
 #[test]
-#[ignore = "long: .ci/run runs it"]
-fn r13_whoever_is_fed_walks_in_turn() {
+#[ignore = "slow; run by .ci/run"]
+fn r13_member_receiving_records_defers_walks() {
     let world = booted();
     let walks = (0..100).map(|node| world.member(node).counters().syncs).sum::<u64>() / 100;
-    assert!(walks < 10, "{walks} walks per member: at every difference it would be 17");
+    assert!(walks < 10, "{walks} walks per member (17 if every mismatch triggered one)");
 }
 
 #[test]
-fn r16_who_follows_in_half_a_view_only_is_not_dialled() {
+fn r16_successors_in_partial_view_are_not_dialled() {
     let world = booted();
     let count = |of: &dyn Fn(usize) -> usize| (0..100).map(of).sum::<usize>();
     let links = count(&|node| world.linked(node).len());
     let needed = count(&|node| world.member(node).view().neighbours().count());
-    // There are also links to contacts, and to members that did not wait for them, because their views grew
-    // slowly.
-    assert!(
-        links < needed * 5 / 4,
-        "{links} links where {needed} are needed: without waiting it would be 4662 of 3198"
-    );
+    // The surplus consists of links to contacts, and links from members whose views grew too slowly for them to wait.
+    assert!(links < needed * 5 / 4, "{links} links, {needed} needed (4662 and 3198 without waiting)");
 }
 
 #[test]
-fn r5_of_two_that_follow_each_other_one_dials() {
-    // On 23 rings, each member directly follows each other one somewhere.
+fn r5_mutual_successors_dial_only_once() {
+    // With 23 rings, every member directly follows every other member on some ring.
     let mut world = World::bootstrap(Setup::new(7, 1));
     world.converge_within(s(10));
     world.run_for(s(10));
     for (one, other) in (0..7).flat_map(|one| (0..one).map(move |other| (one, other))) {
-        assert!(world.linked(one).contains(&other), "{one} and {other} have a link");
+        assert!(world.linked(one).contains(&other), "{one} and {other} should have a link");
         let dials = world.dials(one, other) + world.dials(other, one);
         assert!(dials <= 1, "{one} and {other} dialled {dials} times");
     }
 }
 
 #[test]
-fn r5_whoever_cannot_be_dialled_dials() {
+fn r5_unreachable_member_dials_out() {
     for addrs in [vec![], vec![SocketAddr::from(([10, 9, 9, 9], 7000))]] {
         for is_highest in [false, true] {
             let mut world = World::new(Setup::new(7, 1));
-            (0..7).for_each(|node| world.start(node));
+            for node in 0..7 {
+                world.start(node);
+            }
             let ids = || (1..7).map(|node| (world.id(node), node));
-            let (_, hidden) = if is_highest { ids().max() } else { ids().min() }.expect("six");
-            world.command(hidden, Command::SetAddrs(addrs.clone())).expect("room");
+            let (_, hidden) = if is_highest { ids().max() } else { ids().min() }.expect("range is not empty");
+            world.command(hidden, Command::SetAddrs(addrs.clone())).expect("command is accepted");
             world.converge_within(s(10));
             world.run_for(s(10));
             assert_eq!(world.linked(hidden).len(), 6, "{addrs:?}");
@@ -99,8 +101,8 @@ fn r5_whoever_cannot_be_dialled_dials() {
 }
 
 #[test]
-#[ignore = "long: .ci/run runs it"]
-fn r16_two_hundred_members_live_for_a_minute_without_a_removal() {
+#[ignore = "slow; run by .ci/run"]
+fn r16_two_hundred_members_run_a_minute_without_removals() {
     let mut world = converged(200, 23, 2);
     world.run_for(s(60));
     assert!(world.has_converged(), "{}", world.explain());
@@ -108,7 +110,7 @@ fn r16_two_hundred_members_live_for_a_minute_without_a_removal() {
 }
 
 #[test]
-fn r16_a_member_alone_is_joined() {
+fn r16_lone_member_is_joined() {
     for rings in [1, 3, 23] {
         let world = converged(1, rings, 1);
         assert!(world.member(0).view().joined());
@@ -116,7 +118,7 @@ fn r16_a_member_alone_is_joined() {
 }
 
 #[test]
-fn r16_small_networks_settle() {
+fn r16_small_networks_converge() {
     for members in 2..=8 {
         for (rings, seed) in [(3, 1), (23, 2)] {
             let mut world = converged(members, rings, seed);
@@ -128,20 +130,21 @@ fn r16_small_networks_settle() {
 }
 
 #[test]
-fn r16_a_member_joins_when_its_seed_comes_up_at_last() {
+fn r16_member_joins_when_seed_starts_late() {
     let mut world = World::new(Setup::new(3, 1).rings(3));
     world.start(1);
     world.start(2);
     world.run_for(s(30));
-    assert!(!world.member(1).view().joined(), "nobody answers it");
-    let told = world.observations().iter().any(|seen| matches!(seen.notice, Notification::SeedsUnreachable));
-    assert!(told, "and it says so");
+    assert!(!world.member(1).view().joined(), "member should not join without a seed");
+    let reported =
+        world.observations().iter().any(|seen| matches!(seen.notice, Notification::SeedsUnreachable));
+    assert!(reported, "unreachable seeds should be reported");
     world.start(0);
     world.converge_within(s(90));
 }
 
 #[test]
-fn r16_an_unconfirmed_member_goes_on_trying_its_other_seeds() {
+fn r16_unconfirmed_member_keeps_trying_other_seeds() {
     let mut world = World::new(Setup::new(4, 1).rings(7));
     world.start(0);
     world.set_seeds(3, vec![0, 1, 2]);
@@ -149,29 +152,31 @@ fn r16_an_unconfirmed_member_goes_on_trying_its_other_seeds() {
     let joined = world.run_until_condition(s(60), |world| world.member(3).view().joined());
     assert!(
         joined.is_some() && world.member(3).view().unconfirmed(),
-        "one of three answers: it may be a liar"
+        "one contact out of three may be Byzantine"
     );
     world.start(1);
     world.start(2);
     let confirmed = world.run_until_condition(s(90), |world| !world.member(3).view().unconfirmed());
-    assert!(confirmed.is_some(), "three contacts were synchronised with");
+    assert!(confirmed.is_some(), "syncing with three contacts should confirm the join");
 }
 
-/// Dials these members, and requests all their records 20 times a second.
+/// Dials the target members and requests all records from them 20 times per second.
 #[derive(Debug)]
-struct TakesAll(Vec<MemberId>, Vec<MemberId>);
+struct GreedyRequester(Vec<MemberId>, Vec<MemberId>);
 
-impl Interceptor for TakesAll {
+impl Interceptor for GreedyRequester {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + s(1) / 20);
         let everything = want(&self.0);
-        let ask = Ask { nodes: vec![(Prefix::ROOT, [7; 32].into())] };
+        let ask = WalkRequest { nodes: vec![(Prefix::ROOT, [7; 32].into())] };
         let differs = [&[FRAME_WALK_ASK][..], &ask.encode()].concat();
         for to in self.1.iter().copied() {
             match ctx.peers.contains(&to) {
                 true => {
                     ctx.send_frame(to, Lane::Sync, differs.clone());
-                    (0..4).for_each(|_| ctx.send_frame(to, Lane::Records, everything.clone()));
+                    for _ in 0..4 {
+                        ctx.send_frame(to, Lane::Records, everything.clone());
+                    }
                 }
                 false => ctx.dial(to),
             }
@@ -180,34 +185,35 @@ impl Interceptor for TakesAll {
 }
 
 #[test]
-fn r16_liars_that_take_all_that_is_served_put_no_newcomer_off_for_long() {
+fn r16_request_flood_does_not_delay_newcomer_for_long() {
     let mut unconfirmed = 0;
     for seed in 1..=2 {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(40, seed) }.rings(9));
         let all: Vec<_> = (0..40).map(|node| world.id(node)).collect();
         let contacts = [1, 2, 3, 4, 5];
-        let besieged: Vec<_> = contacts.iter().map(|node| world.id(*node)).collect();
-        (10..14).for_each(|liar| world.corrupt(liar, Box::new(TakesAll(all.clone(), besieged.clone()))));
+        let targets: Vec<_> = contacts.iter().map(|node| world.id(*node)).collect();
+        for attacker in 10..14 {
+            world.corrupt(attacker, Box::new(GreedyRequester(all.clone(), targets.clone())));
+        }
         world.run_for(s(2));
         world.set_seeds(40, contacts.to_vec());
         world.start(40);
         let joins = |world: &World| world.member(40).view().joined();
         assert!(world.run_until_condition(s(2), joins).is_some(), "seed {seed}");
-        // The members named by its contacts sent it records, so the remaining difference is small, and small
-        // ones are always sent.
+        // The members that the contacts redirected to have sent their records, so the remaining difference is small, and small differences are always served.
         let is_confirmed = |world: &World| !world.member(40).view().unconfirmed();
         unconfirmed += usize::from(!is_confirmed(&world));
         assert!(world.run_until_condition(s(2), is_confirmed).is_some(), "seed {seed}");
         world.converge_within(s(10));
     }
-    assert!(unconfirmed > 0, "its contacts had no time for it");
+    assert!(unconfirmed > 0, "contacts should have been overloaded");
 }
 
-/// Names these members in each comparison on this lane.
+/// Sends a redirect to the given members on the given lane during every view comparison.
 #[derive(Debug)]
-struct Namer(Lane, Vec<MemberId>);
+struct Redirector(Lane, Vec<MemberId>);
 
-impl Interceptor for Namer {
+impl Interceptor for Redirector {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         if let Message::Frame(_, frame) = message
             && frame.first() == Some(&FRAME_WALK_TELL)
@@ -219,55 +225,63 @@ impl Interceptor for Namer {
 }
 
 #[test]
-fn r16_a_contact_that_names_the_others_keeps_none_of_them_from_counting() {
+fn r16_redirect_to_other_contacts_does_not_discount_them() {
     for seed in 1..=3 {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, seed).rings(7) });
-        let (liar, newcomer, others) = (1, 8, [2, 3]);
-        world.mark_byzantine(liar);
-        world.corrupt(liar, Box::new(Namer(Lane::Records, others.map(|other| world.id(other)).to_vec())));
-        // The Byzantine member answers before the others, which are slower.
-        others.iter().for_each(|other| world.net.conditions.member_delay[*other] = s(1) / 5);
-        world.set_seeds(newcomer, vec![liar, 2, 3, 4]);
+        let (attacker, newcomer, others) = (1, 8, [2, 3]);
+        world.mark_byzantine(attacker);
+        world.corrupt(
+            attacker,
+            Box::new(Redirector(Lane::Records, others.map(|other| world.id(other)).to_vec())),
+        );
+        // Slow down the other contacts, so that the Byzantine member responds first.
+        for other in &others {
+            world.net.conditions.member_delay[*other] = s(1) / 5;
+        }
+        world.set_seeds(newcomer, vec![attacker, 2, 3, 4]);
         world.start(newcomer);
         let confirmed = world.run_until_condition(s(30), |world| {
             let view = world.member(newcomer).view();
             view.joined() && !view.unconfirmed()
         });
-        assert!(confirmed.is_some(), "seed {seed}: it knows them all by itself");
+        assert!(confirmed.is_some(), "seed {seed}: independently known contacts should count");
     }
 }
 
-/// Names these contacts, out of `others` members, as a certificate from the CA does.
-fn name(world: &mut World, member: usize, contacts: &[usize], others: u32) {
+/// Assigns `contacts` out of `others` members, as the CA does when it issues a certificate.
+fn assign_contacts(world: &mut World, member: usize, contacts: &[usize], others: u32) {
     world.set_seeds(member, contacts.to_vec());
     let seeds = Seeds { count: contacts.len() as u16, others: Some(others) };
-    world.command(member, Command::SetSeeds(seeds)).expect("it has room");
+    world.command(member, Command::SetSeeds(seeds)).expect("command is accepted");
 }
 
 #[test]
-fn r16_a_newcomer_whose_contacts_all_lie_is_not_confirmed_before_the_ca_names_others() {
+fn r16_eclipsed_newcomer_is_unconfirmed_until_ca_adds_contacts() {
     for seed in 1..=3 {
         let mut world = World::converged(Setup { newcomers: 5, ..Setup::new(40, seed) });
-        let (liars, newcomer) = (40..44, 44);
-        // To the newcomer, they seem to know only each other.
-        for liar in liars.clone() {
-            world.set_seeds(liar, liars.clone().filter(|other| *other != liar).collect());
-            world.start(liar);
+        let (attackers, newcomer) = (40..44, 44);
+        // From the newcomer's perspective, the attackers know only each other.
+        for attacker in attackers.clone() {
+            world.set_seeds(attacker, attackers.clone().filter(|other| *other != attacker).collect());
+            world.start(attacker);
         }
         world.run_for(s(10));
         world.set_seeds(newcomer, vec![40, 41, 42]);
         world.start(newcomer);
         world.run_for(s(60));
         let is_unconfirmed = |world: &World| world.member(newcomer).view().unconfirmed();
-        assert!(is_unconfirmed(&world), "seed {seed}: three contacts may all lie");
-        assert!((0..40).all(|other| world.sees(other, newcomer).is_none()), "seed {seed}: they hide it");
+        assert!(is_unconfirmed(&world), "seed {seed}: all three contacts may be Byzantine");
+        assert!(
+            (0..40).all(|other| world.sees(other, newcomer).is_none()),
+            "seed {seed}: attackers should hide the newcomer"
+        );
 
-        // Their records are on its disk now, but are no more trustworthy for that.
+        // The attackers' records are now on the newcomer's disk, which does not make them any more trustworthy.
         world.set_seeds(newcomer, vec![]);
         world.restart(newcomer);
         world.run_for(s(60));
         assert!(is_unconfirmed(&world), "seed {seed}");
-        name(&mut world, newcomer, &[41, 3, 9, 17, 22, 30], 44);
+        assign_contacts(&mut world, newcomer, &[41, 3, 9, 17, 22, 30], 44);
         assert!(world.run_until_condition(s(20), |world| !is_unconfirmed(world)).is_some(), "seed {seed}");
         let is_known = |world: &World| (0..40).all(|other| world.sees_live(other, newcomer));
         assert!(world.run_until_condition(s(20), is_known).is_some(), "seed {seed}: {}", world.explain());
@@ -275,41 +289,46 @@ fn r16_a_newcomer_whose_contacts_all_lie_is_not_confirmed_before_the_ca_names_ot
 }
 
 #[test]
-fn r16_in_a_small_network_more_than_half_of_all_are_enough() {
+fn r16_majority_of_small_network_confirms_join() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(40, 1) });
-    (5..40).for_each(|gone| world.start_leaving(gone));
+    for gone in 5..40 {
+        world.start_leaving(gone);
+    }
     world.run_for(s(5));
     world.set_seeds(40, vec![0, 1, 2]);
     world.start(40);
     world.run_for(s(10));
-    assert!(world.member(40).view().unconfirmed(), "there may be more than it sees");
-    name(&mut world, 40, &[0, 1, 2], 5);
+    assert!(world.member(40).view().unconfirmed(), "network may be larger than the view");
+    assign_contacts(&mut world, 40, &[0, 1, 2], 5);
     let confirmed = world.run_until_condition(s(10), |world| !world.member(40).view().unconfirmed());
-    assert!(confirmed.is_some(), "the CA says that there are five");
+    assert!(confirmed.is_some(), "join should be confirmed once the CA reports five members");
 }
 
 #[test]
-fn r16_who_comes_back_alone_takes_nobody_for_live() {
+fn r16_lone_restart_reports_no_remembered_member_live() {
     let mut world = converged(4, 7, 1);
     world.run_for(s(10));
-    (0..4).for_each(|member| world.crash(member));
+    for member in 0..4 {
+        world.crash(member);
+    }
     let before = world.now();
     world.restart(1);
     world.run_for(s(60));
     let remembers = |world: &World| [0, 2, 3].map(|other| world.sees(1, other).map(|seen| seen.state));
     assert!(!world.member(1).view().joined());
     assert_eq!((remembers(&world), world.member(1).view().live()), ([Some(State::Remembered); 3], 1));
-    // The CA has not heard from any of them recently.
-    name(&mut world, 1, &[], 0);
+    // None of the other members has checked in with the CA recently.
+    assign_contacts(&mut world, 1, &[], 0);
     let are_down = |world: &World| remembers(world) == [Some(State::Down); 3];
     assert!(world.run_until_condition(s(60), are_down).is_some(), "{:?}", remembers(&world));
     assert!(world.member(1).view().joined());
-    let told: Vec<_> = world.observations_since(before).iter().map(|seen| (seen.at, &seen.notice)).collect();
-    assert!(!told.iter().any(|(_, notice)| matches!(notice, Notification::Up { .. })), "{told:?}");
+    let notices: Vec<_> =
+        world.observations_since(before).iter().map(|seen| (seen.at, &seen.notice)).collect();
+    assert!(!notices.iter().any(|(_, notice)| matches!(notice, Notification::Up { .. })), "{notices:?}");
 }
 
 #[test]
-fn r16_a_newcomer_does_not_take_for_live_who_crashed_before_it_came() {
+fn r16_newcomer_never_sees_previously_crashed_member_live() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(12, 1).rings(7) });
     let (gone, newcomer) = (3, 12);
     world.crash(gone);
@@ -335,7 +354,7 @@ fn r16_a_newcomer_does_not_take_for_live_who_crashed_before_it_came() {
 }
 
 #[test]
-fn r16_whom_no_contact_answers_joins_through_those_that_call() {
+fn r16_member_with_dead_contacts_joins_via_inbound_links() {
     for seed in 1..=3 {
         let mut world = converged(8, 7, seed);
         let (member, only) = (3, 5);
@@ -347,22 +366,23 @@ fn r16_whom_no_contact_answers_joins_through_those_that_call() {
         let disk = PersistedState { records: Vec::new(), ..world.disk(member) };
         world.restart_with_disk(member, disk);
         let joined = world.run_until_condition(s(120), |world| world.member(member).view().joined());
-        assert!(joined.is_some(), "seed {seed}: the others call it");
-        assert!(world.member(member).view().unconfirmed(), "seed {seed}: they may be liars");
+        assert!(joined.is_some(), "seed {seed}: member should join via inbound links");
+        assert!(world.member(member).view().unconfirmed(), "seed {seed}: inbound peers may be Byzantine");
         world.run_for(s(10));
         assert!(world.has_converged(), "seed {seed}: {}", world.explain());
     }
 }
 
-/// When a member returns, others see it at once, and leave its new successors to it. So it must start to
-/// monitor them soon.
+/// When a member returns, its peers see it immediately and stop monitoring its new successors, so it must take over monitoring quickly.
 #[test]
-fn r16_contacts_that_give_no_sign_are_not_waited_for_until_their_dials_end() {
+fn r16_join_does_not_wait_for_dial_timeout_of_dead_contacts() {
     for (seed, by_disk) in [(1, true), (2, true), (1, false), (2, false)] {
         let mut world = converged(8, 7, seed);
         world.run_for(s(10));
         let (member, gone) = (3, [5, 6]);
-        gone.into_iter().chain([member]).for_each(|node| world.crash(node));
+        for node in gone.into_iter().chain([member]) {
+            world.crash(node);
+        }
         world.run_for(s(1) / 10);
         if by_disk {
             world.restart(member);
@@ -372,78 +392,77 @@ fn r16_contacts_that_give_no_sign_are_not_waited_for_until_their_dials_end() {
         }
         let patience = world.member(member).view().params().delta * 4 + s(1);
         let joined = world.run_until_condition(patience, |world| world.member(member).view().joined());
-        assert!(joined.is_some(), "seed {seed}, contacts from its disk: {by_disk}");
+        assert!(joined.is_some(), "seed {seed}, contacts from disk: {by_disk}");
     }
 }
 
 #[test]
-fn r16_what_a_walk_tells_of_is_no_introduction() {
+fn r16_members_named_in_walk_are_not_dialled_as_contacts() {
     let dials = |lane| {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, 1).rings(7) });
-        let (newcomer, told) = (8, [4, 5]);
-        world.corrupt(1, Box::new(Namer(lane, told.map(|other| world.id(other)).to_vec())));
+        let (newcomer, named) = (8, [4, 5]);
+        world.corrupt(1, Box::new(Redirector(lane, named.map(|other| world.id(other)).to_vec())));
         world.crash(2);
         world.set_seeds(newcomer, vec![1, 2]);
         world.start(newcomer);
         world.run_for(s(2));
-        assert!(!world.member(newcomer).view().joined(), "it waits for its other seed");
-        told.map(|other| world.dials(newcomer, other))
+        assert!(!world.member(newcomer).view().joined(), "newcomer should wait for its other seed");
+        named.map(|other| world.dials(newcomer, other))
     };
-    assert_eq!(dials(Lane::Records), [1, 1], "in place of the one who names them");
+    assert_eq!(dials(Lane::Records), [1, 1], "redirect targets should replace the redirecting contact");
     assert_eq!(dials(Lane::Sync), [0, 0]);
 }
 
-/// Receives nothing from this member, and so tells nobody about it.
+/// Drops everything from the given member, which is therefore never announced.
 #[derive(Debug)]
-struct Deaf(MemberId);
+struct DropFrom(MemberId);
 
-impl Interceptor for Deaf {
+impl Interceptor for DropFrom {
     fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, from: MemberId, _: Message<'_>) -> bool {
         from != self.0
     }
 }
 
 #[test]
-fn r16_whose_seed_crashes_on_its_first_words_joins_through_those_of_whom_it_heard() {
+fn r16_newcomer_joins_via_learnt_members_if_seed_crashes() {
     for seed in 1..=3 {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, seed).rings(7) });
         let (newcomer, only) = (8, 5);
-        world.corrupt(only, Box::new(Deaf(world.id(newcomer))));
+        world.corrupt(only, Box::new(DropFrom(world.id(newcomer))));
         world.set_seeds(newcomer, vec![only]);
         world.start(newcomer);
         world.run_until_condition(s(5), |world| !world.linked(newcomer).is_empty()).unwrap();
-        let words = [1, 2].map(|other| {
+        let bundles = [1, 2].map(|other| {
             let (id, view) = (world.id(other), world.member(only).view());
             let bundle = Bundle::of(id).certificate(world.certificate(other));
             Bundle { note: view.note(&id).map(<[u8]>::to_vec), ..bundle }
         });
-        world.send_records(only, newcomer, &words);
+        world.send_records(only, newcomer, &bundles);
         world.run_for(s(1) / 20);
         world.crash(only);
         let joined = world.run_until_condition(s(120), |world| world.member(newcomer).view().joined());
-        assert!(joined.is_some(), "seed {seed}: it has heard of the others");
-        assert!(world.member(newcomer).view().unconfirmed(), "seed {seed}: they may be liars");
+        assert!(joined.is_some(), "seed {seed}: newcomer should join via the members it learnt of");
+        assert!(world.member(newcomer).view().unconfirmed(), "seed {seed}: those members may be Byzantine");
         world.run_for(s(20));
         assert_eq!(world.live_view(newcomer).len(), 8, "seed {seed}: {}", world.explain());
     }
 }
 
-/// Takes part in comparisons, but sends only its own records, not those that it announced.
+/// Takes part in view comparisons, but sends only its own records rather than those it announced.
 #[derive(Debug)]
-struct Withholds;
+struct Withholder;
 
-impl Interceptor for Withholds {
+impl Interceptor for Withholder {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(_, frame) = message else { return true };
         read_records(frame).is_none_or(|bundles| bundles.iter().all(|bundle| bundle.id == ctx.id))
     }
 }
 
-/// Crashes the member when a notification contains these words.
 #[test]
-fn r16_a_contact_counts_only_when_all_that_it_showed_has_come() {
+fn r16_contact_counts_only_after_sending_announced_records() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(12, 1).rings(7) });
-    world.corrupt(3, Box::new(Withholds));
+    world.corrupt(3, Box::new(Withholder));
     world.set_seeds(12, vec![3]);
     world.start(12);
     world.run_for(world.params().delta * 20);
@@ -462,7 +481,7 @@ fn r16_joining_works_under_loss() {
 }
 
 #[test]
-fn equal_seeds_give_equal_runs() {
+fn same_seed_gives_identical_run() {
     let run = |seed| {
         let setup = Setup { loss_ppm: 100_000, ..Setup::new(20, seed).rings(7) };
         let mut world = World::bootstrap(setup);
@@ -478,7 +497,7 @@ fn equal_seeds_give_equal_runs() {
     assert_ne!(run(5), run(6));
 }
 
-/// A contact whose report says that all members are down, or that none is.
+/// A contact that falsely reports either all members or no members as down.
 #[derive(Debug)]
 struct FalseReporter(Vec<u8>);
 
@@ -491,17 +510,21 @@ impl Interceptor for FalseReporter {
 }
 
 #[test]
-fn r16_false_reports_neither_revive_the_dead_nor_hide_the_live() {
+fn r16_false_reports_neither_revive_nor_hide_members() {
     let (live, all) = (30, 120);
     for (attackers, names_all) in [(0, false), (2, false), (1, true)] {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
-        (live..all).for_each(|node| world.crash(node));
+        for node in live..all {
+            world.crash(node);
+        }
         world.converge_within(s(120));
         world.run_for(s(30));
-        let named =
-            (0..all).filter(|_| names_all).map(|node| (world.id(node), world.sees(0, node).unwrap().epoch));
+        let count = if names_all { all } else { 0 };
+        let named = (0..count).map(|node| (world.id(node), world.sees(0, node).unwrap().epoch));
         let report = down(&named.collect::<Vec<_>>());
-        (0..attackers).for_each(|node| world.corrupt(node, Box::new(FalseReporter(report.clone()))));
+        for node in 0..attackers {
+            world.corrupt(node, Box::new(FalseReporter(report.clone())));
+        }
         world.set_seeds(all, vec![0, 1, 2]);
         let since = world.now();
         world.start(all);
@@ -520,7 +543,7 @@ fn r16_false_reports_neither_revive_the_dead_nor_hide_the_live() {
     }
 }
 
-/// A contact whose report never arrives, as if it were joining itself or had used up its quota.
+/// A contact whose report never arrives, as if it were still joining or had exhausted its quota.
 #[derive(Debug)]
 struct NoReport;
 
@@ -531,11 +554,13 @@ impl Interceptor for NoReport {
 }
 
 #[test]
-fn r16_false_reports_remove_no_member_while_the_correct_contact_sends_none() {
+fn r16_false_reports_are_harmless_if_correct_contact_is_silent() {
     let all = 120;
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
     let named: Vec<_> = (1..all).map(|node| (world.id(node), world.sees(0, node).unwrap().epoch)).collect();
-    (0..2).for_each(|node| world.corrupt(node, Box::new(FalseReporter(down(&named)))));
+    for node in 0..2 {
+        world.corrupt(node, Box::new(FalseReporter(down(&named))));
+    }
     world.corrupt(2, Box::new(NoReport));
     world.set_seeds(all, vec![0, 1, 2]);
     world.start(all);
@@ -558,13 +583,15 @@ impl Interceptor for NoComparison {
 }
 
 #[test]
-fn r16_false_reports_remove_no_member_while_the_correct_contact_is_busy_or_slow() {
+fn r16_false_reports_are_harmless_if_correct_contact_is_slow() {
     let removed = [(2, false), (8, true)].map(|(attackers, is_slow)| {
         let all = 120;
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
         let named: Vec<_> =
             (1..all).map(|node| (world.id(node), world.sees(0, node).unwrap().epoch)).collect();
-        (0..attackers).for_each(|node| world.corrupt(node, Box::new(FalseReporter(down(&named)))));
+        for node in 0..attackers {
+            world.corrupt(node, Box::new(FalseReporter(down(&named))));
+        }
         if is_slow {
             world.pause(attackers, s(1));
         } else {
@@ -602,14 +629,16 @@ impl Interceptor for Bursts {
 }
 
 #[test]
-fn r16_endless_bursts_of_announcements_delay_a_join_by_four_delta_at_most() {
+fn r16_announcement_bursts_delay_join_by_at_most_four_delta() {
     for seed in 1..6 {
         let all = 40;
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, seed).rings(5) });
         let delta = world.params().delta;
         world.corrupt(0, Box::new(Bursts { to: world.id(all), delta, sent: 0 }));
-        // The others respond after the first burst has begun.
-        (1..10).for_each(|contact| world.pause(contact, delta / 4));
+        // The other contacts respond after the first burst has begun.
+        for contact in 1..10 {
+            world.pause(contact, delta / 4);
+        }
         world.set_seeds(all, (0..10).collect());
         world.start(all);
         world.run_for(delta * 5);
@@ -617,7 +646,7 @@ fn r16_endless_bursts_of_announcements_delay_a_join_by_four_delta_at_most() {
     }
 }
 
-/// A contact that ignores requests for its report until this time, as if it were joining itself.
+/// A contact that ignores requests for its report until the given time, as if it were still joining.
 #[derive(Debug)]
 struct LateReport(Mono);
 
@@ -628,10 +657,12 @@ impl Interceptor for LateReport {
 }
 
 #[test]
-fn r16_a_missing_down_report_is_requested_again() {
+fn r16_missing_down_report_is_requested_again() {
     let (live, all) = (10, 120);
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
-    (live..all).for_each(|node| world.crash(node));
+    for node in live..all {
+        world.crash(node);
+    }
     world.converge_within(s(120));
     world.run_for(s(30));
     world.corrupt(2, Box::new(LateReport(world.now() + s(1) / 2)));

@@ -1,6 +1,5 @@
-//! Whole networks of real members, tested against the rules of the protocol with crashes, partitions and
-//! Byzantine members.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on should say where")]
+//! Tests of the protocol rules on networks of real members, with crashes, partitions and Byzantine members.
+#![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 mod accused;
 mod crash;
@@ -21,12 +20,12 @@ mod withheld;
 use ifrit_sim::{Setup, World};
 use std::time::Duration;
 
-/// Seconds.
+/// Shorthand for `Duration::from_secs`.
 fn s(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// A converged network with this many members and rings.
+/// Returns a converged network with the given number of members and rings.
 fn converged(members: usize, rings: u8, seed: u64) -> World {
     World::converged(Setup::new(members, seed).rings(rings))
 }

@@ -1,18 +1,18 @@
-//! R9, R12, R15: epochs, restarts, leaving, and two notes with one epoch.
+//! R9, R12, R15: epochs, restarts, leaving and equivocation.
 
-use super::{converged, liars::Unanswering, revoked::start_again, s};
+use super::{converged, liars::NeverRebuts, revoked::start_again, s};
 use ifrit_core::{
     action::Notification,
     config::{ConfigError, PersistedState},
     note::Note,
-    params::Wish,
+    params::NetworkSpec,
     time::Mono,
     view::State,
 };
 use ifrit_sim::{Setup, World, wire::Bundle, world::Observation};
 
 #[test]
-fn r15_a_restart_has_the_next_epoch_and_needs_no_seed() {
+fn r15_restart_advances_epoch_and_needs_no_seed() {
     let mut world = converged(10, 7, 1);
     let before = world.sees(3, 3).unwrap().epoch;
     world.run_for(s(5));
@@ -26,7 +26,7 @@ fn r15_a_restart_has_the_next_epoch_and_needs_no_seed() {
 }
 
 #[test]
-fn r15_a_quick_restart_is_seen_live_again() {
+fn r15_member_is_live_again_after_quick_restart() {
     let mut world = converged(10, 7, 2);
     let before = world.sees(3, 3).unwrap().epoch;
     world.restart(3);
@@ -36,14 +36,14 @@ fn r15_a_quick_restart_is_seen_live_again() {
 }
 
 #[test]
-fn r15_a_restart_with_an_old_disk_comes_back_with_a_higher_epoch() {
+fn r15_restart_with_stale_disk_uses_higher_epoch() {
     for lost in [false, true] {
         let mut world = converged(10, 7, 3);
         world.run_for(s(5));
         let old = if lost { PersistedState::default() } else { world.disk(3) };
         for ring in [0, 1, 2] {
-            let liar = world.along(ring, 3, -1);
-            world.accuse_to_all(liar, 3, ring);
+            let attacker = world.along(ring, 3, -1);
+            world.accuse_to_all(attacker, 3, ring);
             world.run_for(s(3));
         }
         let before = world.sees(5, 3).unwrap().epoch;
@@ -56,7 +56,7 @@ fn r15_a_restart_with_an_old_disk_comes_back_with_a_higher_epoch() {
 }
 
 #[test]
-fn r15_a_clock_set_back_does_not_repeat_epochs() {
+fn r15_clock_rollback_does_not_reuse_epochs() {
     let mut world = converged(10, 7, 4);
     world.run_for(s(5));
     let before = world.sees(5, 3).unwrap().epoch;
@@ -69,119 +69,124 @@ fn r15_a_clock_set_back_does_not_repeat_epochs() {
 }
 
 #[test]
-fn r15_a_member_that_may_have_used_the_last_epoch_does_not_start() {
+fn r15_member_with_exhausted_epochs_does_not_start() {
     let world = converged(6, 7, 1);
-    for (epoch_ceiling, is_over) in [(u64::MAX - 1, false), (u64::MAX, true)] {
-        let made = start_again(&world, 2, PersistedState { epoch_ceiling, ..Default::default() });
-        assert_eq!(made.err(), is_over.then(|| ConfigError::NoEpochLeft(world.id(2))));
+    for (epoch_ceiling, is_exhausted) in [(u64::MAX - 1, false), (u64::MAX, true)] {
+        let result = start_again(&world, 2, PersistedState { epoch_ceiling, ..Default::default() });
+        assert_eq!(result.err(), is_exhausted.then(|| ConfigError::NoEpochLeft(world.id(2))));
     }
 }
 
-/// `liar` sends every second peer one note and the others another, with the same epoch. Returns the note that
-/// must stay.
-fn say_two_things(world: &mut World, liar: usize) -> Note {
-    world.mark_byzantine(liar);
-    let notes = [b"a", b"b"].map(|tags| world.note(liar, 1, |note| note.tags = tags.to_vec()));
-    let id = world.id(liar);
-    for (n, to) in world.linked(liar).into_iter().enumerate() {
-        world.send_records(liar, to, &[Bundle::of(id).note(&notes[n % 2])]);
+/// Has `attacker` send two different notes with the same epoch to alternating peers. Returns the note that must win.
+fn equivocate(world: &mut World, attacker: usize) -> Note {
+    world.mark_byzantine(attacker);
+    let notes = [b"a", b"b"].map(|tags| world.note(attacker, 1, |note| note.tags = tags.to_vec()));
+    let id = world.id(attacker);
+    for (n, to) in world.linked(attacker).into_iter().enumerate() {
+        world.send_records(attacker, to, &[Bundle::of(id).note(&notes[n % 2])]);
     }
     notes.into_iter().min_by_key(|note| *note.hash()).unwrap()
 }
 
 #[test]
-fn r12_of_two_notes_with_one_epoch_all_keep_the_lower_hash() {
-    let mut told = 0;
+fn r12_equivocation_resolves_to_lower_hash() {
+    let mut reports = 0;
     for seed in 1..=4 {
         let mut world = converged(12, 7, seed);
-        // The member itself sends nothing more, so only the rule can make views equal again.
-        world.corrupt(3, Box::new(Unanswering));
+        // The member sends no further notes, so only the tie-break can make the views converge.
+        world.corrupt(3, Box::new(NeverRebuts));
         let since = world.now();
-        let lower = say_two_things(&mut world, 3);
+        let lower = equivocate(&mut world, 3);
         let keeps =
             |world: &World, node: usize| world.sees(node, 3).is_some_and(|view| view.tags == lower.tags());
         let agree = |world: &World| world.correct().iter().all(|node| keeps(world, *node));
         assert!(world.run_until_condition(s(20), agree).is_some(), "seed {seed}");
         let equivocation = |seen: &Observation| matches!(seen.notice, Notification::Equivocation { .. });
-        told += usize::from(world.observations_since(since).iter().any(equivocation));
-        assert_eq!(world.removals(Mono(0)), [], "seed {seed}: no verdict");
+        reports += usize::from(world.observations_since(since).iter().any(equivocation));
+        assert_eq!(world.removals(Mono(0)), [], "seed {seed}: equivocation should not cause a removal");
     }
-    assert!(told > 0, "some of those who see both notes say so");
+    assert!(reports > 0, "equivocation should be reported at least once");
 }
 
-/// Member 3 gets a foreign note with its own name, jumps above `epoch`, and reports it.
-fn jumps_above(world: &mut World, epoch: u64) {
+/// Asserts that member 3, having received a foreign note with its own id, moves past `epoch` and reports the conflict.
+fn assert_supersedes(world: &mut World, epoch: u64) {
     let jumped = |world: &World| {
         let above = |node: &usize| world.sees(*node, 3).is_some_and(|view| view.epoch > epoch);
         world.correct().iter().all(above) && world.sees(3, 3).is_some_and(|view| view.epoch > epoch)
     };
     assert!(world.run_until_condition(s(20), jumped).is_some(), "{}", world.explain());
-    let told =
+    let is_reported =
         |seen: &Observation| seen.observer == 3 && matches!(seen.notice, Notification::IdentityInUse { .. });
-    assert!(world.observations().iter().any(told));
+    assert!(world.observations().iter().any(is_reported));
     world.converge_within(s(20));
 }
 
 #[test]
-fn r15_a_foreign_note_is_jumped_above() {
+fn r15_foreign_note_is_superseded() {
     for seed in 1..=4 {
         let mut world = converged(12, 7, seed);
-        let lower = say_two_things(&mut world, 3);
-        jumps_above(&mut world, lower.epoch());
+        let lower = equivocate(&mut world, 3);
+        assert_supersedes(&mut world, lower.epoch());
     }
 }
 
 #[test]
-fn r15_a_clone_at_the_same_epoch_is_jumped_above() {
+fn r15_clone_with_same_epoch_is_superseded() {
     for seed in 1..=2 {
         let mut world = converged(8, 7, seed);
         let clone = world.note(3, 0, |fields| fields.tags = b"clone".to_vec());
         world.send_records_to_all(5, &[Bundle::of(world.id(3)).note(&clone)]);
-        jumps_above(&mut world, clone.epoch());
+        assert_supersedes(&mut world, clone.epoch());
     }
 }
 
 #[test]
-fn r9_a_clock_that_jumps_expires_nothing_and_is_checked_first() {
+fn r9_clock_jump_is_verified_and_expires_nothing() {
     let mut world = converged(10, 7, 1);
     world.run_for(s(5));
     let before = world.sees(3, 3).unwrap().epoch;
     world.skew(3, 48 * 3600 * 1000);
     world.run_for(s(10));
-    assert_eq!(told_of_clocks(&world), [3], "its neighbours say that its clock is wrong");
-    assert_eq!(world.sees(3, 3).unwrap().epoch, before, "no note was dated by it");
-    assert!(world.has_converged(), "nothing expired:\n{}", world.explain());
+    assert_eq!(clock_warnings(&world), [3], "neighbours should outvote the wrong clock");
+    assert_eq!(world.sees(3, 3).unwrap().epoch, before, "no note should be dated with the wrong clock");
+    assert!(world.has_converged(), "nothing should have expired:\n{}", world.explain());
     world.skew(3, 0);
     let renewed = |world: &World| world.sees(3, 3).unwrap().epoch > before;
-    assert!(world.run_until_condition(s(10), renewed).is_some(), "back in time, it renews its note");
+    assert!(
+        world.run_until_condition(s(10), renewed).is_some(),
+        "note should be renewed once the clock is correct"
+    );
     world.converge_within(s(10));
     assert_eq!(world.removals(Mono(0)), []);
 }
 
-/// The members that reported a wrong clock, once for each report.
-fn told_of_clocks(world: &World) -> Vec<usize> {
-    let told = |seen: &&Observation| matches!(seen.notice, Notification::ClockWrong { .. });
-    world.observations().iter().filter(told).map(|seen| seen.observer).collect()
+/// Returns the members that reported a wrong clock, with one entry per report.
+fn clock_warnings(world: &World) -> Vec<usize> {
+    let is_warning = |seen: &&Observation| matches!(seen.notice, Notification::ClockWrong { .. });
+    world.observations().iter().filter(is_warning).map(|seen| seen.observer).collect()
 }
 
 #[test]
-fn r9_the_majority_decides_whose_clock_is_wrong() {
+fn r9_majority_decides_which_clock_is_wrong() {
     for hours in [-20, -2, 2, 30 * 24] {
         let mut world = World::new(Setup::new(8, 5).rings(7));
-        // No member may start before its certificate begins. So instead of one clock behind, all others are
-        // ahead.
+        // A member cannot start before its certificate is valid, so instead of setting one clock back, set all other clocks ahead.
         let [own, others] = [hours.max(0), (-hours).max(0)].map(|hours| hours * 3600 * 1000);
-        (0..8).for_each(|node| world.skew(node, if node == 3 { own } else { others }));
-        (0..8).for_each(|node| world.start(node));
+        for node in 0..8 {
+            world.skew(node, if node == 3 { own } else { others });
+        }
+        for node in 0..8 {
+            world.start(node);
+        }
         world.run_for(s(30));
-        assert_eq!(told_of_clocks(&world), [3], "{hours} h");
+        assert_eq!(clock_warnings(&world), [3], "{hours} h");
         world.skew(3, others);
         world.converge_within(s(30));
     }
 }
 
 #[test]
-fn leaving_is_no_death() {
+fn graceful_leave_is_not_reported_as_crash() {
     let mut world = converged(10, 7, 1);
     let since = world.now();
     world.leave(4);
@@ -192,15 +197,15 @@ fn leaving_is_no_death() {
         .observations_since(since)
         .iter()
         .any(|seen| matches!(seen.notice, Notification::Accused { .. } | Notification::Down { .. }));
-    assert!(!accused, "nobody accuses who has left");
+    assert!(!accused, "a member that has left should not be accused");
     world.restart(4);
     world.converge_within(s(30));
 }
 
-/// A setup whose lease is short enough to expire in a test.
+/// Returns a setup whose lease is short enough to expire during a test.
 fn short_lease(members: usize, seed: u64) -> Setup {
     let setup = Setup::new(members, seed).rings(7);
-    Setup { wish: Wish { lease: Some(s(120)), ..setup.wish }, ..setup }
+    Setup { spec: NetworkSpec { lease: Some(s(120)), ..setup.spec }, ..setup }
 }
 
 #[test]
@@ -213,34 +218,37 @@ fn r9_leases_are_renewed() {
 }
 
 #[test]
-fn r14_a_renewed_certificate_reaches_all_and_when_it_ends_all_forget_its_member() {
+fn r14_renewed_certificate_propagates_and_expires_everywhere() {
     let mut world = converged(10, 7, 1);
     world.renew_certificate(3, s(60));
-    let all_hold = |world: &World| {
-        let held = |node| world.member(node).view().certificate(&world.id(3)) == Some(world.certificate(3));
-        world.correct().into_iter().all(held)
+    let all_have = |world: &World| {
+        let has_certificate =
+            |node| world.member(node).view().certificate(&world.id(3)) == Some(world.certificate(3));
+        world.correct().into_iter().all(has_certificate)
     };
     assert!(
-        world.run_until_condition(s(10), all_hold).is_some(),
-        "it comes by gossip, not only to newcomers"
+        world.run_until_condition(s(10), all_have).is_some(),
+        "certificate should be gossiped to existing members"
     );
     world.converge_within(s(10));
-    world.run_for(s(60) + world.params().allowance + s(10));
+    world.run_for(s(60) + world.params().max_clock_skew + s(10));
     let others = world.correct().into_iter().filter(|node| *node != 3);
     assert_eq!(others.filter(|node| world.sees_live(*node, 3)).count(), 0, "{}", world.explain());
-    assert_eq!(world.removals(Mono(0)), [], "it has ended; nobody accuses it");
+    assert_eq!(world.removals(Mono(0)), [], "an expired member should not be accused");
 }
 
 #[test]
-fn r9_an_old_note_of_a_departed_member_is_nobody_to_a_newcomer() {
+fn r9_newcomer_ignores_expired_note_of_departed_member() {
     let mut world = World::new(short_lease(12, 2));
-    (0..11).for_each(|node| world.start(node));
+    for node in 0..11 {
+        world.start(node);
+    }
     world.converge_within(s(30));
     let ghost = world.note(4, 0, |_| {});
     let bundle = Bundle::of(world.id(4)).certificate(world.certificate(4)).note(&ghost);
     world.crash(4);
     world.run_for(s(200));
-    assert!(world.sees(5, 4).is_none(), "its lease is over: it is forgotten");
+    assert!(world.sees(5, 4).is_none(), "member should be evicted after its lease expires");
     world.mark_byzantine(7);
     world.start(11);
     for _ in 0..200 {
@@ -248,15 +256,17 @@ fn r9_an_old_note_of_a_departed_member_is_nobody_to_a_newcomer() {
         world.send_records_to_all(7, std::slice::from_ref(&bundle));
         world.run_for(s(1) / 10);
         let fooled = world.correct().into_iter().find(|node| world.sees_live(*node, 4));
-        assert_eq!(fooled, None, "the ghost walks");
+        assert_eq!(fooled, None, "departed member was revived");
     }
     world.converge_within(s(30));
 }
 
 #[test]
-fn r9_the_last_word_of_one_who_left_holds_against_its_older_ones() {
+fn r9_leave_note_wins_over_replayed_older_notes() {
     let mut world = World::new(Setup::new(12, 3).rings(7));
-    (0..11).for_each(|node| world.start(node));
+    for node in 0..11 {
+        world.start(node);
+    }
     world.converge_within(s(30));
     let old = world.note(4, 0, |_| {});
     let bundle = Bundle::of(world.id(4)).certificate(world.certificate(4)).note(&old);
@@ -272,19 +282,20 @@ fn r9_the_last_word_of_one_who_left_holds_against_its_older_ones() {
 }
 
 #[test]
-fn r14_an_older_certificate_shown_again_changes_nothing() {
+fn r14_replayed_older_certificate_is_ignored() {
     let mut world = converged(10, 7, 5);
     let old = Bundle::of(world.id(3)).certificate(world.certificate(3));
     world.renew_certificate(3, s(30 * 24 * 3600));
-    let holds = |world: &World| {
-        let held = |node| world.member(node).view().certificate(&world.id(3)) == Some(world.certificate(3));
-        (0..10).all(held)
+    let all_have = |world: &World| {
+        let has_certificate =
+            |node| world.member(node).view().certificate(&world.id(3)) == Some(world.certificate(3));
+        (0..10).all(has_certificate)
     };
-    assert!(world.run_until_condition(s(10), holds).is_some());
+    assert!(world.run_until_condition(s(10), all_have).is_some());
     world.mark_byzantine(5);
     for _ in 0..20 {
         world.send_records_to_all(5, std::slice::from_ref(&old));
         world.run_for(s(1) / 20);
-        assert!(holds(&world), "also with whom it has a link of before");
+        assert!(all_have(&world), "newer certificate should be kept, even by peers with older links");
     }
 }

@@ -1,8 +1,8 @@
-//! R4: the network's patience decides how long a member may pause, and how soon a crash is known.
+//! R4: the network's patience determines how long a member may pause and how quickly a crash is detected.
 
 use super::{
     s,
-    succession::{give, word},
+    succession::{submit, succession_list},
 };
 use ifrit_core::{action::Notification, time::Mono};
 use ifrit_sim::{Setup, World, world::Observation};
@@ -10,25 +10,24 @@ use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
 
-fn patient(members: usize, patience: Duration, seed: u64) -> World {
+fn world_with_patience(members: usize, patience: Duration, seed: u64) -> World {
     let mut setup = Setup::new(members, seed);
-    setup.wish.patience = Some(patience);
+    setup.spec.patience = Some(patience);
     World::converged(setup)
 }
 
-/// A liar accuses a member at the very moment at which its pause begins. That is the hardest case: its monitors accuse it
-/// later.
+/// Returns the number of removals when an attacker accuses a member just as it pauses. This is the worst case, since its monitors would accuse it later.
 fn removals(patience: Duration, pause: Duration, seed: u64) -> usize {
-    let (mut world, victim) = (patient(30, patience, seed), 3);
-    let liar = world.along(0, victim, -1);
-    world.accuse_to_all(liar, victim, 0);
+    let (mut world, victim) = (world_with_patience(30, patience, seed), 3);
+    let attacker = world.along(0, victim, -1);
+    world.accuse_to_all(attacker, victim, 0);
     world.pause(victim, pause);
-    world.run_for(pause + world.params().answer_time);
+    world.run_for(pause + world.params().rebuttal_timeout);
     world.removals(Mono(0)).len()
 }
 
 #[test]
-fn r4_a_pause_as_long_as_the_patience_removes_nobody() {
+fn r4_pause_within_patience_causes_no_removal() {
     for (seed, patience) in [500, 1_000, 2_000, 10_000].into_iter().enumerate() {
         let (seed, patience) = (seed as u64, MS * patience);
         assert_eq!(removals(patience, patience, seed), 0, "{patience:?}");
@@ -36,8 +35,8 @@ fn r4_a_pause_as_long_as_the_patience_removes_nobody() {
     }
 }
 
-/// How many members report another one down within `span` after its crash.
-fn know_of_crash(world: &mut World, member: usize, span: Duration) -> usize {
+/// Crashes `member` and returns the number of members that report it down within `span`.
+fn crash_and_count_reports(world: &mut World, member: usize, span: Duration) -> usize {
     let crashed = world.now();
     world.crash(member);
     world.run_for(span);
@@ -46,41 +45,45 @@ fn know_of_crash(world: &mut World, member: usize, span: Duration) -> usize {
 }
 
 #[test]
-fn r4_a_crash_is_known_soon_after_the_patience() {
+fn r4_crash_is_detected_soon_after_patience() {
     for (patience, later) in [(500, 500), (1_000, 900), (2_000, 900), (5_000, 900)] {
-        let mut world = patient(60, MS * patience, 1);
-        world.run_for(s(12)); // Each monitor has measured round trips.
-        assert_eq!(know_of_crash(&mut world, 7, MS * (patience + later)), 59, "{patience} ms");
+        let mut world = world_with_patience(60, MS * patience, 1);
+        world.run_for(s(12)); // Let every monitor measure round-trip times.
+        assert_eq!(crash_and_count_reports(&mut world, 7, MS * (patience + later)), 59, "{patience} ms");
     }
 }
 
-/// Meanwhile, a liar accuses a member that pauses for as long as the shorter patience allows.
+/// During the change, an attacker accuses a member that pauses for the shorter of the two patience values.
 #[test]
-fn r14_another_patience_reaches_all_members_at_once_and_removes_nobody() {
+fn r14_patience_change_propagates_quickly_without_removals() {
     for (before, after) in [(2_000, 500), (500, 5_000)] {
-        let mut world = patient(30, MS * before, 1);
+        let mut world = world_with_patience(30, MS * before, 1);
         world.run_for(s(12));
         world.crash(9);
         world.run_for(s(10));
         let start = world.now();
         let until = world.clocks(0).wall + s(6000);
         let next = world.pki().succeed_with_patience(MS * after, until);
-        let (victim, liar) = (3, world.along(0, 3, -1));
-        let informed = (0..9).find(|node| ![victim, liar].contains(node)).unwrap();
-        give(&mut world, informed, &word(&next, 5)).unwrap();
-        world.accuse_to_all(liar, victim, 0);
+        let (victim, attacker) = (3, world.along(0, 3, -1));
+        let informed = (0..9).find(|node| ![victim, attacker].contains(node)).unwrap();
+        submit(&mut world, informed, &succession_list(&next, 5)).unwrap();
+        world.accuse_to_all(attacker, victim, 0);
         world.pause(victim, MS * before.min(after));
         let knows = |world: &World, node| world.member(node).view().params().patience == MS * after;
         let others = |world: &World| (0..30).all(|node| [victim, 9].contains(&node) || knows(world, node));
         let took = world.run_until_condition(s(5), others).unwrap();
         assert!(took <= world.params().delta, "{took:?}");
-        world.start(9); // It knows only the former root.
+        world.start(9); // Knows only the previous root.
         world.run_for(s(30));
-        world.restart(11); // It has the new one on its disk.
+        world.restart(11); // Loads the new root from disk.
         assert!(knows(&world, 11) && (0..30).all(|node| knows(&world, node)));
         world.run_for(s(30));
         assert_eq!(world.removals(start), [], "{before} to {after} ms");
-        assert_eq!(know_of_crash(&mut world, 7, MS * (after * 9 / 10)), 0, "too early");
+        assert_eq!(
+            crash_and_count_reports(&mut world, 7, MS * (after * 9 / 10)),
+            0,
+            "crash was reported too early"
+        );
         world.run_for(MS * (after / 10 + 900));
         let down = |node: usize| node == 7 || !world.sees_live(node, 7);
         assert!((0..30).all(down), "{before} to {after} ms");
@@ -88,15 +91,15 @@ fn r14_another_patience_reaches_all_members_at_once_and_removes_nobody() {
 }
 
 #[test]
-fn r5_attacker_that_maximises_the_backoff_delays_detection_by_one_patience() {
-    let mut world = patient(30, s(2), 1);
+fn r5_maximum_backoff_delays_detection_by_one_patience() {
+    let mut world = world_with_patience(30, s(2), 1);
     world.run_for(s(12));
     for victim in 10..16 {
         world.accuse_to_all(world.along(0, victim, -1), victim, 0);
         world.run_for(s(1));
     }
     let crashed = world.now();
-    assert_eq!(know_of_crash(&mut world, 7, s(4)), 0, "the backoff is at its cap");
+    assert_eq!(crash_and_count_reports(&mut world, 7, s(4)), 0, "backoff should be at its cap");
     world.run_for(MS * 900);
     assert_eq!(
         world
@@ -110,9 +113,11 @@ fn r5_attacker_that_maximises_the_backoff_delays_detection_by_one_patience() {
 
 #[test]
 fn r5_pause_of_half_the_members_causes_few_accusations() {
-    let mut world = patient(60, s(2), 1);
+    let mut world = world_with_patience(60, s(2), 1);
     world.run_for(s(12));
-    (0..30).for_each(|member| world.pause(member, s(1)));
+    for member in 0..30 {
+        world.pause(member, s(1));
+    }
     world.run_for(s(5));
     let rebuttals: u64 = (0..60).map(|member| world.member(member).counters().rebuttals).sum();
     assert!(rebuttals <= 6, "{rebuttals} of 30 paused members had to rebut");

@@ -1,5 +1,4 @@
-//! R3: Byzantine members cannot make a correct one answer for ever, whatever they do to get its rings enabled
-//! again.
+//! R3: Byzantine members cannot force a correct member to rebut forever, however they try to get its rings re-enabled.
 
 use super::{converged, s};
 use ifrit_core::{id::MemberId, mask::Mask, time::Mono};
@@ -9,7 +8,7 @@ use ifrit_sim::{
     world::{AdversaryCtx, Interceptor, Message},
 };
 
-/// Sends only those notes of its own that the test writes for it.
+/// Withholds the member's own notes, so that only notes injected by the test are sent.
 #[derive(Debug)]
 struct Puppet;
 
@@ -21,87 +20,97 @@ impl Interceptor for Puppet {
     }
 }
 
-/// Sends the next note of the puppet to all its peers.
-fn says(world: &mut World, puppet: usize, above: u64, degraded: bool) {
-    let note = world.note(puppet, above, |note| (note.degraded, note.answers) = (degraded, true));
+/// Sends the puppet's next note to all of its peers.
+fn send_puppet_note(world: &mut World, puppet: usize, above: u64, degraded: bool) {
+    let note = world.note(puppet, above, |note| {
+        note.degraded = degraded;
+        note.rebuttal = true;
+    });
     world.send_records_to_all(puppet, &[Bundle::of(world.id(puppet)).note(&note)]);
 }
 
-/// How many notes a member has issued.
+/// Returns the number of notes that a member has signed.
 fn notes(world: &World, member: usize) -> u64 {
     let counters = world.member(member).counters();
     counters.signed - counters.accusations
 }
 
 #[test]
-fn r3_a_liar_that_comes_and_goes_gets_its_ring_back_once() {
+fn r3_flapping_attacker_regains_its_ring_only_once() {
     let mut world = converged(20, 7, 1);
     let (victim, ring) = (3, 2);
     let (near, far) = (world.along(ring, victim, -1), world.along(ring, victim, -2));
-    [near, far].into_iter().for_each(|liar| world.corrupt(liar, Box::new(Puppet)));
+    for attacker in [near, far] {
+        world.corrupt(attacker, Box::new(Puppet));
+    }
     let before = notes(&world, victim);
     for round in 0..120 {
-        // It becomes degraded and recovers, so the closest predecessor that is not out changes each time.
-        says(&mut world, near, round + 1, round % 2 == 0);
+        // The attacker alternates between degraded and live, so the closest live predecessor changes every round.
+        send_puppet_note(&mut world, near, round + 1, round % 2 == 0);
         world.run_for(s(1) / 20);
-        [near, far].into_iter().for_each(|liar| world.accuse_to_all(liar, victim, ring));
+        for attacker in [near, far] {
+            world.accuse_to_all(attacker, victim, ring);
+        }
         world.run_for(s(1) / 2);
     }
     assert!(notes(&world, victim) - before <= 5, "{} notes", notes(&world, victim) - before);
     assert_eq!(world.removals(Mono(0)), []);
 }
 
-/// Byzantine members around a victim: on two rings directly before it; on a third directly before another
-/// Byzantine one; on a fourth before a correct member, which yet another one may accuse.
-struct Plot {
+/// Placement of attackers around a victim. On two rings, an attacker directly precedes the victim. On a third, two attackers precede it. On a fourth, an attacker precedes the victim's correct predecessor, which another attacker can accuse.
+struct Placement {
     victim: usize,
     direct: [(u8, usize); 2],
-    /// The ring, the Byzantine member directly before the victim, and the one before that.
+    /// The ring, the attacker directly before the victim, and the attacker before that.
     pair: (u8, usize, usize),
-    /// The ring, the correct member directly before the victim, the Byzantine one before that, and the
-    /// accuser of the correct one.
+    /// The ring, the correct member directly before the victim, and the attacker before that. `accuser` accuses the correct member.
     over: (u8, usize, usize),
     accuser: (u8, usize),
 }
 
-impl Plot {
-    /// A plot in which a Byzantine member is directly before the victim on at most t rings.
+impl Placement {
+    /// Finds a placement in which an attacker directly precedes the victim on at most t rings.
     fn find(world: &World, rings: u8, t: usize) -> Option<Self> {
         let before = |ring, of| world.along(ring, of, -1);
         let all = || 0..rings;
-        let fours = all()
+        let ring_sets = all()
             .flat_map(|a| all().flat_map(move |b| all().flat_map(move |c| all().map(move |d| [a, b, c, d]))));
-        let fours: Vec<_> =
-            fours.filter(|[a, b, c, d]| a < b && ![a, b].contains(&c) && ![a, b, c].contains(&d)).collect();
-        let plots = (0..world.len()).flat_map(|victim| fours.iter().map(move |four| (victim, *four)));
-        let plot = |(victim, [a, b, r, q]): (usize, [u8; 4])| {
+        let ring_sets: Vec<_> = ring_sets
+            .filter(|[a, b, c, d]| a < b && ![a, b].contains(&c) && ![a, b, c].contains(&d))
+            .collect();
+        let candidates =
+            (0..world.len()).flat_map(|victim| ring_sets.iter().map(move |four| (victim, *four)));
+        let placement = |(victim, [a, b, r, q]): (usize, [u8; 4])| {
             let (near, correct) = (before(r, victim), before(q, victim));
             let (far, over) = (before(r, near), before(q, correct));
             let direct = [(a, before(a, victim)), (b, before(b, victim))];
-            let liars = [direct[0].1, direct[1].1, near, far, over];
-            let accuser =
-                all().map(|ring| (ring, before(ring, correct))).find(|(_, liar)| liars.contains(liar))?;
-            let against = all().filter(|ring| liars.contains(&before(*ring, victim))).count();
-            let told = [far, over, accuser.1].iter().all(|liar| world.linked(*liar).contains(&victim));
-            let fits = against <= t && told && !liars.contains(&correct) && !liars.contains(&victim);
+            let attackers = [direct[0].1, direct[1].1, near, far, over];
+            let accuser = all()
+                .map(|ring| (ring, before(ring, correct)))
+                .find(|(_, attacker)| attackers.contains(attacker))?;
+            let against = all().filter(|ring| attackers.contains(&before(*ring, victim))).count();
+            let are_linked =
+                [far, over, accuser.1].iter().all(|attacker| world.linked(*attacker).contains(&victim));
+            let fits =
+                against <= t && are_linked && !attackers.contains(&correct) && !attackers.contains(&victim);
             fits.then_some(Self { victim, direct, pair: (r, near, far), over: (q, correct, over), accuser })
         };
-        plots.into_iter().find_map(plot)
+        candidates.into_iter().find_map(placement)
     }
 }
 
 #[test]
-fn r3_with_no_ring_free_answers_end_too() {
+fn r3_rebuttals_stop_when_no_more_rings_can_be_disabled() {
     let (rings, t) = (7, 3);
     let mut world = converged(30, rings, 1);
-    let plot = Plot::find(&world, rings, t).unwrap();
-    let Plot { victim, direct, pair: (ring, near, far), over: (q, correct, over), accuser } = plot;
+    let placement = Placement::find(&world, rings, t).unwrap();
+    let Placement { victim, direct, pair: (ring, near, far), over: (q, correct, over), accuser } = placement;
     world.corrupt(near, Box::new(Puppet));
-    for (ring, liar) in direct {
-        world.accuse_to_all(liar, victim, ring);
+    for (ring, attacker) in direct {
+        world.accuse_to_all(attacker, victim, ring);
         world.run_for(s(1));
     }
-    // The victim gets this before the answer.
+    // The victim receives this accusation before its rebuttal.
     let accusation = world.accuse(accuser.1, correct, accuser.0);
     world.send_records(accuser.1, victim, &[Bundle::of(world.id(correct)).accusation(&accusation)]);
     world.run_for(s(1) / 50);
@@ -111,11 +120,11 @@ fn r3_with_no_ring_free_answers_end_too() {
         world.accuse_to_all(over, victim, q);
         world.run_for(s(1) / 2);
     }
-    assert_eq!(world.own_mask(victim).unwrap().count(), 4, "no ring is free");
+    assert_eq!(world.own_mask(victim).unwrap().count(), 4, "t rings should be disabled");
     let before = notes(&world, victim);
     for step in 0..400 {
         if step % 10 == 0 {
-            // It answers the accusation and keeps its rings, so it can be accused again.
+            // The attacker rebuts but keeps all of its rings enabled, so that it can be accused again.
             let note = world.note(near, 1 + step, |note| note.mask = Mask::all(rings));
             world.send_records_to_all(near, &[Bundle::of(world.id(near)).note(&note)]);
             world.run_for(s(1) / 20);

@@ -1,12 +1,12 @@
-//! R14: a new root follows the present one while members run.
+//! R14: root rotation while members are running.
 
 use super::{converged, s};
 use ifrit_core::{
     action::{Misbehaviour, Notification},
     crypto::{P256Signer, Signer},
     event::{Command, Lane, Refused},
-    params::Wish,
-    revocation::{Fields, Revocations},
+    params::NetworkSpec,
+    revocation::{RevocationFields, Revocations},
     time::{Mono, Wall},
 };
 use ifrit_node::pki::Authority;
@@ -15,32 +15,32 @@ use std::time::Duration;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// A time of the world's wall clock.
+/// Returns the wall-clock time `span` from now.
 fn after(world: &World, span: Duration) -> Wall {
     world.clocks(0).wall + span
 }
 
-/// Cuts to whole seconds, as X.509 does.
-fn whole(at: Wall) -> Wall {
+/// Truncates to whole seconds, as X.509 does.
+fn truncate_to_secs(at: Wall) -> Wall {
     Wall(at.0 / 1000 * 1000)
 }
 
-/// The list with which a CA announces that its root follows another.
-pub(super) fn word(authority: &Authority, sequence: u64) -> Revocations {
+/// Returns the list with which a CA announces that its root succeeds the previous root.
+pub(super) fn succession_list(authority: &Authority, sequence: u64) -> Revocations {
     let root = authority.root();
-    let fields = Fields { sequence, entries: Vec::new(), succession: root.bundle() };
+    let fields = RevocationFields { sequence, entries: Vec::new(), succession: root.bundle() };
     fields.sign(&root.params, &mut authority.key().clone()).unwrap()
 }
 
-pub(super) fn give(world: &mut World, to: usize, list: &Revocations) -> Result<(), Refused> {
+pub(super) fn submit(world: &mut World, to: usize, list: &Revocations) -> Result<(), Refused> {
     world.command(to, Command::SetRevocations(list.signed().bytes().to_vec()))
 }
 
-fn believes(world: &World, node: usize, authority: &Authority) -> bool {
+fn trusts(world: &World, node: usize, authority: &Authority) -> bool {
     world.member(node).view().root() == authority.root()
 }
 
-/// The CA gives a member a certificate of its new root.
+/// Issues a certificate under the CA's new root and installs it on the member.
 fn renew(world: &mut World, node: usize, authority: &Authority) -> Result<(), Refused> {
     let key = P256Signer::from_scalar(&world.scalar(node)).unwrap().public_key();
     let now = world.clocks(node).wall;
@@ -48,46 +48,51 @@ fn renew(world: &mut World, node: usize, authority: &Authority) -> Result<(), Re
     world.command(node, Command::SetCertificate(der))
 }
 
-/// Whether the observer knows a member by a certificate of that root.
+/// Returns `true` if the observer has a certificate for `node` that was issued under the new root.
 fn is_renewed(world: &World, observer: usize, node: usize) -> bool {
     let view = world.member(observer).view();
-    let end = view.certificate_end(&world.id(node));
+    let end = view.certificate_expiry(&world.id(node));
     end.is_some_and(|end| end > world.pki().root().not_after)
 }
 
 #[test]
-#[ignore = "long: .ci/run runs it"]
-fn r14_another_root_is_believed_everywhere_at_once_and_nobody_is_interrupted() {
+#[ignore = "slow; run by .ci/run"]
+fn r14_root_rotation_propagates_quickly_without_disruption() {
     let mut world = converged(40, 7, 1);
     let since = world.now();
-    let until = whole(after(&world, s(600)));
+    let until = truncate_to_secs(after(&world, s(600)));
     let next = world.pki().succeed(until);
-    give(&mut world, 0, &word(&next, 5)).unwrap();
-    let all = |world: &World| (0..40).all(|node| believes(world, node, &next));
+    submit(&mut world, 0, &succession_list(&next, 5)).unwrap();
+    let all = |world: &World| (0..40).all(|node| trusts(world, node, &next));
     let took = world.run_until_condition(s(5), all).unwrap();
     assert!(took <= world.params().delta, "{took:?}");
     for node in 0..40 {
-        assert_eq!(world.member(node).view().certificate_end(&world.id(node)), Some(until), "{node}");
+        assert_eq!(world.member(node).view().certificate_expiry(&world.id(node)), Some(until), "{node}");
         renew(&mut world, node, &next).unwrap();
         world.run_for(s(1));
     }
     let spread = |world: &World| (0..40).all(|one| (0..40).all(|other| is_renewed(world, one, other)));
     assert!(world.run_until_condition(s(60), spread).is_some(), "{}", world.explain());
-    // Until nothing from the old root is valid any more, by any clock.
-    let rest = world.params().allowance * 2 + s(600);
+    // Run until everything issued under the old root has expired on every clock.
+    let rest = world.params().max_clock_skew * 2 + s(600);
     world.run_for(rest);
     assert!((0..40).all(|node| world.live_view(node).len() == 40), "{}", world.explain());
     assert_eq!(world.removals(since), []);
-    let told = |seen: &&ifrit_sim::world::Observation| seen.notice == Notification::RootRotated { until };
-    assert_eq!(world.observations_since(since).iter().filter(told).count(), 40, "each is told once");
+    let is_rotation =
+        |seen: &&ifrit_sim::world::Observation| seen.notice == Notification::RootRotated { until };
+    assert_eq!(
+        world.observations_since(since).iter().filter(is_rotation).count(),
+        40,
+        "each member should be notified once"
+    );
 }
 
 #[test]
-fn r14_a_former_root_is_believed_until_its_end_and_no_longer() {
+fn r14_previous_root_is_trusted_only_until_overlap_ends() {
     let mut world = converged(12, 7, 2);
-    let until = whole(after(&world, s(120)));
+    let until = truncate_to_secs(after(&world, s(120)));
     let next = world.pki().succeed(until);
-    give(&mut world, 0, &word(&next, 5)).unwrap();
+    submit(&mut world, 0, &succession_list(&next, 5)).unwrap();
     world.run_for(s(2));
     for node in 0..12 {
         if node != 3 {
@@ -95,23 +100,29 @@ fn r14_a_former_root_is_believed_until_its_end_and_no_longer() {
         }
     }
     world.mark_byzantine(3);
-    let rest = world.params().allowance;
+    let rest = world.params().max_clock_skew;
     world.run_for(s(100));
-    assert!(world.correct().iter().all(|node| world.sees_live(*node, 3)), "the overlap is not over");
+    assert!(
+        world.correct().iter().all(|node| world.sees_live(*node, 3)),
+        "overlap should not have ended yet"
+    );
     world.run_for(rest + s(60));
     for node in world.correct() {
         assert_eq!(world.sees(node, 3).map(|view| view.state), None, "{node}: {}", world.explain());
         assert_eq!(world.live_view(node).len(), 11, "{node}");
-        assert!(!world.member(node).view().links().any(|peer| *peer == world.id(3)), "{node} cuts its link");
+        assert!(
+            !world.member(node).view().links().any(|peer| *peer == world.id(3)),
+            "{node} should close its link"
+        );
     }
 }
 
 #[test]
-fn r14_another_root_is_believed_over_a_restart_whatever_the_configuration_says() {
+fn r14_new_root_overrides_configuration_after_restart() {
     let mut world = converged(12, 7, 3);
     let next = world.pki().succeed(after(&world, s(6000)));
     world.crash(7);
-    give(&mut world, 0, &word(&next, 5)).unwrap();
+    submit(&mut world, 0, &succession_list(&next, 5)).unwrap();
     world.run_for(s(2));
     for node in [1, 2] {
         renew(&mut world, node, &next).unwrap();
@@ -120,51 +131,50 @@ fn r14_another_root_is_believed_over_a_restart_whatever_the_configuration_says()
     world.crash(1);
     world.run_for(s(1));
     world.start(1);
-    assert!(believes(&world, 1, &next), "from its disk");
-    let told = Notification::RootRotated { until: next.root().former().unwrap().until };
-    assert!(world.observations().iter().any(|seen| seen.observer == 1 && seen.notice == told));
-    // A member that did not run when the new root was announced.
+    assert!(trusts(&world, 1, &next), "new root should be loaded from disk");
+    let expected = Notification::RootRotated { until: next.root().former().unwrap().until };
+    assert!(world.observations().iter().any(|seen| seen.observer == 1 && seen.notice == expected));
+    // This member was offline when the new root was announced.
     world.start(7);
     world.run_for(s(30));
-    assert!(believes(&world, 7, &next), "{}", world.explain());
+    assert!(trusts(&world, 7, &next), "{}", world.explain());
     assert!((0..12).all(|node| world.live_view(node).len() == 12), "{}", world.explain());
 }
 
-/// A CA with the same name and network that the present root did not sign. It has either a former root of its
-/// own, or the real one and a cross certificate that belongs to another.
-fn usurper(world: &World) -> Authority {
-    let thief = P256Signer::from_scalar(&[9; 32]).unwrap();
+/// Returns a CA with the same name and network that the current root did not sign. Its previous root is either its own, or the genuine one with a mismatched cross certificate.
+fn rogue_ca(world: &World) -> Authority {
+    let rogue_key = P256Signer::from_scalar(&[9; 32]).unwrap();
     let params = world.pki().params();
-    let wish = Wish { rings: Some(params.rings), members: params.members, ..Wish::default() };
+    let spec = NetworkSpec { rings: Some(params.rings), members: params.members, ..NetworkSpec::default() };
     let (from, to) = (world.pki().root().not_before, after(world, YEAR));
-    let own = Authority::create(thief, params.id, &wish, from, to).unwrap();
+    let own = Authority::create(rogue_key, params.id, &spec, from, to).unwrap();
     assert_eq!(own.root().params, *params);
     own.succeed(P256Signer::from_scalar(&[8; 32]).unwrap(), from, to, after(world, s(6000))).unwrap()
 }
 
 #[test]
-fn r14_no_root_follows_for_which_the_old_one_did_not_sign() {
-    // With ideal signatures a foreign key cannot sign at all.
+fn r14_root_not_signed_by_previous_root_is_rejected() {
+    // With ideal signatures, an unknown key cannot sign at all.
     let mut world = World::converged(Setup { crypto: Crypto::Real, ..Setup::new(12, 4).rings(7) });
-    let (next, thief) = (world.pki().succeed(after(&world, s(6000))), usurper(&world));
-    // Its own announcement; the real succession, signed by the thief; and a mix of both.
+    let (next, rogue) = (world.pki().succeed(after(&world, s(6000))), rogue_ca(&world));
+    // Try the rogue CA's own announcement, the genuine succession signed by the rogue CA, and mixtures of both.
     let genuine = next.root().former().unwrap();
-    let own = thief.root().former().unwrap();
-    let mixed = [thief.root().der(), genuine.root.der(), own.cross()].concat();
-    let crossed = [thief.root().der(), genuine.root.der(), genuine.cross()].concat();
-    let by_thief = |succession: Vec<u8>| {
-        let fields = Fields { sequence: 9, entries: Vec::new(), succession };
-        fields.sign(&next.root().params, &mut thief.key().clone()).unwrap()
+    let own = rogue.root().former().unwrap();
+    let mixed = [rogue.root().der(), genuine.root.der(), own.cross()].concat();
+    let crossed = [rogue.root().der(), genuine.root.der(), genuine.cross()].concat();
+    let by_rogue = |succession: Vec<u8>| {
+        let fields = RevocationFields { sequence: 9, entries: Vec::new(), succession };
+        fields.sign(&next.root().params, &mut rogue.key().clone()).unwrap()
     };
     let lists = [
-        word(&thief, 9),
-        by_thief(next.root().bundle()),
-        by_thief(mixed),
-        by_thief(crossed),
-        by_thief(b"no certificates".to_vec()),
+        succession_list(&rogue, 9),
+        by_rogue(next.root().bundle()),
+        by_rogue(mixed),
+        by_rogue(crossed),
+        by_rogue(b"no certificates".to_vec()),
     ];
     for (n, list) in lists.iter().enumerate() {
-        assert_eq!(give(&mut world, 0, list), Err(Refused::WrongRevocations), "{n}");
+        assert_eq!(submit(&mut world, 0, list), Err(Refused::WrongRevocations), "{n}");
         let peer = world.linked(4)[0];
         world.mark_byzantine(peer);
         let since = world.now();
@@ -181,10 +191,10 @@ fn r14_no_root_follows_for_which_the_old_one_did_not_sign() {
 }
 
 #[test]
-fn r14_the_former_root_says_nothing_any_more_and_nobody_is_blamed_for_its_words() {
+fn r14_lists_from_previous_root_are_ignored_without_blame() {
     let mut world = converged(12, 7, 5);
     let next = world.pki().succeed(after(&world, s(6000)));
-    give(&mut world, 0, &word(&next, 5)).unwrap();
+    submit(&mut world, 0, &succession_list(&next, 5)).unwrap();
     world.run_for(s(2));
     let old = world.pki().revoke(9, &[world.id(3)]);
     let since = world.now();
@@ -199,19 +209,19 @@ fn r14_the_former_root_says_nothing_any_more_and_nobody_is_blamed_for_its_words(
             .any(|seen| matches!(seen.notice, Notification::Misbehaviour { .. }))
     );
     assert_eq!(world.removals(Mono(0)), []);
-    // There is no second successor either.
+    // The previous root cannot appoint a second successor either.
     let key = P256Signer::from_scalar(&[8; 32]).unwrap();
-    let thief = world.pki().succeed_by(key, after(&world, s(9000)));
-    assert_eq!(give(&mut world, 0, &word(&thief, 11)), Err(Refused::WrongRevocations));
+    let rogue = world.pki().succeed_by(key, after(&world, s(9000)));
+    assert_eq!(submit(&mut world, 0, &succession_list(&rogue, 11)), Err(Refused::WrongRevocations));
 }
 
 #[test]
-fn r14_the_next_root_s_certificate_is_taken_though_it_begins_earlier() {
+fn r14_new_root_certificate_is_accepted_despite_earlier_start() {
     let mut world = converged(12, 7, 7);
     let next = world.pki().succeed(after(&world, s(6000)));
-    give(&mut world, 0, &word(&next, 5)).unwrap();
+    submit(&mut world, 0, &succession_list(&next, 5)).unwrap();
     world.run_for(s(2));
-    // The clock of the CA went back.
+    // The CA's clock was set back.
     let key = P256Signer::from_scalar(&world.scalar(2)).unwrap().public_key();
     let from = Wall(world.pki().root().not_before.0 - 1000);
     let der = next.issue(&key, world.id(2), from, after(&world, YEAR * 2), 77);
@@ -221,26 +231,26 @@ fn r14_the_next_root_s_certificate_is_taken_though_it_begins_earlier() {
 }
 
 #[test]
-fn r14_what_the_next_root_says_of_the_former_s_end_counts() {
+fn r14_new_root_determines_end_of_overlap() {
     let mut world = converged(12, 7, 8);
-    let until = whole(after(&world, s(600)));
+    let until = truncate_to_secs(after(&world, s(600)));
     let (next, misled) = (world.pki().succeed(until), world.pki().succeed(after(&world, s(9000))));
-    assert_eq!(next.root().der(), misled.root().der(), "whoever has the old key can say another end");
+    assert_eq!(next.root().der(), misled.root().der(), "holder of the old key can claim a different end");
     world.command(4, Command::SetRoot(misled.root().bundle())).unwrap();
     renew(&mut world, 4, &next).unwrap();
-    give(&mut world, 0, &word(&next, 5)).unwrap();
+    submit(&mut world, 0, &succession_list(&next, 5)).unwrap();
     world.run_for(s(5));
-    assert!(believes(&world, 4, &next));
-    let end = |node| world.member(4).view().certificate_end(&world.id(node));
+    assert!(trusts(&world, 4, &next));
+    let end = |node| world.member(4).view().certificate_expiry(&world.id(node));
     assert_eq!(end(3), Some(until));
-    assert!(end(4) > Some(until), "its own is the next root's");
+    assert!(end(4) > Some(until), "local certificate should be issued under the new root");
     assert!(
         !world.observations().iter().any(|seen| matches!(seen.notice, Notification::Misbehaviour { .. }))
     );
 }
 
 #[test]
-fn r14_a_certificate_of_a_root_that_is_not_known_yet_blames_nobody() {
+fn r14_certificate_from_unknown_root_is_not_misbehaviour() {
     let mut world = converged(12, 7, 6);
     let next = world.pki().succeed(after(&world, s(6000)));
     let key = P256Signer::from_scalar(&world.scalar(2)).unwrap().public_key();

@@ -1,4 +1,4 @@
-//! What news and requests cost, and what still works when liars have used up the budgets (R7, R13).
+//! Traffic caused by updates and requests, and behaviour when attackers have exhausted the budgets (R7, R13).
 
 use super::{converged, s};
 use ifrit_core::{action::Notification, config::PersistedState, event::Lane};
@@ -19,12 +19,12 @@ fn r7_further_accusations_need_few_comparisons_to_spread() {
 }
 
 #[test]
-fn r7_an_accusation_travels_without_notes_that_everybody_has() {
+fn r7_accusation_is_pushed_without_widely_known_notes() {
     let mut world = converged(60, 19, 1);
-    (0..19).for_each(|ring| {
+    for ring in 0..19 {
         world.accuse_to_all(0, world.along(ring, 0, 1), ring);
         world.run_for(s(1));
-    });
+    }
     let counters = || (0..60).map(|node| world.member(node).counters());
     let (bytes, new): (u64, u64) =
         (counters().map(|all| all.sent.records).sum(), counters().map(|all| all.new_records).sum());
@@ -33,16 +33,19 @@ fn r7_an_accusation_travels_without_notes_that_everybody_has() {
 }
 
 #[test]
-fn r7_notes_that_answer_nothing_are_not_pushed_without_end() {
+fn r7_pushes_of_non_rebuttal_notes_are_limited() {
     let mut world = converged(30, 7, 1);
     world.pause(0, s(60));
-    let teller = world.linked(0)[0];
+    let sender = world.linked(0)[0];
     let sent = |world: &World| (1..30).map(|node| world.member(node).counters().sent.records).sum::<u64>();
     let mut costs = Vec::new();
     for above in 1..40 {
-        let note = world.note(0, above, |note| (note.degraded, note.tags) = (true, (0..=255).collect()));
+        let note = world.note(0, above, |note| {
+            note.degraded = true;
+            note.tags = (0..=255).collect();
+        });
         let before = sent(&world);
-        world.send_records_to_all(teller, &[Bundle::of(world.id(0)).note(&note)]);
+        world.send_records_to_all(sender, &[Bundle::of(world.id(0)).note(&note)]);
         world.run_for(s(1));
         costs.push(sent(&world) - before);
     }
@@ -50,22 +53,26 @@ fn r7_notes_that_answer_nothing_are_not_pushed_without_end() {
 }
 
 #[test]
-fn r13_a_member_without_its_disk_joins_when_a_liar_has_used_up_the_reserves() {
-    (1..=4).for_each(join_without_reserves);
+fn r13_member_without_disk_joins_despite_exhausted_reserves() {
+    for seed in 1..=4 {
+        join_without_reserves(seed);
+    }
 }
 
 fn join_without_reserves(seed: u64) {
     let mut world = converged(100, 9, seed);
     world.crash(99);
     world.run_for(s(5));
-    let strangers =
+    let is_non_neighbour =
         |node: &usize| (0..9).all(|ring| [-1, 1].iter().all(|step| world.along(ring, 99, *step) != *node));
     let seeds: Vec<usize> =
-        world.linked(0).into_iter().filter(strangers).take(world.params().contacts).collect();
+        world.linked(0).into_iter().filter(is_non_neighbour).take(world.params().contacts).collect();
     assert_eq!(seeds.len(), world.params().contacts);
     let all = want(&(0..100).map(|node| world.id(node)).collect::<Vec<_>>());
     for to in world.linked(0) {
-        (0..40).for_each(|_| world.inject_frame(0, to, Lane::Records, &all));
+        for _ in 0..40 {
+            world.inject_frame(0, to, Lane::Records, &all);
+        }
     }
     world.run_for(s(1));
     let start = world.now();

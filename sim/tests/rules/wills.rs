@@ -1,32 +1,34 @@
-//! R25: when a process ends, all others know it at once, and why.
+//! R25: when a process terminates, all other members immediately learn of it and of the cause.
 
 use super::{converged, s};
 use ifrit_core::{
     action::Notification,
     cause::Cause,
-    limits::{WILL_EVERY, WILLS_AT_ONCE},
+    limits::{WILL_BURST, WILL_EVERY},
     time::Mono,
     view::State,
 };
 use ifrit_sim::World;
 use std::time::Duration;
 
-/// The keeper tells so many of those with a link.
+/// Number of linked peers that the supervisor notifies.
 const CONTACTS: usize = 8;
-const AT_ONCE: Duration = Duration::from_millis(100);
+const PROMPTLY: Duration = Duration::from_millis(100);
 
 fn publish(world: &mut World, to: &[usize], will: &[u8]) {
-    to.iter().take(CONTACTS).for_each(|to| world.send_will(*to, will));
+    for to in to.iter().take(CONTACTS) {
+        world.send_will(*to, will);
+    }
 }
 
 #[test]
-fn r25_a_crash_with_a_will_is_known_at_once_with_its_cause() {
+fn r25_crash_with_will_is_reported_immediately_with_cause() {
     for (members, rings) in [(2, 1), (8, 7), (100, 23)] {
         let mut world = converged(members, rings, 1);
         let (will, contacts, since) = (world.will(1, Cause::Signal(9)), world.linked(1), world.now());
         world.crash(1);
         publish(&mut world, &contacts, &will);
-        world.run_for(AT_ONCE);
+        world.run_for(PROMPTLY);
         for node in world.correct() {
             let seen = world.sees(node, 1).map(|seen| (seen.state, seen.cause));
             assert_eq!(seen, Some((State::Down, Some(Cause::Signal(9)))), "{node} of {members}");
@@ -35,7 +37,7 @@ fn r25_a_crash_with_a_will_is_known_at_once_with_its_cause() {
         let accused = |notice: &Notification| matches!(notice, Notification::Accused { .. });
         assert!(
             !world.observations_since(since).iter().any(|seen| accused(&seen.notice)),
-            "nobody need accuse it"
+            "no accusation should be needed"
         );
         world.restart(1);
         world.converge_within(s(30));
@@ -44,38 +46,38 @@ fn r25_a_crash_with_a_will_is_known_at_once_with_its_cause() {
 }
 
 #[test]
-fn r25_a_stolen_will_is_answered_at_once() {
+fn r25_stolen_will_is_rebutted_immediately() {
     for seed in 1..=4 {
         let mut world = converged(30, 23, seed);
         world.run_for(s(5));
         let (stolen, later) = (world.will(3, Cause::Exit(1)), world.will(3, Cause::Exit(101)));
         let (before, since) = (world.sees(3, 3).unwrap().epoch, world.now());
-        // The thief does not choose those that have a link to the victim.
+        // The attacker does not pick members that have a link to the victim.
         publish(&mut world, &[10, 11, 12, 13], &stolen);
         let is_back = |world: &World| {
-            let lives = |node: &usize| {
+            let sees_live = |node: &usize| {
                 world.sees(*node, 3).is_some_and(|seen| seen.state == State::Live && seen.epoch > before)
             };
-            (0..30).all(|node| lives(&node))
+            (0..30).all(|node| sees_live(&node))
         };
         let took = world.run_until_condition(s(5), is_back).unwrap();
-        assert!(took <= AT_ONCE * 3, "it was back after {took:?}");
+        assert!(took <= PROMPTLY * 3, "recovery took {took:?}");
         let since_back = world.now();
         publish(&mut world, &[10, 11, 12, 13], &later);
         world.run_for(s(5));
-        let told = |since, is_it: fn(&Notification) -> bool| {
-            world.observations_since(since).iter().filter(|seen| is_it(&seen.notice)).count()
+        let count = |since, predicate: fn(&Notification) -> bool| {
+            world.observations_since(since).iter().filter(|seen| predicate(&seen.notice)).count()
         };
         let died = |notice: &Notification| matches!(notice, Notification::Died { .. });
-        assert_eq!(told(since_back, died), 0, "wills of an older note are worth nothing");
-        assert!(told(since, died) > 0);
-        assert_eq!(told(since, |notice| matches!(notice, Notification::IdentityInUse { .. })), 0);
+        assert_eq!(count(since_back, died), 0, "wills for an older note should be ignored");
+        assert!(count(since, died) > 0);
+        assert_eq!(count(since, |notice| matches!(notice, Notification::IdentityInUse { .. })), 0);
         world.converge_within(s(10));
     }
 }
 
 #[test]
-fn r25_a_flood_of_wills_costs_no_more_than_its_budget() {
+fn r25_will_flood_stays_within_verification_budget() {
     let mut world = converged(10, 7, 1);
     let mut forged = world.will(3, Cause::Signal(9));
     let (victim, since) = (5, world.now());
@@ -88,11 +90,11 @@ fn r25_a_flood_of_wills_costs_no_more_than_its_budget() {
         }
     }
     let (failed, took) = (world.member(victim).counters().failed, world.now().since(since));
-    let budget = u64::from(WILLS_AT_ONCE) + (took.as_millis() / WILL_EVERY.as_millis()) as u64;
-    assert!((1..=budget).contains(&failed), "{failed} signatures checked in {took:?}, not {budget}");
-    let told = world.observations_since(since).iter().map(|seen| &seen.notice).collect::<Vec<_>>();
-    assert!(told.is_empty(), "nobody is removed, and nobody is blamed: {told:?}");
-    // The others find a real crash all the same.
+    let budget = u64::from(WILL_BURST) + (took.as_millis() / WILL_EVERY.as_millis()) as u64;
+    assert!((1..=budget).contains(&failed), "{failed} signatures checked in {took:?}, budget is {budget}");
+    let notices = world.observations_since(since).iter().map(|seen| &seen.notice).collect::<Vec<_>>();
+    assert!(notices.is_empty(), "no member should be removed or blamed: {notices:?}");
+    // A real crash is still detected.
     world.crash(3);
     let bound = world.params().detection + world.params().delta * 4;
     assert!(world.run_until_condition(bound, |world| world.all_see(3, State::Down)).is_some());

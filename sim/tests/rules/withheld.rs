@@ -1,4 +1,4 @@
-//! R3, R4, R7: Byzantine members keep records from a few others.
+//! R3, R4, R7: Byzantine members withhold records from selected members.
 
 use super::{converged, s};
 use ifrit_core::{
@@ -11,7 +11,7 @@ use ifrit_sim::{
 };
 use std::{collections::BTreeSet, time::Duration};
 
-/// Always announces news about one member to its victims, and never sends it.
+/// Continuously announces updates about one member to its victims, but never sends them.
 #[derive(Debug)]
 struct Withholder {
     victims: Vec<MemberId>,
@@ -21,14 +21,16 @@ struct Withholder {
 impl Interceptor for Withholder {
     fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, from: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(_, frame) = message else { return true };
-        let asks = || read_wanted(frame).is_some_and(|ids| ids.iter().any(|id| self.about.0.starts_with(id)));
-        !(self.victims.contains(&from) && asks())
+        let is_requested =
+            || read_wanted(frame).is_some_and(|ids| ids.iter().any(|id| self.about.0.starts_with(id)));
+        !(self.victims.contains(&from) && is_requested())
     }
 
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(_, frame) = message else { return true };
-        let tells = || read_records(frame).is_some_and(|all| all.iter().any(|one| one.id == self.about));
-        !(self.victims.contains(&to) && tells())
+        let has_subject =
+            || read_records(frame).is_some_and(|all| all.iter().any(|one| one.id == self.about));
+        !(self.victims.contains(&to) && has_subject())
     }
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
@@ -44,29 +46,32 @@ impl Interceptor for Withholder {
 }
 
 #[test]
-fn r7_a_member_that_is_back_is_seen_by_all_whoever_claims_to_have_its_news() {
-    let (members, liars, back) = (100, 92..100, 50);
+fn r7_restart_propagates_despite_withholding_announcers() {
+    let (members, attackers, restarted) = (100, 92..100, 50);
     let mut world = World::converged(Setup::new(members, 1));
     let rings = world.params().rings;
     let near = |step| (0..rings).map(move |ring| (ring, step));
-    let near: BTreeSet<usize> =
-        [-2, -1, 1, 2].into_iter().flat_map(near).map(|(ring, step)| world.along(ring, back, step)).collect();
-    // The neighbours of that member get the news directly.
+    let near: BTreeSet<usize> = [-2, -1, 1, 2]
+        .into_iter()
+        .flat_map(near)
+        .map(|(ring, step)| world.along(ring, restarted, step))
+        .collect();
+    // The restarted member's neighbours receive the update directly, so exclude them.
     let victims: Vec<usize> =
-        (1..liars.start).filter(|node| *node != back && !near.contains(node)).take(6).collect();
-    world.crash(back);
+        (1..attackers.start).filter(|node| *node != restarted && !near.contains(node)).take(6).collect();
+    world.crash(restarted);
     world.run_for(s(20));
-    let (ids, about) = (victims.iter().map(|node| world.id(*node)).collect::<Vec<_>>(), world.id(back));
-    for liar in liars {
-        world.corrupt(liar, Box::new(Withholder { victims: ids.clone(), about }));
+    let (ids, about) = (victims.iter().map(|node| world.id(*node)).collect::<Vec<_>>(), world.id(restarted));
+    for attacker in attackers {
+        world.corrupt(attacker, Box::new(Withholder { victims: ids.clone(), about }));
     }
     world.run_for(s(2));
-    world.start(back);
-    let all = |world: &World| victims.iter().all(|node| world.sees_live(*node, back));
+    world.start(restarted);
+    let all = |world: &World| victims.iter().all(|node| world.sees_live(*node, restarted));
     assert!(world.run_until_condition(s(5), all).is_some(), "{}", world.explain());
 }
 
-/// Receives and sends nothing, but keeps its links.
+/// Drops all messages in both directions, but keeps its links open.
 #[derive(Debug)]
 struct Silent;
 
@@ -80,11 +85,11 @@ impl Interceptor for Silent {
     }
 }
 
-/// Answers no accusation.
+/// Never rebuts an accusation.
 #[derive(Debug)]
-struct Unanswering;
+struct NeverRebuts;
 
-impl Interceptor for Unanswering {
+impl Interceptor for NeverRebuts {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(_, frame) = message else { return true };
         let own = |bundle: &Bundle| bundle.id == ctx.id && bundle.note.is_some();
@@ -92,10 +97,9 @@ impl Interceptor for Unanswering {
     }
 }
 
-/// Three Byzantine members, each accused over the one before it, and the victim over the last. The victim's
-/// timers are behind those of all others.
+/// A chain of three Byzantine members, where each accusation skips the previous member and the accusation against the victim skips the last. The victim's timers lag behind those of all other members.
 struct Chain {
-    /// Each as (ring, accuser, accused).
+    /// The accusations, as (ring, accuser, accused).
     links: [(u8, usize, usize); 3],
     silent: usize,
 }
@@ -123,14 +127,14 @@ impl Chain {
         })
     }
 
-    /// One of them sends these members one of the accusations.
-    fn tell(&self, world: &mut World, link: usize, to: &[usize]) {
+    /// Sends accusation number `link` from the attackers to the given members.
+    fn send_link(&self, world: &mut World, link: usize, to: &[usize]) {
         let (ring, accuser, accused) = self.links[link];
         let accusation = world.accuse(accuser, accused, ring);
-        self.show(world, accusation, to);
+        self.send_accusation(world, accusation, to);
     }
 
-    fn show(&self, world: &mut World, accusation: Accusation, to: &[usize]) {
+    fn send_accusation(&self, world: &mut World, accusation: Accusation, to: &[usize]) {
         let bundle = Bundle::of(accusation.accused).accusation(&accusation);
         for (from, to) in to.iter().flat_map(|to| [self.links[0].1, self.links[0].2].map(|from| (from, *to)))
         {
@@ -140,38 +144,41 @@ impl Chain {
 }
 
 #[test]
-fn r3_a_member_answers_over_one_that_others_put_down_first() {
+fn r3_member_rebuts_when_skipped_member_is_down_elsewhere_first() {
     let (members, crashed) = (70, 18);
     let mut world = converged(members, 23, 1);
     let delta = world.params().delta;
-    let chain = Chain::find(&world, members - crashed).expect("such liars");
+    let chain = Chain::find(&world, members - crashed).expect("a suitable chain of attackers exists");
     let [(q, second, first), _, (_, _, victim)] = chain.links;
-    // So many that nobody must accuse them all (R6).
-    (members - crashed..members).for_each(|node| world.crash(node));
+    // Crash so many members that no single member has to accuse them all (R6).
+    for node in members - crashed..members {
+        world.crash(node);
+    }
     world.corrupt(chain.silent, Box::new(Silent));
-    [first, second].into_iter().for_each(|liar| world.corrupt(liar, Box::new(Unanswering)));
+    for attacker in [first, second] {
+        world.corrupt(attacker, Box::new(NeverRebuts));
+    }
     world.run_for(s(25));
     let others: Vec<usize> = world.correct().into_iter().collect();
     let of_silent = world.accuse(second, chain.silent, q);
-    chain.show(&mut world, of_silent, &others);
+    chain.send_accusation(&mut world, of_silent, &others);
     world.run_for(delta * 8);
     let (since, rest): (Mono, Vec<usize>) =
         (world.now(), others.iter().copied().filter(|node| *node != victim).collect());
-    chain.tell(&mut world, 0, &others);
+    chain.send_link(&mut world, 0, &others);
     world.run_for(delta * 9 / 5);
-    // A sign of life from a Down member: the victim's timers stop, and a closer accuser makes them start
-    // again.
+    // A sign of life from a Down member stops the victim's timers, and a closer accuser restarts them.
     let pong: Vec<u8> = [DATAGRAM_PONG].into_iter().chain([0; 25]).collect();
     world.inject_datagram(chain.silent, victim, &pong);
     world.run_for(Duration::from_millis(10));
     let closer = world.accuse(chain.silent, first, q);
-    chain.show(&mut world, closer, &[victim]);
+    chain.send_accusation(&mut world, closer, &[victim]);
     for _ in 0..12 {
-        chain.tell(&mut world, 1, &rest);
-        chain.tell(&mut world, 2, &rest);
+        chain.send_link(&mut world, 1, &rest);
+        chain.send_link(&mut world, 2, &rest);
         world.run_for(delta / 2);
     }
     let second = world.sees(rest[1], second).map(|member| member.state);
-    assert_eq!(second, Some(State::Down), "the last one before the victim is down");
+    assert_eq!(second, Some(State::Down), "victim's predecessor should be down");
     assert_eq!(world.removals(since), []);
 }

@@ -1,6 +1,6 @@
-//! The command: exit codes, JSON lines, and the same digest in every process.
+//! The `ifrit-sim` command: exit codes, JSON lines, and reproducible digests across processes.
 
-use ifrit_sim::{Options, Outcome, run, scenario::Scenario};
+use ifrit_sim::{self, Options, Outcome, run, scenario::Scenario};
 use std::{
     path::PathBuf,
     process::{Command, Output},
@@ -21,14 +21,18 @@ fn lines(output: &Output) -> Vec<Outcome> {
 }
 
 #[test]
-fn one_seed_gives_one_digest_in_every_process() {
+fn same_seed_gives_same_digest_across_processes() {
     let file = scenario("liar.toml");
     let args = ["run", &file, "--members", "12", "--json", "--jobs", "2"];
     let (one, two) = (ifrit_sim(&args), ifrit_sim(&args));
     let digests = |output| lines(output).into_iter().map(|line| (line.seed, line.digest)).collect::<Vec<_>>();
     assert_eq!(digests(&one), digests(&two));
-    assert_eq!(digests(&one).iter().map(|(seed, _)| *seed).collect::<Vec<_>>(), [1, 2, 3], "in order");
-    assert_ne!(digests(&one)[0].1, digests(&one)[1].1, "another seed is another run");
+    assert_eq!(
+        digests(&one).iter().map(|(seed, _)| *seed).collect::<Vec<_>>(),
+        [1, 2, 3],
+        "results should be in seed order"
+    );
+    assert_ne!(digests(&one)[0].1, digests(&one)[1].1, "different seeds should give different runs");
     let here = Scenario::read(file.as_ref(), Some(12)).unwrap();
     let here = run(&here, 1, Options::default()).unwrap();
     assert_eq!(here.digest, digests(&one)[0].1);
@@ -49,11 +53,11 @@ fn readme_commands_record_and_replay_a_scenario() {
         assert!(output.status.success(), "{command}: {output:?}");
         printed = String::from_utf8(output.stdout).unwrap();
     }
-    assert!(printed.starts_with("equal: "), "the last command is a replay: {printed}");
+    assert!(printed.starts_with("equal: "), "last command should be a replay: {printed}");
 }
 
 #[test]
-fn exit_codes_tell_a_failure_from_bad_input() {
+fn exit_codes_distinguish_failure_from_bad_input() {
     let file = scenario("crash.toml");
     let passes = ifrit_sim(&["run", &file, "--members", "10", "--seed", "1"]);
     assert_eq!(passes.status.code(), Some(0), "{}", String::from_utf8_lossy(&passes.stdout));
@@ -65,16 +69,23 @@ fn exit_codes_tell_a_failure_from_bad_input() {
     let fails = ifrit_sim(&["run", strict.to_str().unwrap(), "--seed", "7"]);
     assert_eq!(fails.status.code(), Some(1));
     let again = format!("ifrit-sim run {} --seed 7", strict.display());
-    assert!(String::from_utf8_lossy(&fails.stdout).contains(&again), "the command that shows it again");
+    assert!(
+        String::from_utf8_lossy(&fails.stdout).contains(&again),
+        "output should include the command to reproduce the run"
+    );
     std::fs::write(&strict, text.replace("members = 4", "members = 4\nseeds = [7, 8]")).unwrap();
     let both = ifrit_sim(&["run", strict.to_str().unwrap()]);
     assert_eq!(both.status.code(), Some(1));
-    let shown = |output: &Output| {
-        // Without the line that differs between machines.
+    let stable_lines = |output: &Output| {
+        // Omit the machine-dependent line.
         let text = String::from_utf8(output.stdout.clone()).unwrap();
         text.lines().filter(|line| !line.contains("seed 7 ·")).map(str::to_owned).collect::<Vec<_>>()
     };
-    assert_eq!(shown(&both)[..shown(&fails).len()], shown(&fails), "several seeds are told of like one");
+    assert_eq!(
+        stable_lines(&both)[..stable_lines(&fails).len()],
+        stable_lines(&fails),
+        "output for a seed should not depend on the number of seeds"
+    );
     std::fs::write(&strict, text.replace("4", "four")).unwrap();
     for command in ["run", "sweep"] {
         let bad = ifrit_sim(&[command, strict.to_str().unwrap()]);
@@ -85,7 +96,7 @@ fn exit_codes_tell_a_failure_from_bad_input() {
 }
 
 #[test]
-fn the_parts_of_a_sweep_make_the_whole_and_only_missing_runs_are_made() {
+fn sweep_shards_cover_all_seeds_and_results_are_reused() {
     let dir = std::env::temp_dir().join(format!("ifrit-sim-shards-{}", std::process::id()));
     std::fs::create_dir_all(&dir).unwrap();
     let file = scenario("leave.toml");
@@ -101,13 +112,17 @@ fn the_parts_of_a_sweep_make_the_whole_and_only_missing_runs_are_made() {
     std::fs::write(&results, text).unwrap();
     let all = sweep(&["--results", results.to_str().unwrap()]);
     assert_eq!(seeds(&all), [0, 1, 2, 3, 4]);
-    assert_eq!((&all[1], &all[2], &all[4]), (&odd[0], &even[1], &even[2]), "with the same wall time");
-    assert_eq!(all[0].digest, even[0].digest, "this one was missing");
+    assert_eq!(
+        (&all[1], &all[2], &all[4]),
+        (&odd[0], &even[1], &even[2]),
+        "reused results should keep their wall time"
+    );
+    assert_eq!(all[0].digest, even[0].digest, "missing run should be executed");
     std::fs::remove_dir_all(&dir).unwrap();
 }
 
 #[test]
-fn a_sweep_tells_every_run_and_compare_finds_what_is_worse() {
+fn sweep_reports_every_run_and_compare_finds_regressions() {
     let dir = std::env::temp_dir().join(format!("ifrit-sim-compare-{}", std::process::id()));
     std::fs::create_dir_all(&dir).unwrap();
     let swept = ifrit_sim(&["sweep", &scenario("leave.toml"), "--seeds", "5..8", "--members", "6", "--json"]);
@@ -123,16 +138,16 @@ fn a_sweep_tells_every_run_and_compare_finds_what_is_worse() {
     };
     assert_eq!(compare(&before, &before), Some(0));
     assert_eq!(compare(&before, &after), Some(1));
-    assert_eq!(compare(&after, &before), Some(0), "better is not worse");
+    assert_eq!(compare(&after, &before), Some(0), "an improvement is not a regression");
     assert_eq!(compare(&before, &dir.join("nothing")), Some(2));
     std::fs::write(&after, worse[1..].iter().map(|outcome| outcome.line() + "\n").collect::<String>())
         .unwrap();
-    assert_eq!(compare(&after, &before), Some(0), "more runs are not worse");
+    assert_eq!(compare(&after, &before), Some(0), "additional runs are not a regression");
     worse[1].false_removals.pairs -= 1;
     std::fs::write(&after, worse[1..].iter().map(|outcome| outcome.line() + "\n").collect::<String>())
         .unwrap();
-    assert_eq!(compare(&before, &after), Some(1), "a run is gone");
+    assert_eq!(compare(&before, &after), Some(1), "a missing run is a regression");
     std::fs::write(&after, "").unwrap();
-    assert_eq!(compare(&before, &after), Some(2), "there is nothing to compare");
+    assert_eq!(compare(&before, &after), Some(2), "empty input is an error");
     std::fs::remove_dir_all(&dir).unwrap();
 }

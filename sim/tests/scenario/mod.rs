@@ -1,5 +1,5 @@
-//! Scenario files: their errors, and the runs of valid ones.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on should say where")]
+//! Scenario files: parse errors, and runs of valid files.
+#![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 mod command;
 mod format;
@@ -7,7 +7,7 @@ mod runs;
 
 use std::path::PathBuf;
 
-/// All scenarios of this crate, in order.
+/// Returns the paths of all scenarios in this crate, sorted.
 fn files() -> Vec<PathBuf> {
     let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("scenarios");
     let mut files: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();

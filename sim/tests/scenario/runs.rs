@@ -1,6 +1,6 @@
-//! The figures of runs whose truth is known, and all scenarios with few members.
+//! Checks the stats of runs with known outcomes, and runs all scenarios at a small size.
 
-use ifrit_sim::{Options, Outcome, run, scenario::Scenario};
+use ifrit_sim::{self, Options, Outcome, run, scenario::Scenario};
 
 fn outcome(text: &str, seed: u64) -> Outcome {
     let head = "format = 1\nname = \"x\"\n";
@@ -9,7 +9,7 @@ fn outcome(text: &str, seed: u64) -> Outcome {
 }
 
 #[test]
-fn a_quiet_run_was_never_wrong() {
+fn quiet_run_is_converged_throughout() {
     let quiet = outcome("members = 6\nuntil = \"20s\"", 1);
     assert!(quiet.passed(), "{:?}", quiet.violations);
     assert_eq!((quiet.view.min, quiet.view.max, quiet.view.expected), (6, 6, 6));
@@ -20,7 +20,7 @@ fn a_quiet_run_was_never_wrong() {
 }
 
 #[test]
-fn a_crash_is_wrong_until_the_last_has_noticed() {
+fn crash_converges_when_last_member_detects_it() {
     let at = "[[at]]\nt = \"5s\"\ndo = { crash = { ids = [2] } }";
     let crash = outcome(&format!("members = 8\nuntil = \"40s\"\n{at}"), 1);
     assert!(crash.passed(), "{:?}", crash.violations);
@@ -35,7 +35,7 @@ fn a_crash_is_wrong_until_the_last_has_noticed() {
 }
 
 #[test]
-fn a_crash_that_nobody_has_time_to_notice_is_not_judged_and_a_wrong_view_is_null() {
+fn crash_just_before_end_passes_with_null_convergence() {
     let at = "[[at]]\nt = \"5s\"\ndo = { crash = { count = 1 } }";
     let crash = outcome(&format!("members = 8\nuntil = \"5500ms\"\n{at}"), 1);
     assert_eq!((crash.converged_at_s, crash.detection.all_s), (None, None));
@@ -48,19 +48,19 @@ fn a_crash_that_nobody_has_time_to_notice_is_not_judged_and_a_wrong_view_is_null
 }
 
 #[test]
-fn detected_by_all_fails_unless_all_have_detected_the_crash_in_time() {
+fn detected_by_all_requires_timely_detection_by_everyone() {
     let missed = |until: &str, limit: &str| {
         let at = "[[at]]\nt = \"5s\"\ndo = { crash = { count = 1 } }";
         let expect = format!("[expect]\ndetected_by_all = \"{limit}\"");
         let outcome = outcome(&format!("members = 8\nuntil = \"{until}\"\n{at}\n{expect}"), 1);
         outcome.violations.into_iter().map(|broken| broken.detail).collect::<Vec<_>>()
     };
-    assert_eq!(missed("5500ms", "600ms"), ["not by all after 0.5 s"], "the run is too short to tell");
+    assert_eq!(missed("5500ms", "600ms"), ["not by all after 0.5 s"], "run is too short to decide");
     assert_eq!([missed("10s", "1s").len(), missed("10s", "4s").len()], [1, 0]);
 }
 
 #[test]
-fn a_paused_member_is_out_and_back_and_its_troubles_are_nobody_s_fault() {
+fn paused_member_transitions_are_not_false_removals() {
     let at = "[[at]]\nt = \"5s\"\ndo = { pause = { members = { ids = [1] }, for = \"20s\" } }";
     let pause = outcome(&format!("members = 8\nuntil = \"60s\"\n{at}"), 1);
     assert!(pause.passed(), "{:?}", pause.violations);
@@ -70,16 +70,16 @@ fn a_paused_member_is_out_and_back_and_its_troubles_are_nobody_s_fault() {
 }
 
 #[test]
-fn in_a_partition_each_side_should_hold_itself() {
+fn partition_sides_converge_separately() {
     let at = "[[at]]\nt = \"5s\"\ndo = { partition = { groups = [{ ids = [0, 1, 2] }] } }";
     let cut = outcome(&format!("members = 9\nuntil = \"60s\"\n{at}"), 1);
     assert!(cut.passed(), "{:?}", cut.violations);
     assert_eq!((cut.view.min, cut.view.max, cut.view.expected), (3, 6, 6));
-    assert!(cut.converged_at_s.is_some_and(|at| at > 5.0), "right again, on both sides");
+    assert!(cut.converged_at_s.is_some_and(|at| at > 5.0), "both sides should converge again");
 }
 
 #[test]
-fn who_leaves_and_who_joins_changes_what_is_expected() {
+fn leaves_and_joins_change_expected_view_size() {
     let at = "[[at]]\nt = \"5s\"\ndo = { leave = { count = 2 } }\n[[at]]\nt = \"10s\"\ndo = { join = { count = 3 } }";
     let moved = outcome(&format!("members = 9\nuntil = \"40s\"\n{at}"), 1);
     assert!(moved.passed(), "{:?}", moved.violations);
@@ -87,17 +87,17 @@ fn who_leaves_and_who_joins_changes_what_is_expected() {
     assert_eq!((moved.transitions.healthy, moved.detection.all_s), (0, None));
 }
 
-/// A removed member's process runs until the operator ends it.
+/// A revoked member's process keeps running until the operator stops it.
 #[test]
-fn traffic_is_of_the_time_that_a_process_ran() {
+fn traffic_rate_is_based_on_process_uptime() {
     let at = "[[at]]\nt = \"1s\"\ndo = { revoke = { members = { ids = [3] } } }";
     let revoked = outcome(&format!("members = 8\nuntil = \"40s\"\n{at}"), 1);
     let rates = revoked.traffic.bytes_per_member_per_s;
-    assert!(rates.max < rates.mean * 8.0, "40 s of dials are not sent within one: {rates:?}");
+    assert!(rates.max < rates.mean * 8.0, "40 s of dials should not be attributed to one second: {rates:?}");
 }
 
 #[test]
-fn newcomers_may_lie_and_meet_liars_first() {
+fn newcomers_can_be_byzantine_or_have_byzantine_contacts() {
     let text = |contacts: &str| {
         format!(
             "members = 8\nuntil = \"30s\"\n[[adversary]]\nstrategy = \"gossip-dropper\"\nmembers = {{ ids = [8] }}\n\
@@ -118,27 +118,27 @@ fn newcomers_may_lie_and_meet_liars_first() {
 }
 
 #[test]
-fn a_selector_that_finds_too_few_is_told_with_its_line() {
+fn unsatisfiable_selector_is_reported_with_line_number() {
     let text = "format = 1\nname = \"x\"\nmembers = 4\nuntil = \"20s\"\n\
                 [[at]]\nt = \"1s\"\ndo = { crash = { count = 3 } }\n\
                 [[at]]\nt = \"2s\"\ndo = { crash = { count = 2 } }";
     let scenario = Scenario::parse("x.toml", text, None).unwrap();
     let error = run(&scenario, 1, Options::default()).unwrap_err().to_string();
-    let reason = "asks for 2 members; only 1 are left";
+    let reason = "requested 2 members, but only 1 available";
     assert_eq!(error, format!("x.toml:9: at[1].do.crash: {reason}"));
 }
 
-/// All scenarios run with few members. Expectations about times or bytes are made for the number in the file.
+/// Runs all scenarios with few members. Expectations on times and bytes are calibrated for the size in the file.
 #[test]
-#[ignore = "long: .ci/run runs it"]
-fn every_scenario_holds_with_few_members() {
+#[ignore = "slow; run by .ci/run"]
+fn every_scenario_passes_with_few_members() {
     let mut failed = Vec::new();
     for file in super::files() {
         let scenario = Scenario::read(&file, None).unwrap_or_else(|error| panic!("{error}"));
-        let is_whole = scenario.stack == ifrit_sim::world::Stack::Node;
+        let is_full_stack = scenario.stack == ifrit_sim::world::Stack::Node;
         let small = Scenario::read(&file, Some(scenario.members.min(16)));
-        let Ok(mut small) = small else { continue }; // it names members by number, or more than that
-        if is_whole || small.until.as_secs() > 400 || !small.adversary.is_empty() {
+        let Ok(mut small) = small else { continue }; // refers to members by index, or needs more members
+        if is_full_stack || small.until.as_secs() > 400 || !small.adversary.is_empty() {
             continue;
         }
         small.expect.bytes_per_records = None;
@@ -150,23 +150,23 @@ fn every_scenario_holds_with_few_members() {
     assert!(failed.is_empty(), "{failed:#?}");
 }
 
-/// Generated scenarios that once found a fault. They change with the generator, so they are kept as files.
+/// Generated scenarios that once exposed a bug. They are stored as files because the generator's output changes over time.
 #[test]
-fn past_finds_pass() {
-    let finds = [
+fn past_counterexamples_pass() {
+    let counterexamples = [
         ("restart-on-stale-disks", include_str!("finds/restart-on-stale-disks.toml")),
         ("restart-on-partial-disks", include_str!("finds/restart-on-partial-disks.toml")),
         ("restart-with-older-certificate", include_str!("finds/restart-with-older-certificate.toml")),
     ];
-    for (name, text) in finds {
-        let scenario = Scenario::parse(name, text, None).expect("a scenario");
-        let outcome = run(&scenario, scenario.seeds[0], Options::default()).expect("a run");
+    for (name, text) in counterexamples {
+        let scenario = Scenario::parse(name, text, None).expect("scenario is valid");
+        let outcome = run(&scenario, scenario.seeds[0], Options::default()).expect("scenario can be run");
         assert!(outcome.passed(), "{name}: {:?}", outcome.violations);
     }
 }
 
 #[test]
-fn a_member_that_crashes_before_its_start_does_not_start() {
+fn member_crashed_before_start_does_not_start() {
     let at = "[[at]]\nt = \"0s\"\ndo = { crash = { ids = [2] } }";
     let crash = outcome(&format!("members = 5\nstart = \"bootstrap\"\nuntil = \"20s\"\n{at}"), 1);
     assert!(crash.passed(), "{:?}", crash.violations);

@@ -1,53 +1,56 @@
-//! Strategies that accuse.
+//! Strategies based on accusations.
 
-use super::{LIARS, MEMBERS, converged, corrupt, notices_a_crash, s, stats, sum, told, unharmed, withstands};
+use super::{
+    ATTACKERS, MEMBERS, assert_crash_detected, assert_unharmed, converged, corrupt, count_notifications,
+    run_attack, s, stats, sum,
+};
 use ifrit_core::action::Notification;
 use ifrit_sim::{Setup, World, adversary};
 
 #[test]
 fn false_accuser() {
-    let mut world = withstands("false-accuser", "", s(15));
+    let mut world = run_attack("false-accuser", "", s(15));
     assert!(stats(&world).sent > 1000);
-    assert!(sum(&world, |counters| counters.rebuttals) >= 5, "its victims answer");
+    assert!(sum(&world, |counters| counters.rebuttals) >= 5, "victims should rebut");
     let masked = |node: &usize| world.sees(*node, *node).unwrap().mask.count() < 7;
-    assert!(world.correct().iter().any(masked), "and disable its rings");
-    notices_a_crash(&mut world, 2);
+    assert!(world.correct().iter().any(masked), "victims should disable the attackers' rings");
+    assert_crash_detected(&mut world, 2);
 }
 
 #[test]
 fn chain_accuser() {
-    let mut world = withstands("chain-accuser", "", s(4));
-    assert!(sum(&world, |counters| counters.refusals) > 1000, "most of its words count nowhere");
+    let mut world = run_attack("chain-accuser", "", s(4));
+    assert!(sum(&world, |counters| counters.refusals) > 1000, "most accusations should be rejected");
     assert!(
         sum(&world, |counters| counters.accusations_received.blocked) > 100,
-        "for members between are not out"
+        "accusations should be blocked by live members in between"
     );
     assert!(sum(&world, |counters| counters.accusations_received.of_self) > 5);
     assert!(sum(&world, |counters| counters.rebuttals) > 5);
-    notices_a_crash(&mut world, 2);
+    assert_crash_detected(&mut world, 2);
 }
 
 #[test]
-fn chain_accuser_stops_for_good() {
-    let mut world = withstands("chain-accuser", "until = \"2s\"", s(4));
-    let said = stats(&world).sent;
-    let after = (0..7).map(|ring| world.along(ring, LIARS[0], 1)).find(|node| !LIARS.contains(node));
-    notices_a_crash(&mut world, after.unwrap());
-    assert!(said > 100, "it accused many before");
+fn chain_accuser_stops_permanently() {
+    let mut world = run_attack("chain-accuser", "until = \"2s\"", s(4));
+    let sent = stats(&world).sent;
+    let after = (0..7).map(|ring| world.along(ring, ATTACKERS[0], 1)).find(|node| !ATTACKERS.contains(node));
+    assert_crash_detected(&mut world, after.unwrap());
+    assert!(sent > 100, "attacker should have accused many members before stopping");
 }
 
-/// R4: a member is accused over a Byzantine one that it sees live, so it does not answer. It is not removed.
+/// R4: the accusation skips a Byzantine member that the victim sees as live, so the victim does not rebut. It must not be removed.
 #[test]
 fn two_faced() {
-    // Members hang up on one that leaves, so that variant needs luck. Seed 3 has it.
+    // Members disconnect from a leaving member, so that variant depends on timing. It works with seed 3.
     for (params, seed) in [("", 1), ("camp = true", 1), ("leaves = true", 3)] {
-        // A camp has up to 14 members, and others must be left to fool.
+        // A camp has up to 14 members, and there must be members left over to deceive.
         let members = if params.contains("camp") { 3 * MEMBERS } else { MEMBERS };
         let mut world = World::converged(Setup::new(members, seed).rings(7));
         let victim = 7;
-        let liars = [world.along(0, victim, -1), world.along(0, victim, -2)];
-        corrupt(&mut world, "two-faced", &liars, params);
-        let live = |world: &World, observer| world.sees_live(observer, liars[0]);
+        let attackers = [world.along(0, victim, -1), world.along(0, victim, -2)];
+        corrupt(&mut world, "two-faced", &attackers, params);
+        let live = |world: &World, observer| world.sees_live(observer, attackers[0]);
         let fooled = |world: &World| {
             let others = world.correct().into_iter().filter(|node| *node != victim);
             live(world, victim) && others.filter(|node| !live(world, *node)).count() > 3
@@ -55,131 +58,148 @@ fn two_faced() {
         assert!(world.run_until_condition(s(5), fooled).is_some(), "{params}: {}", world.explain());
         let victim = world.id(victim);
         let is_accused = |world: &World| {
-            told(
+            count_notifications(
                 world,
                 |notice| matches!(notice, Notification::Accused { accusation } if accusation.accused == victim),
             ) > 0
         };
-        assert!(world.run_until_condition(s(30), is_accused).is_some(), "{params}: no accusation is valid");
+        assert!(world.run_until_condition(s(30), is_accused).is_some(), "{params}: no valid accusation");
         world.run_for(s(15));
-        unharmed(&world);
+        assert_unharmed(&world);
     }
 }
 
-/// R4, R9: a member joins with notes dated ahead, and accuses members that refuse them.
+/// R4, R9: a member joins with future-dated notes and accuses the members that reject them.
 #[test]
 fn fresh_face() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(MEMBERS, 1).rings(7) });
-    (0..MEMBERS / 2).for_each(|node| world.skew(node, -20_000));
+    for node in 0..MEMBERS / 2 {
+        world.skew(node, -20_000);
+    }
     corrupt(&mut world, "fresh-face", &[MEMBERS], "");
     world.set_seeds(MEMBERS, vec![1, 9, 13]);
     world.start(MEMBERS);
     world.run_for(s(20));
     assert!(world.adversary_stats(MEMBERS).sent > 100);
     let accused = |notice: &Notification| matches!(notice, Notification::Accused { .. });
-    assert!(told(&world, accused) > 0, "its accusations are valid");
-    unharmed(&world);
+    assert!(count_notifications(&world, accused) > 0, "accusations should be valid");
+    assert_unharmed(&world);
 }
 
 #[test]
 fn mutual_accusers() {
-    let mut world = withstands("mutual-accusers", "silent = \"4s\"", s(14));
-    assert!(stats(&world).withheld > 0, "they answer nothing");
+    let mut world = run_attack("mutual-accusers", "silent = \"4s\"", s(14));
+    assert!(stats(&world).withheld > 0, "attackers should withhold their rebuttals");
     let down = world
         .observations()
         .iter()
         .filter(|seen| {
             matches!(&seen.notice, Notification::Down { accusation }
-        if LIARS.contains(&world.index(&accusation.accused)))
+        if ATTACKERS.contains(&world.index(&accusation.accused)))
         })
         .count();
-    assert!(down > 0 || !follow_each_other(&world), "and put each other out");
-    notices_a_crash(&mut world, 2);
+    assert!(down > 0 || !follow_each_other(&world), "attackers should remove each other");
+    assert_crash_detected(&mut world, 2);
 }
 
 fn follow_each_other(world: &World) -> bool {
-    (0..7)
-        .any(|ring| world.along(ring, LIARS[0], 1) == LIARS[1] || world.along(ring, LIARS[1], 1) == LIARS[0])
+    (0..7).any(|ring| {
+        world.along(ring, ATTACKERS[0], 1) == ATTACKERS[1]
+            || world.along(ring, ATTACKERS[1], 1) == ATTACKERS[0]
+    })
 }
 
 #[test]
 fn accusation_replayer() {
     let mut world = converged();
-    corrupt(&mut world, "accusation-replayer", &LIARS, "");
-    let liar = world.along(0, 7, -1);
-    world.accuse_to_all(liar, 7, 0);
+    corrupt(&mut world, "accusation-replayer", &ATTACKERS, "");
+    let accuser = world.along(0, 7, -1);
+    world.accuse_to_all(accuser, 7, 0);
     world.run_for(s(5));
-    let answers = sum(&world, |counters| counters.rebuttals);
+    let rebuttal_count = sum(&world, |counters| counters.rebuttals);
     let duplicates = sum(&world, |counters| counters.duplicates);
     world.run_for(s(5));
-    assert!(answers > 0 && stats(&world).sent > 100);
-    assert_eq!(sum(&world, |counters| counters.rebuttals), answers, "an old word asks for no answer");
+    assert!(rebuttal_count > 0 && stats(&world).sent > 100);
+    assert_eq!(
+        sum(&world, |counters| counters.rebuttals),
+        rebuttal_count,
+        "replayed accusations should not trigger rebuttals"
+    );
     assert!(sum(&world, |counters| counters.duplicates) > duplicates + 100);
-    assert!(sum(&world, |counters| counters.accusations_received.stale) > 100, "its epoch is over");
-    unharmed(&world);
+    assert!(
+        sum(&world, |counters| counters.accusations_received.stale) > 100,
+        "replayed accusations should be stale"
+    );
+    assert_unharmed(&world);
 }
 
 #[test]
 fn signature_racer() {
-    let mut world = withstands("signature-racer", "", s(15));
+    let mut world = run_attack("signature-racer", "", s(15));
     let bad = |notice: &Notification| matches!(notice, Notification::Misbehaviour { .. });
-    assert!(told(&world, bad) > 0, "its garbage is seen");
-    assert!(stats(&world).effects > 0, "it dials again");
+    assert!(count_notifications(&world, bad) > 0, "forged signatures should be reported");
+    assert!(stats(&world).effects > 0, "attacker should redial");
     assert!(sum(&world, |counters| counters.rebuttals) > 0);
-    notices_a_crash(&mut world, 2);
+    assert_crash_detected(&mut world, 2);
 }
 
 #[test]
 fn bucket_drainer() {
-    let world = withstands("bucket-drainer", "", s(15));
-    assert!(sum(&world, |counters| counters.failed) > 10, "its garbage is checked");
-    assert!(sum(&world, |counters| counters.rebuttals) > 0, "and answers come through");
+    let world = run_attack("bucket-drainer", "", s(15));
+    assert!(sum(&world, |counters| counters.failed) > 10, "forged signatures should be checked");
+    assert!(sum(&world, |counters| counters.rebuttals) > 0, "rebuttals should still get through");
 }
 
 #[test]
 fn rebuttal_suppressor() {
-    let mut world = withstands("rebuttal-suppressor", "", s(15));
-    assert!(stats(&world).hidden > 0, "it keeps answers from its member");
+    let mut world = run_attack("rebuttal-suppressor", "", s(15));
+    assert!(stats(&world).hidden > 0, "attacker should hide rebuttals from its core");
     assert!(sum(&world, |counters| counters.rebuttals) > 0);
-    notices_a_crash(&mut world, 2);
+    assert_crash_detected(&mut world, 2);
 }
 
 #[test]
 fn hardship_liar() {
-    for strain in [0, 250] {
-        let world = withstands("hardship-liar", &format!("strain = {strain}"), s(10));
-        assert!(stats(&world).withheld > 10, "it changes its pings");
-        assert_eq!(told(&world, |notice| matches!(notice, Notification::Degraded { .. })), 0);
+    for late_percent in [0, 250] {
+        let world = run_attack("hardship-liar", &format!("strain = {late_percent}"), s(10));
+        assert!(stats(&world).withheld > 10, "attacker should modify its pings");
+        assert_eq!(count_notifications(&world, |notice| matches!(notice, Notification::Degraded { .. })), 0);
     }
 }
 
-/// R3, R17: t colluders around a victim cost it rings. With t+1 it must answer once per Δ/2 for ever, but
-/// stays in the views.
+/// R3, R17: t colluders around a victim cause it to disable rings. With t+1, it must rebut once per Δ/2 forever, but stays live.
 #[test]
 fn eclipse() {
     let strategy = adversary::strategy("eclipse").unwrap();
-    let mut answers = Vec::new();
+    let mut rebuttal_count = Vec::new();
     for count in [3, 4] {
         let mut world = converged();
-        let victim = lonely(&world);
+        let victim = member_with_distinct_predecessors(&world);
         let ids: Vec<_> = (0..MEMBERS).map(|node| world.id(node)).collect();
         let params = toml::from_str(&format!("around = {victim}")).unwrap();
         let around = adversary::members_around(&params, Some(count), &ids, world.pki().params());
-        let liars = around.unwrap().unwrap();
-        let rings = (0..7).filter(|ring| liars.contains(&world.along(*ring, victim, -1))).count();
-        assert_eq!((liars.len(), rings), (count, count), "each on one ring");
-        world.corrupt_all(strategy, &liars, &params).unwrap();
+        let attackers = around.unwrap().unwrap();
+        let rings = (0..7).filter(|ring| attackers.contains(&world.along(*ring, victim, -1))).count();
+        assert_eq!(
+            (attackers.len(), rings),
+            (count, count),
+            "each attacker should precede the victim on one ring"
+        );
+        world.corrupt_all(strategy, &attackers, &params).unwrap();
         world.run_for(s(10));
         let rebuttals = world.member(victim).counters().rebuttals;
         world.run_for(s(20));
-        answers.push(world.member(victim).counters().rebuttals - rebuttals);
-        unharmed(&world);
+        rebuttal_count.push(world.member(victim).counters().rebuttals - rebuttals);
+        assert_unharmed(&world);
     }
-    assert!(answers[0] == 0 && answers[1] > 20, "answers after the first ten seconds: {answers:?}");
+    assert!(
+        rebuttal_count[0] == 0 && rebuttal_count[1] > 20,
+        "rebuttals after the first ten seconds: {rebuttal_count:?}"
+    );
 }
 
-/// A member that has a different predecessor on each ring.
-fn lonely(world: &World) -> usize {
+/// Returns a member that has a different predecessor on each ring.
+fn member_with_distinct_predecessors(world: &World) -> usize {
     let different = |node: &usize| {
         let mut before: Vec<_> = (0..7).map(|ring| world.along(ring, *node, -1)).collect();
         before.sort_unstable();

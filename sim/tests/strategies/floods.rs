@@ -1,87 +1,90 @@
-//! Strategies that cost others work, links and memory.
+//! Strategies that exhaust CPU time, links and memory.
 
-use super::{notices_a_crash, s, stats, sum, told, withstands};
+use super::{assert_crash_detected, count_notifications, run_attack, s, stats, sum};
 use ifrit_core::action::Notification;
 
 #[test]
 fn flooder() {
-    let mut world = withstands("flooder", "records = 10\nwants = 30", s(8));
+    let mut world = run_attack("flooder", "records = 10\nwants = 30", s(8));
     assert!(sum(&world, |counters| counters.duplicates) > 10_000);
-    notices_a_crash(&mut world, 2);
+    assert_crash_detected(&mut world, 2);
 }
 
 #[test]
 fn traffic_maker() {
-    let mut world = withstands("traffic-maker", "links = true", s(30));
-    assert!(sum(&world, |counters| counters.rebuttals) >= 5, "its victims answer");
-    let notes = told(&world, |notice| matches!(notice, Notification::Updated { .. }));
-    assert!(notes > 0, "its notes travel");
-    notices_a_crash(&mut world, 2);
+    let mut world = run_attack("traffic-maker", "links = true", s(30));
+    assert!(sum(&world, |counters| counters.rebuttals) >= 5, "victims should rebut");
+    let notes = count_notifications(&world, |notice| matches!(notice, Notification::Updated { .. }));
+    assert!(notes > 0, "attacker's notes should propagate");
+    assert_crash_detected(&mut world, 2);
 }
 
 #[test]
 fn junk_flooder() {
-    let mut world = withstands("junk-flooder", "", s(8));
-    assert!(told(&world, |notice| matches!(notice, Notification::Misbehaviour { .. })) > 50);
-    assert!(stats(&world).effects > 50, "it dials again");
-    notices_a_crash(&mut world, 2);
+    let mut world = run_attack("junk-flooder", "", s(8));
+    assert!(count_notifications(&world, |notice| matches!(notice, Notification::Misbehaviour { .. })) > 50);
+    assert!(stats(&world).effects > 50, "attacker should redial");
+    assert_crash_detected(&mut world, 2);
 }
 
 #[test]
 fn slow_acker() {
-    let mut world = withstands("slow-acker", "", s(15));
-    assert!(stats(&world).sent > 20, "it asks for everything");
-    let held = world.correct().into_iter().map(|node| world.member(node).counters().dropped).sum::<u64>();
-    assert!(held == 0 || world.correct().len() > 2, "what it does not take is dropped, not kept");
-    notices_a_crash(&mut world, 2);
+    let mut world = run_attack("slow-acker", "", s(15));
+    assert!(stats(&world).sent > 20, "attacker should request everything");
+    let dropped = world.correct().into_iter().map(|node| world.member(node).counters().dropped).sum::<u64>();
+    assert!(dropped == 0 || world.correct().len() > 2, "unread data should be dropped rather than buffered");
+    assert_crash_detected(&mut world, 2);
 }
 
 #[test]
 fn link_hog() {
-    let mut world = withstands("link-hog", "churn = 0.2", s(15));
+    let mut world = run_attack("link-hog", "churn = 0.2", s(15));
     assert!(stats(&world).effects > 50 && stats(&world).sent > 50);
-    notices_a_crash(&mut world, 2);
+    assert_crash_detected(&mut world, 2);
 }
 
 #[test]
 fn digest_liar() {
     let mut world = super::converged();
     world.run_for(s(20));
-    super::corrupt(&mut world, "digest-liar", &super::LIARS, "");
+    super::corrupt(&mut world, "digest-liar", &super::ATTACKERS, "");
     let idle = sum(&world, |counters| counters.syncs);
     world.run_for(s(20));
     let walks = sum(&world, |counters| counters.syncs) - idle;
     assert!(stats(&world).withheld > 50);
-    // Each correct member compares views with each Byzantine one three times, and then less and less often.
+    // Each correct member compares views with each Byzantine member three times, then backs off.
     assert!(walks > 10 && walks < 14 * 2 * 12, "{walks} walks");
-    super::unharmed(&world);
+    super::assert_unharmed(&world);
 }
 
 #[test]
 fn stalling_announcer() {
-    let mut world = withstands("stalling-announcer", "", s(10));
-    assert!(stats(&world).hidden > 10, "it is asked, and does not serve");
+    let mut world = run_attack("stalling-announcer", "", s(10));
+    assert!(stats(&world).hidden > 10, "attacker should receive and ignore requests");
     assert!(sum(&world, |counters| counters.rebuttals) > 0);
-    notices_a_crash(&mut world, 2);
+    assert_crash_detected(&mut world, 2);
 }
 
 #[test]
 fn sybil() {
-    let world = withstands("sybil", "", s(8));
-    assert!(told(&world, |notice| matches!(notice, Notification::Misbehaviour { .. })) > 20);
+    let world = run_attack("sybil", "", s(8));
+    assert!(count_notifications(&world, |notice| matches!(notice, Notification::Misbehaviour { .. })) > 20);
     for node in world.correct() {
-        assert!(world.member(node).view().known() <= super::MEMBERS, "nobody takes them in");
+        assert!(
+            world.member(node).view().known() <= super::MEMBERS,
+            "Sybil identities should not be admitted"
+        );
     }
 }
 
 #[test]
 fn reflector() {
-    let mut world = withstands("reflector", "victim = 9", s(15));
+    let mut world = run_attack("reflector", "victim = 9", s(15));
     assert!(stats(&world).sent > 100 && stats(&world).effects > 10);
-    notices_a_crash(&mut world, 2);
+    assert_crash_detected(&mut world, 2);
 }
 
-/// R12: whoever signs notes without end is named, and a victim of endless accusations is not blamed.
+/// R12: a member that signs notes endlessly is reported, whereas a victim of endless accusations is not blamed.
 #[test]
 fn note_floods_are_reported_with_their_cause() {
     let floods = |members, params| {
@@ -100,7 +103,7 @@ fn note_floods_are_reported_with_their_cause() {
         floods.sort();
         floods
     };
-    // It only claims to rebut. So might a victim whose accusers tell nobody else.
+    // The attacker only claims to be rebutting, which looks the same as a victim whose accusers notify no other member.
     assert_eq!(floods(8, "accuse = false\nask = false"), [(0, Some(Vec::new()))]);
     assert_eq!(floods(3, "notes = false\nask = false"), [(1, Some(vec![0])), (2, Some(vec![0]))]);
 }

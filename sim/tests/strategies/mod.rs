@@ -1,6 +1,5 @@
-//! Every strategy really attacks, and none breaks the promise. A strategy that does nothing would pass all
-//! scenarios.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on should say where")]
+//! Checks that every strategy actually attacks and that none breaks the guarantees. A strategy that did nothing would pass every scenario.
+#![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 mod accusers;
 mod floods;
@@ -12,35 +11,34 @@ use ifrit_core::{action::Notification, counters::Counters, time::Mono};
 use ifrit_sim::{Setup, World, adversary, world::AdversaryStats};
 use std::time::Duration;
 
-/// Seconds.
+/// Shorthand for `Duration::from_secs`.
 fn s(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// 16 members on 7 rings with equal views. From now on two of them follow this strategy.
+/// Size of the test network, which has 7 rings and starts converged. Two members run the strategy under test.
 const MEMBERS: usize = 16;
-const LIARS: [usize; 2] = [4, 11];
+const ATTACKERS: [usize; 2] = [4, 11];
 
 fn converged() -> World {
     World::converged(Setup::new(MEMBERS, 1).rings(7))
 }
 
-fn corrupt(world: &mut World, name: &str, liars: &[usize], params: &str) {
+fn corrupt(world: &mut World, name: &str, attackers: &[usize], params: &str) {
     let params = toml::from_str(params).unwrap();
-    world.corrupt_all(adversary::strategy(name).unwrap(), liars, &params).unwrap();
+    world.corrupt_all(adversary::strategy(name).unwrap(), attackers, &params).unwrap();
 }
 
-/// The network after two such members attacked it for `span`. No correct member was put Down, and none is
-/// missing in a view.
-fn withstands(name: &str, params: &str, span: Duration) -> World {
+/// Runs an attack by two members for `span` and returns the world. Asserts that no correct member was reported Down or is missing from a view.
+fn run_attack(name: &str, params: &str, span: Duration) -> World {
     let mut world = converged();
-    corrupt(&mut world, name, &LIARS, params);
+    corrupt(&mut world, name, &ATTACKERS, params);
     world.run_for(span);
-    unharmed(&world);
+    assert_unharmed(&world);
     world
 }
 
-fn unharmed(world: &World) {
+fn assert_unharmed(world: &World) {
     assert_eq!(world.removals(Mono(0)), []);
     let correct = world.correct();
     for node in &correct {
@@ -49,8 +47,8 @@ fn unharmed(world: &World) {
     }
 }
 
-/// One member crashes, and all correct members notice within the bound.
-fn notices_a_crash(world: &mut World, crashed: usize) {
+/// Crashes a member and asserts that all correct members detect it within the bound.
+fn assert_crash_detected(world: &mut World, crashed: usize) {
     world.crash(crashed);
     let bound = world.params().detection;
     let down = |world: &World| world.all_see(crashed, ifrit_core::view::State::Down);
@@ -58,23 +56,28 @@ fn notices_a_crash(world: &mut World, crashed: usize) {
 }
 
 fn stats(world: &World) -> AdversaryStats {
-    LIARS.iter().map(|liar| world.adversary_stats(*liar)).fold(AdversaryStats::default(), |all, one| {
-        AdversaryStats {
+    ATTACKERS.iter().map(|attacker| world.adversary_stats(*attacker)).fold(
+        AdversaryStats::default(),
+        |all, one| AdversaryStats {
             sent: all.sent + one.sent,
             withheld: all.withheld + one.withheld,
             hidden: all.hidden + one.hidden,
             effects: all.effects + one.effects,
-        }
-    })
+        },
+    )
 }
 
-/// A sum over the correct members.
+/// Sums a counter over all correct members.
 fn sum(world: &World, count: fn(&Counters) -> u64) -> u64 {
     world.correct().into_iter().map(|node| count(&world.member(node).counters())).sum()
 }
 
-/// How many such notifications correct members received.
-fn told(world: &World, what: impl Fn(&Notification) -> bool) -> usize {
+/// Returns the number of matching notifications that correct members received.
+fn count_notifications(world: &World, predicate: impl Fn(&Notification) -> bool) -> usize {
     let correct = world.correct();
-    world.observations().iter().filter(|seen| correct.contains(&seen.observer) && what(&seen.notice)).count()
+    world
+        .observations()
+        .iter()
+        .filter(|seen| correct.contains(&seen.observer) && predicate(&seen.notice))
+        .count()
 }

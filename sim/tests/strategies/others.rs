@@ -1,23 +1,24 @@
-//! Broken members, and a test of the tests.
+//! Faulty members, and a check that every strategy is tested.
 
-use super::{notices_a_crash, s, stats, told, withstands};
+use super::{assert_crash_detected, count_notifications, run_attack, s, stats};
 use ifrit_core::action::Notification;
 use ifrit_sim::{World, adversary::STRATEGIES};
 
 #[test]
 fn bit_flipper() {
-    let mut world = withstands("bit-flipper", "", s(20));
+    let mut world = run_attack("bit-flipper", "", s(20));
     assert!(stats(&world).withheld > 50);
-    // Most flipped bits are in a hash, where nobody can tell.
-    let is_blamed =
-        |world: &World| told(world, |notice| matches!(notice, Notification::Misbehaviour { .. })) > 0;
+    // Most flipped bits land in a hash, where they cannot be detected.
+    let is_blamed = |world: &World| {
+        count_notifications(world, |notice| matches!(notice, Notification::Misbehaviour { .. })) > 0
+    };
     assert!(world.run_until_condition(s(600), is_blamed).is_some());
-    notices_a_crash(&mut world, 2);
+    assert_crash_detected(&mut world, 2);
 }
 
-/// Each file in `strategies/` has a test with the name of its strategy.
+/// Each file in `strategies/` must have a test named after its strategy.
 #[test]
-fn every_strategy_has_a_test_of_its_name() {
+fn every_strategy_has_matching_test() {
     let tests = [
         include_str!("accusers.rs"),
         include_str!("floods.rs"),

@@ -1,4 +1,4 @@
-//! Scenarios in TOML. The same code reads settings (`ifrit_node::document`).
+//! Fuzzes the TOML scenario parser. The same code parses settings (`ifrit_node::document`).
 
 use ifrit_sim::scenario::Scenario;
 
@@ -7,9 +7,9 @@ pub(crate) fn run(bytes: &[u8]) {
     match Scenario::parse("fuzz.toml", text, None) {
         Ok(scenario) => {
             let written = scenario.to_toml();
-            let again = Scenario::parse("again.toml", &written, None);
-            let again = again.unwrap_or_else(|error| panic!("{error}\n{written}"));
-            assert_eq!(again.to_toml(), written);
+            let reparsed = Scenario::parse("again.toml", &written, None);
+            let reparsed = reparsed.unwrap_or_else(|error| panic!("{error}\n{written}"));
+            assert_eq!(reparsed.to_toml(), written);
         }
         Err(error) => {
             assert!(error.line <= 1 + text.matches('\n').count(), "{error}");

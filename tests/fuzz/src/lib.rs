@@ -1,19 +1,18 @@
-//! Fuzz targets for everything that strangers, peers and files may contain. Each takes any bytes, and checks
-//! more than that nothing panics.
+//! Fuzz targets for all untrusted input from unknown hosts, peers and files. Each target accepts arbitrary bytes and checks invariants beyond the absence of panics.
 //!
 //! ```text
-//!   run           libFuzzer: looks for bytes that reach new code, in one target or in all
+//!   run           libFuzzer: searches for inputs that increase coverage, in one or all targets
 //!   tests/corpus  plain `cargo test`: runs each input in corpus/TARGET once
 //!        │ TARGETS: name, function
 //! ┌──────▼───────────────────────────────────────────────────────────────────────────┐
-//! │ member        one core among liars that can sign as anybody: events in any order │
-//! │ links         a whole node: QUIC without encryption, so packets can be changed   │
+//! │ member        one core, attackers that can forge signatures, events in any order │
+//! │ links         a full node over unencrypted QUIC, so that packets can be mutated  │
 //! │ records       notes, accusations, revocation lists, broadcasts, walks, traces    │
-//! │ certificates  members', roots, and what one root signs for the next              │
+//! │ certificates  member certificates, roots, and root succession bundles            │
 //! │ requests      certificate requests (PKCS #10)                                    │
-//! │ service       the CA's answers to any JSON                                       │
+//! │ service       CA responses to arbitrary JSON                                     │
 //! │ invites       one line of text                                                   │
-//! │ documents     TOML, as scenarios and settings are read                           │
+//! │ documents     TOML, as used for scenarios and settings                           │
 //! └──────────────────────────────────────────────────────────────────────────────────┘
 //! ```
 
@@ -28,10 +27,10 @@ mod requests;
 mod service;
 mod world;
 
-/// A function that takes any bytes, and panics if it finds a fault.
+/// A fuzz target: accepts arbitrary bytes and panics if it finds a bug.
 pub type Target = fn(&[u8]);
 
-/// All targets by name. The slowest come first, so that two parallel runs end together.
+/// All targets by name, slowest first so that two parallel jobs finish at about the same time.
 pub const TARGETS: [(&str, Target); 8] = [
     ("member", member::run),
     ("links", links::run),
@@ -43,12 +42,12 @@ pub const TARGETS: [(&str, Target); 8] = [
     ("documents", documents::run),
 ];
 
-/// The target of this name.
+/// Returns the target with the given name.
 pub fn target(name: &str) -> Option<Target> {
     TARGETS.iter().find(|(known, _)| *known == name).map(|(_, run)| *run)
 }
 
-/// Reads bytes as a list of choices. After the last byte, all choices are 0.
+/// Interprets the input as a sequence of choices. Yields 0 once the input is exhausted.
 struct Choices<'a>(&'a [u8]);
 
 impl<'a> Choices<'a> {
@@ -66,14 +65,14 @@ impl<'a> Choices<'a> {
         u16::from_be_bytes([self.byte(), self.byte()])
     }
 
-    /// A number below `count`, which is not 0.
+    /// Returns a number less than `count`, which must be non-zero.
     fn below(&mut self, count: usize) -> usize {
         usize::from(self.byte()) % count
     }
 
-    /// At most `most` bytes.
-    fn bytes(&mut self, most: usize) -> &'a [u8] {
-        let (bytes, rest) = self.0.split_at(most.min(self.0.len()));
+    /// Takes up to `max` bytes.
+    fn bytes(&mut self, max: usize) -> &'a [u8] {
+        let (bytes, rest) = self.0.split_at(max.min(self.0.len()));
         self.0 = rest;
         bytes
     }

@@ -1,4 +1,4 @@
-//! A whole node receives UDP datagrams from a member. Some are dropped, repeated, cut, changed or made up.
+//! Feeds a full node UDP datagrams from a peer, some of which are dropped, duplicated, truncated, mutated or synthetic.
 
 use crate::{
     Choices,
@@ -7,7 +7,7 @@ use crate::{
 };
 use ifrit_core::{
     config::{PersistedState, RecoveryPolicy},
-    seed::Seed,
+    seed::RngSeed,
     time::{Mono, Now},
 };
 use ifrit_node::{Input, Node, NodeConfig, Output, limits::Limits, pki::Identity};
@@ -19,28 +19,27 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// More outputs after one input count as an endless loop.
+/// Maximum number of outputs per input; more is treated as an infinite loop.
 const OUTPUTS_MAX: usize = 100_000;
-/// Datagrams and wakes in a run. They suffice for a handshake, the first messages, and the effects of the
-/// changes.
+/// Maximum number of datagrams and wake-ups per run. Enough for a handshake, the first messages and the effects of the mutations.
 const STEPS_MAX: usize = 300;
 
-/// The instant of `Mono(0)`. Nothing else uses the real clock.
+/// The instant that corresponds to `Mono(0)`. This is the only use of the real clock.
 static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 const VICTIM: usize = 0;
 const PEER: usize = 1;
 
-struct End {
+struct Endpoint {
     node: Node,
     until: Option<Mono>,
     addr: SocketAddr,
 }
 
 struct Net {
-    ends: [End; 2],
+    endpoints: [Endpoint; 2],
     now: Mono,
-    /// Receiver, sender's address, and content of each datagram.
+    /// In-flight datagrams as (receiver, source address, payload).
     wire: VecDeque<(usize, SocketAddr, Vec<u8>)>,
 }
 
@@ -48,23 +47,24 @@ fn addr(n: usize) -> SocketAddr {
     ([10, 0, 0, n as u8], 7000).into()
 }
 
-fn end(n: usize) -> End {
-    let who = &WORLD.members[n];
+fn endpoint(n: usize) -> Endpoint {
+    let member = &WORLD.members[n];
     let root = WORLD.ca.root().der();
     let config = NodeConfig {
-        identity: Identity::new(root, &who.certificate, who.key.clone()).expect("they belong together"),
+        identity: Identity::new(root, &member.certificate, member.key.clone())
+            .expect("key matches the certificate"),
         addrs: vec![addr(n)],
         tags: Vec::new(),
         seeds: (0..n).map(|seed| addr(seed).to_string()).collect(),
         contacts: None,
         stored: PersistedState::default(),
-        seed: Seed([n as u8; 32]),
+        seed: RngSeed([n as u8; 32]),
         limits: Limits::default(),
         recovery: RecoveryPolicy::default(),
     };
     let provider = Arc::new(open_quic::provider());
-    let node = Node::with_provider(config, *ORIGIN, at(Mono(0)), provider).expect("a good configuration");
-    End { node, until: Some(Mono(0)), addr: addr(n) }
+    let node = Node::with_provider(config, *ORIGIN, at(Mono(0)), provider).expect("configuration is valid");
+    Endpoint { node, until: Some(Mono(0)), addr: addr(n) }
 }
 
 fn at(mono: Mono) -> Now {
@@ -72,9 +72,9 @@ fn at(mono: Mono) -> Now {
 }
 
 impl Net {
-    fn give(&mut self, n: usize, input: Input<'_>) {
-        let (now, end) = (at(self.now), &mut self.ends[n]);
-        end.node.handle(now, input).expect("only commands are refused");
+    fn handle(&mut self, n: usize, input: Input<'_>) {
+        let (now, end) = (at(self.now), &mut self.endpoints[n]);
+        end.node.handle(now, input).expect("only commands can be rejected");
         let mut resolve = Vec::new();
         for _ in 0..OUTPUTS_MAX {
             match end.node.poll(now) {
@@ -92,71 +92,72 @@ impl Net {
                     }
                     assert_eq!(end.node.counters().transport.panics, 0);
                     for seed in resolve {
-                        self.give(n, Input::Resolved { seed, addrs: &[addr(usize::from(seed))] });
+                        self.handle(n, Input::Resolved { seed, addrs: &[addr(usize::from(seed))] });
                     }
                     return;
                 }
             }
         }
-        panic!("there is no end of what it wants");
+        panic!("node produced an unbounded number of outputs");
     }
 
-    /// Moves the time to the next wake, and wakes that end.
+    /// Advances time to the earliest deadline and wakes that endpoint.
     fn sleep(&mut self) {
-        let first = (0..self.ends.len()).min_by_key(|n| self.ends[*n].until.unwrap_or(Mono(u64::MAX)));
-        let first = first.expect("two ends");
-        self.now = self.ends[first].until.map_or(self.now, |until| until.max(self.now));
-        self.give(first, Input::Wake);
+        let first =
+            (0..self.endpoints.len()).min_by_key(|n| self.endpoints[*n].until.unwrap_or(Mono(u64::MAX)));
+        let first = first.expect("there are two endpoints");
+        self.now = self.endpoints[first].until.map_or(self.now, |until| until.max(self.now));
+        self.handle(first, Input::Wake);
     }
 }
 
-/// Drops, delays, repeats or changes a datagram on its way to the victim.
-fn bend(choices: &mut Choices<'_>, net: &mut Net, from: SocketAddr, mut bytes: Vec<u8>) {
-    let (what, place) = (choices.byte(), usize::from(choices.number()) % bytes.len().max(1));
-    match what % 10 {
+/// Drops, delays, duplicates or mutates a datagram addressed to the victim.
+fn tamper(choices: &mut Choices<'_>, net: &mut Net, from: SocketAddr, mut bytes: Vec<u8>) {
+    let (op, offset) = (choices.byte(), usize::from(choices.number()) % bytes.len().max(1));
+    match op % 10 {
         0 => return,
         1 => net.wire.push_back((VICTIM, from, bytes.clone())),
         2 => return net.wire.push_back((VICTIM, from, bytes)),
-        3 => bytes.truncate(place),
-        4 => bytes[place] = choices.byte(),
-        5 => bytes[place] ^= 1 << (what / 10 % 8),
-        // Other frames in a valid packet, behind its own or in place of them.
+        3 => bytes.truncate(offset),
+        4 => bytes[offset] = choices.byte(),
+        5 => bytes[offset] ^= 1 << (op / 10 % 8),
+        // Inject frames into a valid packet, either after or in place of the original frames.
         6 | 7 => {
-            let body = choices.bytes(usize::from(what));
+            let body = choices.bytes(usize::from(op));
             let end = bytes.len().saturating_sub(TAG);
-            let start = if what % 10 == 6 { end } else { place.min(end) };
+            let start = if op % 10 == 6 { end } else { offset.min(end) };
             bytes.splice(start..end, body.iter().copied());
         }
         8 => bytes = choices.bytes(1200).to_vec(),
         _ => {
-            net.now = net.now + Duration::from_millis(place as u64);
-            net.give(VICTIM, Input::Wake);
+            net.now = net.now + Duration::from_millis(offset as u64);
+            net.handle(VICTIM, Input::Wake);
         }
     }
-    // Some come from another address, because a member that moves keeps its link.
-    let from = if what >= 200 { addr(9) } else { from };
-    net.give(VICTIM, Input::Datagram { from, local: None, ecn: None, bytes: &bytes });
+    // Sometimes change the source address, because links survive address migration.
+    let from = if op >= 200 { addr(9) } else { from };
+    net.handle(VICTIM, Input::Datagram { from, local: None, ecn: None, bytes: &bytes });
 }
 
 pub(crate) fn run(bytes: &[u8]) {
-    TlsRng::new([7; 32]).during(|| talk(&mut Choices(bytes)));
+    TlsRng::new([7; 32]).scope(|| run_session(&mut Choices(bytes)));
 }
 
-fn talk(choices: &mut Choices<'_>) {
-    let mut net = Net { ends: [end(VICTIM), end(PEER)], now: Mono(0), wire: VecDeque::new() };
-    // Datagrams that pass unchanged before the next change.
+fn run_session(choices: &mut Choices<'_>) {
+    let mut net = Net { endpoints: [endpoint(VICTIM), endpoint(PEER)], now: Mono(0), wire: VecDeque::new() };
+    // Number of datagrams to deliver unchanged before the next mutation.
     let mut pass = choices.byte() % 64;
     for _ in 0..STEPS_MAX {
         match net.wire.pop_front() {
             None if choices.is_empty() => break,
             None => net.sleep(),
             Some((VICTIM, from, bytes)) if pass == 0 && !choices.is_empty() => {
-                bend(choices, &mut net, from, bytes);
+                tamper(choices, &mut net, from, bytes);
                 pass = choices.byte() % 16;
             }
             Some((to, from, bytes)) => {
                 pass = if to == VICTIM { pass.saturating_sub(1) } else { pass };
-                net.give(to, Input::Datagram { from, local: None, ecn: None, bytes: &bytes });
+                net.handle(to, Input::Datagram { from, local: None, ecn: None, bytes: &bytes });
             }
         }
     }

@@ -1,4 +1,4 @@
-//! `tests/fuzz/run` builds this with libFuzzer, which calls the target that `TARGET` names.
+//! libFuzzer entry point, built by `tests/fuzz/run`. Runs the target named by the `TARGET` environment variable.
 #![cfg_attr(fuzzing, no_main)]
 
 #[cfg(fuzzing)]
@@ -8,13 +8,15 @@ libfuzzer_sys::fuzz_target!(init: { target(); }, |bytes: &[u8]| target()(bytes))
 fn target() -> ifrit_fuzz::Target {
     static TARGET: std::sync::OnceLock<ifrit_fuzz::Target> = std::sync::OnceLock::new();
     *TARGET.get_or_init(|| {
-        let name = std::env::var("TARGET").expect("tests/fuzz/run says which");
-        ifrit_fuzz::target(&name).expect("one of TARGETS")
+        let name = std::env::var("TARGET").expect("tests/fuzz/run sets TARGET");
+        ifrit_fuzz::target(&name).expect("TARGET names a known target")
     })
 }
 
-/// Without libFuzzer it prints the names of the targets.
+/// Prints the target names when built without libFuzzer.
 #[cfg(not(fuzzing))]
 fn main() {
-    ifrit_fuzz::TARGETS.iter().for_each(|(name, _)| println!("{name}"));
+    for (name, _) in ifrit_fuzz::TARGETS {
+        println!("{name}");
+    }
 }

@@ -1,8 +1,8 @@
-//! The core of one member among liars that can sign as anybody. Any events come in any order, at any rate.
+//! Fuzzes one member's core against attackers that can forge any signature. Arbitrary events arrive in any order and at any rate.
 
 use crate::{
     Choices,
-    world::{Gullible, START, Scribe, WORLD, Who, YEAR},
+    world::{Credentials, FakeSigner, FakeVerifier, START, WORLD, YEAR},
 };
 use ifrit_core::{
     accusation::{self, Accusation},
@@ -13,11 +13,11 @@ use ifrit_core::{
     id::MemberId,
     limits::{FRAME_MAX, SIGNS_PER_EVENT, VERIFIES_PER_EVENT},
     mask::Mask,
-    member::Member,
+    member::Protocol,
     note::{self, Note},
     recorder::{Recorder, replay},
     revocation,
-    seed::Seed,
+    seed::RngSeed,
     time::{Mono, Now, Wall},
 };
 use ifrit_sim::wire::{self, Bundle};
@@ -28,37 +28,40 @@ use std::{
     time::Duration,
 };
 
-/// More actions after one event count as an endless loop.
+/// Maximum number of actions per event; more is treated as an infinite loop.
 const ACTIONS_MAX: usize = 100_000;
-/// The same for wakes at one moment. A full inbox takes 16.
+/// Maximum number of wake-ups at a single instant. Draining a full inbox takes 16.
 const WAKES_MAX: usize = 3000;
-/// The buffer of a recording. It has room for any input of the fuzzer.
-const RECORD_ROOM: usize = 16 * 1024 * 1024;
+/// Capacity of the recording buffer; large enough for any fuzzer input.
+const RECORD_CAPACITY: usize = 16 * 1024 * 1024;
 
-/// The notes that the member has signed, by epoch.
+/// Notes signed by the member, keyed by epoch.
 type Signed = Arc<Mutex<BTreeMap<u64, Vec<u8>>>>;
 
-/// Signs for the member under attack, and checks what it signs.
+/// Signer for the member under attack that validates every message it signs.
 #[derive(Debug)]
-struct Witness {
-    signer: Scribe,
+struct CheckingSigner {
+    signer: FakeSigner,
     notes: Signed,
 }
 
-impl Signer for Witness {
+impl Signer for CheckingSigner {
     fn sign(&mut self, message: &[u8]) -> Signature {
         let (me, params) = (WORLD.members[0].id, WORLD.params());
         let signature = self.signer.sign(message);
         let bytes = [message, &signature.0].concat();
         if let Ok(accusation) = Accusation::parse(&bytes, &params) {
-            assert_eq!(accusation.accuser, me, "it accuses in its own name only");
+            assert_eq!(accusation.accuser, me, "member must only sign its own accusations");
             return signature;
         }
-        let note =
-            Note::parse(&bytes, &params).expect("it signs legal notes and accusations, and nothing else");
-        assert_eq!(note.id(), me, "it speaks of itself only");
-        let before = self.notes.lock().expect("one thread").insert(note.epoch(), message.to_vec());
-        assert!(before.is_none_or(|before| before == message), "two notes of epoch {}", note.epoch());
+        let note = Note::parse(&bytes, &params).expect("member only signs valid notes and accusations");
+        assert_eq!(note.id(), me, "member must only sign its own notes");
+        let before = self.notes.lock().expect("lock is not poisoned").insert(note.epoch(), message.to_vec());
+        assert!(
+            before.is_none_or(|before| before == message),
+            "conflicting notes for epoch {}",
+            note.epoch()
+        );
         signature
     }
 
@@ -68,16 +71,16 @@ impl Signer for Witness {
 }
 
 struct Run {
-    member: Member,
-    /// Some runs are recorded, and must replay.
+    member: Protocol,
+    /// Set if the run is recorded, in which case it must replay identically.
     recorder: Option<Recorder>,
     notes: Signed,
     now: Mono,
-    /// The error of its wall clock in ms.
+    /// Wall clock skew in milliseconds.
     skew: i64,
     until: Option<Mono>,
     stored: PersistedState,
-    /// The epoch of each member's last note.
+    /// Epoch of each member's latest note.
     epochs: Vec<u64>,
     sent: Vec<(MemberId, Lane, Vec<u8>)>,
     tokens: Vec<u64>,
@@ -90,7 +93,7 @@ fn start(
     notes: &Signed,
     now: Now,
     recorded: bool,
-) -> (Member, Option<Recorder>) {
+) -> (Protocol, Option<Recorder>) {
     let me = &WORLD.members[0];
     let config = Config {
         root: WORLD.ca.root().clone(),
@@ -98,17 +101,17 @@ fn start(
         tags: Vec::new(),
         seeds: Seeds::named(seeds),
         recovery: RecoveryPolicy::default(),
-        verifier: Arc::new(Gullible),
+        verifier: Arc::new(FakeVerifier),
     };
-    let signer = Box::new(Witness { signer: Scribe(me.public), notes: Arc::clone(notes) });
+    let signer = Box::new(CheckingSigner { signer: FakeSigner(me.public), notes: Arc::clone(notes) });
     let identity = LocalIdentity { certificate: me.certificate.clone(), signer };
-    let (stored, seed) = (stored.clone(), Seed([5; 32]));
+    let (stored, seed) = (stored.clone(), RngSeed([5; 32]));
     if recorded {
         let (member, recorder) =
-            Recorder::start(config, identity, stored, seed, now, RECORD_ROOM).expect("a good identity");
+            Recorder::start(config, identity, stored, seed, now, RECORD_CAPACITY).expect("identity is valid");
         return (member, Some(recorder));
     }
-    (Member::new(config, identity, stored, seed, now).expect("a good identity"), None)
+    (Protocol::new(config, identity, stored, seed, now).expect("identity is valid"), None)
 }
 
 impl Run {
@@ -140,7 +143,7 @@ impl Run {
 
     fn handle(&mut self, event: Event<'_>) {
         let (now, before) = (self.at(), self.member.counters());
-        // The checks below apply to refused events too.
+        // The checks below also apply to rejected events.
         let _ = match &mut self.recorder {
             Some(recorder) => recorder.handle(&mut self.member, now, event),
             None => self.member.handle(now, event),
@@ -149,8 +152,8 @@ impl Run {
         let after = self.member.counters();
         assert!(after.verified - before.verified <= u64::from(VERIFIES_PER_EVENT), "{after:?}");
         assert!(after.signed - before.signed <= u64::from(SIGNS_PER_EVENT), "{after:?}");
-        for (name, is, most) in self.member.view().load().each() {
-            assert!(is <= most, "{name}: {is} of {most}");
+        for (name, used, max) in self.member.view().load().each() {
+            assert!(used <= max, "{name}: {used} exceeds the limit of {max}");
         }
     }
 
@@ -162,7 +165,7 @@ impl Run {
             };
             match action {
                 Action::Frame { to, lane, bytes } => {
-                    assert!(bytes.len() <= FRAME_MAX, "a frame of {} B", bytes.len());
+                    assert!(bytes.len() <= FRAME_MAX, "oversized frame: {} B", bytes.len());
                     self.sent.push((to, lane, bytes.to_vec()));
                 }
                 Action::Datagram { token, .. } => self.tokens.push(token),
@@ -182,33 +185,33 @@ impl Run {
                 }
             }
         }
-        panic!("there is no end of what it wants");
+        panic!("member produced an unbounded number of actions");
     }
 
-    /// While no events arrive and no time passes, the member must soon wait for a later time.
-    fn rest(&mut self) {
+    /// Wakes the member until its next deadline is in the future. Without new events or elapsed time, this must happen quickly.
+    fn settle(&mut self) {
         for _ in 0..WAKES_MAX {
             if self.until.is_none_or(|until| until > self.now) {
                 return;
             }
             self.handle(Event::Wake);
         }
-        panic!("it is woken again and again at one moment");
+        panic!("member keeps requesting wake-ups at the same instant");
     }
 
-    fn pass(&mut self, span: Duration) {
+    fn advance(&mut self, span: Duration) {
         self.now = self.now + span;
         self.handle(Event::Wake);
     }
 
-    /// Ends the process, and starts another one with what is on its disk.
+    /// Simulates a process restart from the persisted state.
     fn restart(&mut self, seeds: u16) {
-        // A member does not start if it is revoked, or if its certificate has expired by its clock.
-        let has_ended = self.skew != 0 || self.at().wall > START + YEAR;
-        if has_ended || self.member.view().revocations().is_some() {
+        // A member fails to start if it is revoked, or if its certificate has expired according to its local clock.
+        let may_be_expired = self.skew != 0 || self.at().wall > START + YEAR;
+        if may_be_expired || self.member.view().revocations().is_some() {
             return;
         }
-        self.end();
+        self.verify_replay();
         self.stored.records.clear();
         self.member.view().snapshot(&mut self.stored.records);
         let recorded = self.recorder.is_some();
@@ -218,11 +221,11 @@ impl Run {
         self.drain();
     }
 
-    fn end(&mut self) {
+    fn verify_replay(&mut self) {
         let Some(recorder) = &mut self.recorder else { return };
         recorder.finish();
         let trace = recorder.take();
-        replay(&trace, Arc::new(Gullible)).expect("the same events, the same actions");
+        replay(&trace, Arc::new(FakeVerifier)).expect("replay is deterministic");
     }
 
     fn frame(&mut self, from: usize, lane: Lane, bytes: &[u8]) {
@@ -230,20 +233,20 @@ impl Run {
     }
 }
 
-fn who(choices: &mut Choices<'_>) -> &'static Who {
+fn pick_member(choices: &mut Choices<'_>) -> &'static Credentials {
     &WORLD.members[choices.below(WORLD.members.len())]
 }
 
-/// A few different members.
-fn some(choices: &mut Choices<'_>, most: usize) -> Vec<MemberId> {
-    let (first, count) = (choices.below(WORLD.members.len()), 1 + choices.below(most));
+/// Picks between one and `max` distinct members.
+fn pick_ids(choices: &mut Choices<'_>, max: usize) -> Vec<MemberId> {
+    let (first, count) = (choices.below(WORLD.members.len()), 1 + choices.below(max));
     (first..first + count).map(|n| WORLD.members[n % WORLD.members.len()].id).collect()
 }
 
-/// A note that member `of` could sign.
+/// Generates a note that member `of` could sign.
 fn note(choices: &mut Choices<'_>, run: &mut Run, of: usize) -> Note {
-    let (params, who) = (WORLD.params(), &WORLD.members[of]);
-    let (step, flags, off) = (choices.byte(), choices.byte(), choices.byte());
+    let (params, owner) = (WORLD.params(), &WORLD.members[of]);
+    let (step, flags, disabled) = (choices.byte(), choices.byte(), choices.byte());
     run.epochs[of] = match step {
         255 => u64::MAX,
         240..255 => run.epochs[of].saturating_sub(u64::from(step - 240) * 1000),
@@ -251,72 +254,74 @@ fn note(choices: &mut Choices<'_>, run: &mut Run, of: usize) -> Note {
         _ => run.epochs[of].saturating_add(u64::from(step)),
     };
     let mut mask = Mask::all(params.rings);
-    (0..params.rings).filter(|ring| off >> ring & 1 == 1).for_each(|ring| mask.disable(ring));
+    for ring in (0..params.rings).filter(|ring| disabled >> ring & 1 == 1) {
+        mask.disable(ring);
+    }
     let addrs = (0..flags >> 6).map(|n| ([10, 0, 0, n], 7000).into()).collect();
-    let fields = note::Fields {
-        id: who.id,
+    let fields = note::NoteFields {
+        id: owner.id,
         epoch: run.epochs[of],
         leaving: flags & 1 == 1,
         degraded: flags & 2 == 2,
-        answers: flags & 4 == 4,
+        rebuttal: flags & 4 == 4,
         mask,
         addrs,
         tags: vec![flags; usize::from(flags >> 3 & 7)],
     };
-    fields.sign(&params, &mut Scribe(who.public))
+    fields.sign(&params, &mut FakeSigner(owner.public))
 }
 
-/// Records about one member. All of them may be lies.
+/// Generates records about one member, any of which may be false.
 fn bundle(choices: &mut Choices<'_>, run: &mut Run) -> Bundle {
-    let (of, what, params) = (choices.below(WORLD.members.len()), choices.byte(), WORLD.params());
-    let who = &WORLD.members[of];
-    let mut bundle = Bundle::of(who.id);
-    if what & 1 == 1 {
-        bundle = bundle.certificate(if what & 128 == 0 { &who.certificate } else { &who.later });
+    let (of, flags, params) = (choices.below(WORLD.members.len()), choices.byte(), WORLD.params());
+    let owner = &WORLD.members[of];
+    let mut bundle = Bundle::of(owner.id);
+    if flags & 1 == 1 {
+        bundle = bundle.certificate(if flags & 128 == 0 { &owner.certificate } else { &owner.renewed });
     }
-    if what & 2 == 2 {
+    if flags & 2 == 2 {
         bundle = bundle.note(&note(choices, run, of));
     }
-    for _ in 0..what >> 2 & 7 {
+    for _ in 0..flags >> 2 & 7 {
         let (by, ring) = (&WORLD.members[choices.below(WORLD.members.len())], choices.byte() % params.rings);
-        let epoch = run.member.view().member(&who.id).map_or(run.epochs[of], |member| member.epoch);
-        let fields = accusation::Fields { accused: who.id, epoch, ring, accuser: by.id };
-        bundle = bundle.accusation(&fields.sign(&params, &mut Scribe(by.public)));
+        let epoch = run.member.view().member(&owner.id).map_or(run.epochs[of], |member| member.epoch);
+        let fields = accusation::AccusationFields { accused: owner.id, epoch, ring, accuser: by.id };
+        bundle = bundle.accusation(&fields.sign(&params, &mut FakeSigner(by.public)));
     }
     bundle
 }
 
-/// One event, or a few that belong together.
+/// Applies one event, or a few related events.
 fn step(choices: &mut Choices<'_>, run: &mut Run) {
-    let what = choices.byte();
-    let lane = Lane::ALL[usize::from(what / 32) % 3];
-    match what % 32 {
-        0 => run.pass(Duration::from_millis(u64::from(choices.byte()) * 4)),
-        1 => run.pass(Duration::from_millis(u64::from(choices.number()))),
-        2 => run.pass(Duration::from_secs(u64::from(choices.number()) * 2)),
+    let op = choices.byte();
+    let lane = Lane::ALL[usize::from(op / 32) % 3];
+    match op % 32 {
+        0 => run.advance(Duration::from_millis(u64::from(choices.byte()) * 4)),
+        1 => run.advance(Duration::from_millis(u64::from(choices.number()))),
+        2 => run.advance(Duration::from_secs(u64::from(choices.number()) * 2)),
         3 | 4 => {
-            let who = who(choices);
-            let certificate = if what < 128 { &who.certificate } else { &who.later };
-            run.handle(Event::LinkUp { member: who.id, certificate });
+            let peer = pick_member(choices);
+            let certificate = if op < 128 { &peer.certificate } else { &peer.renewed };
+            run.handle(Event::LinkUp { member: peer.id, certificate });
         }
-        5 => run.handle(Event::LinkDown { member: who(choices).id }),
-        6 => run.handle(Event::Dialing { member: who(choices).id }),
+        5 => run.handle(Event::LinkDown { member: pick_member(choices).id }),
+        6 => run.handle(Event::Dialing { member: pick_member(choices).id }),
         7 => {
             let (from, len) = (choices.below(WORLD.members.len()), usize::from(choices.byte()));
             run.frame(from, lane, choices.bytes(len));
         }
-        // Anybody may send a will.
-        8 if what >= 128 => {
+        // Wills are accepted from any sender.
+        8 if op >= 128 => {
             let (of, number) = (choices.below(WORLD.members.len()), usize::from(choices.byte()));
             let note = note(choices, run, of);
-            let mut signer = Scribe(WORLD.members[of].public);
+            let mut signer = FakeSigner(WORLD.members[of].public);
             let mut wills = note.wills(&mut signer).map(|(_, will)| will);
             if let Some(will) = wills.nth(number % 16) {
                 run.handle(Event::Will { bytes: will.bytes() });
             }
         }
         8 => {
-            let (from, len) = (who(choices).id, choices.below(64));
+            let (from, len) = (pick_member(choices).id, choices.below(64));
             run.handle(Event::Datagram { from, bytes: choices.bytes(len) });
         }
         9..=15 => {
@@ -325,8 +330,8 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             run.frame(from, lane, &wire::records(&bundles));
         }
         16..=19 => {
-            let (from, ids) = (choices.below(WORLD.members.len()), some(choices, 8));
-            let frame = match what % 32 {
+            let (from, ids) = (choices.below(WORLD.members.len()), pick_ids(choices, 8));
+            let frame = match op % 32 {
                 16 => wire::announce(&ids, choices.byte()),
                 17 => wire::want(&ids),
                 18 => wire::redirect(&ids, choices.byte()),
@@ -344,7 +349,7 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             };
             run.frame(from, lane, &frame);
         }
-        // Somebody sends the member's own frame back, slightly changed.
+        // Reflect one of the member's own frames back to it, slightly mutated.
         21 | 22 => {
             let (from, at, flip) = (choices.below(WORLD.members.len()), choices.number(), choices.byte());
             if let Some((_, lane, mut bytes)) = run.sent.pop() {
@@ -355,7 +360,7 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
         }
         23 => {
             let round_trip = Duration::from_millis(choices.byte().into());
-            run.handle(Event::PeerAlive { member: who(choices).id, round_trip });
+            run.handle(Event::PeerAlive { member: pick_member(choices).id, round_trip });
         }
         24 => {
             if let Some(token) = run.tokens.pop() {
@@ -373,14 +378,16 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             }
         }
         27 => {
-            let (sequence, out, from) = (u64::from(choices.byte()) + 1, choices.number(), who(choices).id);
+            let (sequence, out, from) =
+                (u64::from(choices.byte()) + 1, choices.number(), pick_member(choices).id);
             let revoked = WORLD.members.iter().enumerate().filter(|(n, _)| out >> n & 1 == 1);
-            let entries =
-                revoked.map(|(_, who)| revocation::Entry { id: who.id, until: Wall(u64::MAX) }).collect();
+            let entries = revoked
+                .map(|(_, peer)| revocation::RevocationEntry { id: peer.id, until: Wall(u64::MAX) })
+                .collect();
             let succession = if sequence % 4 == 0 { WORLD.next.root().bundle() } else { Vec::new() };
-            let mut signer = Scribe(WORLD.ca.root().key);
-            let fields = revocation::Fields { sequence, entries, succession };
-            let list = fields.sign(&WORLD.params(), &mut signer).expect("few entries");
+            let mut signer = FakeSigner(WORLD.ca.root().key);
+            let fields = revocation::RevocationFields { sequence, entries, succession };
+            let list = fields.sign(&WORLD.params(), &mut signer).expect("list is within the size limit");
             run.handle(Event::Frame { from, lane, bytes: &wire::revocations(&list) });
         }
         28 => {
@@ -390,7 +397,7 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
         29 => run.restart(u16::from(choices.byte() % 4)),
         30 => {
             let seed = u16::from(choices.byte() % 4);
-            let member = who(choices).id;
+            let member = pick_member(choices).id;
             run.handle(if seed == 0 {
                 Event::SeedDown { seed }
             } else {
@@ -402,7 +409,7 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             run.handle(Event::Command(match number % 8 {
                 0 => Command::SetTags(vec![number; 3]),
                 1 => Command::SetSeeds(Seeds::named(u16::from(number / 8))),
-                2 => Command::SetCertificate(WORLD.members[0].later.clone()),
+                2 => Command::SetCertificate(WORLD.members[0].renewed.clone()),
                 3 => Command::SetAddrs(vec![([10, 0, 0, number], 1).into()]),
                 4 => Command::SetRoot(WORLD.next.root().bundle()),
                 5 => Command::SetRevocations(choices.bytes(200).to_vec()),
@@ -413,32 +420,35 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
     }
 }
 
-/// A run of one member.
+/// Runs one member against the fuzz input.
 pub(crate) fn run(bytes: &[u8]) {
     let mut choices = Choices(bytes);
     let mode = choices.byte();
     let mut run = Run::new(u16::from(mode & 3), mode >= 192);
-    run.pass(Duration::from_millis(100));
+    run.advance(Duration::from_millis(100));
     if mode & 4 == 0 {
-        for (n, who) in WORLD.members.iter().enumerate().skip(1) {
-            run.handle(Event::LinkUp { member: who.id, certificate: &who.certificate });
+        for (n, peer) in WORLD.members.iter().enumerate().skip(1) {
+            run.handle(Event::LinkUp { member: peer.id, certificate: &peer.certificate });
             let note = note(&mut Choices(&[]), &mut run, n);
-            let bundle = Bundle::of(who.id).certificate(&who.certificate).note(&note);
+            let bundle = Bundle::of(peer.id).certificate(&peer.certificate).note(&note);
             run.frame(n, Lane::Urgent, &wire::records(&[bundle]));
         }
     }
     while !choices.is_empty() {
         step(&mut choices, &mut run);
-        run.rest();
+        run.settle();
     }
-    run.pass(Duration::from_secs(3));
-    run.rest();
+    run.advance(Duration::from_secs(3));
+    run.settle();
     let view = run.member.view();
     assert!(view.live() <= view.known() && view.members().count() == view.known());
-    for who in &WORLD.members {
-        let state = view.state_of(&who.id);
-        assert_eq!(view.member(&who.id).map(|member| member.state), state);
-        assert!(view.explain(&who.id).is_none_or(|told| Some(told.suspicion.member.state) == state));
+    for peer in &WORLD.members {
+        let state = view.state_of(&peer.id);
+        assert_eq!(view.member(&peer.id).map(|member| member.state), state);
+        assert!(
+            view.explain(&peer.id)
+                .is_none_or(|explanation| Some(explanation.suspicion.member.state) == state)
+        );
     }
-    run.end();
+    run.verify_replay();
 }

@@ -1,5 +1,4 @@
-//! QUIC without encryption. All else is as in production. So changes to a packet reach the code behind the
-//! decryption, as if a member with a valid certificate had sent them.
+//! QUIC with packet encryption disabled, otherwise identical to production. Mutated packets therefore reach the code behind decryption, as if they had been sent by a member with a valid certificate.
 
 use rustls::{
     Error, SupportedCipherSuite, Tls13CipherSuite,
@@ -12,21 +11,21 @@ use rustls::{
 };
 use std::sync::LazyLock;
 
-/// Length of the authentication tag after a packet's payload.
+/// Length of the authentication tag that follows a packet's payload.
 pub(crate) const TAG: usize = 16;
 
-/// The cipher suite of production, without the encryption of packets.
+/// The production cipher suite with packet encryption disabled.
 static SUITE: LazyLock<Tls13CipherSuite> = LazyLock::new(|| {
-    let suite = TLS13_AES_128_GCM_SHA256.tls13().expect("a suite of TLS 1.3");
+    let suite = TLS13_AES_128_GCM_SHA256.tls13().expect("suite is TLS 1.3");
     Tls13CipherSuite {
         common: rustls::crypto::CipherSuiteCommon { ..suite.common },
         hkdf_provider: suite.hkdf_provider,
         aead_alg: suite.aead_alg,
-        quic: Some(&Open),
+        quic: Some(&NullCipher),
     }
 });
 
-/// The simulator's deterministic provider, without encryption.
+/// Returns the simulator's deterministic provider with packet encryption disabled.
 pub(crate) fn provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![SupportedCipherSuite::Tls13(&SUITE)],
@@ -34,9 +33,9 @@ pub(crate) fn provider() -> CryptoProvider {
     }
 }
 
-struct Open;
+struct NullCipher;
 
-impl Algorithm for Open {
+impl Algorithm for NullCipher {
     fn packet_key(&self, _: AeadKey, _: Iv) -> Box<dyn PacketKey> {
         Box::new(Self)
     }
@@ -50,7 +49,7 @@ impl Algorithm for Open {
     }
 }
 
-impl PacketKey for Open {
+impl PacketKey for NullCipher {
     fn encrypt_in_place(&self, _: u64, _: &[u8], _: &mut [u8]) -> Result<Tag, Error> {
         Ok(Tag::from(&[0; TAG][..]))
     }
@@ -73,7 +72,7 @@ impl PacketKey for Open {
     }
 }
 
-impl HeaderProtectionKey for Open {
+impl HeaderProtectionKey for NullCipher {
     fn encrypt_in_place(&self, _: &[u8], _: &mut u8, _: &mut [u8]) -> Result<(), Error> {
         Ok(())
     }

@@ -1,18 +1,18 @@
-//! Signed records and files on disk. Whatever parses must encode to the same bytes again.
+//! Fuzzes signed records and on-disk files. Any input that parses must re-encode to the same bytes.
 
-use crate::world::{Gullible, START, Scribe, WORLD};
+use crate::world::{FakeSigner, FakeVerifier, START, WORLD};
 use ifrit_core::{
     accusation::Accusation,
-    broadcast::Message,
+    broadcast::BroadcastMessage,
     config::{Config, LocalIdentity, PersistedState, RecoveryPolicy, Seeds},
     id::MemberId,
-    member::Member,
-    merkle::walk::{Ask, Tell},
+    member::Protocol,
+    merkle::walk::{WalkRequest, WalkResponse},
     note::{self, Note},
     params::NetworkParams,
     recorder::replay,
     revocation::{self, Revocations},
-    seed::Seed,
+    seed::RngSeed,
     time::{Mono, Now},
 };
 use std::{sync::Arc, time::Duration};
@@ -20,42 +20,42 @@ use std::{sync::Arc, time::Duration};
 pub(crate) fn run(bytes: &[u8]) {
     let Some((kind, bytes)) = bytes.split_first() else { return };
     match kind % 9 {
-        0 => a_note(bytes),
-        1 => an_accusation(bytes),
-        2 => a_revocation_list(bytes),
-        3 => a_broadcast(bytes),
+        0 => check_note(bytes),
+        1 => check_accusation(bytes),
+        2 => check_revocation_list(bytes),
+        3 => check_broadcast(bytes),
         4 => {
             if let Some(params) = NetworkParams::decode(bytes) {
                 assert_eq!(params.encode()[..], *bytes);
             }
         }
-        5 => assert!(Ask::decode(bytes).is_none_or(|ask| ask.encode() == bytes)),
-        6 => assert!(Tell::decode(bytes).is_none_or(|tell| tell.encode() == bytes)),
-        // Operators pass traces on, so they are untrusted.
-        7 => drop(replay(bytes, Arc::new(Gullible))),
-        _ => a_saved_view(bytes),
+        5 => assert!(WalkRequest::decode(bytes).is_none_or(|ask| ask.encode() == bytes)),
+        6 => assert!(WalkResponse::decode(bytes).is_none_or(|tell| tell.encode() == bytes)),
+        // Traces are shared between operators, so they are untrusted input.
+        7 => drop(replay(bytes, Arc::new(FakeVerifier))),
+        _ => check_saved_view(bytes),
     }
 }
 
-fn a_note(bytes: &[u8]) {
+fn check_note(bytes: &[u8]) {
     let params = WORLD.params();
     let Ok(note) = Note::parse(bytes, &params) else { return };
     assert_eq!(note.signed().bytes(), bytes);
-    // A will is made from a note, so it has no fields of its own.
+    // A will is derived from a note, so it has no fields of its own.
     if note.cause().is_some() {
         return assert!(note.leaving());
     }
-    let fields = note::Fields {
+    let fields = note::NoteFields {
         id: note.id(),
         epoch: note.epoch(),
         leaving: note.leaving(),
         degraded: note.degraded(),
-        answers: note.answers(),
+        rebuttal: note.is_rebuttal(),
         mask: note.mask(),
         addrs: note.addrs(),
         tags: note.tags().to_vec(),
     };
-    // Later versions may add flags, and fields at the end.
+    // Future versions may add flags and append fields.
     const FLAGS_AT: usize = 2 + 8 + 32 + 8;
     let (known, body) = (fields.body(&params), note.signed().body());
     assert_eq!(
@@ -64,7 +64,7 @@ fn a_note(bytes: &[u8]) {
     );
 }
 
-fn an_accusation(bytes: &[u8]) {
+fn check_accusation(bytes: &[u8]) {
     let params = WORLD.params();
     let Ok(accusation) = Accusation::parse(bytes, &params) else { return };
     assert_eq!(accusation.signed().bytes(), bytes);
@@ -72,33 +72,39 @@ fn an_accusation(bytes: &[u8]) {
     assert!(accusation.accused != accusation.accuser && accusation.ring < params.rings);
 }
 
-fn a_revocation_list(bytes: &[u8]) {
+fn check_revocation_list(bytes: &[u8]) {
     let params = WORLD.params();
     let Ok(list) = Revocations::parse(bytes, &params) else { return };
     assert_eq!(list.signed().bytes(), bytes);
     assert!(list.entries().all(|entry| list.contains(&entry.id)));
     assert_eq!(list.contains(&MemberId([7; 32])), list.entries().any(|entry| entry.id.0 == [7; 32]));
-    let fields = revocation::Fields {
+    let fields = revocation::RevocationFields {
         sequence: list.sequence(),
         entries: list.entries().collect(),
         succession: list.succession().to_vec(),
     };
-    let again = fields.sign(&params, &mut Scribe(WORLD.ca.root().key)).expect("within its limits");
-    assert_eq!(again.signed().body(), list.signed().body());
+    let rebuilt =
+        fields.sign(&params, &mut FakeSigner(WORLD.ca.root().key)).expect("parsed list is within the limits");
+    assert_eq!(rebuilt.signed().body(), list.signed().body());
 }
 
-fn a_broadcast(bytes: &[u8]) {
+fn check_broadcast(bytes: &[u8]) {
     let params = WORLD.params();
-    let Ok(message) = Message::parse(bytes, &params) else { return };
+    let Ok(message) = BroadcastMessage::parse(bytes, &params) else { return };
     let signature = message.signed().signature();
-    let again =
-        Message::new(&params, message.of(), message.sequence(), message.at(), message.bytes(), |_| signature);
-    assert_eq!(again.signed().bytes(), bytes);
+    let rebuilt = BroadcastMessage::new(
+        &params,
+        message.run_id(),
+        message.sequence(),
+        message.at(),
+        message.bytes(),
+        |_| signature,
+    );
+    assert_eq!(rebuilt.signed().bytes(), bytes);
 }
 
-/// A member starts with these bytes on its disk, and saves its view. A start with the saved view must know
-/// the same members.
-fn a_saved_view(bytes: &[u8]) {
+/// Starts a member with `bytes` as its persisted state and saves its view. A member restarted from that view must know the same members.
+fn check_saved_view(bytes: &[u8]) {
     let start = |records: &[u8]| {
         let me = &WORLD.members[0];
         let config = Config {
@@ -107,22 +113,22 @@ fn a_saved_view(bytes: &[u8]) {
             tags: Vec::new(),
             seeds: Seeds::named(1),
             recovery: RecoveryPolicy::default(),
-            verifier: Arc::new(Gullible),
+            verifier: Arc::new(FakeVerifier),
         };
         let identity =
-            LocalIdentity { certificate: me.certificate.clone(), signer: Box::new(Scribe(me.public)) };
+            LocalIdentity { certificate: me.certificate.clone(), signer: Box::new(FakeSigner(me.public)) };
         let stored = PersistedState { epoch_ceiling: 0, records: records.to_vec() };
         let now = Now { mono: Mono(0), wall: START + Duration::from_secs(60) };
-        Member::new(config, identity, stored, Seed([5; 32]), now)
+        Protocol::new(config, identity, stored, RngSeed([5; 32]), now)
     };
-    // The bytes may revoke this member.
+    // Startup can fail, because the input may revoke this member.
     let Ok(member) = start(bytes) else { return };
-    // Members that are out are not saved.
-    let known = |member: &Member| -> Vec<_> {
+    // Only live and remembered members are saved.
+    let known = |member: &Protocol| -> Vec<_> {
         let view = member.view();
         view.members().filter(|member| !member.state.is_out()).map(|member| member.id).collect()
     };
     let mut saved = Vec::new();
     member.view().snapshot(&mut saved);
-    assert_eq!(known(&start(&saved).expect("its own view")), known(&member));
+    assert_eq!(known(&start(&saved).expect("saved view is valid")), known(&member));
 }

@@ -1,11 +1,11 @@
-//! Certificate requests. The CA accepts a key only from its holder.
+//! Fuzzes certificate signing requests. The CA must require proof of possession of the key.
 
 use crate::world::key;
 use ifrit_core::crypto::{P256Signer, Signer};
 use ifrit_node::pki::{CSR_MAX, requested_key};
 use std::sync::LazyLock;
 
-/// All keys that can have signed a request.
+/// The only keys that can have signed a request.
 static KEYS: LazyLock<[P256Signer; 2]> = LazyLock::new(|| [key(1), key(2)]);
 
 /// ecdsa-with-SHA256.
@@ -22,10 +22,13 @@ pub(crate) fn run(bytes: &[u8]) {
 fn check(request: &[u8], holders: &[P256Signer]) {
     let Ok(key) = requested_key(request) else { return };
     assert!(request.len() <= CSR_MAX);
-    assert!(holders.iter().any(|holder| holder.public_key() == key), "a key that nobody proved to hold");
+    assert!(
+        holders.iter().any(|holder| holder.public_key() == key),
+        "accepted a key without proof of possession"
+    );
 }
 
-/// A request with the content `info` and a valid signature, so that the parser looks at the content.
+/// Wraps `info` in a validly signed request, so that the parser reaches the contents.
 fn signed(info: &[u8], key: &P256Signer) -> Vec<u8> {
     let signature = key.clone().sign(info).0;
     let (r, s) = signature.split_at(32);
@@ -33,7 +36,7 @@ fn signed(info: &[u8], key: &P256Signer) -> Vec<u8> {
     der(0x30, &[info, &ALGORITHM, &der(3, &[&[0][..], &both].concat())].concat())
 }
 
-/// A positive DER integer, in its shortest form.
+/// Encodes a positive DER integer in its shortest form.
 fn integer(bytes: &[u8]) -> Vec<u8> {
     let start = bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len() - 1);
     let sign = if bytes[start] >= 128 { &[0][..] } else { &[] };

@@ -1,7 +1,6 @@
-//! The CA's service. A run sends a few requests to a CA that has a member, a revoked member, and invites.
+//! Fuzzes the CA service. Each run sends a few requests to a CA that has one member, one revoked member and some invites.
 //!
-//! Each line is a request. Its first byte selects path, method, source and time. The rest is the body. Some
-//! bytes that are not allowed in JSON stand for text that a fuzzer cannot guess: [`World::words`].
+//! Each input line is a request. The first byte selects the path, method, source and time, and the rest is the body. Some bytes that are invalid in JSON are placeholders for strings that the fuzzer cannot guess; see [`World::words`].
 
 use crate::world::{START, key};
 use data_encoding::BASE64;
@@ -9,7 +8,7 @@ use ifrit_core::{
     certificate::Certificate,
     crypto::{P256Signer, P256Verifier, PublicKey, Signer},
     id::MemberId,
-    params::Wish,
+    params::NetworkSpec,
     time::{Mono, Now},
 };
 use ifrit_node::{
@@ -26,9 +25,9 @@ use std::{
     time::Duration,
 };
 
-/// Requests of one run.
+/// Maximum number of requests per run.
 const REQUESTS_MAX: usize = 16;
-/// How many newcomers the valid invite admits.
+/// Number of new members that the valid invite admits.
 const USES: u32 = 2;
 const PATHS: [&str; 4] = ["/v1/enrol", "/v1/renew", "/v1/call", "/v1"];
 const MEMBER: u8 = 1;
@@ -36,36 +35,36 @@ const REVOKED: u8 = 2;
 const NEWCOMERS: [u8; 3] = [3, 4, 5];
 
 struct World {
-    /// The CA's files as they are before each run.
+    /// Initial contents of the CA's files for each run.
     files: [(&'static str, Vec<u8>); 2],
-    /// In a body, byte 1 stands for the first of these in quotes, byte 2 for the second, and so on.
+    /// Placeholder strings. In a body, byte 1 expands to the first string in quotes, byte 2 to the second, and so on.
     words: Vec<String>,
     member: MemberId,
 }
 
 static WORLD: LazyLock<World> = LazyLock::new(|| {
-    let dir = tempfile::tempdir().expect("a directory");
-    let ca = Ca::init(dir.path(), &Wish::default(), START).expect("a CA");
+    let dir = tempfile::tempdir().expect("temp dir is created");
+    let ca = Ca::init(dir.path(), &NetworkSpec::default(), START).expect("CA is created");
     let invite = |uses| {
-        let invite = ca.invite("ca:1", uses, Duration::from_secs(3600), START).expect("an invite");
+        let invite = ca.invite("ca:1", uses, Duration::from_secs(3600), START).expect("invite is created");
         (
-            invite.to_string().split('/').nth(3).expect("its secret").to_owned(),
+            invite.to_string().split('/').nth(3).expect("invite contains a secret").to_owned(),
             ifrit_node::ca::invite_id(&invite),
         )
     };
     let ((good, _), (withdrawn, id)) = (invite(USES), invite(1));
-    ca.uninvite(&id, START).expect("it was there");
+    ca.uninvite(&id, START).expect("invite exists");
     let csr = |n: u8| BASE64.encode(&generate_csr(&key(n)));
-    let issue = |n: u8| ca.issue(&public(n), START).expect("a certificate").certificate;
+    let issue = |n: u8| ca.issue(&public(n), START).expect("certificate is issued").certificate;
     let (member, revoked) = (issue(MEMBER), issue(REVOKED));
-    let id_of = |der: &[u8]| Certificate::parse(der, &ca.root()).expect("just issued").id;
-    ca.revoke(&id_of(&revoked), "fuzz", START).expect("a member");
+    let id_of = |der: &[u8]| Certificate::parse(der, &ca.root()).expect("certificate was just issued").id;
+    ca.revoke(&id_of(&revoked), "fuzz", START).expect("member is known");
     let mut words = vec![good, withdrawn, BASE64.encode(&member), BASE64.encode(&revoked)];
     words.extend([MEMBER, REVOKED].into_iter().chain(NEWCOMERS).map(csr));
     let member = id_of(&member);
     drop(ca);
-    let files =
-        [DATABASE_FILE, ROOT_FILE].map(|name| (name, fs::read(dir.path().join(name)).expect("it is there")));
+    let files = [DATABASE_FILE, ROOT_FILE]
+        .map(|name| (name, fs::read(dir.path().join(name)).expect("CA file exists")));
     World { files, words, member }
 });
 
@@ -74,7 +73,7 @@ fn public(n: u8) -> PublicKey {
     signer.public_key()
 }
 
-/// The body, with words in place of the bytes that stand for them.
+/// Builds a request body by expanding the placeholder bytes in `line`.
 fn body(line: &[u8]) -> Vec<u8> {
     let word = |byte: &u8| match WORLD.words.get(usize::from(*byte).wrapping_sub(1)) {
         Some(word) => format!("\"{word}\"").into_bytes(),
@@ -84,43 +83,43 @@ fn body(line: &[u8]) -> Vec<u8> {
 }
 
 pub(crate) fn run(bytes: &[u8]) {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("temp dir is created");
     for (name, bytes) in &WORLD.files {
-        fs::write(dir.path().join(name), bytes).expect("room for a database");
+        fs::write(dir.path().join(name), bytes).expect("CA file is written");
     }
-    let service = Service::new(Arc::new(Ca::open(dir.path()).expect("the CA as it was")));
+    let service = Service::new(Arc::new(Ca::open(dir.path()).expect("CA files are valid")));
     let mut now = Now { mono: Mono(0), wall: START + Duration::from_secs(5) };
     let mut newcomers = BTreeSet::new();
     for line in bytes.split(|byte| *byte == b'\n').take(REQUESTS_MAX) {
-        let Some((how, line)) = line.split_first() else { continue };
-        let method = if how & 0x40 == 0 { "POST" } else { "GET" };
-        if how & 0x80 != 0 {
+        let Some((selector, line)) = line.split_first() else { continue };
+        let method = if selector & 0x40 == 0 { "POST" } else { "GET" };
+        if selector & 0x80 != 0 {
             let later = Duration::from_secs(100);
             now = Now { mono: now.mono + later, wall: now.wall + later };
         }
-        let source = IpAddr::from([10, 0, 0, how >> 2 & 3]);
-        let answer = service.handle(now, source, method, PATHS[usize::from(how & 3)], &body(line));
-        let told: Value = serde_json::from_slice(&answer.body).expect("always JSON");
-        match answer.status {
-            200 => newcomers.extend(granted(&service, &told)),
-            400 | 403 | 404 | 405 | 413 | 429 => assert!(told["message"].is_string(), "{told}"),
-            status => panic!("{status}: {told}"),
+        let source = IpAddr::from([10, 0, 0, selector >> 2 & 3]);
+        let response = service.handle(now, source, method, PATHS[usize::from(selector & 3)], &body(line));
+        let json: Value = serde_json::from_slice(&response.body).expect("response is JSON");
+        match response.status {
+            200 => newcomers.extend(granted(&service, &json)),
+            400 | 403 | 404 | 405 | 413 | 429 => assert!(json["message"].is_string(), "{json}"),
+            status => panic!("{status}: {json}"),
         }
     }
-    assert!(newcomers.len() <= USES as usize, "an invite for {USES} let in {newcomers:?}");
+    assert!(newcomers.len() <= USES as usize, "invite with {USES} uses admitted {newcomers:?}");
 }
 
-/// The newcomer that this answer admits, if it does.
-fn granted(service: &Service, told: &Value) -> Option<MemberId> {
-    let certificate = BASE64.decode(told["certificate"].as_str()?.as_bytes()).expect("base64");
+/// Returns the new member admitted by this response, if any.
+fn granted(service: &Service, json: &Value) -> Option<MemberId> {
+    let certificate = BASE64.decode(json["certificate"].as_str()?.as_bytes()).expect("valid base64");
     let root = service.ca().root();
-    let certificate = Certificate::parse(&certificate, &root).expect("of the profile");
+    let certificate = Certificate::parse(&certificate, &root).expect("certificate matches the profile");
     assert!(certificate.verify(&root, &P256Verifier));
     if certificate.key() == public(MEMBER) {
-        assert_eq!(certificate.id, WORLD.member, "a key is one member");
+        assert_eq!(certificate.id, WORLD.member, "a key must map to a single member");
         return None;
     }
     let is_newcomer = NEWCOMERS.iter().any(|n| public(*n) == certificate.key());
-    assert!(is_newcomer, "a certificate for a revoked member, or for a key that nobody proved to hold");
+    assert!(is_newcomer, "certificate issued to a revoked member or without proof of possession");
     Some(certificate.id)
 }

@@ -1,9 +1,9 @@
-//! One small network, the same in every run.
+//! A small, fixed network shared by all runs.
 
 use ifrit_core::{
     crypto::{P256Signer, PublicKey, Signature, Signer, Verifier, hash},
     id::{MemberId, NetworkId},
-    params::{NetworkParams, Wish},
+    params::{NetworkParams, NetworkSpec},
     time::Wall,
 };
 use ifrit_node::pki::Authority;
@@ -11,26 +11,26 @@ use std::{sync::LazyLock, time::Duration};
 
 /// 2026-01-01 in ms.
 pub(crate) const START: Wall = Wall(1_767_225_600_000);
-/// How long members' certificates are valid.
+/// Validity period of member certificates.
 pub(crate) const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Enough members that each ring has liars and others.
+/// Number of members; enough for every ring to contain both Byzantine and correct members.
 pub(crate) const MEMBERS: usize = 9;
 
-/// A member, and what the CA gave it.
-pub(crate) struct Who {
+/// A member's key and CA-issued certificates.
+pub(crate) struct Credentials {
     pub(crate) id: MemberId,
     pub(crate) key: P256Signer,
     pub(crate) public: PublicKey,
     pub(crate) certificate: Vec<u8>,
-    /// Its renewed certificate.
-    pub(crate) later: Vec<u8>,
+    /// The renewed certificate.
+    pub(crate) renewed: Vec<u8>,
 }
 
 pub(crate) struct World {
     pub(crate) ca: Authority,
-    /// The CA after another root has replaced its first one.
+    /// The CA after root rotation.
     pub(crate) next: Authority,
-    pub(crate) members: Vec<Who>,
+    pub(crate) members: Vec<Credentials>,
 }
 
 impl World {
@@ -40,41 +40,43 @@ impl World {
 }
 
 pub(crate) static WORLD: LazyLock<World> = LazyLock::new(|| {
-    let wish = Wish { members: MEMBERS as u32, rings: Some(5), ..Wish::default() };
+    let wish = NetworkSpec { members: MEMBERS as u32, rings: Some(5), ..NetworkSpec::default() };
     let network = NetworkId([3; 32]);
-    let ca = Authority::create(key(200), network, &wish, START, START + 10 * YEAR).expect("a network");
-    let next = ca.succeed(key(201), START + YEAR, START + 11 * YEAR, START + 2 * YEAR).expect("a successor");
-    let who = |n: u8| {
+    let ca = Authority::create(key(200), network, &wish, START, START + 10 * YEAR)
+        .expect("network parameters are valid");
+    let next = ca
+        .succeed(key(201), START + YEAR, START + 11 * YEAR, START + 2 * YEAR)
+        .expect("successor root is valid");
+    let credentials = |n: u8| {
         let (key, id) = (key(n), MemberId(hash(b"fuzz id", &[&[n]])));
         let public = key.public_key();
         let issue = |from: Wall, serial| ca.issue(&public, id, from, from + YEAR, serial);
         let (certificate, later) = (issue(START, 10), issue(START + Duration::from_secs(60), 11));
-        Who { id, public, key, certificate, later }
+        Credentials { id, public, key, certificate, renewed: later }
     };
-    World { members: (1..=MEMBERS as u8).map(who).collect(), ca, next }
+    World { members: (1..=MEMBERS as u8).map(credentials).collect(), ca, next }
 });
 
-/// The key with this number, from 1.
+/// Returns the `n`th test key, starting at 1.
 pub(crate) fn key(n: u8) -> P256Signer {
-    P256Signer::from_scalar(&[n; 32]).expect("in range")
+    P256Signer::from_scalar(&[n; 32]).expect("scalar is in range")
 }
 
-/// Accepts every signature that does not end in 0xff. So any bytes get as far as if their sender had stolen
-/// every key.
+/// Verifier that accepts any signature not ending in 0xff, so that inputs are processed as if the sender had stolen every key.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Gullible;
+pub(crate) struct FakeVerifier;
 
-impl Verifier for Gullible {
+impl Verifier for FakeVerifier {
     fn verify(&self, _: &PublicKey, _: &[u8], signature: &Signature) -> bool {
         signature.0[63] != 0xff
     }
 }
 
-/// Makes signatures that [`Gullible`] accepts, at the cost of a hash.
+/// Signer whose signatures cost a single hash and are accepted by [`FakeVerifier`].
 #[derive(Clone, Debug)]
-pub(crate) struct Scribe(pub(crate) PublicKey);
+pub(crate) struct FakeSigner(pub(crate) PublicKey);
 
-impl Signer for Scribe {
+impl Signer for FakeSigner {
     fn sign(&mut self, message: &[u8]) -> Signature {
         let mut signature = Signature([1; 64]);
         signature.0[..32].copy_from_slice(&hash(b"fuzz", &[&self.0.0, message]));

@@ -1,10 +1,10 @@
-//! A bump allocator over a fixed array, as on a board without an operating system.
+//! A bump allocator over a fixed array, as might be used on a bare-metal target.
 
 use core::alloc::{GlobalAlloc, Layout};
 use core::cell::UnsafeCell;
 use core::sync::atomic::{AtomicUsize, Ordering};
 
-/// Size of the heap. Nothing is ever freed. A member in a network of one needs far less.
+/// Heap size. Memory is never freed, but a single-member network needs far less than this.
 const SIZE: usize = 4 << 20;
 
 struct Bump {
@@ -12,7 +12,7 @@ struct Bump {
     used: AtomicUsize,
 }
 
-// SAFETY: `used` hands out every byte at most once.
+// SAFETY: `used` ensures that each byte is handed out at most once.
 unsafe impl Sync for Bump {}
 
 // SAFETY: regions are disjoint, within `bytes`, and aligned as requested. Null means that the heap is full.

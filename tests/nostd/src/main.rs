@@ -1,8 +1,6 @@
-//! Proves that ifrit-core needs no operating system. This program links it without std. It signs, verifies,
-//! parses and creates a member. The exit code is 45. Any other names the check that failed; 101 is a panic.
+//! Verifies that ifrit-core does not need an operating system. This program links it without std, then signs, verifies, parses and creates a member. It exits with 45 on success and 101 on panic; any other code identifies the failed check.
 //!
-//! If ifrit-core or a dependency linked std, the compiler would stop at the second `panic_impl` (E0152). libc
-//! is linked only for start-up and exit.
+//! If ifrit-core or one of its dependencies linked std, compilation would fail with a duplicate `panic_impl` (E0152). libc is linked only for startup and exit.
 #![no_std]
 #![no_main]
 
@@ -11,8 +9,8 @@ extern crate alloc;
 mod heap;
 mod proof;
 
-/// The exit code of success. Unlike 0, it does not occur by chance.
-const PROVED: i32 = 45;
+/// Exit code for success. Unlike 0, it is unlikely to occur by accident.
+const SUCCESS: i32 = 45;
 
 #[link(name = "c")]
 unsafe extern "C" {
@@ -22,7 +20,7 @@ unsafe extern "C" {
 #[unsafe(no_mangle)]
 extern "C" fn main(_argc: i32, _argv: *const *const u8) -> i32 {
     match proof::all() {
-        Ok(()) => PROVED,
+        Ok(()) => SUCCESS,
         Err(failed) => failed,
     }
 }
@@ -33,8 +31,7 @@ fn panic(_: &core::panic::PanicInfo<'_>) -> ! {
     unsafe { exit(101) }
 }
 
-// The precompiled `alloc` supports unwinding, so it names these two. With `panic = "abort"` nothing ever
-// calls them.
+// The precompiled `alloc` crate supports unwinding and references these two symbols. They are never called with `panic = "abort"`.
 #[unsafe(no_mangle)]
 extern "C" fn rust_eh_personality() {}
 #[unsafe(no_mangle)]

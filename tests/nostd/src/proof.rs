@@ -1,4 +1,4 @@
-//! The checks. Each has an exit code of its own.
+//! The individual checks, each with a distinct exit code.
 
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
@@ -17,21 +17,21 @@ use ifrit_core::{
     time::{Mono, Now},
 };
 
-/// The certificates of core/tests/vectors: a network, and a member with the key [`SCALAR`].
+/// Certificates from core/tests/vectors: a network root, and a member with the key [`SCALAR`].
 const ROOT: &[u8] = include_bytes!("../../../core/tests/vectors/root.der");
 const MEMBER: &[u8] = include_bytes!("../../../core/tests/vectors/member.der");
 const SCALAR: [u8; 32] = [7; 32];
-/// Many more actions than a member alone has at its start.
+/// Generous upper bound on the number of actions that a lone member emits at startup.
 const ACTIONS_MAX: u32 = 1000;
 
-/// The exit code of the check that failed.
+/// Result of a check. The error is the exit code of the failed check.
 type Proof = Result<(), i32>;
 
 fn check(holds: bool, code: i32) -> Proof {
     if holds { Ok(()) } else { Err(code) }
 }
 
-/// All checks. Later ones rely on earlier ones.
+/// Runs all checks in dependency order.
 pub fn all() -> Proof {
     let mut signer = P256Signer::from_scalar(&SCALAR).ok_or(1)?;
     signatures(&mut signer)?;
@@ -69,7 +69,7 @@ fn notes(signer: &mut P256Signer) -> Proof {
     check(Note::parse(&bytes[1..], &network).is_err(), 14)
 }
 
-/// A member in a network of one. Its certificates parse, their signatures are valid, and it runs.
+/// Checks that the certificates of a single-member network parse and verify, and that the member runs.
 fn members(signer: P256Signer) -> Proof {
     check(Root::parse(b"no certificate", &P256Verifier).is_err(), 20)?;
     let root = Root::parse(ROOT, &P256Verifier).map_err(|_| 21)?;
@@ -89,7 +89,7 @@ fn members(signer: P256Signer) -> Proof {
     let mut member =
         Member::new(config, me, PersistedState::default(), Seed([5; 32]), now).map_err(|_| 25)?;
     member.handle(now, Event::Wake).map_err(|_| 26)?;
-    // A member alone has little to do. Without a limit, an endless list of actions would hang this program.
+    // A lone member emits few actions. The bound keeps an infinite action loop from hanging this program.
     let drained = (0..ACTIONS_MAX).any(|_| matches!(member.poll_action(), Action::Wait { .. }));
     check(drained, 27)
 }

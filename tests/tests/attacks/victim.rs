@@ -1,4 +1,4 @@
-//! The core of one member that knows many others, and lying members with valid certificates.
+//! Test harness: the core of one member with many known peers, and Byzantine members with valid certificates.
 
 use ifrit_core::{
     accusation::{self, Accusation},
@@ -8,10 +8,10 @@ use ifrit_core::{
     event::{Event, Lane, Refused},
     id::{MemberId, NetworkId},
     mask::Mask,
-    member::Member,
-    note::{Fields, Note},
-    params::Wish,
-    seed::Seed,
+    member::Protocol,
+    note::{Note, NoteFields},
+    params::NetworkSpec,
+    seed::RngSeed,
     time::{Mono, Now, Wall},
 };
 use ifrit_node::pki::{Authority, RingVerifier};
@@ -24,40 +24,40 @@ use std::{
 
 /// 2026-01-01 in ms.
 const START: Wall = Wall(1_767_225_600_000);
-/// The epoch of a first note. Epochs are dates.
-pub(crate) const FIRST: u64 = START.0;
+/// Epoch of a member's first note. Epochs are timestamps.
+pub(crate) const FIRST_EPOCH: u64 = START.0;
 const END: Wall = Wall(START.0 + 365 * 24 * 3600 * 1000);
 
-/// A lying member, with its key and certificate.
-pub(crate) struct Liar {
+/// A test-controlled member, with its key and certificate.
+pub(crate) struct TestPeer {
     pub(crate) id: MemberId,
     pub(crate) certificate: Vec<u8>,
     pub(crate) signer: P256Signer,
 }
 
-/// What happens to the victim's dials.
+/// Outcome of the victim's dials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Dials {
-    /// They fail at once.
+pub(crate) enum DialOutcome {
+    /// Dials fail immediately.
     Fail,
-    /// Nobody answers.
-    Silence,
-    /// They wait for their turn, which never comes.
-    Wait,
+    /// Dials get no response.
+    NoResponse,
+    /// Dials stay queued forever.
+    Queued,
 }
 
 /// The member under attack.
 pub(crate) struct Victim {
-    pub(crate) dials: Dials,
+    pub(crate) dials: DialOutcome,
     /// The time of each dial.
     pub(crate) dialed: Vec<Mono>,
-    pub(crate) member: Member,
+    pub(crate) member: Protocol,
     pub(crate) now: Mono,
     pub(crate) ca: Authority,
     pub(crate) notices: Vec<Notification>,
-    /// Frames sent to each member, which has not read them yet.
+    /// Unread frames sent to each member.
     pub(crate) sent: BTreeMap<MemberId, Vec<(Lane, Vec<u8>)>>,
-    taken: BTreeMap<MemberId, usize>,
+    bytes_read: BTreeMap<MemberId, usize>,
 }
 
 pub(crate) fn id(n: u32) -> MemberId {
@@ -65,23 +65,24 @@ pub(crate) fn id(n: u32) -> MemberId {
 }
 
 impl Victim {
-    /// The victim knows `members` others, and has joined.
-    pub(crate) fn among(members: u32) -> Self {
-        let mut victim = Self::told_of(0);
-        victim.pass(Duration::from_millis(100));
-        assert!(victim.member.view().joined(), "it was told of no contact");
+    /// Creates a victim that has joined and knows `members` peers.
+    pub(crate) fn with_members(members: u32) -> Self {
+        let mut victim = Self::with_seeds(0);
+        victim.advance(Duration::from_millis(100));
+        assert!(victim.member.view().joined(), "a member without contacts joins immediately");
         for n in 1..=members {
-            victim.meet(n);
+            victim.introduce(n);
         }
         assert_eq!(victim.member.view().live() as u32, members + 1);
         victim
     }
 
-    /// The victim knows nobody, and has this many contacts, which do not answer.
-    pub(crate) fn told_of(seeds: u16) -> Self {
-        let key = P256Signer::from_scalar(&[1; 32]).expect("in range");
-        let ca = Authority::create(key, NetworkId([3; 32]), &Wish::default(), START, END).expect("a network");
-        let me = liar(&ca, 0);
+    /// Creates a victim that knows no peers and has `seeds` unresponsive contacts.
+    pub(crate) fn with_seeds(seeds: u16) -> Self {
+        let key = P256Signer::from_scalar(&[1; 32]).expect("scalar is in range");
+        let ca = Authority::create(key, NetworkId([3; 32]), &NetworkSpec::default(), START, END)
+            .expect("network parameters are valid");
+        let me = peer(&ca, 0);
         let config = Config {
             root: ca.root().clone(),
             addrs: Vec::new(),
@@ -92,30 +93,30 @@ impl Victim {
         };
         let identity = LocalIdentity { certificate: me.certificate, signer: Box::new(me.signer) };
         let now = Now { mono: Mono(0), wall: START + Duration::from_secs(60) };
-        let member = Member::new(config, identity, PersistedState::default(), Seed([5; 32]), now)
-            .expect("a good identity");
+        let member = Protocol::new(config, identity, PersistedState::default(), RngSeed([5; 32]), now)
+            .expect("identity is valid");
         let mut victim = Self {
-            dials: Dials::Fail,
+            dials: DialOutcome::Fail,
             dialed: Vec::new(),
             member,
             now: Mono(0),
             ca,
             notices: Vec::new(),
             sent: BTreeMap::new(),
-            taken: BTreeMap::new(),
+            bytes_read: BTreeMap::new(),
         };
         victim.drain();
         victim
     }
 
-    /// A member links to the victim, sends its note, and closes the link.
-    pub(crate) fn meet(&mut self, n: u32) {
-        let mut other = self.liar(n);
-        let note = self.note(&mut other, FIRST);
+    /// Links member `n` to the victim, sends its note, and closes the link.
+    pub(crate) fn introduce(&mut self, n: u32) {
+        let mut other = self.peer(n);
+        let note = self.note(&mut other, FIRST_EPOCH);
         self.link(&other);
         let bundle = Bundle::of(other.id).certificate(&other.certificate).note(&note);
-        self.frame(&other, &records(&[bundle])).expect("room");
-        self.give(Event::LinkDown { member: other.id }).expect("never refused");
+        self.frame(&other, &records(&[bundle])).expect("victim has capacity");
+        self.handle(Event::LinkDown { member: other.id }).expect("event is never rejected");
         self.sent.clear();
     }
 
@@ -123,18 +124,18 @@ impl Victim {
         Now { mono: self.now, wall: START + Duration::from_secs(60) + self.now.since(Mono(0)) }
     }
 
-    pub(crate) fn give(&mut self, event: Event<'_>) -> Result<(), Refused> {
-        let taken = self.member.handle(self.at(), event);
+    pub(crate) fn handle(&mut self, event: Event<'_>) -> Result<(), Refused> {
+        let result = self.member.handle(self.at(), event);
         self.drain();
-        taken
+        result
     }
 
-    /// Handles all actions. Dials end as `dials` says, and nobody reads the frames.
+    /// Processes all pending actions. Dials complete according to `dials`, and frames are left unread.
     fn drain(&mut self) {
         loop {
-            let mut gone = None;
+            let mut dial_target = None;
             match self.member.poll_action() {
-                Action::Dial { member, .. } => gone = Some(member),
+                Action::Dial { member, .. } => dial_target = Some(member),
                 Action::Frame { to, lane, bytes } => {
                     self.sent.entry(to).or_default().push((lane, bytes.to_vec()));
                 }
@@ -145,112 +146,113 @@ impl Victim {
                 | Action::Persist { .. } => {}
                 Action::Wait { .. } => return,
             }
-            let Some(member) = gone else { continue };
+            let Some(member) = dial_target else { continue };
             self.dialed.push(self.now);
-            if self.dials != Dials::Wait {
-                self.member.handle(self.at(), Event::Dialing { member }).expect("never refused");
+            if self.dials != DialOutcome::Queued {
+                self.member.handle(self.at(), Event::Dialing { member }).expect("event is never rejected");
             }
-            if self.dials == Dials::Fail {
-                self.member.handle(self.at(), Event::LinkDown { member }).expect("never refused");
+            if self.dials == DialOutcome::Fail {
+                self.member.handle(self.at(), Event::LinkDown { member }).expect("event is never rejected");
             }
         }
     }
 
-    pub(crate) fn pass(&mut self, span: Duration) {
+    pub(crate) fn advance(&mut self, span: Duration) {
         self.now = self.now + span;
-        self.give(Event::Wake).expect("never refused");
+        self.handle(Event::Wake).expect("event is never rejected");
     }
 
-    pub(crate) fn liar(&self, n: u32) -> Liar {
-        liar(&self.ca, n)
+    pub(crate) fn peer(&self, n: u32) -> TestPeer {
+        peer(&self.ca, n)
     }
 
-    pub(crate) fn link(&mut self, liar: &Liar) {
-        self.give(Event::LinkUp { member: liar.id, certificate: &liar.certificate }).expect("room");
+    pub(crate) fn link(&mut self, peer: &TestPeer) {
+        self.handle(Event::LinkUp { member: peer.id, certificate: &peer.certificate })
+            .expect("victim has capacity");
     }
 
-    pub(crate) fn frame(&mut self, from: &Liar, bytes: &[u8]) -> Result<(), Refused> {
-        self.give(Event::Frame { from: from.id, lane: Lane::Urgent, bytes })
+    pub(crate) fn frame(&mut self, from: &TestPeer, bytes: &[u8]) -> Result<(), Refused> {
+        self.handle(Event::Frame { from: from.id, lane: Lane::Urgent, bytes })
     }
 
-    /// Up to `count` ring neighbours. The victim accepts their gossip.
-    pub(crate) fn neighbours(&self, count: usize) -> Vec<Liar> {
+    /// Returns up to `count` ring neighbours, whose gossip the victim accepts.
+    pub(crate) fn neighbours(&self, count: usize) -> Vec<TestPeer> {
         let near: BTreeSet<MemberId> = self.member.view().neighbours().copied().collect();
-        let all = (1..=self.member.view().known() as u32).map(|n| self.liar(n));
-        all.filter(|liar| near.contains(&liar.id)).take(count).collect()
+        let all = (1..=self.member.view().known() as u32).map(|n| self.peer(n));
+        all.filter(|peer| near.contains(&peer.id)).take(count).collect()
     }
 
-    /// Sends a frame until the victim accepts it, as a link does.
-    pub(crate) fn insist(&mut self, from: &Liar, bytes: &[u8]) {
+    /// Retries a frame until the victim accepts it, as a real link would.
+    pub(crate) fn send_with_retry(&mut self, from: &TestPeer, bytes: &[u8]) {
         while self.frame(from, bytes) == Err(Refused::Backpressure) {
-            self.pass(Duration::from_millis(5));
+            self.advance(Duration::from_millis(5));
         }
     }
 
-    pub(crate) fn note(&self, of: &mut Liar, epoch: u64) -> Note {
+    pub(crate) fn note(&self, of: &mut TestPeer, epoch: u64) -> Note {
         note(&self.ca, of, epoch)
     }
 
-    pub(crate) fn has_link(&self, liar: &Liar) -> bool {
-        self.member.view().links().any(|id| *id == liar.id)
+    pub(crate) fn has_link(&self, peer: &TestPeer) -> bool {
+        self.member.view().links().any(|id| *id == peer.id)
     }
 
     pub(crate) fn links(&self) -> usize {
         self.member.view().links().count()
     }
 
-    /// A peer reads all frames that were sent to it.
-    pub(crate) fn read(&mut self, liar: &Liar) {
-        self.read_id(liar.id);
+    /// Simulates `peer` reading all frames sent to it.
+    pub(crate) fn read(&mut self, peer: &TestPeer) {
+        self.read_id(peer.id);
     }
 
     pub(crate) fn read_id(&mut self, member: MemberId) {
         for (lane, bytes) in self.sent.remove(&member).unwrap_or_default() {
-            *self.taken.entry(member).or_default() += bytes.len();
+            *self.bytes_read.entry(member).or_default() += bytes.len();
             let bytes = bytes.len() as u32;
-            self.give(Event::Written { member, lane, bytes }).expect("never refused");
+            self.handle(Event::Written { member, lane, bytes }).expect("event is never rejected");
         }
     }
 
-    /// Bytes that a peer has read.
-    pub(crate) fn read_by(&self, liar: &Liar) -> usize {
-        self.taken.get(&liar.id).copied().unwrap_or(0)
+    /// Returns the number of bytes that `peer` has read.
+    pub(crate) fn read_by(&self, peer: &TestPeer) -> usize {
+        self.bytes_read.get(&peer.id).copied().unwrap_or(0)
     }
 
     pub(crate) fn my_epoch(&self) -> u64 {
         self.member.view().member(&id(0)).map_or(0, |me| me.epoch)
     }
 
-    /// A valid accusation of a member, at the epoch that the victim knows.
-    pub(crate) fn accusation(&self, by: &mut Liar, accused: MemberId, ring: u8) -> Accusation {
+    /// Signs an accusation against `accused` at the epoch known to the victim.
+    pub(crate) fn accusation(&self, by: &mut TestPeer, accused: MemberId, ring: u8) -> Accusation {
         let epoch = self.member.view().member(&accused).map_or(1, |member| member.epoch);
-        let fields = accusation::Fields { accused, epoch, ring, accuser: by.id };
+        let fields = accusation::AccusationFields { accused, epoch, ring, accuser: by.id };
         fields.sign(&self.ca.root().params, &mut by.signer)
     }
 
-    /// Bytes that a peer has not read yet.
-    pub(crate) fn sent_to(&self, liar: &Liar) -> usize {
-        self.sent.get(&liar.id).into_iter().flatten().map(|(_, bytes)| bytes.len()).sum()
+    /// Returns the number of bytes that `peer` has not read yet.
+    pub(crate) fn sent_to(&self, peer: &TestPeer) -> usize {
+        self.sent.get(&peer.id).into_iter().flatten().map(|(_, bytes)| bytes.len()).sum()
     }
 }
 
-fn liar(ca: &Authority, n: u32) -> Liar {
+fn peer(ca: &Authority, n: u32) -> TestPeer {
     let scalar = hash(b"attack key", &[&n.to_le_bytes()]);
-    let signer = P256Signer::from_scalar(&scalar).expect("in range");
+    let signer = P256Signer::from_scalar(&scalar).expect("scalar is in range");
     let certificate = ca.issue(&signer.public_key(), id(n), START, END, u64::from(n) + 2);
-    Liar { id: id(n), certificate, signer }
+    TestPeer { id: id(n), certificate, signer }
 }
 
-fn note(ca: &Authority, of: &mut Liar, epoch: u64) -> Note {
+fn note(ca: &Authority, of: &mut TestPeer, epoch: u64) -> Note {
     let params = ca.root().params;
-    let fields = Fields {
+    let fields = NoteFields {
         id: of.id,
         epoch,
         leaving: false,
         degraded: false,
-        answers: false,
+        rebuttal: false,
         mask: Mask::all(params.rings),
-        addrs: vec!["10.0.0.1:7000".parse().expect("an address")],
+        addrs: vec!["10.0.0.1:7000".parse().expect("address is valid")],
         tags: Vec::new(),
     };
     fields.sign(&params, &mut of.signer)

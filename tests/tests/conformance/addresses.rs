@@ -1,4 +1,4 @@
-//! Addresses: IPv6, sockets of both families, names that have addresses of both.
+//! Addressing: IPv6, dual-stack sockets, and host names that resolve to both families.
 
 use crate::{cluster::Cluster, driver::Driver};
 use std::{
@@ -6,17 +6,17 @@ use std::{
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
 };
 
-/// Whether this machine has IPv6. Prints a line if it has none.
+/// Returns `true` if this machine supports IPv6, and prints a notice otherwise.
 fn has_ipv6() -> bool {
     let found = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
     if !found {
-        // The test harness does not capture this, unlike the output of `eprintln`.
-        let _ = writeln!(std::io::stderr(), "SKIPPED: no IPv6 on this machine, so none of it was tested");
+        // Unlike `eprintln!`, a direct write is not captured by the test harness.
+        let _ = writeln!(std::io::stderr(), "SKIPPED: IPv6 is not available on this machine");
     }
     found
 }
 
-pub(crate) async fn members_meet_over_ipv6<D: Driver>() {
+pub(crate) async fn members_connect_over_ipv6<D: Driver>() {
     if !has_ipv6() {
         return;
     }
@@ -27,31 +27,36 @@ pub(crate) async fn members_meet_over_ipv6<D: Driver>() {
         let member = cluster.add::<D>(|builder| builder.bind(any_port).on_request(echo)).await;
         assert!(member.local_addr().is_ipv6());
     }
-    cluster.complete::<D>().await;
+    cluster.converge::<D>().await;
     let (first, last) = (&cluster.members[0], &cluster.members[2]);
-    let reply = D::within("a reply", first.request(last.id(), "hello")).await;
+    let reply = D::within("response", first.request(last.id(), "hello")).await;
     assert_eq!(reply, Ok("hello".into()));
-    let known = first.explain(last.id()).await.expect("it runs").expect("a member").now.expect("in lease");
+    let known = first
+        .explain(last.id())
+        .await
+        .expect("member is running")
+        .expect("member is known")
+        .now
+        .expect("lease has not expired");
     assert_eq!(known.suspicion.member.addrs, [last.local_addr()]);
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn a_socket_of_both_families_meets_members_of_ipv4<D: Driver>() {
+pub(crate) async fn dual_stack_socket_connects_to_ipv4_members<D: Driver>() {
     if !has_ipv6() {
         return;
     }
     let mut cluster = Cluster::new();
-    let (every, here) = ((Ipv6Addr::UNSPECIFIED, 0).into(), (Ipv4Addr::LOCALHOST, 0).into());
-    // It dials an IPv4 member that does not know it. Then an IPv4 member dials it. `localhost` has an address
-    // of each family, and the one that cannot be reached costs no time.
+    let (wildcard, loopback) = ((Ipv6Addr::UNSPECIFIED, 0).into(), (Ipv4Addr::LOCALHOST, 0).into());
+    // The dual-stack member first dials an IPv4 member that does not know it, and is then dialled by another IPv4 member. `localhost` resolves to both families, and the unreachable address must not cause a delay.
     cluster.add::<D>(|builder| builder).await;
-    let both = cluster.add::<D>(|builder| builder.bind(every).advertise(here)).await;
-    cluster.complete::<D>().await;
-    let name = format!("localhost:{}", both.local_addr().port());
+    let dual_stack = cluster.add::<D>(|builder| builder.bind(wildcard).advertise(loopback)).await;
+    cluster.converge::<D>().await;
+    let name = format!("localhost:{}", dual_stack.local_addr().port());
     cluster.add::<D>(|builder| builder.seed_addr(&name)).await;
-    cluster.complete::<D>().await;
+    cluster.converge::<D>().await;
     let first = &cluster.members[0];
-    let seen = both.explain(first.id()).await.expect("it runs").expect("a member");
-    assert_eq!(seen.now.expect("in lease").suspicion.member.addrs, [first.local_addr()]);
+    let seen = dual_stack.explain(first.id()).await.expect("member is running").expect("member is known");
+    assert_eq!(seen.now.expect("lease has not expired").suspicion.member.addrs, [first.local_addr()]);
     cluster.stop::<D>().await;
 }

@@ -11,34 +11,34 @@ use ifrit_node::{
 
 const MEMBERS: usize = 5;
 
-/// The next `count` broadcasts of an author, each with its run, number and body.
-async fn heard<D: Driver>(from: &mut Broadcasts, of: MemberId, count: usize) -> Vec<(u64, u64, Bytes)> {
-    let mut heard = Vec::new();
+/// Receives the next `count` broadcasts from `of`, as (run, sequence number, body).
+async fn receive<D: Driver>(from: &mut Broadcasts, of: MemberId, count: usize) -> Vec<(u64, u64, Bytes)> {
+    let mut received = Vec::new();
     let all = async {
-        while heard.len() < count {
-            match from.next().await.expect("the member runs") {
+        while received.len() < count {
+            match from.next().await.expect("member is running") {
                 Broadcast::Message { author, run, sequence, body } if author == of => {
-                    heard.push((run, sequence, body));
+                    received.push((run, sequence, body));
                 }
                 Broadcast::Message { .. } => {}
-                other => panic!("nothing was lost: {other:?}"),
+                other => panic!("unexpected broadcast event: {other:?}"),
             }
         }
     };
     D::within("broadcasts", all).await;
-    heard
+    received
 }
 
-fn texts(heard: &[(u64, u64, Bytes)]) -> Vec<&[u8]> {
-    heard.iter().map(|(_, _, body)| &body[..]).collect()
+fn texts(received: &[(u64, u64, Bytes)]) -> Vec<&[u8]> {
+    received.iter().map(|(_, _, body)| &body[..]).collect()
 }
 
-pub(crate) async fn a_broadcast_reaches_all_once_and_in_its_authors_order<D: Driver>() {
+pub(crate) async fn broadcast_is_delivered_once_in_author_order<D: Driver>() {
     let cluster = Cluster::joined::<D>(MEMBERS).await;
     let mut listeners: Vec<_> = cluster.members.iter().map(Client::broadcasts).collect();
     for n in 0..20u8 {
-        let said = cluster.members.iter().map(|member| member.broadcast(vec![n]));
-        for number in D::within("said", join_all(said)).await {
+        let sends = cluster.members.iter().map(|member| member.broadcast(vec![n]));
+        for number in D::within("broadcast sends", join_all(sends)).await {
             assert_eq!(number, Ok(n.into()));
         }
     }
@@ -47,10 +47,10 @@ pub(crate) async fn a_broadcast_reaches_all_once_and_in_its_authors_order<D: Dri
         let mut got: Vec<_> = others.map(|author| (author, Vec::new())).collect();
         let all = async {
             while got.iter().any(|(_, numbers)| numbers.len() < 20) {
-                let next = listener.next().await.expect("it runs");
+                let next = listener.next().await.expect("member is running");
                 let Broadcast::Message { author, sequence, body, .. } = next else { panic!("{next:?}") };
                 assert_eq!(body[..], [sequence as u8]);
-                let of = got.iter_mut().find(|(id, _)| *id == author).expect("another member");
+                let of = got.iter_mut().find(|(id, _)| *id == author).expect("author is another member");
                 of.1.push(sequence);
             }
         };
@@ -58,49 +58,49 @@ pub(crate) async fn a_broadcast_reaches_all_once_and_in_its_authors_order<D: Dri
         for (author, numbers) in got {
             assert!(numbers.iter().copied().eq(0..20), "{author}: {numbers:?}");
         }
-        assert_eq!(listener.try_next(), None, "each once, and nobody hears itself");
+        assert_eq!(listener.try_next(), None, "no duplicates and no self-delivery");
     }
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn who_comes_later_hears_what_was_said_before<D: Driver>() {
+pub(crate) async fn late_joiner_receives_earlier_broadcasts<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(3).await;
     let author = cluster.members[0].clone();
     for n in 0..10u8 {
-        author.broadcast(vec![n]).await.expect("said");
+        author.broadcast(vec![n]).await.expect("broadcast succeeds");
     }
     let late = cluster.add::<D>(|builder| builder).await;
     let mut listener = late.broadcasts();
-    cluster.complete::<D>().await;
-    let heard = heard::<D>(&mut listener, author.id(), 10).await;
-    assert!(heard.iter().map(|(_, sequence, _)| *sequence).eq(0..10));
+    cluster.converge::<D>().await;
+    let received = receive::<D>(&mut listener, author.id(), 10).await;
+    assert!(received.iter().map(|(_, sequence, _)| *sequence).eq(0..10));
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn an_author_that_restarts_says_on_in_a_new_run<D: Driver>() {
+pub(crate) async fn restarted_author_broadcasts_in_new_run<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(3).await;
     let author = cluster.members[0].clone();
     let mut listener = cluster.members[1].broadcasts();
-    author.broadcast("before").await.expect("said");
-    let before = heard::<D>(&mut listener, author.id(), 1).await;
-    D::within("stop", author.stop()).await.expect("it ran");
+    author.broadcast("before").await.expect("broadcast succeeds");
+    let before = receive::<D>(&mut listener, author.id(), 1).await;
+    D::within("stop", author.stop()).await.expect("member was running");
     assert_eq!(author.broadcast("late").await, Err(BroadcastError::Stopped));
 
-    let again = cluster.builder::<D>(0).start().await.expect("started");
-    cluster.members[0] = again.clone();
-    let mut own = again.broadcasts();
-    cluster.complete::<D>().await;
-    again.broadcast("after").await.expect("said");
-    let after = heard::<D>(&mut listener, author.id(), 1).await;
+    let restarted = cluster.builder::<D>(0).start().await.expect("member starts");
+    cluster.members[0] = restarted.clone();
+    let mut own = restarted.broadcasts();
+    cluster.converge::<D>().await;
+    restarted.broadcast("after").await.expect("broadcast succeeds");
+    let after = receive::<D>(&mut listener, author.id(), 1).await;
     assert_eq!(texts(&[&before[..], &after[..]].concat()), [b"before".as_slice(), b"after"]);
-    assert!(after[0].0 > before[0].0, "runs grow: {before:?} {after:?}");
+    assert!(after[0].0 > before[0].0, "run must increase: {before:?} {after:?}");
     assert_eq!((before[0].1, after[0].1), (0, 0));
-    // The others send it what it broadcast before its restart.
-    assert_eq!(texts(&heard::<D>(&mut own, author.id(), 1).await), [b"before"]);
+    // Peers send the author the broadcasts that it made before the restart.
+    assert_eq!(texts(&receive::<D>(&mut own, author.id(), 1).await), [b"before"]);
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn who_says_too_much_waits_and_loses_nothing<D: Driver>() {
+pub(crate) async fn broadcast_backpressure_loses_no_messages<D: Driver>() {
     let cluster = Cluster::joined::<D>(3).await;
     let author = &cluster.members[0];
     let mut listener = cluster.members[1].broadcasts();
@@ -109,35 +109,35 @@ pub(crate) async fn who_says_too_much_waits_and_loses_nothing<D: Driver>() {
         Err(BroadcastError::TooLarge { limit: BROADCAST_MAX })
     );
     let count = BROADCAST_BURST as usize / BROADCAST_MAX + 20;
-    let said = (0..count).map(|_| author.broadcast(vec![7; BROADCAST_MAX]));
-    for (n, number) in D::within("said", join_all(said)).await.into_iter().enumerate() {
+    let sends = (0..count).map(|_| author.broadcast(vec![7; BROADCAST_MAX]));
+    for (n, number) in D::within("broadcast sends", join_all(sends)).await.into_iter().enumerate() {
         assert_eq!(number, Ok(n as u64));
     }
-    assert_eq!(heard::<D>(&mut listener, author.id(), count).await.len(), count);
+    assert_eq!(receive::<D>(&mut listener, author.id(), count).await.len(), count);
     cluster.stop::<D>().await;
-    assert_eq!(listener.next().await, None, "it ends with the member");
+    assert_eq!(listener.next().await, None, "subscription ends when the member stops");
 }
 
-pub(crate) async fn a_broadcast_handler_is_called_one_after_the_other_whatever_it_does<D: Driver>() {
+pub(crate) async fn broadcast_handler_runs_sequentially_despite_panics<D: Driver>() {
     let mut cluster = Cluster::new();
-    let (told, heard) = async_channel::bounded(64); // more than this test sends
+    let (sender, received) = async_channel::bounded(64); // more than this test sends
     let handler = move |_, broadcast| {
-        let Broadcast::Message { sequence, .. } = broadcast else { panic!("nothing is lost") };
-        let told = told.clone();
+        let Broadcast::Message { sequence, .. } = broadcast else { panic!("no broadcast should be lost") };
+        let sender = sender.clone();
         async move {
-            _ = told.send(sequence).await;
-            assert!(sequence % 2 == 0, "as asked");
+            _ = sender.send(sequence).await;
+            assert!(sequence % 2 == 0, "intentional panic");
         }
     };
     let author = cluster.add::<D>(|builder| builder).await;
     cluster.add::<D>(|builder| builder.on_broadcast(handler)).await;
-    cluster.complete::<D>().await;
+    cluster.converge::<D>().await;
     for n in 0..6u64 {
         assert_eq!(author.broadcast("hello").await, Ok(n));
     }
     for n in 0..6u64 {
-        assert_eq!(D::within("the next", heard.recv()).await, Ok(n));
+        assert_eq!(D::within("next broadcast", received.recv()).await, Ok(n));
     }
     cluster.stop::<D>().await;
-    assert!(heard.recv().await.is_err(), "the handler ends with the member");
+    assert!(received.recv().await.is_err(), "handler is dropped when the member stops");
 }

@@ -5,8 +5,8 @@ use futures_util::future::join_all;
 use ifrit_core::{
     crypto::{P256Signer, Signer},
     id::{MemberId, NetworkId},
-    params::{Preset, Wish},
-    revocation::{Entry, Fields},
+    params::{NetworkSpec, Preset},
+    revocation::{RevocationEntry, RevocationFields},
     time::Wall,
     view::{State, View},
 };
@@ -20,110 +20,110 @@ use tempfile::TempDir;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// A CA, and a directory for each member.
+/// A test network with a CA and a data directory per member.
 pub(crate) struct Cluster {
     ca: Authority,
     pub(crate) dirs: Vec<TempDir>,
     pub(crate) members: Vec<Client>,
 }
 
-/// Few rings and the shortest times, because all members run on one machine.
-pub(crate) fn wish() -> Wish {
-    Wish { members: 8, rings: Some(5), preset: Preset::Local, ..Wish::default() }
+/// Returns a spec with few rings and the shortest timeouts, because all members run on one machine.
+pub(crate) fn local_spec() -> NetworkSpec {
+    NetworkSpec { members: 8, rings: Some(5), preset: Preset::Local, ..NetworkSpec::default() }
 }
 
 impl Cluster {
-    /// A network without members.
+    /// Creates an empty network.
     pub(crate) fn new() -> Self {
-        Self::of(&wish())
+        Self::with_spec(&local_spec())
     }
 
-    /// A network with these parameters and without members.
-    pub(crate) fn of(wish: &Wish) -> Self {
+    /// Creates an empty network with the given parameters.
+    pub(crate) fn with_spec(spec: &NetworkSpec) -> Self {
         let (begin, end) = (Wall(wall().0 - HOUR.as_millis() as u64), wall() + 24 * HOUR);
         let network = NetworkId(generate_key().scalar());
-        let ca = Authority::create(generate_key(), network, wish, begin, end).expect("a CA");
+        let ca = Authority::create(generate_key(), network, spec, begin, end).expect("CA is created");
         Self { ca, dirs: Vec::new(), members: Vec::new() }
     }
 
-    /// A network of `count` members that have all joined and see each other.
+    /// Creates a network of `count` members that have all joined and see each other.
     pub(crate) async fn joined<D: Driver>(count: usize) -> Self {
         let mut cluster = Self::new();
         for _ in 0..count {
             cluster.add::<D>(|builder| builder).await;
         }
-        cluster.complete::<D>().await;
+        cluster.converge::<D>().await;
         cluster
     }
 
-    /// A new identity that is valid for `span`, starting an hour ago.
+    /// Creates an identity that is valid for `span`, starting an hour ago.
     pub(crate) fn identity_for(&self, span: Duration) -> Identity {
         self.issue(MemberId(generate_key().scalar()), generate_key(), span)
     }
 
-    /// An identity of this network.
+    /// Issues an identity for this network.
     pub(crate) fn issue(&self, id: MemberId, key: P256Signer, span: Duration) -> Identity {
         let begin = Wall(wall().0 - HOUR.as_millis() as u64);
         let certificate = self.ca.issue(&key.public_key(), id, begin, begin + span, 2);
-        Identity::new(self.ca.root().der(), &certificate, key).expect("the CA's own")
+        Identity::new(self.ca.root().der(), &certificate, key).expect("certificate was issued by this CA")
     }
 
-    /// A revocation list of the CA.
-    pub(crate) fn revoke(&self, sequence: u64, who: &[MemberId]) -> Vec<u8> {
-        let entries = who.iter().map(|id| Entry { id: *id, until: wall() + HOUR }).collect();
-        let list = Fields { sequence, entries, succession: vec![] }
+    /// Returns a CA-signed list that revokes `ids`.
+    pub(crate) fn revoke(&self, sequence: u64, ids: &[MemberId]) -> Vec<u8> {
+        let entries = ids.iter().map(|id| RevocationEntry { id: *id, until: wall() + HOUR }).collect();
+        let list = RevocationFields { sequence, entries, succession: vec![] }
             .sign(&self.ca.root().params, &mut self.ca.key().clone());
-        list.expect("few").signed().bytes().to_vec()
+        list.expect("list is within the size limit").signed().bytes().to_vec()
     }
 
     pub(crate) fn identity(&self) -> Identity {
         self.identity_for(24 * HOUR)
     }
 
-    /// A new directory with an identity in it.
+    /// Creates a data directory with a new identity and returns its index.
     pub(crate) fn enrol(&mut self) -> usize {
-        let dir = tempfile::tempdir().expect("a directory");
-        self.identity().save(dir.path()).expect("written");
+        let dir = tempfile::tempdir().expect("temp dir is created");
+        self.identity().save(dir.path()).expect("write succeeds");
         self.dirs.push(dir);
         self.dirs.len() - 1
     }
 
-    /// A builder for the directory `index`, with all running members as seeds.
+    /// Returns a builder for data directory `index`, with all running members as seeds.
     pub(crate) fn builder<D: Driver>(&self, index: usize) -> Builder<D::Runtime> {
         let seeds = self.members.iter().map(Client::local_addr);
         seeds.fold(D::builder().data_dir(self.dirs[index].path()), Builder::seed_addr)
     }
 
-    /// Starts one more member.
+    /// Starts an additional member.
     pub(crate) async fn add<D: Driver>(
         &mut self,
-        with: impl FnOnce(Builder<D::Runtime>) -> Builder<D::Runtime>,
+        configure: impl FnOnce(Builder<D::Runtime>) -> Builder<D::Runtime>,
     ) -> Client {
         let index = self.enrol();
-        let member = with(self.builder::<D>(index)).start().await.expect("started");
+        let member = configure(self.builder::<D>(index)).start().await.expect("member starts");
         self.members.push(member.clone());
         member
     }
 
-    /// Waits until each member sees exactly the running ones as live.
-    pub(crate) async fn complete<D: Driver>(&self) {
+    /// Waits until every member sees exactly the running members as live.
+    pub(crate) async fn converge<D: Driver>(&self) {
         let mut ids: Vec<_> = self.members.iter().map(Client::id).collect();
         ids.sort();
-        self.everywhere::<D>("views are complete", move |view| {
+        self.wait_for_all::<D>("convergence", move |view| {
             view.joined() && live(view).eq(ids.iter().copied())
         })
         .await;
     }
 
-    /// Waits until `condition` is true for every view.
-    pub(crate) async fn everywhere<D: Driver>(
+    /// Waits until `condition` holds for every member's view.
+    pub(crate) async fn wait_for_all<D: Driver>(
         &self,
         what: &str,
         condition: impl Fn(View<'_>) -> bool + Clone + Send + 'static,
     ) {
         let waits = self.members.iter().map(|member| member.wait_for(condition.clone()));
         for result in D::within(what, join_all(waits)).await {
-            result.expect("the member runs");
+            result.expect("member is running");
         }
     }
 
@@ -131,12 +131,12 @@ impl Cluster {
     pub(crate) async fn stop<D: Driver>(self) {
         let stops = self.members.iter().map(Client::stop);
         for result in D::within("stop", join_all(stops)).await {
-            result.expect("it ran until now");
+            result.expect("member was running");
         }
     }
 }
 
-/// The live members, by id.
+/// Returns the IDs of the live members, in ID order.
 fn live(view: View<'_>) -> impl Iterator<Item = MemberId> + '_ {
     #[expect(clippy::needless_collect, reason = "the iterator borrows the handle, not the view")]
     let members: Vec<_> =

@@ -1,11 +1,11 @@
-//! The differences between the drivers, as tests see them.
+//! Abstracts over the differences between the drivers.
 
 use futures_util::{FutureExt, pin_mut, select_biased};
 use ifrit_node::{client::Builder, driver::Runtime};
 use std::{future::Future, net::SocketAddr, time::Duration};
 
-/// Much more than anything here takes, even on a busy machine.
-const LIMIT: Duration = Duration::from_secs(60);
+/// Timeout for each test step; generous even on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) trait Driver: Sized {
     type Runtime: Runtime;
@@ -14,20 +14,20 @@ pub(crate) trait Driver: Sized {
     /// Runs a test on the driver's runtime.
     fn run<T>(test: impl Future<Output = T>) -> T;
 
-    /// On loopback: tests also run on machines without a network.
+    /// Returns a builder bound to loopback, so that tests also run on machines without a network.
     fn builder() -> Builder<Self::Runtime> {
         Builder::new(Self::RUNTIME).bind(SocketAddr::from(([127, 0, 0, 1], 0)))
     }
 
-    /// The result of `future`. Panics with `what` if it takes too long.
+    /// Awaits `future`, and panics with `what` in the message if it times out.
     async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
         let runtime = Self::RUNTIME;
-        let limit = runtime.sleep_until(runtime.now() + LIMIT).fuse();
+        let limit = runtime.sleep_until(runtime.now() + TIMEOUT).fuse();
         let future = future.fuse();
         pin_mut!(limit, future);
         select_biased! {
             result = future => result,
-            () = limit => panic!("{what}: not within {LIMIT:?}"),
+            () = limit => panic!("{what}: timed out after {TIMEOUT:?}"),
         }
     }
 }
@@ -40,7 +40,7 @@ impl Driver for OnTokio {
 
     fn run<T>(test: impl Future<Output = T>) -> T {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-        runtime.expect("a runtime").block_on(test)
+        runtime.expect("runtime is created").block_on(test)
     }
 }
 

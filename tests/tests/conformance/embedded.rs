@@ -1,4 +1,4 @@
-//! Runs the examples as a newcomer does: as programs of their own, beside members on a driver.
+//! Runs the examples as a new user would: as separate processes, alongside members that run on a driver.
 
 use crate::{cluster::Cluster, driver::Driver};
 use ifrit_core::id::MemberId;
@@ -14,13 +14,13 @@ use std::{
     time::Duration,
 };
 
-/// A generous limit for one line of output. Only a fault makes a test wait so long.
-const LINE_LIMIT: Duration = Duration::from_secs(60);
+/// Generous timeout for one line of output. Only a failing test waits this long.
+const LINE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Lines that wait to be read. A program that prints more must wait.
+/// Maximum number of buffered output lines. A program that prints more blocks.
 const LINES_MAX: usize = 1024;
 
-/// A running program and its output. It is killed when dropped.
+/// A running program and its output. The process is killed on drop.
 struct Program {
     child: Child,
     lines: Receiver<String>,
@@ -33,19 +33,19 @@ impl Program {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap_or_else(|error| panic!("{name}: {error}"));
-        let out = BufReader::new(child.stdout.take().expect("piped"));
+        let out = BufReader::new(child.stdout.take().expect("stdout is piped"));
         let (line, lines) = sync_channel(LINES_MAX);
         thread::spawn(move || out.lines().map_while(Result::ok).all(|text| line.send(text).is_ok()));
         Self { child, lines }
     }
 
-    /// Waits for a line that contains `words`.
-    fn says(&self, words: &str) {
-        let mut heard = Vec::new();
-        while !heard.last().is_some_and(|line: &String| line.contains(words)) {
-            match self.lines.recv_timeout(LINE_LIMIT) {
-                Ok(line) => heard.push(line),
-                Err(error) => panic!("{error}: it did not say {words:?}, but {heard:#?}"),
+    /// Waits for a line that contains `pattern`.
+    fn wait_for_line(&self, pattern: &str) {
+        let mut output = Vec::new();
+        while !output.last().is_some_and(|line: &String| line.contains(pattern)) {
+            match self.lines.recv_timeout(LINE_TIMEOUT) {
+                Ok(line) => output.push(line),
+                Err(error) => panic!("{error}: expected {pattern:?}, got {output:#?}"),
             }
         }
     }
@@ -53,67 +53,66 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// The program of an example, which `cargo test` builds beside the tests. To build it here, with other features of the
-/// dependencies, would make the next `cargo test` compile them again.
+/// Returns the path of an example binary, which `cargo test` builds along with the tests. Building it here would use different dependency features and force the next `cargo test` to recompile the dependencies.
 fn example(name: &str) -> PathBuf {
-    let test = std::env::current_exe().expect("a test has a path");
+    let test = std::env::current_exe().expect("test binary has a path");
     let path = test.ancestors().nth(2).expect("target/debug/deps/TEST").join("examples").join(name);
-    assert!(path.exists(), "no {}: `cargo test --workspace --no-run` builds it", path.display());
+    assert!(path.exists(), "{} not found: build it with `cargo test --workspace --no-run`", path.display());
     path
 }
 
-/// After a restart on another port, the first request may still use the old link, and fail.
-async fn who<D: Driver>(asker: &Client, of: MemberId) {
-    let answer = async {
+/// Checks that member `of` responds with its ID. Retries, because the first request after a restart on another port may use the stale link and fail.
+async fn assert_responds<D: Driver>(client: &Client, of: MemberId) {
+    let request = async {
         loop {
-            match asker.request(of, "who are you?").await {
+            match client.request(of, "who are you?").await {
                 Err(RequestError::Unreachable) => {}
-                answer => return answer.expect("it answers"),
+                result => return result.expect("request succeeds"),
             }
         }
     };
-    let reply = D::within("a reply", answer).await;
+    let reply = D::within("response", request).await;
     assert_eq!(String::from_utf8_lossy(&reply), format!("{of}, in a loop of its own"));
 }
 
-/// A loop without any runtime joins a live network, sends and answers requests, is killed, and returns.
-pub(crate) async fn a_loop_of_ones_own_is_a_member_like_any_other<D: Driver>() {
+/// A custom event loop without a runtime joins a live network, sends and handles requests, is killed, and rejoins.
+pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
     let mut cluster = Cluster::new();
     for _ in 0..2 {
-        let answer = |_, _| async { Ok(b"a member on a driver".to_vec()) };
-        cluster.add::<D>(|builder| builder.on_request(answer)).await;
+        let handler = |_, _| async { Ok(b"a member on a driver".to_vec()) };
+        cluster.add::<D>(|builder| builder.on_request(handler)).await;
     }
     let index = cluster.enrol();
     let dir = cluster.dirs[index].path().to_owned();
-    let id = Identity::load(&dir).expect("just written").id();
-    let (asker, seed): (Client, SocketAddr) = (cluster.members[0].clone(), cluster.members[0].local_addr());
+    let id = Identity::load(&dir).expect("identity was just saved").id();
+    let (client, seed): (Client, SocketAddr) = (cluster.members[0].clone(), cluster.members[0].local_addr());
     let mut epoch = 0;
     for run in ["the first run", "after a kill"] {
-        let program = Program::start("embed", &[dir.to_str().expect("UTF-8"), &seed.to_string()]);
+        let program = Program::start("embed", &[dir.to_str().expect("valid UTF-8"), &seed.to_string()]);
         cluster
-            .everywhere::<D>(run, move |view| {
+            .wait_for_all::<D>(run, move |view| {
                 view.member(&id).is_some_and(|member| member.state.is_live() && member.epoch > epoch)
             })
             .await;
-        who::<D>(&asker, id).await;
-        program.says("reply: a member on a driver");
-        epoch = asker.member(id).await.expect("it runs").expect("it is known").epoch;
+        assert_responds::<D>(&client, id).await;
+        program.wait_for_line("reply: a member on a driver");
+        epoch = client.member(id).await.expect("member is running").expect("member is known").epoch;
     }
     cluster.stop::<D>().await;
 }
 
-/// The core over a transport that is not ours. The example ends by itself after a crash and a return.
+/// Runs the core over a custom transport. The example exits on its own after a crash and a restart.
 #[test]
-fn the_core_runs_over_pipes() {
+fn core_runs_over_pipes() {
     assert!(include_str!("../../../README.md").contains("cargo run -p ifrit-node --example core_only\n"));
     let program = Program::start("core_only", &[]);
     for words in ["sees it up", "sees it down: accused by", "is started again", "sees it up"] {
-        program.says(words);
+        program.wait_for_line(words);
     }
 }

@@ -1,4 +1,4 @@
-//! Metrics and log lines of members inside a program.
+//! Metrics and logs of members embedded in an application.
 
 use crate::{cluster::Cluster, driver::Driver};
 use ifrit_node::{
@@ -13,24 +13,24 @@ use std::{
     time::Duration,
 };
 
-pub(crate) async fn a_registry_has_the_agents_metrics_as_long_as_the_member_runs<D: Driver>() {
+pub(crate) async fn registry_exports_agent_metrics_while_member_runs<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(2).await;
     let mut registry = Registry::default();
-    registry.register_collector(cluster.members[0].metrics().await.expect("it runs"));
+    registry.register_collector(cluster.members[0].metrics().await.expect("member is running"));
     let scrape = || {
         let mut text = String::new();
-        encode(&mut text, &registry).expect("a String has room");
+        encode(&mut text, &registry).expect("writing to a String cannot fail");
         text
     };
     let text = scrape();
     let families = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
     let names = families
         .map(|(name, kind)| if kind == "counter" { format!("{name}_total") } else { name.to_owned() });
-    // cli/tests/metrics.rs compares the agent with the same list.
+    // cli/tests/metrics.rs checks the agent against the same list.
     assert_eq!(names.collect::<Vec<_>>(), METRICS.iter().map(Metric::name).collect::<Vec<_>>());
     assert!(text.contains("ifrit_members{state=\"live\"} 2"), "{text}");
     cluster.add::<D>(|builder| builder).await;
-    cluster.complete::<D>().await;
+    cluster.converge::<D>().await;
     let newer = async {
         while !scrape().contains("ifrit_members{state=\"live\"} 3") {
             D::RUNTIME.sleep_until(D::RUNTIME.now() + Duration::from_millis(50)).await;
@@ -41,35 +41,35 @@ pub(crate) async fn a_registry_has_the_agents_metrics_as_long_as_the_member_runs
     assert_eq!(scrape(), "# EOF\n");
 }
 
-/// The log of this process.
+/// Captured log output of this process.
 static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
 struct Log;
 
 impl Write for Log {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        LOG.lock().expect("no test panics with it").write(line)
+        LOG.lock().expect("lock is not poisoned").write(line)
     }
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
 }
 
-pub(crate) async fn log_lines_name_their_member<D: Driver>() {
-    // This fails for the second driver, which uses the subscriber of the first.
+pub(crate) async fn log_lines_identify_member<D: Driver>() {
+    // Initialisation fails for the second driver, which reuses the first driver's subscriber.
     drop(tracing_subscriber::fmt().with_ansi(false).with_writer(|| Log).try_init());
     let mut cluster = Cluster::new();
     for name in ["one", "two"] {
-        let answer = |_, _| async {
+        let handler = |_, _| async {
             tracing::info!("a handler runs");
             Ok("")
         };
-        cluster.add::<D>(|builder| builder.name(name).on_request(answer)).await;
+        cluster.add::<D>(|builder| builder.name(name).on_request(handler)).await;
     }
-    cluster.complete::<D>().await;
-    let [one, two] = &cluster.members[..] else { panic!("there are two") };
-    one.request(two.id(), "").await.expect("an answer");
-    let log = String::from_utf8(LOG.lock().expect("no test panics with it").clone()).expect("text");
+    cluster.converge::<D>().await;
+    let [one, two] = &cluster.members[..] else { panic!("expected two members") };
+    one.request(two.id(), "").await.expect("request succeeds");
+    let log = String::from_utf8(LOG.lock().expect("lock is not poisoned").clone()).expect("valid UTF-8");
     let count = |member: &Client, name: &str, what: &str| {
         let span = format!("member{{label=\"{name}\" id={}}}: ", member.id().short());
         log.lines().filter(|line| line.contains(&span) && line.contains(what)).count()

@@ -1,4 +1,4 @@
-//! Runs over real sockets, recorded and replayed.
+//! Recording and replay of runs over real sockets.
 
 use crate::{
     cluster::{Cluster, state_of},
@@ -18,52 +18,56 @@ use tempfile::TempDir;
 
 const MEMBERS: usize = 3;
 
-pub(crate) async fn a_recorded_run_replays_record_by_record<D: Driver>() {
+pub(crate) async fn recorded_run_replays_exactly<D: Driver>() {
     let mut cluster = Cluster::new();
-    let traces = tempfile::tempdir().expect("a directory");
+    let traces = tempfile::tempdir().expect("temp dir is created");
     let paths: Vec<PathBuf> = (0..=MEMBERS).map(|n| traces.path().join(format!("{n}.trace"))).collect();
     for path in &paths[..MEMBERS] {
         cluster.add::<D>(|builder| builder.record(path)).await;
     }
-    cluster.complete::<D>().await;
-    let identity = |dir: &TempDir| Identity::load(dir.path()).expect("an identity");
+    cluster.converge::<D>().await;
+    let identity = |dir: &TempDir| Identity::load(dir.path()).expect("identity loads");
     let keys: Vec<_> = cluster.dirs.iter().map(|dir| identity(dir).signer.scalar()).collect();
-    let crashed = cluster.members.pop().expect("several");
+    let crashed = cluster.members.pop().expect("cluster is not empty");
     let (id, index) = (crashed.id(), MEMBERS - 1);
-    crashed.abort().await.expect("it ran");
-    cluster.everywhere::<D>("down everywhere", move |view| state_of(&view, &id) == Some(State::Down)).await;
-    // It starts with its stored state, which is in the trace too.
-    let again = cluster.builder::<D>(index).record(&paths[MEMBERS]).start().await.expect("started");
-    cluster.members.push(again);
-    cluster.complete::<D>().await;
-    cluster.members[0].leave().await.expect("it ran");
+    crashed.abort().await.expect("member was running");
+    cluster.wait_for_all::<D>("down everywhere", move |view| state_of(&view, &id) == Some(State::Down)).await;
+    // The member restarts from its persisted state, which is also recorded in the trace.
+    let restarted = cluster.builder::<D>(index).record(&paths[MEMBERS]).start().await.expect("member starts");
+    cluster.members.push(restarted);
+    cluster.converge::<D>().await;
+    cluster.members[0].leave().await.expect("member was running");
     cluster.members.remove(0);
     cluster.stop::<D>().await;
 
     for (n, path) in paths.iter().enumerate() {
-        let trace = std::fs::read(path).expect("it was recorded");
+        let trace = std::fs::read(path).expect("trace was recorded");
         let replayed = replay(&trace, Arc::new(RingVerifier)).unwrap_or_else(|error| panic!("{n}: {error}"));
-        assert_eq!(replayed.ended, Ended::Whole, "{n}");
+        assert_eq!(replayed.ended, Ended::Complete, "{n}");
         assert!(replayed.events > 10 && replayed.actions > 10, "{n}: {replayed:?}");
-        assert_eq!(replay(&trace, Arc::new(P256Verifier)), Ok(replayed), "whatever checks signatures");
+        assert_eq!(
+            replay(&trace, Arc::new(P256Verifier)),
+            Ok(replayed),
+            "replay must not depend on the verifier"
+        );
         let key = keys[n.min(MEMBERS - 1)];
-        assert!(!trace.windows(key.len()).any(|bytes| bytes == key), "the key is in the trace");
-        let mode = std::fs::metadata(path).expect("it is there").permissions().mode();
+        assert!(!trace.windows(key.len()).any(|bytes| bytes == key), "trace leaks the private key");
+        let mode = std::fs::metadata(path).expect("trace file exists").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
-        is_cut_anywhere(&trace);
-        changes_are_found(&trace);
+        check_truncation(&trace);
+        check_corruption(&trace);
     }
 }
 
-/// A trace that is cut anywhere replays up to the cut.
-fn is_cut_anywhere(trace: &[u8]) {
+/// Checks that a trace truncated at any point replays up to that point.
+fn check_truncation(trace: &[u8]) {
     let mut events = 0;
     for cut in (0..trace.len()).step_by(1 + trace.len() / 24) {
         match replay(&trace[..cut], Arc::new(RingVerifier)) {
             Err(ReplayError::NoHeader) => assert!(events == 0, "no header in {cut} bytes"),
-            Err(error) => panic!("cut at {cut}: {error}"),
+            Err(error) => panic!("truncated at {cut}: {error}"),
             Ok(replayed) => {
-                assert!(matches!(replayed.ended, Ended::Cut { .. }) && replayed.events >= events);
+                assert!(matches!(replayed.ended, Ended::Truncated { .. }) && replayed.events >= events);
                 events = replayed.events;
             }
         }
@@ -71,33 +75,33 @@ fn is_cut_anywhere(trace: &[u8]) {
     assert!(events > 10);
 }
 
-/// A replay notices every changed byte.
-fn changes_are_found(trace: &[u8]) {
-    for place in (0..trace.len()).step_by(1 + trace.len() / 24) {
+/// Checks that replay detects any corrupted byte.
+fn check_corruption(trace: &[u8]) {
+    for offset in (0..trace.len()).step_by(1 + trace.len() / 24) {
         let mut changed = trace.to_vec();
-        changed[place] ^= 4;
-        // A changed length looks like a cut.
+        changed[offset] ^= 4;
+        // A corrupted length is indistinguishable from truncation.
         let result = replay(&changed, Arc::new(RingVerifier));
-        assert!(!matches!(result, Ok(replayed) if replayed.ended == Ended::Whole), "byte {place}");
+        assert!(!matches!(result, Ok(replayed) if replayed.ended == Ended::Complete), "byte {offset}");
     }
 }
 
-pub(crate) async fn a_record_overwrites_nothing<D: Driver>() {
+pub(crate) async fn recording_does_not_overwrite_existing_file<D: Driver>() {
     let mut cluster = Cluster::new();
     let index = cluster.enrol();
-    let full = cluster.dirs[index].path().join("key.pem");
-    let before = std::fs::read(&full).expect("a key");
-    let refused = cluster.builder::<D>(index).record(&full).start().await;
-    assert!(matches!(refused, Err(StartError::RecordExists(path)) if path == full));
-    assert_eq!(std::fs::read(&full).expect("a key"), before);
-    let nowhere = cluster.dirs[index].path().join("no/such/directory");
-    let refused = cluster.builder::<D>(index).record(&nowhere).start().await;
-    assert!(matches!(refused, Err(StartError::Record { path, .. }) if path == nowhere));
-    // The refused starts have locked and bound nothing.
+    let existing = cluster.dirs[index].path().join("key.pem");
+    let before = std::fs::read(&existing).expect("key file is readable");
+    let result = cluster.builder::<D>(index).record(&existing).start().await;
+    assert!(matches!(result, Err(StartError::RecordExists(path)) if path == existing));
+    assert_eq!(std::fs::read(&existing).expect("key file is readable"), before);
+    let missing_dir = cluster.dirs[index].path().join("no/such/directory");
+    let result = cluster.builder::<D>(index).record(&missing_dir).start().await;
+    assert!(matches!(result, Err(StartError::Record { path, .. }) if path == missing_dir));
+    // The failed starts must not have left the directory locked or a socket bound.
     let empty = cluster.dirs[index].path().join("empty");
-    std::fs::write(&empty, []).expect("written");
-    let client = cluster.builder::<D>(index).record(&empty).start().await.expect("an empty file is taken");
-    client.stop().await.expect("it ran");
-    let trace = std::fs::read(&empty).expect("it was recorded");
-    assert_eq!(replay(&trace, Arc::new(RingVerifier)).expect("equal").ended, Ended::Whole);
+    std::fs::write(&empty, []).expect("write succeeds");
+    let client = cluster.builder::<D>(index).record(&empty).start().await.expect("empty file is accepted");
+    client.stop().await.expect("member was running");
+    let trace = std::fs::read(&empty).expect("trace was recorded");
+    assert_eq!(replay(&trace, Arc::new(RingVerifier)).expect("replay matches").ended, Ended::Complete);
 }

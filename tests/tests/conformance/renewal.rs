@@ -1,7 +1,7 @@
-//! Certificates and revocations while members run (R14).
+//! Certificate renewal and revocation in a running network (R14).
 
 use crate::{
-    cluster::{Cluster, state_of, wish},
+    cluster::{Cluster, local_spec, state_of},
     driver::Driver,
 };
 use ifrit_core::{certificate::Certificate, event::Refused, view::State};
@@ -12,18 +12,18 @@ use ifrit_node::{
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Short, but much longer than a renewal takes.
+/// Certificate lifetime: short, but much longer than a renewal takes.
 const LIFETIME: Duration = Duration::from_secs(6);
 
-async fn serving() -> (TempDir, Server) {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = ca::builder(dir.path()).network(wish()).start().await.expect("a CA");
-    server.ca().set_lifetime(LIFETIME).expect("it writes");
+async fn start_ca() -> (TempDir, Server) {
+    let dir = tempfile::tempdir().expect("temp dir is created");
+    let server = ca::builder(dir.path()).network(local_spec()).start().await.expect("CA is created");
+    server.ca().set_lifetime(LIFETIME).expect("lifetime is saved");
     (dir, server)
 }
 
 async fn invite(ca: &Server) -> String {
-    ca.invite().await.expect("it writes")
+    ca.invite().await.expect("invite is created")
 }
 
 async fn echo(mut stream: MessageStream) {
@@ -36,112 +36,125 @@ async fn echo(mut stream: MessageStream) {
 
 async fn certificate(client: &Client) -> Vec<u8> {
     let own = client.query(|node| node.view().certificate(&node.view().me()).map(<[u8]>::to_vec)).await;
-    own.expect("it runs").expect("its own")
+    own.expect("member is running").expect("view contains the local certificate")
 }
 
-pub(crate) async fn r14_members_renew_by_themselves_and_a_stream_goes_on<D: Driver>() {
-    let ((_dir, ca), dirs) = (serving().await, [(); 2].map(|()| tempfile::tempdir().expect("a directory")));
-    let one =
-        D::builder().data_dir(dirs[0].path()).invite(invite(&ca).await).start().await.expect("enrolled");
+pub(crate) async fn r14_stream_survives_automatic_renewal<D: Driver>() {
+    let ((_dir, ca), dirs) =
+        (start_ca().await, [(); 2].map(|()| tempfile::tempdir().expect("temp dir is created")));
+    let one = D::builder()
+        .data_dir(dirs[0].path())
+        .invite(invite(&ca).await)
+        .start()
+        .await
+        .expect("enrolment succeeds");
     let two =
         D::builder().data_dir(dirs[1].path()).invite(invite(&ca).await).on_stream(|_, stream| echo(stream));
-    let two = two.seed_addr(one.local_addr()).start().await.expect("enrolled");
+    let two = two.seed_addr(one.local_addr()).start().await.expect("enrolment succeeds");
     let (first, second) = (one.id(), two.id());
     for (member, other) in [(&one, second), (&two, first)] {
         let sees = move |view: ifrit_core::view::View<'_>| state_of(&view, &other) == Some(State::Live);
-        D::within("they meet", member.wait_for(sees)).await.expect("it runs");
+        D::within("peer discovery", member.wait_for(sees)).await.expect("member is running");
     }
     let mut events = one.events();
-    while events.try_next().is_some() {} // from before they met
-    let mut stream = D::within("a stream", one.open_stream(second)).await.expect("it is there");
+    while events.try_next().is_some() {} // discard earlier events
+    let mut stream = D::within("open stream", one.open_stream(second)).await.expect("stream opens");
     for round in 0..2u8 {
         let before = [certificate(&one).await, certificate(&two).await];
         for member in [&one, &two] {
             let before = before.clone();
-            // Each member knows the new certificates of both.
+            // Wait until this member has the renewed certificates of both members.
             let later = move |view: ifrit_core::view::View<'_>| {
                 let new = |id, before: &Vec<u8>| view.certificate(&id).is_some_and(|der| der != before);
                 new(first, &before[0]) && new(second, &before[1])
             };
-            D::within("renewed certificates", member.wait_for(later)).await.expect("it runs");
+            D::within("renewed certificates", member.wait_for(later)).await.expect("member is running");
         }
-        stream.send(vec![round; 100]).await.expect("the stream of the first day");
-        let back = D::within("an echo", stream.recv()).await.expect("it goes on");
+        stream.send(vec![round; 100]).await.expect("original stream is still open");
+        let back = D::within("echo", stream.recv()).await.expect("stream is still open");
         assert_eq!(back, Some(vec![round; 100].into()));
     }
     while let Some(event) = events.try_next() {
-        let is_news = matches!(event, Event::Updated { .. } | Event::Joined { .. } | Event::Slow { .. });
-        assert!(is_news, "{event:?}");
+        let is_expected = matches!(event, Event::Updated { .. } | Event::Joined { .. } | Event::Slow { .. });
+        assert!(is_expected, "{event:?}");
     }
     assert_eq!((one.id(), two.id()), (first, second));
     for member in [one, two] {
-        member.stop().await.expect("it ran until now");
+        member.stop().await.expect("member was running");
     }
 }
 
-pub(crate) async fn r14_another_root_follows_and_a_stream_goes_on<D: Driver>() {
-    let ((_dir, ca), dirs) = (serving().await, [(); 3].map(|()| tempfile::tempdir().expect("a directory")));
+pub(crate) async fn r14_stream_survives_root_rotation<D: Driver>() {
+    let ((_dir, ca), dirs) =
+        (start_ca().await, [(); 3].map(|()| tempfile::tempdir().expect("temp dir is created")));
     let first_invite = invite(&ca).await;
-    let one =
-        D::builder().data_dir(dirs[0].path()).invite(invite(&ca).await).start().await.expect("enrolled");
+    let one = D::builder()
+        .data_dir(dirs[0].path())
+        .invite(invite(&ca).await)
+        .start()
+        .await
+        .expect("enrolment succeeds");
     let two =
         D::builder().data_dir(dirs[1].path()).invite(invite(&ca).await).on_stream(|_, stream| echo(stream));
-    let two = two.seed_addr(one.local_addr()).start().await.expect("enrolled");
+    let two = two.seed_addr(one.local_addr()).start().await.expect("enrolment succeeds");
     let second = two.id();
     let sees = move |view: ifrit_core::view::View<'_>| state_of(&view, &second) == Some(State::Live);
-    D::within("they meet", one.wait_for(sees)).await.expect("it runs");
-    let mut stream = D::within("a stream", one.open_stream(second)).await.expect("it is there");
+    D::within("peer discovery", one.wait_for(sees)).await.expect("member is running");
+    let mut stream = D::within("open stream", one.open_stream(second)).await.expect("stream opens");
     let mut events = one.events();
-    let rotated = ca.ca().rotate(Duration::from_secs(3600), wall()).expect("the first time");
-    one.set_revocations(rotated.list.signed().bytes().to_vec()).await.expect("the CA's");
+    let rotated = ca.ca().rotate(Duration::from_secs(3600), wall()).expect("first rotation succeeds");
+    one.set_revocations(rotated.list.signed().bytes().to_vec()).await.expect("list is signed by the CA");
     for member in [&one, &two] {
         let root = rotated.root.clone();
-        // Certificates expire so soon here that members renew them anyway. From now on the new root signs
-        // them.
+        // Certificates are so short-lived here that members renew them anyway. Renewals are now signed by the new root.
         let done = move |view: ifrit_core::view::View<'_>| {
-            let of_new = |id| {
+            let is_signed_by_new_root = |id| {
                 let der = view.certificate(&id)?;
-                Some(!Certificate::parse(der, &root).ok()?.is_of_former())
+                Some(!Certificate::parse(der, &root).ok()?.is_issued_by_former())
             };
-            *view.root() == root && view.members().all(|member| of_new(member.id) == Some(true))
+            *view.root() == root
+                && view.members().all(|member| is_signed_by_new_root(member.id) == Some(true))
         };
-        D::within("new certificates of both", member.wait_for(done)).await.expect("it runs");
+        D::within("certificates from the new root", member.wait_for(done)).await.expect("member is running");
     }
     let third = D::builder().data_dir(dirs[2].path()).invite(first_invite).seed_addr(two.local_addr());
-    let third = third.start().await.expect("an invite of before");
-    D::within("it joins", third.wait_for(|view| view.live() == 3)).await.expect("it runs");
-    stream.send(b"still there".to_vec()).await.expect("the stream of before");
-    assert_eq!(D::within("an echo", stream.recv()).await.expect("it goes on"), Some("still there".into()));
-    two.stop().await.expect("it ran until now");
+    let third = third.start().await.expect("invite from before the rotation is valid");
+    D::within("join", third.wait_for(|view| view.live() == 3)).await.expect("member is running");
+    stream.send(b"still there".to_vec()).await.expect("original stream is still open");
+    assert_eq!(
+        D::within("echo", stream.recv()).await.expect("stream is still open"),
+        Some("still there".into())
+    );
+    two.stop().await.expect("member was running");
     let two = D::builder().data_dir(dirs[1].path()).seed_addr(one.local_addr());
-    let two = two.start().await.expect("root and certificate on its disk fit");
-    D::within("it is back", two.wait_for(|view| view.live() == 3)).await.expect("it runs");
+    let two = two.start().await.expect("stored root and certificate match");
+    D::within("rejoin", two.wait_for(|view| view.live() == 3)).await.expect("member is running");
     let down = std::iter::from_fn(|| events.try_next());
     let down = down.filter(|event| matches!(event, Event::Expired { .. } | Event::Revoked { .. }));
     assert_eq!(down.count(), 0);
     for member in [one, two, third] {
-        member.stop().await.expect("it ran until now");
+        member.stop().await.expect("member was running");
     }
 }
 
-pub(crate) async fn r14_revoked_is_out_everywhere_and_stays_out<D: Driver>() {
+pub(crate) async fn r14_revocation_propagates_and_persists<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(3).await;
-    let gone = cluster.members.pop().expect("three");
-    let id = gone.id();
+    let revoked = cluster.members.pop().expect("cluster has three members");
+    let id = revoked.id();
     let foreign = Cluster::new().revoke(1, &[id]);
-    let refused = cluster.members[0].set_revocations(foreign).await;
-    assert_eq!(refused, Err(ClientError::Refused(Refused::WrongRevocations)));
-    cluster.members[0].set_revocations(cluster.revoke(1, &[id])).await.expect("the CA's");
-    cluster.everywhere::<D>("it is revoked", move |view| state_of(&view, &id) == Some(State::Revoked)).await;
-    cluster.complete::<D>().await;
+    let result = cluster.members[0].set_revocations(foreign).await;
+    assert_eq!(result, Err(ClientError::Refused(Refused::WrongRevocations)));
+    cluster.members[0].set_revocations(cluster.revoke(1, &[id])).await.expect("list is signed by the CA");
+    cluster.wait_for_all::<D>("revocation", move |view| state_of(&view, &id) == Some(State::Revoked)).await;
+    cluster.converge::<D>().await;
     assert_eq!(cluster.members[1].request(id, "hello").await, Err(ifrit_node::RequestError::UnknownMember));
-    gone.stop().await.ok();
+    revoked.stop().await.ok();
 
     let again = cluster.members.remove(1);
-    again.stop().await.expect("it ran");
-    let again = cluster.builder::<D>(1).start().await.expect("its directory is free");
-    let held = again.member(id).await.expect("it runs").map(|view| view.state);
-    assert_eq!(held, Some(State::Revoked), "from its disk, before it has heard of anybody");
+    again.stop().await.expect("member was running");
+    let again = cluster.builder::<D>(1).start().await.expect("data directory is unlocked");
+    let stored = again.member(id).await.expect("member is running").map(|view| view.state);
+    assert_eq!(stored, Some(State::Revoked), "revocation should be loaded from disk before any peer contact");
     cluster.members.push(again);
     cluster.stop::<D>().await;
 }

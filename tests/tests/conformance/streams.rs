@@ -25,7 +25,7 @@ use std::{
     },
 };
 
-/// A member that opens streams, and one that handles them.
+/// Starts two members: one that opens streams and one that handles them with `handler`.
 pub(crate) async fn pair<D: Driver, F, Fut>(handler: F) -> (Cluster, Client, MemberId)
 where
     F: Fn(MessageStream) -> Fut + Send + Sync + 'static,
@@ -34,11 +34,11 @@ where
     let mut cluster = Cluster::new();
     let opener = cluster.add::<D>(|builder| builder).await;
     let handling = cluster.add::<D>(|builder| builder.on_stream(move |_, stream| handler(stream))).await.id();
-    cluster.complete::<D>().await;
+    cluster.converge::<D>().await;
     (cluster, opener, handling)
 }
 
-/// Sends every message back, and finishes when the other side does.
+/// Echoes every message, and finishes the stream when the peer does.
 async fn echo(mut stream: MessageStream) {
     while let Ok(Some(message)) = stream.recv().await {
         if stream.send(message).await.is_err() {
@@ -48,32 +48,32 @@ async fn echo(mut stream: MessageStream) {
     stream.finish().await.ok();
 }
 
-/// Keeps the stream for ever, and does nothing with it.
-pub(crate) async fn keep(stream: MessageStream) {
+/// Holds the stream open forever without using it.
+pub(crate) async fn hold_open(stream: MessageStream) {
     let _kept = stream;
     pending().await
 }
 
 pub(crate) async fn open<D: Driver>(client: &Client, to: MemberId) -> MessageStream {
-    D::within("a stream", client.open_stream(to)).await.expect("it is there")
+    D::within("open stream", client.open_stream(to)).await.expect("stream opens")
 }
 
 async fn send<D: Driver>(stream: &mut MessageStream, message: &[u8]) {
-    D::within("a send", stream.send(message.to_vec())).await.expect("it is taken");
+    D::within("send", stream.send(message.to_vec())).await.expect("send succeeds");
 }
 
 async fn recv<D: Driver>(stream: &mut MessageStream) -> Result<Option<Vec<u8>>, StreamError> {
-    D::within("a message", stream.recv()).await.map(|message| message.map(Vec::from))
+    D::within("message", stream.recv()).await.map(|message| message.map(Vec::from))
 }
 
 /// Checks that a member still handles streams.
-async fn works<D: Driver>(client: &Client, to: MemberId) {
+async fn assert_echoes<D: Driver>(client: &Client, to: MemberId) {
     let mut stream = open::<D>(client, to).await;
     send::<D>(&mut stream, b"still there?").await;
     assert_eq!(recv::<D>(&mut stream).await, Ok(Some(b"still there?".to_vec())));
 }
 
-pub(crate) async fn messages_travel_whole_and_in_order_both_ways<D: Driver>() {
+pub(crate) async fn messages_arrive_intact_and_in_order_both_ways<D: Driver>() {
     let (cluster, opener, to) = pair::<D, _, _>(echo).await;
     let stream = open::<D>(&opener, to).await;
     assert_eq!(stream.peer(), to);
@@ -82,10 +82,10 @@ pub(crate) async fn messages_travel_whole_and_in_order_both_ways<D: Driver>() {
     let (mut sender, mut receiver) = stream.split();
     let sends = async {
         for message in &messages {
-            sender.send(message.clone()).await.expect("it is taken");
+            sender.send(message.clone()).await.expect("send succeeds");
         }
-        sender.finish().await.expect("it has them");
-        assert_eq!(sender.finish().await, Ok(()), "again is nothing new");
+        sender.finish().await.expect("peer received all messages");
+        assert_eq!(sender.finish().await, Ok(()), "finish is idempotent");
         assert_eq!(sender.send("more").await, Err(StreamError::Closed));
     };
     let receives = async {
@@ -99,27 +99,27 @@ pub(crate) async fn messages_travel_whole_and_in_order_both_ways<D: Driver>() {
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn the_opener_is_named_and_halves_end_by_themselves<D: Driver>() {
+pub(crate) async fn stream_identifies_opener_and_supports_half_close<D: Driver>() {
     let (cluster, opener, to) = pair::<D, _, _>(|mut stream: MessageStream| async move {
         while let Ok(Some(_)) = stream.recv().await {}
-        // It has read everything, but its own half is still open.
-        stream.send(stream.peer().to_string()).await.expect("it listens");
-        stream.finish().await.expect("it listens");
+        // The receive half has ended, but the send half is still open.
+        stream.send(stream.peer().to_string()).await.expect("peer is reading");
+        stream.finish().await.expect("peer is reading");
     })
     .await;
     let mut stream = open::<D>(&opener, to).await;
     send::<D>(&mut stream, b"hello").await;
-    D::within("a finish", stream.finish()).await.expect("it has all");
+    D::within("finish", stream.finish()).await.expect("peer received all data");
     assert_eq!(recv::<D>(&mut stream).await, Ok(Some(opener.id().to_string().into_bytes())));
     assert_eq!(recv::<D>(&mut stream).await, Ok(None));
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn a_reset_tells_its_code_both_ways<D: Driver>() {
+pub(crate) async fn reset_code_propagates_in_both_directions<D: Driver>() {
     let (cluster, opener, to) = pair::<D, _, _>(|mut stream: MessageStream| async move {
-        stream.send("ready").await.expect("it listens");
+        stream.send("ready").await.expect("peer is reading");
         match stream.recv().await {
-            // The answer shows that the code has arrived.
+            // Respond with the next code to prove that the original code arrived.
             Err(StreamError::Reset { code }) => stream.reset(code + 1),
             Ok(Some(_)) => stream.reset(9),
             other => panic!("{other:?}"),
@@ -132,28 +132,28 @@ pub(crate) async fn a_reset_tells_its_code_both_ways<D: Driver>() {
     send::<D>(&mut stream, b"reset, please").await;
     assert_eq!(recv::<D>(&mut stream).await, reset(9));
     let stopped = async { while stream.send("?").await.is_ok() {} };
-    D::within("a stop", stopped).await;
+    D::within("send failure", stopped).await;
     assert_eq!(stream.send("?").await, Err(StreamError::Closed));
-    assert!(stream.finish().await.is_err(), "not all has arrived");
+    assert!(stream.finish().await.is_err(), "finish must fail if data was not delivered");
 
     let mut stream = open::<D>(&opener, to).await;
     assert_eq!(recv::<D>(&mut stream).await, Ok(Some(b"ready".to_vec())));
     let (sender, mut receiver) = stream.split();
     sender.reset(41);
-    assert_eq!(D::within("an end", receiver.recv()).await, Err(StreamError::Reset { code: 42 }));
+    assert_eq!(D::within("end of stream", receiver.recv()).await, Err(StreamError::Reset { code: 42 }));
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn a_dropped_end_is_told_with_a_code_of_its_own<D: Driver>() {
+pub(crate) async fn dropped_stream_resets_with_dropped_code<D: Driver>() {
     let (cluster, opener, to) = pair::<D, _, _>(|mut stream: MessageStream| async move {
-        // The handler's end is dropped when it returns.
+        // The handler's end of the stream is dropped when the handler returns.
         assert_eq!(stream.recv().await, Ok(Some("one".into())));
     })
     .await;
     let mut stream = open::<D>(&opener, to).await;
     send::<D>(&mut stream, b"one").await;
     assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Reset { code: CODE_DROPPED }));
-    let result = D::within("a stop", async {
+    let result = D::within("send failure", async {
         loop {
             if let Err(error) = stream.send("more").await {
                 return error;
@@ -164,62 +164,62 @@ pub(crate) async fn a_dropped_end_is_told_with_a_code_of_its_own<D: Driver>() {
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn a_handler_that_panics_is_told_and_harms_nobody<D: Driver>() {
+pub(crate) async fn stream_handler_panic_is_reported_and_isolated<D: Driver>() {
     let (cluster, opener, to) = pair::<D, _, _>(|mut stream: MessageStream| async move {
-        let message = stream.recv().await.expect("a message").expect("a message");
-        assert!(message != "panic", "as asked");
-        stream.send(message).await.expect("it listens");
+        let message = stream.recv().await.expect("recv succeeds").expect("stream has a message");
+        assert!(message != "panic", "intentional panic");
+        stream.send(message).await.expect("peer is reading");
         stream.finish().await.ok();
     })
     .await;
     let mut stream = open::<D>(&opener, to).await;
     send::<D>(&mut stream, b"panic").await;
     assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Reset { code: CODE_PANIC }));
-    works::<D>(&opener, to).await;
+    assert_echoes::<D>(&opener, to).await;
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn a_member_that_handles_no_streams_says_so<D: Driver>() {
+pub(crate) async fn stream_without_handler_is_reset<D: Driver>() {
     let cluster = Cluster::joined::<D>(2).await;
     let mut stream = open::<D>(&cluster.members[0], cluster.members[1].id()).await;
     assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Reset { code: CODE_NO_HANDLER }));
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn a_reader_that_stops_stalls_its_own_stream_alone<D: Driver>() {
+pub(crate) async fn stalled_reader_blocks_only_its_own_stream<D: Driver>() {
     let (cluster, opener, to) = pair::<D, _, _>(|mut stream: MessageStream| async move {
         match stream.recv().await {
-            Ok(Some(message)) if message == "stop reading" => keep(stream).await,
+            Ok(Some(message)) if message == "stop reading" => hold_open(stream).await,
             _ => echo(stream).await,
         }
     })
     .await;
-    // More streams than the windows would allow if streams shared them.
+    // Stall enough streams to exhaust the windows if they were shared between streams.
     let mut stalled = Vec::new();
     for _ in 0..20 {
         let mut stream = open::<D>(&opener, to).await;
         send::<D>(&mut stream, b"stop reading").await;
-        let mut taken = 0;
-        // Sends until the windows are full. Then a send waits, and nothing else does.
+        let mut accepted = 0;
+        // Send until the windows are full. At that point only the send blocks.
         let blocked = async {
             loop {
                 let mut wait = Box::pin(opener.members());
                 let mut send = Box::pin(stream.send(vec![7; 100_000]));
-                // These calls give the loop time to take all that it can take at once.
+                // These calls give the event loop time to accept as much data as it can.
                 if (&mut send).now_or_never().is_none() {
                     for _ in 0..20 {
-                        (&mut wait).await.expect("it runs");
+                        (&mut wait).await.expect("member is running");
                         wait = Box::pin(opener.members());
                     }
                     if (&mut send).now_or_never().is_none() {
                         return;
                     }
                 }
-                taken += 1;
+                accepted += 1;
             }
         };
         D::within("a full window", blocked).await;
-        assert!(taken < 40, "{taken} messages without a reader");
+        assert!(accepted < 40, "{accepted} messages accepted without a reader");
         stalled.push(stream);
     }
     let mut stream = open::<D>(&opener, to).await;
@@ -228,38 +228,38 @@ pub(crate) async fn a_reader_that_stops_stalls_its_own_stream_alone<D: Driver>()
         send::<D>(&mut stream, &[1; 100_000]).await;
         assert_eq!(recv::<D>(&mut stream).await, Ok(Some(vec![1; 100_000])));
     }
-    cluster.complete::<D>().await;
+    cluster.converge::<D>().await;
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn thousands_of_streams_at_once<D: Driver>() {
+pub(crate) async fn thousands_of_concurrent_streams_work<D: Driver>() {
     let mut cluster = Cluster::new();
     let opener = cluster.add::<D>(|builder| builder).await;
     let mut others = Vec::new();
     for _ in 0..2 {
         others.push(cluster.add::<D>(|builder| builder.on_stream(|_, stream| echo(stream))).await.id());
     }
-    cluster.complete::<D>().await;
+    cluster.converge::<D>().await;
     let opens = others.iter().flat_map(|to| (0..STREAMS_PER_PEER).map(|_| opener.open_stream(*to)));
     let streams = D::within("streams", join_all(opens)).await;
     let mut streams: Vec<_> = streams.into_iter().map(|stream| stream.expect("within the quota")).collect();
-    let over = D::within("a refusal", opener.open_stream(others[0])).await;
+    let over = D::within("rejection", opener.open_stream(others[0])).await;
     assert_eq!(over.err(), Some(StreamError::Busy));
-    let talks = streams.iter_mut().enumerate().map(|(n, stream)| async move {
-        stream.send(n.to_be_bytes().to_vec()).await.expect("it is taken");
+    let exchanges = streams.iter_mut().enumerate().map(|(n, stream)| async move {
+        stream.send(n.to_be_bytes().to_vec()).await.expect("send succeeds");
         assert_eq!(stream.recv().await, Ok(Some(n.to_be_bytes().to_vec().into())));
     });
-    D::within("talks", join_all(talks)).await;
+    D::within("echoes", join_all(exchanges)).await;
     drop(streams);
-    let again = async { while opener.open_stream(others[0]).await.is_err() {} };
-    D::within("room for another", again).await;
-    cluster.complete::<D>().await;
+    let reopen = async { while opener.open_stream(others[0]).await.is_err() {} };
+    D::within("capacity for another stream", reopen).await;
+    cluster.converge::<D>().await;
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn a_dropped_send_is_sent_whole_or_not_at_all<D: Driver>() {
+pub(crate) async fn cancelled_send_is_all_or_nothing<D: Driver>() {
     let (cluster, opener, to) = pair::<D, _, _>(|mut stream: MessageStream| async move {
-        // The handler starts late, so that sends wait.
+        // The handler starts late so that sends block.
         assert_eq!(stream.recv().await, Ok(Some("begin".into())));
         echo(stream).await;
     })
@@ -268,30 +268,30 @@ pub(crate) async fn a_dropped_send_is_sent_whole_or_not_at_all<D: Driver>() {
     send::<D>(&mut stream, b"begin").await;
     let (mut sender, mut receiver) = stream.split();
     let (sent, seen) = D::within(
-        "all",
+        "transfer",
         join(
             async {
                 let mut dropped = Vec::new();
                 for n in 0..200_u8 {
                     let message = vec![n; 50_000];
                     if n % 3 == 0 {
-                        // Some sends are dropped before the loop has the message, others after.
+                        // Some sends are dropped before the event loop receives the message, and some after.
                         if n % 2 == 0 {
-                            opener.members().await.expect("it runs");
+                            opener.members().await.expect("member is running");
                         }
                         if sender.send(message).now_or_never().is_none() {
                             dropped.push(n);
                         }
                     } else {
-                        sender.send(message).await.expect("it is taken");
+                        sender.send(message).await.expect("send succeeds");
                     }
                 }
-                sender.finish().await.expect("it has all");
+                sender.finish().await.expect("peer received all data");
                 dropped
             },
             async {
                 let mut seen = Vec::new();
-                while let Some(message) = receiver.recv().await.expect("whole messages") {
+                while let Some(message) = receiver.recv().await.expect("messages are intact") {
                     assert_eq!(message, vec![message[0]; 50_000]);
                     seen.push(message[0]);
                 }
@@ -306,13 +306,13 @@ pub(crate) async fn a_dropped_send_is_sent_whole_or_not_at_all<D: Driver>() {
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn a_dropped_finish_still_happens<D: Driver>() {
-    let (tell, told) = async_channel::bounded(1);
+pub(crate) async fn cancelled_finish_still_completes<D: Driver>() {
+    let (result_tx, result_rx) = async_channel::bounded(1);
     let (cluster, opener, to) = pair::<D, _, _>(move |mut stream: MessageStream| {
-        let tell = tell.clone();
+        let result_tx = result_tx.clone();
         async move {
             while let Ok(Some(_)) = stream.recv().await {}
-            tell.send(stream.recv().await).await.expect("the test listens");
+            result_tx.send(stream.recv().await).await.expect("test is receiving");
         }
     })
     .await;
@@ -320,44 +320,44 @@ pub(crate) async fn a_dropped_finish_still_happens<D: Driver>() {
     for _ in 0..20 {
         let mut stream = open::<D>(&opener, to).await;
         send::<D>(&mut stream, b"all there is").await;
-        // A finish takes a round trip. Other threads may complete it while this one does not run.
+        // Finishing takes a round trip, but other threads may complete it while this thread is descheduled.
         pending += usize::from(stream.finish().now_or_never().is_none());
         drop(stream);
-        assert_eq!(D::within("an end", told.recv()).await, Ok(Ok(None)));
+        assert_eq!(D::within("end of stream", result_rx.recv()).await, Ok(Ok(None)));
     }
-    assert!(pending > 0, "no finish was dropped before its end");
+    assert!(pending > 0, "no finish was dropped while pending");
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn a_dropped_recv_loses_nothing<D: Driver>() {
+pub(crate) async fn cancelled_recv_loses_no_messages<D: Driver>() {
     let (cluster, opener, to) = pair::<D, _, _>(echo).await;
     let (mut sender, mut receiver) = open::<D>(&opener, to).await.split();
     let sends = async {
         for n in 0..500_u16 {
-            sender.send(n.to_be_bytes().to_vec()).await.expect("it is taken");
+            sender.send(n.to_be_bytes().to_vec()).await.expect("send succeeds");
         }
-        sender.finish().await.expect("it has all");
+        sender.finish().await.expect("peer received all data");
     };
     let receives = async {
         let mut seen = Vec::new();
         loop {
-            // Usually this drops the first `recv`.
+            // This usually cancels the first `recv`.
             let next = match receiver.recv().now_or_never() {
                 Some(next) => next,
                 None => receiver.recv().await,
             };
-            match next.expect("it goes on") {
+            match next.expect("stream is still open") {
                 Some(message) => seen.push(message),
                 None => return seen,
             }
         }
     };
-    let ((), seen) = D::within("all", join(sends, receives)).await;
+    let ((), seen) = D::within("transfer", join(sends, receives)).await;
     assert!(seen.into_iter().eq((0..500_u16).map(|n| n.to_be_bytes().to_vec())));
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn a_message_over_the_limit_is_not_sent<D: Driver>() {
+pub(crate) async fn oversized_message_is_not_sent<D: Driver>() {
     let (cluster, opener, to) = pair::<D, _, _>(echo).await;
     let mut stream = open::<D>(&opener, to).await;
     let error = stream.send(vec![0; STREAM_MESSAGE_MAX + 1]).await;
@@ -369,32 +369,32 @@ pub(crate) async fn a_message_over_the_limit_is_not_sent<D: Driver>() {
 }
 
 /// Replies with the result of its first `recv`.
-async fn tell(mut stream: MessageStream) {
-    let told = format!("{:?}", stream.recv().await);
-    stream.send(told).await.ok();
+async fn report_first_recv(mut stream: MessageStream) {
+    let report = format!("{:?}", stream.recv().await);
+    stream.send(report).await.ok();
     stream.finish().await.ok();
 }
 
-pub(crate) async fn a_peer_that_closes_within_a_message_is_cut_off<D: Driver>() {
-    let (cluster, opener, to) = pair::<D, _, _>(tell).await;
+pub(crate) async fn close_mid_message_is_reported_as_truncation<D: Driver>() {
+    let (cluster, opener, to) = pair::<D, _, _>(report_first_recv).await;
     for broken in [&[0, 0][..], &[0, 0, 0, 9, 1, 2, 3]] {
         let (mut sender, mut receiver) = open::<D>(&opener, to).await.split();
-        D::within("a send", sender.send_as_is(broken.to_vec())).await.expect("it is taken");
-        D::within("a finish", sender.finish()).await.expect("it has it");
-        let told = D::within("a message", receiver.recv()).await;
-        assert_eq!(told, Ok(Some("Err(Cut)".into())));
+        D::within("send", sender.send_as_is(broken.to_vec())).await.expect("send succeeds");
+        D::within("finish", sender.finish()).await.expect("peer received all data");
+        let report = D::within("message", receiver.recv()).await;
+        assert_eq!(report, Ok(Some("Err(Cut)".into())));
     }
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn a_length_over_the_limit_ends_the_stream_before_a_byte_of_it<D: Driver>() {
-    let (cluster, opener, to) = pair::<D, _, _>(tell).await;
+pub(crate) async fn oversized_length_prefix_ends_stream_immediately<D: Driver>() {
+    let (cluster, opener, to) = pair::<D, _, _>(report_first_recv).await;
     for length in [STREAM_MESSAGE_MAX as u32 + 1, u32::MAX] {
         let (mut sender, mut receiver) = open::<D>(&opener, to).await.split();
-        D::within("a send", sender.send_as_is(length.to_be_bytes().to_vec())).await.expect("it is taken");
-        let told = D::within("a message", receiver.recv()).await;
+        D::within("send", sender.send_as_is(length.to_be_bytes().to_vec())).await.expect("send succeeds");
+        let report = D::within("message", receiver.recv()).await;
         let error = StreamError::TooLarge { limit: STREAM_MESSAGE_MAX };
-        assert_eq!(told, Ok(Some(format!("Err({error:?})").into())));
+        assert_eq!(report, Ok(Some(format!("Err({error:?})").into())));
         let stopped = async {
             loop {
                 if let Err(error) = sender.send("?").await {
@@ -402,13 +402,13 @@ pub(crate) async fn a_length_over_the_limit_ends_the_stream_before_a_byte_of_it<
                 }
             }
         };
-        assert_eq!(D::within("a stop", stopped).await, StreamError::Reset { code: CODE_TOO_LARGE });
+        assert_eq!(D::within("send failure", stopped).await, StreamError::Reset { code: CODE_TOO_LARGE });
     }
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn handlers_that_never_return_are_bounded<D: Driver>() {
-    // One handler keeps its stream, the other one does not.
+pub(crate) async fn stuck_stream_handlers_are_bounded<D: Driver>() {
+    // Test both a handler that keeps its stream and one that drops it.
     for kept in [true, false] {
         let (cluster, opener, to) = pair::<D, _, _>(move |mut stream: MessageStream| async move {
             stream.send("here").await.ok();
@@ -420,50 +420,50 @@ pub(crate) async fn handlers_that_never_return_are_bounded<D: Driver>() {
         for n in 0..STREAMS_FROM_PEER {
             let mut stream = open::<D>(&opener, to).await;
             assert_eq!(recv::<D>(&mut stream).await, Ok(Some(b"here".to_vec())), "{n}");
-            // This drops the stream, but its handler does not end.
+            // The stream is dropped here, but its handler keeps running.
         }
         let mut stream = open::<D>(&opener, to).await;
         let refused = if kept { StreamError::Refused } else { StreamError::Reset { code: CODE_BUSY } };
         assert_eq!(recv::<D>(&mut stream).await, Err(refused));
-        cluster.complete::<D>().await;
+        cluster.converge::<D>().await;
         cluster.stop::<D>().await;
     }
 }
 
-pub(crate) async fn who_is_not_there_is_told_at_once<D: Driver>() {
+pub(crate) async fn open_stream_to_unknown_or_down_member_fails_fast<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(3).await;
-    let unknown = D::within("an error", cluster.members[0].open_stream(MemberId([1; 32]))).await;
+    let unknown = D::within("error", cluster.members[0].open_stream(MemberId([1; 32]))).await;
     assert_eq!(unknown.err(), Some(StreamError::UnknownMember));
-    let crashed = cluster.members.pop().expect("three");
+    let crashed = cluster.members.pop().expect("cluster has three members");
     let id = crashed.id();
-    crashed.abort().await.expect("it ran");
-    cluster.everywhere::<D>("down", move |view| state_of(&view, &id) == Some(State::Down)).await;
-    let down = D::within("an error", cluster.members[0].open_stream(id)).await;
+    crashed.abort().await.expect("member was running");
+    cluster.wait_for_all::<D>("down", move |view| state_of(&view, &id) == Some(State::Down)).await;
+    let down = D::within("error", cluster.members[0].open_stream(id)).await;
     assert_eq!(down.err(), Some(StreamError::Unreachable));
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn a_crash_and_a_stop_end_streams<D: Driver>() {
-    let (mut cluster, opener, to) = pair::<D, _, _>(keep).await;
+pub(crate) async fn streams_end_when_either_member_stops<D: Driver>() {
+    let (mut cluster, opener, to) = pair::<D, _, _>(hold_open).await;
     let mut stream = open::<D>(&opener, to).await;
     send::<D>(&mut stream, b"hello").await;
-    let handling = cluster.members.pop().expect("two");
-    // A stop closes the links, so the other side notices it at once.
-    D::within("stop", handling.stop()).await.expect("it ran");
+    let handling = cluster.members.pop().expect("cluster has two members");
+    // Stopping closes the links, so the peer notices immediately.
+    D::within("stop", handling.stop()).await.expect("member was running");
     assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Lost));
-    let mut again = cluster
+    let mut restarted = cluster
         .builder::<D>(1)
         .on_stream(|_, stream| echo(stream))
         .start()
         .await
-        .expect("its directory is free");
-    cluster.members.push(again.clone());
-    cluster.complete::<D>().await;
-    works::<D>(&opener, to).await;
+        .expect("data directory is unlocked");
+    cluster.members.push(restarted.clone());
+    cluster.converge::<D>().await;
+    assert_echoes::<D>(&opener, to).await;
     let mut stream = open::<D>(&opener, to).await;
     send::<D>(&mut stream, b"hello").await;
-    std::mem::swap(&mut again, &mut cluster.members[1]);
-    D::within("stop", opener.stop()).await.expect("it ran");
+    std::mem::swap(&mut restarted, &mut cluster.members[1]);
+    D::within("stop", opener.stop()).await.expect("member was running");
     let end = async {
         loop {
             match stream.recv().await {
@@ -472,14 +472,14 @@ pub(crate) async fn a_crash_and_a_stop_end_streams<D: Driver>() {
             }
         }
     };
-    assert_eq!(D::within("an end", end).await, StreamError::Stopped);
+    assert_eq!(D::within("end of stream", end).await, StreamError::Stopped);
     assert_eq!(stream.send("?").await, Err(StreamError::Stopped));
     assert_eq!(opener.open_stream(to).await.err(), Some(StreamError::Stopped));
     cluster.members.remove(0);
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn a_stream_does_not_keep_its_member_running<D: Driver>() {
+pub(crate) async fn stream_does_not_keep_member_running<D: Driver>() {
     let (mut cluster, opener, to) = pair::<D, _, _>(echo).await;
     let mut stream = open::<D>(&opener, to).await;
     send::<D>(&mut stream, b"hello").await;
@@ -493,11 +493,11 @@ pub(crate) async fn a_stream_does_not_keep_its_member_running<D: Driver>() {
             }
         }
     };
-    assert_eq!(D::within("an end", end).await, StreamError::Stopped);
+    assert_eq!(D::within("end of stream", end).await, StreamError::Stopped);
     cluster.stop::<D>().await;
 }
 
-/// Counts requests, and handles no streams.
+/// Service that counts requests and does not handle streams.
 struct Counting(Arc<AtomicUsize>);
 
 impl Service for Counting {
@@ -507,7 +507,7 @@ impl Service for Counting {
     }
 }
 
-/// Handles only streams.
+/// Service that only handles streams.
 struct Echoing;
 
 impl Service for Echoing {
@@ -516,18 +516,18 @@ impl Service for Echoing {
     }
 }
 
-pub(crate) async fn a_service_is_its_methods_and_refuses_the_rest<D: Driver>() {
+pub(crate) async fn service_rejects_unimplemented_methods<D: Driver>() {
     let mut cluster = Cluster::new();
     let count = Arc::new(AtomicUsize::new(0));
     let counting = Counting(count.clone());
     let client = cluster.add::<D>(|builder| builder.service(Echoing)).await;
     let to = cluster.add::<D>(|builder| builder.service(counting)).await;
-    cluster.complete::<D>().await;
-    let answer = D::within("an answer", client.request(to.id(), "who am I")).await;
-    assert_eq!(answer, Ok(client.id().to_string().into()));
+    cluster.converge::<D>().await;
+    let response = D::within("response", client.request(to.id(), "who am I")).await;
+    assert_eq!(response, Ok(client.id().to_string().into()));
     assert_eq!(count.load(Ordering::Relaxed), 1);
     let mut stream = open::<D>(&client, to.id()).await;
     assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Reset { code: CODE_NO_HANDLER }));
-    works::<D>(&to, client.id()).await;
+    assert_echoes::<D>(&to, client.id()).await;
     cluster.stop::<D>().await;
 }

@@ -1,4 +1,4 @@
-//! The log, on stderr.
+//! Logging to stderr.
 
 pub(crate) mod recent;
 
@@ -10,12 +10,12 @@ use tracing_subscriber::{
     util::SubscriberInitExt,
 };
 
-/// Can change the log's level while the program runs.
+/// Handle for changing the log level at runtime.
 #[derive(Clone, Debug)]
 pub(crate) struct Logging(reload::Handle<EnvFilter, Registry>);
 
 impl Logging {
-    /// Starts the log. Call it once per process.
+    /// Installs the global subscriber. Must be called at most once per process.
     pub(crate) fn start(filter: &LogFilter, format: LogFormat) -> Self {
         let (filter, handle) = reload::Layer::new(filter.filter());
         let colours = anstream::AutoStream::choice(&std::io::stderr()) != anstream::ColorChoice::Never;
@@ -30,6 +30,6 @@ impl Logging {
     }
 
     pub(crate) fn set(&self, filter: &LogFilter) -> anyhow::Result<()> {
-        self.0.reload(filter.filter()).context("cannot change the log level")
+        self.0.reload(filter.filter()).context("failed to change the log level")
     }
 }

@@ -1,4 +1,4 @@
-//! The last lines of the log, kept in memory for `ifrit debug bundle`.
+//! In-memory buffer of recent log lines for `ifrit debug bundle`.
 
 use std::{
     collections::VecDeque,
@@ -7,8 +7,8 @@ use std::{
 };
 use tracing_subscriber::fmt::MakeWriter;
 
-/// Bytes kept, about 2,000 lines.
-const KEPT: usize = 256 * 1024;
+/// Buffer capacity in bytes, about 2,000 lines.
+const CAPACITY: usize = 256 * 1024;
 
 static LINES: Mutex<Lines> = Mutex::new(Lines { lines: VecDeque::new(), bytes: 0 });
 
@@ -22,7 +22,7 @@ impl Lines {
     fn push(&mut self, line: &str) {
         self.bytes += line.len();
         self.lines.push_back(line.to_owned());
-        while self.bytes > KEPT
+        while self.bytes > CAPACITY
             && let Some(oldest) = self.lines.pop_front()
         {
             self.bytes -= oldest.len();
@@ -30,14 +30,14 @@ impl Lines {
     }
 }
 
-/// The last lines, oldest first, without colours.
+/// Returns the buffered lines, oldest first, with colour codes removed.
 pub(crate) fn lines() -> Vec<String> {
-    let kept = LINES.lock().unwrap_or_else(PoisonError::into_inner);
+    let buffer = LINES.lock().unwrap_or_else(PoisonError::into_inner);
     let plain = |line: &String| anstream::adapter::strip_str(line).to_string().trim_end().to_owned();
-    kept.lines.iter().map(plain).collect()
+    buffer.lines.iter().map(plain).collect()
 }
 
-/// Keeps a copy of each line.
+/// Log writer that appends each line to the buffer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Recent;
 
@@ -66,12 +66,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_lines_go() {
-        let mut kept = Lines { lines: VecDeque::new(), bytes: 0 };
+    fn oldest_lines_are_evicted() {
+        let mut buffer = Lines { lines: VecDeque::new(), bytes: 0 };
         let line = "x".repeat(1000);
-        (0..1000).for_each(|_| kept.push(&line));
-        kept.push("last");
-        assert!(kept.bytes <= KEPT && kept.bytes == kept.lines.iter().map(String::len).sum::<usize>());
-        assert_eq!(kept.lines.back().map(String::as_str), Some("last"));
+        for _ in 0..1000 {
+            buffer.push(&line);
+        }
+        buffer.push("last");
+        assert!(
+            buffer.bytes <= CAPACITY && buffer.bytes == buffer.lines.iter().map(String::len).sum::<usize>()
+        );
+        assert_eq!(buffer.lines.back().map(String::as_str), Some("last"));
     }
 }

@@ -3,7 +3,7 @@
 use super::{Request, Response, queries};
 use crate::{
     api::model::EventRow,
-    output::error::{bad_input, exit_code, in_words},
+    output::error::{bad_input, exit_code, format_error},
     settings::agent::AgentSettings,
 };
 use anyhow::Context;
@@ -68,7 +68,9 @@ impl Agent {
         let (_answering, answered) = oneshot::channel::<()>();
         let last = match self.handle(request, writer, answered).await {
             Ok(()) => Response::Done,
-            Err(error) => Response::Error { bad_input: exit_code(&error) == 2, message: in_words(&error) },
+            Err(error) => {
+                Response::Error { bad_input: exit_code(&error) == 2, message: format_error(&error) }
+            }
         };
         let _ = writer.write(&last).await;
     }
@@ -92,7 +94,7 @@ impl Agent {
                 let reply = queries::send(client, &member, text, timeout).await?;
                 writer.write(&Response::Reply(reply)).await
             }
-            Request::Metrics => writer.write_all(client.sample().await?.figures(), Response::Figure).await,
+            Request::Metrics => writer.write_all(client.sample().await?.values(), Response::Figure).await,
             Request::RoundTrips => {
                 writer.write_all(queries::round_trips(client).await?, Response::Watched).await
             }

@@ -8,8 +8,8 @@ pub(crate) mod handlers;
 pub(crate) mod queries;
 pub(crate) mod server;
 
-use super::model::{AboutRow, EventRow, ExplainRow, MemberRow, PongRow, RevocationsRow, WatchedRow};
-use ifrit_node::Figure;
+use super::model::{AboutRow, EventRow, ExplainRow, MemberRow, MonitoredRow, PongRow, RevocationsRow};
+use ifrit_node::MetricValue;
 use serde::{Deserialize, Serialize};
 use std::{
     os::unix::fs::FileTypeExt,
@@ -67,8 +67,8 @@ pub(crate) enum Response {
     Event(EventRow),
     Reply(Reply),
     Revocations(RevocationsRow),
-    Figure(Figure),
-    Watched(WatchedRow),
+    Figure(MetricValue),
+    Watched(MonitoredRow),
     Pong(PongRow),
     About(Box<AboutRow>),
     Page {

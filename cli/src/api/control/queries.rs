@@ -3,7 +3,7 @@
 use super::Reply;
 use crate::{
     agent::logging::recent,
-    api::model::{AboutRow, ExplainRow, MemberRow, PastRow, PongRow, RevocationsRow, WatchedRow, in_ms},
+    api::model::{AboutRow, ExplainRow, MemberRow, MonitoredRow, PastRow, PongRow, RevocationsRow, to_ms},
     output::error::bad_input,
     settings::{Settings, agent::AgentSettings, as_toml},
 };
@@ -31,7 +31,7 @@ pub(crate) async fn members(client: &Client) -> anyhow::Result<Vec<MemberRow>> {
     let (me, rings, now) = (client.id(), client.network().rings, client.now().mono);
     let look = |node: &Node| {
         let view = node.view();
-        (view.members().collect::<Vec<_>>(), view.watched().collect::<Vec<_>>(), revoked(&view))
+        (view.members().collect::<Vec<_>>(), view.monitored().collect::<Vec<_>>(), revoked(&view))
     };
     let (members, watched, revoked) = client.query(look).await?;
     // Both are sorted by id.
@@ -39,7 +39,7 @@ pub(crate) async fn members(client: &Client) -> anyhow::Result<Vec<MemberRow>> {
     let row = |member: &MemberView| {
         while watched.next_if(|watched| watched.id < member.id).is_some() {}
         let trip = watched.next_if(|watched| watched.id == member.id).map(|watched| watched.round_trip);
-        let trip = trip.filter(|trip| trip.count > 0).map(|trip| in_ms(trip.mean));
+        let trip = trip.filter(|trip| trip.count > 0).map(|trip| to_ms(trip.mean));
         MemberRow { rtt_ms: trip, ..MemberRow::new(member, me, rings, now) }
     };
     let revoked = revoked.iter().map(|member| MemberRow::new(member, me, rings, now));
@@ -72,7 +72,7 @@ pub(super) async fn send(
     Ok(Reply {
         from: to.to_string(),
         text: String::from_utf8_lossy(&reply).into_owned(),
-        ms: in_ms(started.elapsed()),
+        ms: to_ms(started.elapsed()),
     })
 }
 
@@ -80,14 +80,16 @@ pub(super) async fn ping(client: &Client, member: &str, timeout: Duration) -> an
     let to = resolve_other(client, member).await?;
     let started = Instant::now();
     let (rtt_ms, error) = match client.ping(to, timeout.min(PING_LIMIT)).await {
-        Ok(()) => (Some(in_ms(started.elapsed())), None),
+        Ok(()) => (Some(to_ms(started.elapsed())), None),
         Err(error) => (None, Some(explain_failure(error, member, timeout).to_string())),
     };
     Ok(PongRow { from: to.to_string(), sequence: 0, rtt_ms, error })
 }
 
-pub(super) async fn round_trips(client: &Client) -> anyhow::Result<Vec<WatchedRow>> {
-    Ok(client.query(|node| node.view().watched().map(|watched| WatchedRow::from(&watched)).collect()).await?)
+pub(super) async fn round_trips(client: &Client) -> anyhow::Result<Vec<MonitoredRow>> {
+    Ok(client
+        .query(|node| node.view().monitored().map(|watched| MonitoredRow::from(&watched)).collect())
+        .await?)
 }
 
 /// The events that the agent remembers, oldest first.

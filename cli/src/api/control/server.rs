@@ -5,7 +5,7 @@ use super::{
     handlers::{Agent, Current, LeaveRequest, Writer},
     socket_path,
 };
-use crate::settings::directory::{PrivateSocket, bind_socket, remove_unfinished};
+use crate::settings::directory::{PrivateSocket, bind_socket, remove_stale_temp_dirs};
 use anyhow::bail;
 use ifrit_tokio::Client;
 use std::{path::Path, sync::Arc, time::Duration};
@@ -24,7 +24,7 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 
 /// Binds the socket of the agent that has locked `dir`: at `path`, or in `dir`.
 pub(crate) fn bind(dir: &Path, path: Option<&Path>) -> anyhow::Result<(UnixListener, PrivateSocket)> {
-    remove_unfinished(dir)?;
+    remove_stale_temp_dirs(dir)?;
     match path {
         None => bind_socket(dir, socket_path(dir)),
         Some(path) => {

@@ -1,68 +1,68 @@
-//! The agent itself: round trips, revocations.
+//! Data about the agent itself, its round-trip times and its revocation list.
 
 use ifrit_core::{
-    revocation::{Entry, Revocations},
-    view::Watched,
+    revocation::{RevocationEntry, Revocations},
+    view::Monitored,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Round trips to a watched member.
+/// Round-trip statistics for a monitored member.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct WatchedRow {
+pub(crate) struct MonitoredRow {
     pub(crate) id: String,
-    /// Rings on which the agent watches it.
+    /// Rings on which the agent monitors the member.
     pub(crate) rings: Vec<u8>,
-    /// Number of answers.
+    /// Number of pongs received.
     pub(crate) pongs: u64,
     pub(crate) last_ms: Option<f64>,
-    /// An average in which the last eight count most.
+    /// Moving average, weighted towards the last eight samples.
     pub(crate) mean_ms: Option<f64>,
     pub(crate) min_ms: Option<f64>,
     pub(crate) max_ms: Option<f64>,
-    /// Pings missed since the last answer.
+    /// Number of pings missed since the last pong.
     pub(crate) misses: u32,
-    /// Share of recent pings without an answer.
+    /// Percentage of recent pings that were lost.
     pub(crate) loss_percent: f64,
 }
 
-impl From<&Watched> for WatchedRow {
-    fn from(watched: &Watched) -> Self {
+impl From<&Monitored> for MonitoredRow {
+    fn from(watched: &Monitored) -> Self {
         let trip = watched.round_trip;
-        let known = |span: Duration| (trip.count > 0).then(|| in_ms(span));
+        let known = |span: Duration| (trip.count > 0).then(|| to_ms(span));
         Self {
             id: watched.id.to_string(),
             rings: watched.rings.rings().collect(),
             pongs: trip.count,
             last_ms: known(trip.last),
             mean_ms: known(trip.mean),
-            min_ms: known(trip.least),
-            max_ms: known(trip.most),
+            min_ms: known(trip.min),
+            max_ms: known(trip.max),
             misses: watched.misses,
             loss_percent: f64::from(watched.loss_ppm) / 1e4,
         }
     }
 }
 
-/// Milliseconds with three decimals.
-pub(crate) fn in_ms(span: Duration) -> f64 {
+/// Converts a duration to milliseconds with microsecond precision.
+pub(crate) fn to_ms(span: Duration) -> f64 {
     span.as_micros() as f64 / 1e3
 }
 
-/// The result of one ping.
+/// Result of a single ping.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct PongRow {
     pub(crate) from: String,
-    /// How many pings were sent before it.
+    /// Zero-based sequence number of the ping.
     #[serde(default)]
     pub(crate) sequence: u32,
-    /// `None` if there was no answer; then `error` says why.
+    /// Round-trip time, or `None` if there was no reply, in which case `error` holds the reason.
     pub(crate) rtt_ms: Option<f64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) error: Option<String>,
 }
 
-/// The agent itself, without secrets.
+/// Information about the agent itself. Contains no secrets.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct AboutRow {
     pub(crate) version: String,
@@ -77,33 +77,33 @@ pub(crate) struct AboutRow {
     pub(crate) joined: bool,
     pub(crate) rings: u8,
     pub(crate) patience_ms: u32,
-    /// Problems in its directory at the start.
+    /// Problems found in the agent's directory at startup.
     pub(crate) warnings: Vec<String>,
     /// Settings as lines of TOML.
     pub(crate) settings: Vec<String>,
-    /// The last lines of its log.
+    /// Most recent log lines.
     pub(crate) log: Vec<String>,
 }
 
-/// The CA's list of revoked members.
+/// The CA's revocation list.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RevocationsRow {
-    /// The list's number; 0 if there is none.
+    /// Sequence number of the list, or 0 if there is no list.
     pub(crate) sequence: u64,
     pub(crate) members: Vec<RevokedRow>,
 }
 
-/// A member that is revoked.
+/// A revoked member.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RevokedRow {
     pub(crate) id: String,
-    /// When its last certificate expires. Later lists do not contain the member.
+    /// Expiry time of the member's last certificate. Lists issued after this time omit the member.
     pub(crate) until_ms: u64,
 }
 
 impl RevocationsRow {
     pub(crate) fn new(list: &Revocations) -> Self {
-        let row = |entry: Entry| RevokedRow { id: entry.id.to_string(), until_ms: entry.until.0 };
+        let row = |entry: RevocationEntry| RevokedRow { id: entry.id.to_string(), until_ms: entry.until.0 };
         Self { sequence: list.sequence(), members: list.entries().map(row).collect() }
     }
 }

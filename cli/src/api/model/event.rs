@@ -1,6 +1,6 @@
-//! Events, with their signed evidence.
+//! Events and their signed evidence.
 
-use crate::output::{span_ms, when};
+use crate::output::{format_ms, timestamp};
 use ifrit_core::time::Mono;
 use ifrit_tokio::{DownReason, Event, Evidence, MemberId, PastEvent};
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ pub(super) fn ms(later: Mono, earlier: Mono) -> u64 {
     later.since(earlier).as_millis().try_into().unwrap_or(u64::MAX)
 }
 
-/// An event that the agent remembers.
+/// An event from the agent's history.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct PastRow {
     pub(crate) ago_ms: u64,
@@ -24,10 +24,10 @@ impl PastRow {
     }
 }
 
-/// An event.
+/// A membership event as reported by the agent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EventRow {
-    /// When the agent saw it, in milliseconds since 1970.
+    /// Time at which the agent observed the event, in milliseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) at_ms: Option<u64>,
     pub(crate) event: String,
@@ -38,14 +38,14 @@ pub(crate) struct EventRow {
     pub(crate) name: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) epoch: Option<u64>,
-    /// The accusation that caused it.
+    /// The accusation that caused the event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) evidence: Option<Evidence>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) detail: Option<String>,
 }
 
-/// The names of all events.
+/// Names of all event kinds.
 pub(crate) const EVENTS: [&str; 25] = [
     "watching",
     "lagged",
@@ -75,9 +75,9 @@ pub(crate) const EVENTS: [&str; 25] = [
 ];
 
 impl EventRow {
-    /// The first event of each monitor. From now on it misses none.
+    /// Creates the initial event of an `ifrit monitor` stream. The subscriber receives all subsequent events.
     pub(crate) fn watching(me: MemberId, live: usize) -> Self {
-        let detail = format!("{live} members are live; events follow as they happen");
+        let detail = format!("{live} members are live; waiting for events");
         let member = Some(me.to_string());
         Self { event: "watching".to_owned(), member, detail: Some(detail), ..Self::default() }
     }
@@ -85,7 +85,7 @@ impl EventRow {
 
 impl From<&Event> for EventRow {
     fn from(event: &Event) -> Self {
-        debug_assert!(EVENTS.contains(&event.kind()), "{} is missing in EVENTS", event.kind());
+        debug_assert!(EVENTS.contains(&event.kind()), "{} is missing from EVENTS", event.kind());
         let member = event.member();
         let accused = || event.evidence().map(|evidence| evidence.accused.to_string());
         Self {
@@ -110,41 +110,41 @@ fn epoch(event: &Event) -> Option<u64> {
     }
 }
 
-/// What the kind of event and its member do not say.
+/// Returns additional details not conveyed by the event's kind and member.
 fn detail(event: &Event) -> Option<String> {
     Some(match event {
         Event::Joined { unconfirmed: true } => {
-            "not confirmed yet: too few of the contacts from the CA or the settings have answered; the agent keeps trying".to_owned()
+            "not confirmed yet: too few contacts from the CA or the settings have responded; retrying".to_owned()
         }
         Event::Down { reason: DownReason::Cause(cause), .. } => cause.to_string(),
         Event::Revoked { .. } => "the CA has revoked this member".to_owned(),
         Event::RootRotated { until_ms } => format!(
-            "the network has a new root; certificates of the old one are valid until {}",
-            when(*until_ms)
+            "the network has a new root; certificates issued under the old root are valid until {}",
+            timestamp(*until_ms)
         ),
         Event::Equivocation { .. } => {
-            "two different notes with the same epoch: this member lies, or somebody restored or copied its directory".to_owned()
+            "two different notes with the same epoch: this member is Byzantine, or its directory was restored or copied".to_owned()
         }
         Event::ValuesEquivocation { number, .. } => {
-            format!("two different sets of values with the number {number}: this member lies")
+            format!("two different sets of values with sequence number {number}: this member is Byzantine")
         }
         Event::IdentityInUse { .. } => {
-            "another process uses this member's key: stop one of the two".to_owned()
+            "another process is using this member's key: stop one of them".to_owned()
         }
         Event::Misbehaviour { what, .. } => what.clone(),
         Event::ClockWrong { behind_ms } => format!(
-            "this machine's clock is {} {}, say most of the members that the agent has asked: set it (NTP)",
-            span_ms(behind_ms.unsigned_abs()),
+            "this machine's clock is {} {} according to most of the peers queried: synchronise it (NTP)",
+            format_ms(behind_ms.unsigned_abs()),
             if *behind_ms > 0 { "behind" } else { "ahead" }
         ),
         Event::Slow { rtt_ms, .. } => {
-            format!("the round trip takes {rtt_ms} ms, which is too long for this network's Delta")
+            format!("round-trip time of {rtt_ms} ms is too high for this network's Delta")
         }
         Event::NoteFlood { .. } => event.to_string(),
         Event::EpochOverrun { .. } => "the disk is too slow or full".to_owned(),
-        Event::SeedsUnreachable => "no seed answers; the agent keeps trying".to_owned(),
+        Event::SeedsUnreachable => "no seed is reachable; retrying".to_owned(),
         Event::Lagged { missed } => {
-            format!("{missed} events are missing here: the reader was too slow")
+            format!("dropped {missed} events because the subscriber was too slow")
         }
         _ => return None,
     })

@@ -1,40 +1,40 @@
-//! Members, and why they have their state.
+//! Members and explanations of their state.
 
 use super::event::{PastRow, ms};
 use ifrit_core::{
     id::MemberId,
     time::Mono,
-    view::{HeldAccusation, MemberView, State},
+    view::{MemberView, State, StoredAccusation},
 };
 use ifrit_tokio::{Evidence, Explained, Tags};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::SocketAddr};
 
-/// A member as the agent sees it.
+/// A member in the agent's view.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct MemberRow {
     pub(crate) id: String,
-    /// Whether it is the agent itself.
+    /// Whether this member is the agent itself.
     pub(crate) me: bool,
     pub(crate) state: String,
-    /// Why its process ended, if its host has said so.
+    /// Reason why the member's process exited, if reported by its host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<String>,
-    /// For how long it has been in this state.
+    /// Time spent in the current state.
     pub(crate) state_age_ms: u64,
-    /// Number of its newest note.
+    /// Epoch of the member's latest note.
     pub(crate) epoch: u64,
-    /// Rings on which it accepts no accusations.
+    /// Rings on which the member does not accept accusations.
     pub(crate) disabled_rings: Vec<u8>,
     pub(crate) addrs: Vec<SocketAddr>,
-    /// Name and tags as the member sends them, escaped.
+    /// The advertised name and tags in their raw form, escaped.
     pub(crate) raw_tags: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
-    /// Empty if the member uses another form than agents do.
+    /// Decoded tags. Empty if the member does not use the agent's tag format.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tags: BTreeMap<String, String>,
-    /// The mean of the last round trips, if the agent watches it.
+    /// Mean of recent round-trip times, if the agent monitors the member.
     #[serde(default)]
     pub(crate) rtt_ms: Option<f64>,
 }
@@ -58,93 +58,93 @@ impl MemberRow {
         }
     }
 
-    /// Its state, with the cause if that is known.
+    /// Returns the state, followed by the cause if known.
     pub(crate) fn state_and_cause(&self) -> String {
         self.cause.as_ref().map_or_else(|| self.state.clone(), |cause| format!("{}: {cause}", self.state))
     }
 
-    /// A member whose lease has ended.
+    /// Creates a row for a member whose lease has expired.
     fn forgotten(id: MemberId) -> Self {
         Self { id: id.to_string(), state: "forgotten".to_owned(), ..Self::default() }
     }
 }
 
-/// Why a member has its state.
+/// Explanation of a member's state.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ExplainRow {
     #[serde(flatten)]
     pub(crate) member: MemberRow,
-    /// Number of rings of the network.
+    /// Number of rings in the network.
     pub(crate) rings: u8,
-    /// For how long it stays down while its new monitor pings it (R6).
+    /// Remaining quarantine, during which the member stays down while its new monitor pings it (R6).
     pub(crate) stays_down_ms: Option<u64>,
-    /// When it goes down, unless it answers.
+    /// Time until the member goes down, unless it sends a rebuttal.
     pub(crate) down_in_ms: Option<u64>,
-    pub(crate) watchers: Vec<WatcherRow>,
-    /// All accusations of its present epoch.
+    pub(crate) watchers: Vec<MonitorRow>,
+    /// All accusations against the member's current epoch.
     pub(crate) accusations: Vec<AccusationRow>,
-    /// Its last events, oldest first.
+    /// Recent events about the member, oldest first.
     pub(crate) history: Vec<PastRow>,
-    /// The minor version of its wire protocol, if there is a link to it.
+    /// The member's minor wire protocol version, if the agent has a link to it.
     #[serde(default)]
     pub(crate) protocol_minor: Option<u16>,
 }
 
 impl ExplainRow {
-    pub(crate) fn new(id: MemberId, why: &Explained, me: MemberId, rings: u8, now: Mono) -> Self {
-        let history = why.history.iter().map(|seen| PastRow::new(seen, now)).collect();
-        let Some(why) = &why.now else {
+    pub(crate) fn new(id: MemberId, explanation: &Explained, me: MemberId, rings: u8, now: Mono) -> Self {
+        let history = explanation.history.iter().map(|seen| PastRow::new(seen, now)).collect();
+        let Some(explanation) = &explanation.now else {
             let member = MemberRow::forgotten(id);
             return Self { member, rings, history, ..Self::default() };
         };
-        let watcher = |(ring, id): &(u8, MemberId)| WatcherRow { ring: *ring, id: id.to_string() };
+        let watcher = |(ring, id): &(u8, MemberId)| MonitorRow { ring: *ring, id: id.to_string() };
         Self {
-            member: MemberRow::new(&why.suspicion.member, me, rings, now),
+            member: MemberRow::new(&explanation.suspicion.member, me, rings, now),
             rings,
-            stays_down_ms: why.suspicion.quarantined_until.map(|until| ms(until, now)),
-            down_in_ms: why.suspicion.deadline.map(|deadline| ms(deadline, now)),
-            watchers: why.monitors.iter().map(watcher).collect(),
-            accusations: why
+            stays_down_ms: explanation.suspicion.quarantined_until.map(|until| ms(until, now)),
+            down_in_ms: explanation.suspicion.deadline.map(|deadline| ms(deadline, now)),
+            watchers: explanation.monitors.iter().map(watcher).collect(),
+            accusations: explanation
                 .suspicion
                 .accusations
                 .iter()
-                .map(|charge| AccusationRow::new(charge, now))
+                .map(|stored| AccusationRow::new(stored, now))
                 .collect(),
             history,
-            protocol_minor: why.minor,
+            protocol_minor: explanation.minor,
         }
     }
 
-    /// The same for a revoked member.
+    /// Marks the member as revoked.
     pub(crate) fn revoked(mut self) -> Self {
         self.member.state = State::Revoked.to_string();
         self
     }
 }
 
-/// A member that watches another one, on one ring.
+/// A member's monitor on one ring.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct WatcherRow {
+pub(crate) struct MonitorRow {
     pub(crate) ring: u8,
     pub(crate) id: String,
 }
 
-/// An accusation that the agent knows.
+/// An accusation stored by the agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct AccusationRow {
     #[serde(flatten)]
     pub(crate) evidence: Evidence,
-    /// Whether it counts here (R1).
+    /// Whether the accusation is valid in the agent's view (R1).
     pub(crate) valid: bool,
     pub(crate) valid_for_ms: Option<u64>,
 }
 
 impl AccusationRow {
-    fn new(charge: &HeldAccusation, now: Mono) -> Self {
+    fn new(stored: &StoredAccusation, now: Mono) -> Self {
         Self {
-            evidence: Evidence::from(&*charge.accusation),
-            valid: charge.valid,
-            valid_for_ms: charge.since.map(|since| ms(now, since)),
+            evidence: Evidence::from(&*stored.accusation),
+            valid: stored.valid,
+            valid_for_ms: stored.since.map(|since| ms(now, since)),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What agents say about members. The control socket carries it as JSON, and `--json` prints the same.
+//! Data reported by agents. The same JSON is used on the control socket and for `--json` output.
 
 mod agent;
 mod event;

@@ -1,10 +1,10 @@
-//! The agent's web page. It is read-only, on loopback, and needs a token.
+//! The agent's web page: read-only, bound to loopback and protected by a token.
 //!
 //! ```text
-//!  browser ──GET /?token=…──► 303, cookie          token   new at every start, only in memory
-//!          ──GET / + cookie─► the page             page    one document without scripts, which loads nothing
+//!  browser ──GET /?token=…──► 303, cookie          token   generated at startup, kept only in memory
+//!          ──GET / + cookie─► the page             page    self-contained document without scripts
 //! ```
-//! The page reloads itself. The log never contains the token: `ifrit web` gets it over the control socket.
+//! The page refreshes automatically. The token is never logged; `ifrit web` obtains it over the control socket.
 
 mod page;
 mod rings;
@@ -25,7 +25,7 @@ use hyper::{
     },
 };
 use ifrit_tokio::Client;
-use page::Seen;
+use page::Snapshot;
 use rings::Ring;
 use std::{
     net::SocketAddr,
@@ -36,14 +36,14 @@ use token::Token;
 use tokio::{net::TcpListener, time::timeout};
 use traffic::Log;
 
-/// A member that does not answer in this time hangs.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// Rings on the page. Each takes some milliseconds to draw.
+/// A member that does not respond within this timeout is considered hung.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of rings to draw. Each takes a few milliseconds to render.
 const RINGS_DRAWN: u8 = 12;
-/// With more members the page has no rings.
-const SPOTS_DRAWN: usize = 400;
+/// Maximum number of members for which rings are drawn.
+const DRAWN_MEMBERS_MAX: usize = 400;
 
-/// The socket of the page.
+/// The bound listener for the web page.
 #[derive(Debug)]
 pub(crate) struct Web {
     listener: TcpListener,
@@ -55,8 +55,8 @@ impl Web {
     pub(crate) async fn bind(addr: SocketAddr) -> anyhow::Result<Self> {
         if !addr.ip().is_loopback() {
             return Err(bad_input(format!(
-                "--web {addr}: the page is not encrypted, so it must be on loopback. Use only a port, and `ssh -L` to reach it \
-                 from elsewhere"
+                "--web {addr}: the page is not encrypted, so it must be on loopback. Specify only a port, and use `ssh -L` \
+                 for remote access"
             )));
         }
         let listener = http::bind(addr, "--web").await?;
@@ -64,21 +64,21 @@ impl Web {
         Ok(Self { listener, addr })
     }
 
-    /// Returns the page's address, which contains a new token. The future serves the page until dropped.
+    /// Returns the page's URL, including a fresh token, and a future that serves the page until dropped.
     pub(crate) fn open(self, client: Client) -> (String, impl Future<Output = ()> + use<>) {
         let token = Token::random();
         let url = format!("http://{}/?token={}", self.addr, token.text());
         let log = Arc::new(Mutex::new(Log::default()));
         let site = Site { token, port: self.addr.port(), log: log.clone(), client: client.clone() };
         let site = Arc::new(site);
-        let answering = http::serve(self.listener, Vec::new(), move |request| {
+        let server = http::serve(self.listener, Vec::new(), move |request| {
             let site = site.clone();
-            async move { hardened(site.answer(&request).await) }
+            async move { hardened(site.handle(&request).await) }
         });
         let serving = async move {
             tokio::select! {
-                () = answering => {}
-                () = traffic::keep(&log, client) => {}
+                () = server => {}
+                () = traffic::record(&log, client) => {}
             }
         };
         (url, serving)
@@ -93,24 +93,24 @@ struct Site {
 }
 
 impl Site {
-    async fn answer(&self, request: &Request) -> Response {
+    async fn handle(&self, request: &Request) -> Response {
         if request.path != "/" {
-            return Response::text(StatusCode::NOT_FOUND, "there is one page: /");
+            return Response::text(StatusCode::NOT_FOUND, "not found; the only page is /");
         }
         if let Some(token) = request.query.split('&').find_map(|pair| pair.strip_prefix("token=")) {
-            return if self.token.is(token) { self.set_cookie() } else { refused() };
+            return if self.token.matches(token) { self.set_cookie() } else { unauthorised() };
         }
-        if !self.is_known(request) {
-            return refused();
+        if !self.is_authorised(request) {
+            return unauthorised();
         }
-        match timeout(ANSWER_LIMIT, self.look(&self.client)).await {
+        match timeout(RESPONSE_TIMEOUT, self.snapshot(&self.client)).await {
             Ok(Ok(seen)) => Response::new(StatusCode::OK, "text/html; charset=utf-8", page::page(&seen)),
             Ok(Err(error)) => Response::text(StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}")),
-            Err(_) => Response::text(StatusCode::SERVICE_UNAVAILABLE, "the member does not answer"),
+            Err(_) => Response::text(StatusCode::SERVICE_UNAVAILABLE, "the member is not responding"),
         }
     }
 
-    /// Moves the token from the address into a cookie, so that it does not stay in the browser's history.
+    /// Moves the token from the URL into a cookie, to keep it out of the browser history.
     fn set_cookie(&self) -> Response {
         let mut response = Response::text(StatusCode::SEE_OTHER, "see /");
         response.headers.push((LOCATION, HeaderValue::from_static("/")));
@@ -120,29 +120,29 @@ impl Site {
         response
     }
 
-    /// Browsers share cookies between the ports of a host, so each agent needs its own name.
+    /// Returns a per-port cookie name, because browsers share cookies across all ports of a host.
     fn cookie_name(&self) -> String {
         format!("ifrit-{}", self.port)
     }
 
-    fn is_known(&self, request: &Request) -> bool {
+    fn is_authorised(&self, request: &Request) -> bool {
         let bearer = request.authorization.as_deref().and_then(|text| text.strip_prefix("Bearer "));
         let cookies = request.cookie.as_deref().unwrap_or_default().split("; ");
         let name = self.cookie_name() + "=";
         let mut tokens = cookies.filter_map(|cookie| cookie.strip_prefix(&name)).chain(bearer);
-        tokens.any(|token| self.token.is(token))
+        tokens.any(|token| self.token.matches(token))
     }
 
-    async fn look(&self, client: &Client) -> anyhow::Result<Seen> {
+    async fn snapshot(&self, client: &Client) -> anyhow::Result<Snapshot> {
         let sample = client.sample().await?;
         let count: usize = sample.states.iter().sum();
         let mut rings = Vec::new();
-        if count <= SPOTS_DRAWN {
+        if count <= DRAWN_MEMBERS_MAX {
             for ring in 0..client.network().rings.min(RINGS_DRAWN) {
                 rings.push(client.query(move |node| Ring::new(&node.view(), ring)).await?);
             }
         }
-        Ok(Seen {
+        Ok(Snapshot {
             members: queries::members(client).await?,
             past: queries::history(client).await?,
             rings,
@@ -154,14 +154,16 @@ impl Site {
     }
 }
 
-fn refused() -> Response {
-    let mut response =
-        Response::text(StatusCode::UNAUTHORIZED, "`ifrit web --dir DIR` prints the address with its token");
+fn unauthorised() -> Response {
+    let mut response = Response::text(
+        StatusCode::UNAUTHORIZED,
+        "missing or invalid token: run `ifrit web --dir DIR` to get the URL",
+    );
     response.headers.push((WWW_AUTHENTICATE, HeaderValue::from_static("Bearer")));
     response
 }
 
-/// Forbids scripts, frames, forms and anything from elsewhere, in case text of a peer ever gets through.
+/// Adds headers that block scripts, framing, forms and external resources, in case peer-supplied text ever escapes sanitisation.
 fn hardened(mut response: Response) -> Response {
     let policy = format!(
         "default-src 'none'; style-src '{}'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",

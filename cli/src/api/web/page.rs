@@ -1,4 +1,4 @@
-//! The HTML of the page. The templates escape text of peers.
+//! HTML rendering of the page. The templates escape peer-supplied text.
 
 use super::{
     rings::{self, Ring},
@@ -9,50 +9,51 @@ use crate::{
         MemberRow, PastRow,
         text::{label, mark, short, tags},
     },
-    output::{bytes, span, span_ms},
+    output::{bytes, format_duration, format_ms},
 };
 use data_encoding::BASE64;
 use ifrit_core::{crypto::hash, view::State};
-use ifrit_node::Sample;
+use ifrit_node::MetricsSample;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use std::collections::BTreeMap;
 
-/// Members in the list. Those that are not live come first.
-const LISTED: usize = 500;
-/// Events in the list.
+/// Maximum number of members to list. Non-live members come first.
+const MEMBERS_MAX: usize = 500;
+/// Maximum number of events to list.
 const EVENTS: usize = 60;
-/// Seconds between two reloads.
+/// Refresh interval in seconds.
 const RELOAD: u32 = 5;
 
 const STYLE: &str = include_str!("style.css");
 
-/// The content of the page.
+/// Snapshot of the data shown on the page.
 #[derive(Debug)]
-pub(super) struct Seen {
+pub(super) struct Snapshot {
     pub(super) members: Vec<MemberRow>,
-    /// Oldest first.
+    /// Recent events, oldest first.
     pub(super) past: Vec<PastRow>,
     pub(super) rings: Vec<Ring>,
     pub(super) all_rings: u8,
     pub(super) network: String,
     pub(super) traffic: traffic::Log,
-    pub(super) sample: Sample,
+    pub(super) sample: MetricsSample,
 }
 
 fn style() -> String {
     format!("{}{STYLE}", rings::STYLE)
 }
 
-/// The hash of the style, which the page's security policy allows.
+/// Returns the stylesheet's hash for the Content Security Policy.
 pub(super) fn style_hash() -> String {
     format!("sha256-{}", BASE64.encode(&hash(b"", &[style().as_bytes()])))
 }
 
-pub(super) fn page(seen: &Seen) -> String {
-    let me = seen.members.iter().find(|row| row.me);
-    let name = me.map_or_else(|| short(&seen.sample.me.to_string()).to_owned(), label);
-    let names: BTreeMap<&str, &MemberRow> = seen.members.iter().map(|row| (row.id.as_str(), row)).collect();
-    let called = |id: &str| names.get(id).map_or_else(|| short(id).to_owned(), |row| label(row));
+pub(super) fn page(snapshot: &Snapshot) -> String {
+    let me = snapshot.members.iter().find(|row| row.me);
+    let name = me.map_or_else(|| short(&snapshot.sample.me.to_string()).to_owned(), label);
+    let names: BTreeMap<&str, &MemberRow> =
+        snapshot.members.iter().map(|row| (row.id.as_str(), row)).collect();
+    let display_name = |id: &str| names.get(id).map_or_else(|| short(id).to_owned(), |row| label(row));
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -66,11 +67,11 @@ pub(super) fn page(seen: &Seen) -> String {
             }
             body {
                 main {
-                    (head(seen, &name))
-                    section { h2 { "Members" } (members(seen)) }
-                    section { h2 { "Accusations and rebuttals" } figure { (timeline::picture(&seen.past, called)) } (events(seen)) }
-                    section { h2 { "Traffic" } div.pair { figure { (traffic::picture(&seen.traffic)) } (purposes(&seen.sample)) } }
-                    section { h2 { "Rings" } (pictures(seen)) }
+                    (head(snapshot, &name))
+                    section { h2 { "Members" } (members(snapshot)) }
+                    section { h2 { "Accusations and rebuttals" } figure { (timeline::render(&snapshot.past, display_name)) } (events(snapshot)) }
+                    section { h2 { "Traffic" } div.pair { figure { (traffic::render(&snapshot.traffic)) } (purposes(&snapshot.sample)) } }
+                    section { h2 { "Rings" } (ring_diagrams(snapshot)) }
                     footer { p.soft { "This page reloads every " (RELOAD) " s. ifrit " (env!("CARGO_PKG_VERSION")) } }
                 }
             }
@@ -79,15 +80,15 @@ pub(super) fn page(seen: &Seen) -> String {
     page.into_string()
 }
 
-fn head(seen: &Seen, name: &str) -> Markup {
-    let sample = &seen.sample;
+fn head(snapshot: &Snapshot, name: &str) -> Markup {
+    let sample = &snapshot.sample;
     html! {
         header {
             h1 { (name) }
             p.soft {
-                code { (sample.me) } " · network " code { (seen.network) } " · "
+                code { (sample.me) } " · network " code { (snapshot.network) } " · "
                 @if !sample.joined { "not joined yet" } @else if sample.unconfirmed { "joined, not confirmed yet" } @else { "joined" }
-                " · up " (span(sample.uptime))
+                " · up " (format_duration(sample.uptime))
             }
             ul.tiles {
                 @for (state, count) in State::ALL.into_iter().zip(sample.states) {
@@ -97,15 +98,16 @@ fn head(seen: &Seen, name: &str) -> Markup {
                     }
                 }
                 li.tile { span.count { (sample.agreeing) " of " (sample.neighbours) } " " span.what { "neighbours have the same view" } }
-                li.tile { span.count { (span(sample.digest_age)) } " " span.what { "since the last change" } }
+                li.tile { span.count { (format_duration(sample.digest_age)) } " " span.what { "since the last change" } }
             }
         }
     }
 }
 
-fn members(seen: &Seen) -> Markup {
-    let of = |good: bool| seen.members.iter().filter(move |row| (row.state == "live") == good);
-    let shown = of(false).chain(of(true)).take(LISTED);
+fn members(snapshot: &Snapshot) -> Markup {
+    let by_liveness =
+        |is_live: bool| snapshot.members.iter().filter(move |row| (row.state == "live") == is_live);
+    let shown = by_liveness(false).chain(by_liveness(true)).take(MEMBERS_MAX);
     html! {
         div.scroll { table {
             thead { tr { th { "Member" } th { "Id" } th { "State" } th.n { "Since" } th.n { "Round trip" } th { "Addresses" } th { "Tags" } } }
@@ -115,7 +117,7 @@ fn members(seen: &Seen) -> Markup {
                         td { (row.name.as_deref().unwrap_or("")) @if row.me { " (this agent)" } }
                         td { code title=(row.id) { (short(&row.id)) } }
                         td class={ "state " (row.state) } { (mark(&row.state)) " " (row.state) }
-                        td.n { (span_ms(row.state_age_ms)) }
+                        td.n { (format_ms(row.state_age_ms)) }
                         td.n { @if let Some(ms) = row.rtt_ms { (format!("{ms:.2} ms")) } @else { "–" } }
                         td { @for addr in &row.addrs { (addr) " " } }
                         td { (tags(row)) }
@@ -123,42 +125,42 @@ fn members(seen: &Seen) -> Markup {
                 }
             }
         } }
-        @if seen.members.len() > LISTED { p.soft { "and " (seen.members.len() - LISTED) " more members: `ifrit members` lists all" } }
+        @if snapshot.members.len() > MEMBERS_MAX { p.soft { "and " (snapshot.members.len() - MEMBERS_MAX) " more members: run `ifrit members` for the full list" } }
     }
 }
 
-fn events(seen: &Seen) -> Markup {
-    let events = seen.past.iter().rev().filter_map(|row| Some((row, row.event.member.as_deref()?)));
+fn events(snapshot: &Snapshot) -> Markup {
+    let events = snapshot.past.iter().rev().filter_map(|row| Some((row, row.event.member.as_deref()?)));
     html! {
         details {
-            summary { "The last events" }
-            ol { @for (row, member) in events.take(EVENTS) { li { (timeline::what(row, member)) } } }
+            summary { "Recent events" }
+            ol { @for (row, member) in events.take(EVENTS) { li { (timeline::describe(row, member)) } } }
         }
     }
 }
 
-fn pictures(seen: &Seen) -> Markup {
-    let me = seen.sample.me.to_string();
+fn ring_diagrams(snapshot: &Snapshot) -> Markup {
+    let me = snapshot.sample.me.to_string();
     html! {
-        @if seen.rings.is_empty() {
+        @if snapshot.rings.is_empty() {
             p.calm { "There are too many members to draw." }
         } @else {
-            p.soft { "Each live member watches the next live one, clockwise." }
-            div.rings { @for ring in &seen.rings { figure { (ring.picture(&me)) } } }
+            p.soft { "Each live member monitors the next live member, clockwise." }
+            div.rings { @for ring in &snapshot.rings { figure { (ring.render(&me)) } } }
             p.legend {
                 @for state in ["live", "accused", "down", "degraded", "left"] {
                     span.key { span class={ "sign " (state) } { (mark(state)) } (state) }
                 }
             }
-            @if usize::from(seen.all_rings) > seen.rings.len() {
-                p.soft { (seen.rings.len()) " of " (seen.all_rings) " rings" }
+            @if usize::from(snapshot.all_rings) > snapshot.rings.len() {
+                p.soft { (snapshot.rings.len()) " of " (snapshot.all_rings) " rings" }
             }
         }
     }
 }
 
-/// Bytes since the start, by purpose.
-fn purposes(sample: &Sample) -> Markup {
+/// Renders a table of bytes transferred since startup, by purpose.
+fn purposes(sample: &MetricsSample) -> Markup {
     let application = [
         ("requests", sample.node.app.request_bytes_out, sample.node.app.request_bytes_in),
         ("streams", sample.node.app.stream_bytes_out, sample.node.app.stream_bytes_in),
@@ -169,12 +171,12 @@ fn purposes(sample: &Sample) -> Markup {
     let rows = core.chain(application).filter(|(_, sent, received)| sent + received > 0);
     html! {
         table {
-            thead { tr { th { "Since the start" } th.n { "Sent" } th.n { "Received" } } }
+            thead { tr { th { "Since startup" } th.n { "Sent" } th.n { "Received" } } }
             tbody {
                 @for (purpose, sent, received) in rows {
                     tr { td { (purpose) } td.n { (bytes(sent as f64)) } td.n { (bytes(received as f64)) } }
                 }
-                tr { td { "all UDP, with QUIC and TLS" } td.n { (bytes(sample.node.transport.bytes_out as f64)) } td.n { (bytes(sample.node.transport.bytes_in as f64)) } }
+                tr { td { "all UDP, including QUIC and TLS" } td.n { (bytes(sample.node.transport.bytes_out as f64)) } td.n { (bytes(sample.node.transport.bytes_in as f64)) } }
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The network's rings as pictures: who stands where, and who watches whom.
+//! Ring diagrams showing the position of each member and the successor that it monitors.
 
 use crate::api::model::text::short;
 use ifrit_core::{
@@ -8,32 +8,32 @@ use ifrit_core::{
 use maud::{Markup, html};
 use std::f64::consts::TAU;
 
-/// Side of one ring's picture, and the radius of its circle.
+/// Side length of a ring diagram, and the radius of its circle.
 const SIZE: f64 = 344.0;
 const RADIUS: f64 = 92.0;
-/// With more members than this there is no room for names. They appear when the pointer rests on a member.
+/// Maximum number of members for which labels fit. Above this, ids appear only as tooltips.
 const NAMED_MAX: usize = 24;
 
-/// Colours of the pictures; the page uses the same names.
+/// Stylesheet for the diagrams. The page uses the same colour names.
 pub(super) const STYLE: &str = include_str!("rings.css");
 
 /// The members of one ring, in order.
 #[derive(Clone, Debug)]
 pub(super) struct Ring {
     number: u8,
-    spots: Vec<Spot>,
+    spots: Vec<Point>,
 }
 
 /// A member on a ring.
 #[derive(Clone, Debug)]
-struct Spot {
+struct Point {
     id: String,
     state: &'static str,
-    /// Whether it accepts accusations on this ring (R3).
+    /// Whether the member accepts accusations on this ring (R3).
     enabled: bool,
 }
 
-impl Spot {
+impl Point {
     fn is_live(&self) -> bool {
         matches!(self.state, "live" | "accused")
     }
@@ -41,7 +41,7 @@ impl Spot {
 
 impl Ring {
     pub(super) fn new(view: &View<'_>, number: u8) -> Self {
-        let spot = |(id, now, enabled): (MemberId, State, bool)| Spot {
+        let spot = |(id, now, enabled): (MemberId, State, bool)| Point {
             id: id.to_string(),
             state: now.as_str(),
             enabled,
@@ -49,20 +49,20 @@ impl Ring {
         Self { number, spots: view.ring(number).map(spot).collect() }
     }
 
-    /// Places of watcher and watched: each live member watches the next live one.
-    fn watches(&self) -> Vec<(usize, usize)> {
-        let live: Vec<_> = (0..self.spots.len()).filter(|place| self.spots[*place].is_live()).collect();
+    /// Returns `(monitor, monitored)` index pairs. Each live member monitors the next live member.
+    fn edges(&self) -> Vec<(usize, usize)> {
+        let live: Vec<_> = (0..self.spots.len()).filter(|index| self.spots[*index].is_live()).collect();
         let next = live.iter().cycle().skip(1);
         let pairs = live.iter().zip(next).map(|(from, to)| (*from, *to));
         pairs.filter(|(from, to)| from != to && self.spots[*to].enabled).collect()
     }
 
-    /// `me` is the agent whose page this is.
-    pub(super) fn picture(&self, me: &str) -> Markup {
+    /// Renders the ring as SVG. `me` is the id of the local agent.
+    pub(super) fn render(&self, me: &str) -> Markup {
         let count = self.spots.len();
         let live = self.spots.iter().filter(|spot| spot.is_live()).count();
         let summary = format!("Ring {}: {count} members, {live} of them live", self.number);
-        let angle = |place: usize| TAU * place as f64 / count.max(1) as f64 - TAU / 4.0;
+        let angle = |index: usize| TAU * index as f64 / count.max(1) as f64 - TAU / 4.0;
         let size = (RADIUS * TAU / count.max(1) as f64 / 3.0).clamp(1.0, 6.0);
         html! {
             svg.ring viewBox={ "0 0 " (SIZE) " " (SIZE) } role="img" aria-label=(summary) {
@@ -73,28 +73,28 @@ impl Ring {
                 }
                 circle.orbit cx=(SIZE / 2.0) cy=(SIZE / 2.0) r=(RADIUS) {}
                 text.title x=(SIZE / 2.0) y=(SIZE / 2.0) text-anchor="middle" dominant-baseline="central" { "ring " (self.number) }
-                @for (from, to) in self.watches() { (self.arrow(angle(from), angle(to), size)) }
-                @for (place, spot) in self.spots.iter().enumerate() {
+                @for (from, to) in self.edges() { (self.arrow(angle(from), angle(to), size)) }
+                @for (index, spot) in self.spots.iter().enumerate() {
                     g {
                         title { (spot.id) ", " (spot.state) @if !spot.enabled { ", accepts no accusations on this ring" } }
-                        (dot(spot, at(angle(place), RADIUS), size))
-                        @if count <= NAMED_MAX { (label(spot, angle(place), me == spot.id)) }
+                        (dot(spot, at(angle(index), RADIUS), size))
+                        @if count <= NAMED_MAX { (label(spot, angle(index), me == spot.id)) }
                     }
                 }
             }
         }
     }
 
-    /// From watcher to watched, inside the circle; with many members along it.
+    /// Renders an arrow from a monitor to the monitored member: inside the circle, or along it if the ring is crowded.
     fn arrow(&self, from: f64, to: f64, size: f64) -> Markup {
-        let is_full = self.spots.len() > NAMED_MAX;
+        let is_crowded = self.spots.len() > NAMED_MAX;
         let pad = (size + 2.0) / RADIUS;
-        let radius = if is_full { RADIUS } else { RADIUS - 4.0 };
+        let radius = if is_crowded { RADIUS } else { RADIUS - 4.0 };
         let span = (to - from).rem_euclid(TAU);
         let ((x1, y1), (x2, y2)) =
             (at(from + pad.min(span / 3.0), radius), at(from + span - pad.min(span / 3.0), radius));
         // Longer arrows bend further towards the centre.
-        let bend = (span / 2.0).cos().max(-0.2) * if is_full { 1.0 } else { 0.92 };
+        let bend = (span / 2.0).cos().max(-0.2) * if is_crowded { 1.0 } else { 0.92 };
         let (cx, cy) = at(from + span / 2.0, radius * bend);
         html! {
             path.watches d=(format!("M{x1} {y1}Q{cx} {cy} {x2} {y2}")) marker-end={ "url(#tip" (self.number) ")" } {}
@@ -107,8 +107,8 @@ fn at(angle: f64, radius: f64) -> (f64, f64) {
     (tenth(SIZE / 2.0 + radius * angle.cos()), tenth(SIZE / 2.0 + radius * angle.sin()))
 }
 
-/// A member's mark. Shapes differ too, not only colours.
-fn dot(spot: &Spot, (x, y): (f64, f64), r: f64) -> Markup {
+/// Renders a member's marker. States differ in shape as well as in colour.
+fn dot(spot: &Point, (x, y): (f64, f64), r: f64) -> Markup {
     html! {
         @match spot.state {
             "live" => circle.dot.live cx=(x) cy=(y) r=(r) {},
@@ -120,13 +120,13 @@ fn dot(spot: &Spot, (x, y): (f64, f64), r: f64) -> Markup {
     }
 }
 
-fn label(spot: &Spot, angle: f64, me: bool) -> Markup {
+fn label(spot: &Point, angle: f64, me: bool) -> Markup {
     let (x, y) = at(angle, RADIUS + 12.0);
     let degrees = (angle.to_degrees() * 10.0).round() / 10.0;
     let left = angle.cos() < -1e-9;
-    let (turned, anchor) = if left { (degrees + 180.0, "end") } else { (degrees, "start") };
+    let (rotation, anchor) = if left { (degrees + 180.0, "end") } else { (degrees, "start") };
     html! {
-        text.name.me[me] x=(x) y=(y) text-anchor=(anchor) dominant-baseline="central" transform={ "rotate(" (turned) " " (x) " " (y) ")" } {
+        text.name.me[me] x=(x) y=(y) text-anchor=(anchor) dominant-baseline="central" transform={ "rotate(" (rotation) " " (x) " " (y) ")" } {
             (short(&spot.id))
         }
     }
@@ -138,28 +138,28 @@ mod tests {
 
     fn ring(states: &[&'static str]) -> Ring {
         let spot =
-            |(n, state): (usize, &&'static str)| Spot { id: format!("m-{n:052}"), state, enabled: true };
+            |(n, state): (usize, &&'static str)| Point { id: format!("m-{n:052}"), state, enabled: true };
         Ring { number: 3, spots: states.iter().enumerate().map(spot).collect() }
     }
 
     #[test]
-    fn only_live_members_watch_and_are_watched() {
+    fn only_live_members_monitor_and_are_monitored() {
         let mut ring = ring(&["live", "down", "accused", "live", "degraded"]);
-        assert_eq!(ring.watches(), [(0, 2), (2, 3), (3, 0)]);
+        assert_eq!(ring.edges(), [(0, 2), (2, 3), (3, 0)]);
         ring.spots[2].enabled = false;
-        assert_eq!(ring.watches(), [(2, 3), (3, 0)]);
+        assert_eq!(ring.edges(), [(2, 3), (3, 0)]);
     }
 
     #[test]
-    fn a_lone_member_watches_nobody() {
-        assert!(ring(&["live"]).watches().is_empty() && ring(&["down"]).watches().is_empty());
+    fn single_member_ring_has_no_edges() {
+        assert!(ring(&["live"]).edges().is_empty() && ring(&["down"]).edges().is_empty());
     }
 
     #[test]
-    fn the_picture_has_every_member_and_every_arrow() {
+    fn diagram_includes_every_member_and_arrow() {
         let ring = ring(&["live", "down", "accused", "live", "degraded"]);
-        let text = ring.picture("").into_string();
-        assert_eq!(text.matches("class=\"watches\"").count(), ring.watches().len());
+        let text = ring.render("").into_string();
+        assert_eq!(text.matches("class=\"watches\"").count(), ring.edges().len());
         assert!(ring.spots.iter().all(|spot| text.contains(&format!("<title>{}", spot.id))), "{text}");
         assert!(!text.contains("NaN"), "{text}");
     }

@@ -1,23 +1,23 @@
-//! Accusations and rebuttals over time, with a row for each member.
+//! Timeline of accusations and rebuttals, with one row per member.
 
 use crate::{
     api::model::{EventRow, PastRow, text::short},
-    output::span_ms,
+    output::format_ms,
 };
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
-/// Rows at most.
+/// Maximum number of rows.
 const ROWS: usize = 12;
-/// Marks at most. Older ones are left out.
+/// Maximum number of markers. Older events are omitted.
 const MARKS: usize = 400;
-/// Sizes of the picture.
+/// Dimensions of the chart.
 const WIDTH: f64 = 1100.0;
 const LEFT: f64 = 110.0;
 const ROW: f64 = 26.0;
 const FOOT: f64 = 30.0;
 
-/// The mark of an event, if it has one.
+/// Returns the marker kind for an event, or `None` if the event is not drawn.
 fn kind(event: &EventRow) -> Option<&'static str> {
     match event.event.as_str() {
         "accused" | "accused-myself" => Some("accused"),
@@ -29,75 +29,75 @@ fn kind(event: &EventRow) -> Option<&'static str> {
     }
 }
 
-/// Draws the events. `name` returns a member's name for people.
-pub(super) fn picture(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup {
+/// Renders the timeline. `name` maps a member id to its display name.
+pub(super) fn render(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup {
     let mut marks: Vec<(&PastRow, &str, &str)> = Vec::new();
     for row in past.iter().rev() {
         if let (Some(kind), Some(member)) = (kind(&row.event), row.event.member.as_deref()) {
             marks.push((row, kind, member));
         }
     }
-    // Members with only good news have no row.
-    let mut troubled: BTreeMap<&str, usize> = BTreeMap::new();
+    // Members with only positive events get no row.
+    let mut affected: BTreeMap<&str, usize> = BTreeMap::new();
     for (_, kind, member) in &marks {
-        if *kind != "good" && !troubled.contains_key(member) {
-            let place = troubled.len();
-            troubled.insert(member, place);
+        if *kind != "good" && !affected.contains_key(member) {
+            let index = affected.len();
+            affected.insert(member, index);
         }
     }
-    let rows = troubled.len().min(ROWS);
-    marks.retain(|(_, _, member)| troubled.get(member).is_some_and(|place| *place < ROWS));
+    let rows = affected.len().min(ROWS);
+    marks.retain(|(_, _, member)| affected.get(member).is_some_and(|index| *index < ROWS));
     marks.truncate(MARKS);
     if marks.is_empty() {
-        return html! { p.calm { "Nobody was accused, went down or left since this agent started." } };
+        return html! { p.calm { "No member has been accused, gone down or left since this agent started." } };
     }
     let span = marks.iter().map(|(row, ..)| row.ago_ms).max().unwrap_or(0).max(60_000) as f64 * 1.05;
     let x = |ago_ms: u64| LEFT + (WIDTH - LEFT - 14.0) * (1.0 - ago_ms as f64 / span);
-    let y = |member: &str| ROW * (troubled.get(member).copied().unwrap_or(0) as f64 + 0.5);
+    let y = |member: &str| ROW * (affected.get(member).copied().unwrap_or(0) as f64 + 0.5);
     let height = ROW * rows as f64 + FOOT;
-    let told = format!("{} events of {rows} members in the last {}", marks.len(), span_ms(span as u64));
+    let summary = format!("{} events for {rows} members in the last {}", marks.len(), format_ms(span as u64));
     html! {
-        svg viewBox={ "0 0 " (WIDTH) " " (height) } role="img" aria-label=(told) {
-            @for (member, place) in troubled.iter().filter(|(_, place)| **place < ROWS) {
-                line.grid x1=(LEFT) x2=(WIDTH - 14.0) y1=(ROW * (*place as f64 + 0.5)) y2=(ROW * (*place as f64 + 0.5)) {}
-                text.row-name x="4" y=(ROW * (*place as f64 + 0.5)) dominant-baseline="central" { (cut(&name(member))) }
+        svg viewBox={ "0 0 " (WIDTH) " " (height) } role="img" aria-label=(summary) {
+            @for (member, index) in affected.iter().filter(|(_, index)| **index < ROWS) {
+                line.grid x1=(LEFT) x2=(WIDTH - 14.0) y1=(ROW * (*index as f64 + 0.5)) y2=(ROW * (*index as f64 + 0.5)) {}
+                text.row-name x="4" y=(ROW * (*index as f64 + 0.5)) dominant-baseline="central" { (truncate(&name(member))) }
             }
-            text.tick x=(LEFT) y=(height - 8.0) { (span_ms(span as u64)) " ago" }
+            text.tick x=(LEFT) y=(height - 8.0) { (format_ms(span as u64)) " ago" }
             text.tick x=(WIDTH - 14.0) y=(height - 8.0) text-anchor="end" { "now" }
             @for (row, kind, member) in marks.iter().rev() {
-                g { title { (what(row, member)) } (mark(kind, x(row.ago_ms), y(member))) }
+                g { title { (describe(row, member)) } (mark(kind, x(row.ago_ms), y(member))) }
             }
         }
         p.legend {
-            @for (kind, told) in [("accused", "accused"), ("good", "rebutted, or up again"), ("down", "down"), ("degraded", "degraded"), ("left", "left")] {
-                span.key { svg.swatch viewBox="0 0 26 14" aria-hidden="true" { (mark(kind, 13.0, 7.0)) } (told) }
+            @for (kind, label) in [("accused", "accused"), ("good", "rebutted, or up again"), ("down", "down"), ("degraded", "degraded"), ("left", "left")] {
+                span.key { svg.swatch viewBox="0 0 26 14" aria-hidden="true" { (mark(kind, 13.0, 7.0)) } (label) }
             }
         }
-        @if troubled.len() > ROWS { p.soft { "and " (troubled.len() - ROWS) " more members" } }
+        @if affected.len() > ROWS { p.soft { "and " (affected.len() - ROWS) " more members" } }
     }
 }
 
-/// Shortens a long name.
-fn cut(name: &str) -> String {
-    const ROOM: usize = 14;
-    if name.chars().count() <= ROOM {
+/// Truncates a long name with an ellipsis.
+fn truncate(name: &str) -> String {
+    const LEN_MAX: usize = 14;
+    if name.chars().count() <= LEN_MAX {
         name.to_owned()
     } else {
-        name.chars().take(ROOM - 1).chain(['…']).collect()
+        name.chars().take(LEN_MAX - 1).chain(['…']).collect()
     }
 }
 
-/// An event as text.
-pub(super) fn what(row: &PastRow, member: &str) -> String {
+/// Formats an event as text.
+pub(super) fn describe(row: &PastRow, member: &str) -> String {
     let event = &row.event;
     let by = event
         .evidence
         .as_ref()
         .map(|evidence| format!(" by {} on ring {}", evidence.accuser.short(), evidence.ring));
-    format!("{} {}{}, {} ago", short(member), event.event, by.unwrap_or_default(), span_ms(row.ago_ms))
+    format!("{} {}{}, {} ago", short(member), event.event, by.unwrap_or_default(), format_ms(row.ago_ms))
 }
 
-/// Shapes differ too, not only colours.
+/// Renders an event marker. Kinds differ in shape as well as in colour.
 fn mark(kind: &str, x: f64, y: f64) -> Markup {
     let (x, y) = ((x * 10.0).round() / 10.0, (y * 10.0).round() / 10.0);
     html! {
@@ -121,23 +121,23 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_members_in_trouble_have_a_row() {
+    fn members_with_only_positive_events_get_no_row() {
         let events = [
             past(9_000, "up", 'a'),
             past(8_000, "accused", 'b'),
             past(7_000, "rebutted", 'b'),
             past(1, "joined", 'c'),
         ];
-        let text = picture(&events, |id| short(id).to_owned()).into_string();
+        let text = render(&events, |id| short(id).to_owned()).into_string();
         assert!(text.contains("m-bbbbbbbb accused") && text.contains("m-bbbbbbbb rebutted"), "{text}");
         assert!(!text.contains("m-aaaaaaaa") && !text.contains("m-cccccccc"), "{text}");
-        assert!(picture(&events[..1], str::to_owned).into_string().contains("Nobody"));
+        assert!(render(&events[..1], str::to_owned).into_string().contains("No member"));
     }
 
     #[test]
-    fn a_crowd_is_bounded() {
+    fn row_count_is_capped() {
         let all: Vec<_> = (b'a'..=b'z').map(|c| past(u64::from(c) * 100, "down", c.into())).collect();
-        let text = picture(&all, str::to_owned).into_string();
+        let text = render(&all, str::to_owned).into_string();
         assert!(text.matches("row-name").count() == ROWS && text.contains("and 14 more members"), "{text}");
     }
 }

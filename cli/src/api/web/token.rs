@@ -1,4 +1,4 @@
-//! The secret that opens the page. It is new at every start, and only the control socket gives it away.
+//! Access token for the web page. It is regenerated on every start and exposed only over the control socket.
 
 use crate::output::hex;
 use ifrit_node::pki;
@@ -17,8 +17,8 @@ impl Token {
         &self.0
     }
 
-    /// Whether `text` is the token. The time that this takes does not depend on how much of it is right.
-    pub(super) fn is(&self, text: &str) -> bool {
+    /// Returns `true` if `text` equals the token, comparing in constant time.
+    pub(super) fn matches(&self, text: &str) -> bool {
         text.as_bytes().ct_eq(self.0.as_bytes()).into()
     }
 }
@@ -28,12 +28,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_whole_token_fits() {
+    fn only_exact_token_matches() {
         let (first, second) = (Token::random(), Token::random());
         assert_eq!(first.text().len(), 2 * BYTES);
-        assert!(second.is(second.text()) && !second.is(first.text()));
+        assert!(second.matches(second.text()) && !second.matches(first.text()));
         assert!(
-            !second.is("") && !second.is(&second.text()[1..]) && !second.is(&format!("{}0", second.text()))
+            !second.matches("")
+                && !second.matches(&second.text()[1..])
+                && !second.matches(&format!("{}0", second.text()))
         );
     }
 }

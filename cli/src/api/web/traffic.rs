@@ -1,4 +1,4 @@
-//! Traffic of the last half hour.
+//! Traffic chart for the last half hour.
 
 use crate::output::bytes;
 use ifrit_core::time::Mono;
@@ -10,18 +10,18 @@ use std::{
     time::Duration,
 };
 
-/// Time between two samples.
-const EVERY: Duration = Duration::from_secs(5);
-/// Samples kept, for half an hour.
-const KEPT: usize = 360;
-/// Sizes of the picture and its margins.
+/// Sampling interval.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum number of samples, covering half an hour.
+const SAMPLES_MAX: usize = 360;
+/// Dimensions and margins of the chart.
 const WIDTH: f64 = 560.0;
 const HEIGHT: f64 = 220.0;
 const LEFT: f64 = 78.0;
 const BOTTOM: f64 = 30.0;
 const TOP: f64 = 22.0;
 
-/// Bytes sent and received up to some moment.
+/// Cumulative bytes sent and received at a point in time.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at: Mono,
@@ -29,24 +29,24 @@ struct Sample {
     received: u64,
 }
 
-/// The last samples, oldest first.
+/// Recent samples, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Log(VecDeque<Sample>);
 
 impl Log {
     fn push(&mut self, sample: Sample) {
         self.0.push_back(sample);
-        if self.0.len() > KEPT {
+        if self.0.len() > SAMPLES_MAX {
             self.0.pop_front();
         }
     }
 }
 
-/// Takes samples until the member stops.
-pub(super) async fn keep(log: &Mutex<Log>, client: Client) {
+/// Records samples until the member stops.
+pub(super) async fn record(log: &Mutex<Log>, client: Client) {
     while let Some(sample) = sample(&client).await {
         log.lock().unwrap_or_else(PoisonError::into_inner).push(sample);
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
     }
 }
 
@@ -59,26 +59,26 @@ async fn sample(client: &Client) -> Option<Sample> {
     })
 }
 
-/// Bytes per second between two samples, each with its age in seconds.
-fn rates(log: &Log, of: impl Fn(&Sample) -> u64) -> Vec<(f64, f64)> {
+/// Returns `(age in seconds, bytes per second)` for each pair of consecutive samples.
+fn rates(log: &Log, counter: impl Fn(&Sample) -> u64) -> Vec<(f64, f64)> {
     let Some(last) = log.0.back() else { return Vec::new() };
     let pairs = log.0.iter().zip(log.0.iter().skip(1));
     let rate = |(a, b): (&Sample, &Sample)| {
         let span = b.at.since(a.at).as_secs_f64();
         let ago = last.at.since(b.at).as_secs_f64();
-        (span > 0.0).then(|| (ago, of(b).saturating_sub(of(a)) as f64 / span))
+        (span > 0.0).then(|| (ago, counter(b).saturating_sub(counter(a)) as f64 / span))
     };
     pairs.filter_map(rate).collect()
 }
 
-/// Draws both curves.
-pub(super) fn picture(log: &Log) -> Markup {
+/// Renders the chart of sent and received traffic.
+pub(super) fn render(log: &Log) -> Markup {
     let (sent, received) = (rates(log, |sample| sample.sent), rates(log, |sample| sample.received));
     if sent.len() < 2 {
-        return html! { p.calm { "The first curves appear in " (EVERY.as_secs() * 3) " seconds." } };
+        return html! { p.calm { "The chart will appear in " (SAMPLE_INTERVAL.as_secs() * 3) " seconds." } };
     }
-    let most = sent.iter().chain(&received).map(|(_, rate)| *rate).fold(1.0, f64::max);
-    let top = ceiling(most);
+    let peak = sent.iter().chain(&received).map(|(_, rate)| *rate).fold(1.0, f64::max);
+    let top = ceiling(peak);
     let span = sent.first().map_or(1.0, |(ago, _)| *ago).max(1.0);
     let x = |ago: f64| LEFT + (WIDTH - LEFT - 10.0) * (1.0 - ago / span);
     let y = |rate: f64| TOP + (HEIGHT - TOP - BOTTOM) * (1.0 - rate / top);
@@ -87,9 +87,9 @@ pub(super) fn picture(log: &Log) -> Markup {
             rates.iter().map(|(ago, rate)| format!("{:.1},{:.1}", x(*ago), y(*rate))).collect();
         points.join(" ")
     };
-    let told = format!("UDP payload: up to {most:.0} bytes per second in the last {}", span_text(span));
+    let summary = format!("UDP payload: up to {peak:.0} bytes per second in the last {}", span_text(span));
     html! {
-        svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } role="img" aria-label=(told) {
+        svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } role="img" aria-label=(summary) {
             @for part in [0.0, 0.5, 1.0] {
                 line.grid x1=(LEFT) y1=(y(top * part)) x2=(WIDTH - 10.0) y2=(y(top * part)) {}
                 text.tick x=(LEFT - 8.0) y=(y(top * part)) text-anchor="end" dominant-baseline="central" { (per_second(top * part)) }
@@ -106,12 +106,12 @@ pub(super) fn picture(log: &Log) -> Markup {
     }
 }
 
-/// The next higher of 1, 2, 5, 10, 20, …
-fn ceiling(most: f64) -> f64 {
+/// Rounds up to the nearest value in the sequence 1, 2, 5, 10, 20, …
+fn ceiling(peak: f64) -> f64 {
     let mut step = 1.0;
     loop {
         for factor in [1.0, 2.0, 5.0] {
-            if step * factor >= most {
+            if step * factor >= peak {
                 return step * factor;
             }
         }
@@ -131,29 +131,29 @@ fn span_text(seconds: f64) -> String {
 pub(super) mod tests {
     use super::*;
 
-    /// A log with a sample every five seconds.
-    pub(in crate::api::web) fn log(looks: usize) -> Log {
+    /// Creates a log with one sample every five seconds.
+    pub(in crate::api::web) fn log(count: usize) -> Log {
         let sample = |n: usize| Sample {
-            at: Mono(0) + EVERY * n as u32,
+            at: Mono(0) + SAMPLE_INTERVAL * n as u32,
             sent: (n * n * 100) as u64,
             received: (n * 5_000) as u64,
         };
-        Log((0..looks).map(sample).collect())
+        Log((0..count).map(sample).collect())
     }
 
     #[test]
-    fn rates_are_between_samples() {
+    fn rates_are_computed_from_consecutive_samples() {
         assert_eq!(rates(&log(3), |sample| sample.received), [(5.0, 1_000.0), (0.0, 1_000.0)]);
         assert_eq!(rates(&log(1), |sample| sample.sent), []);
-        let text = picture(&log(100)).into_string();
+        let text = render(&log(100)).into_string();
         assert!(text.contains("<polyline") && !text.contains("NaN"), "{text}");
-        assert!(picture(&log(0)).into_string().contains("15 seconds"));
+        assert!(render(&log(0)).into_string().contains("15 seconds"));
     }
 
     #[test]
-    fn scales_are_round() {
-        for (most, top) in [(1.0, 1.0), (3.0, 5.0), (10.0, 10.0), (11.0, 20.0), (640.0, 1_000.0)] {
-            assert_eq!(ceiling(most), top);
+    fn axis_maximum_is_rounded_up() {
+        for (peak, top) in [(1.0, 1.0), (3.0, 5.0), (10.0, 10.0), (11.0, 20.0), (640.0, 1_000.0)] {
+            assert_eq!(ceiling(peak), top);
         }
     }
 }

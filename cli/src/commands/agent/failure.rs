@@ -1,7 +1,7 @@
-//! Why an agent does not start, and what to do.
+//! Error messages and advice for agent startup failures.
 
 use crate::{
-    output::{error::bad_input, span},
+    output::{error::bad_input, format_duration},
     settings::{Settings, agent::AgentSettings},
 };
 use ifrit_core::config::ConfigError;
@@ -22,41 +22,41 @@ pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyh
              identity without an invite; --open FILE joins a network without a CA.)"
         )),
         StartError::PortInUse(addr) => anyhow::anyhow!(
-            "{addr} is in use: stop the other process, or choose another port with --listen (0 takes any free port)"
+            "{addr} is already in use: stop the other process, or choose another port with --listen (0 picks a free port)"
         ),
         StartError::Bind { addr, source } => anyhow::Error::new(source)
-            .context(format!("cannot listen on {addr}: --listen needs an address of this machine")),
+            .context(format!("failed to listen on {addr}: --listen must be an address of this machine")),
         error if is_bad_input(&error) => bad_input(error.to_string()),
         error => error.into(),
     }
 }
 
-/// The message for a failure that may pass by itself: a wrong clock, a CA that does not answer, a full disk.
-pub(super) fn that_may_pass(error: &StartError) -> Option<String> {
+/// Returns the message for a transient failure, such as a wrong clock, an unreachable CA or a full disk.
+pub(super) fn transient_message(error: &StartError) -> Option<String> {
     let why = match error {
         StartError::Identity(IdentityError::NotYetValid { ahead, .. }) => {
-            format!("this member's certificate becomes valid in {}", span(*ahead))
+            format!("this member's certificate becomes valid in {}", format_duration(*ahead))
         }
         StartError::Identity(IdentityError::Expired { ago, .. }) => format!(
-            "this member's certificate expired {} ago; if the clock is right, use another directory and a new invite",
-            span(*ago)
+            "this member's certificate expired {} ago; if the clock is correct, enrol with a new directory and a new invite",
+            format_duration(*ago)
         ),
         StartError::Enrol(EnrolError::Clock(why)) => why.clone(),
         StartError::Enrol(EnrolError::Unreachable { .. }) => {
-            return Some(format!("{error} The agent keeps trying"));
+            return Some(format!("{error} The agent will keep retrying"));
         }
-        // After a minute the clock has passed all epochs that the last run reserved.
+        // After a minute, the clock has passed all epochs reserved by the previous run.
         StartError::Store(StoreError::Io { source, .. }) if is_full(source) => {
             return Some(format!(
-                "{error}. The agent starts when the disk has room, or in a minute without it"
+                "{error}. The agent will start once disk space is available, or in a minute regardless"
             ));
         }
         _ => return None,
     };
-    Some(format!("is this machine's clock wrong? {why}. The agent waits until the clock is set"))
+    Some(format!("is this machine's clock wrong? {why}. The agent will wait until the clock is corrected"))
 }
 
-/// Whether the cause is a full or read-only disk.
+/// Returns `true` if the error was caused by a full or read-only disk.
 pub(super) fn is_unwritable(error: &anyhow::Error) -> bool {
     error.chain().filter_map(|cause| cause.downcast_ref()).any(is_full)
 }
@@ -66,7 +66,7 @@ fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), QuotaExceeded | ReadOnlyFilesystem | StorageFull)
 }
 
-/// Whether the same command will fail again. A disk that cannot be read may come back.
+/// Returns `true` if retrying the same command cannot succeed. Disk read errors may be transient.
 fn is_bad_input(error: &StartError) -> bool {
     match error {
         StartError::Identity(IdentityError::Io { .. })

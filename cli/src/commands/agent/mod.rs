@@ -1,4 +1,4 @@
-//! `ifrit agent`: one member as a process.
+//! `ifrit agent`: runs a member as a standalone process.
 
 mod failure;
 mod reload;
@@ -29,66 +29,68 @@ use tokio::{
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ifrit agent --dir node1 --join @invite                 enrol with the invite in a file, then run
-  ifrit agent --dir node1                                run again
-  ifrit agent --dir node2 --join @invite --listen 0.0.0.0:8302     a second one here
+  ifrit agent --dir node1 --join @invite                 enrol using an invite file, then run
+  ifrit agent --dir node1                                restart an enrolled agent
+  ifrit agent --dir node2 --join @invite --listen 0.0.0.0:8302     second agent on this host
   ifrit agent --dir node1 --advertise 203.0.113.5:8301   behind a NAT
-  ifrit agent --dir node1 --metrics 8390                 with metrics for Prometheus
+  ifrit agent --dir node1 --metrics 8390                 serve Prometheus metrics
 
-Ctrl-C and SIGTERM stop the agent, but it does not leave the network. If it does not start again within \
-about two seconds, the others report it down until it returns. `ifrit leave` leaves the network first.
+Ctrl-C and SIGTERM stop the agent without leaving the network. Unless it restarts within about two \
+seconds, its peers report it down until it returns. Use `ifrit leave` to leave gracefully.
 
-Settings may also be in ifrit.toml in the directory: --write-config prints such a file. Flags override \
-variables, and variables override the file. SIGHUP reloads the file; the log tells what has changed and \
-what needs a restart.")]
+Settings are also read from ifrit.toml in the agent's directory; --write-config prints a template. Flags \
+override environment variables, which override the file. SIGHUP reloads the file and logs which settings \
+changed and which require a restart.")]
 pub(crate) struct AgentArgs {
-    /// Print a settings file with all settings and exit.
+    /// Print a config file containing all settings and exit.
     #[arg(long)]
     pub(crate) write_config: bool,
     #[command(flatten)]
     pub(crate) settings: Flags<AgentSettings>,
 }
 
-/// Time for blocking tasks to end when the member has stopped.
-const END_LIMIT: Duration = Duration::from_secs(1);
-/// Time between two attempts to start, after a failure that may pass.
+/// Grace period for blocking tasks after the member has stopped.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Delay before retrying startup after a transient error.
 const START_RETRY: Duration = Duration::from_secs(3);
-/// Time for the tool that asked the agent to leave to receive the result.
-const REPLY_LIMIT: Duration = Duration::from_secs(5);
+/// Timeout for delivering the result of a leave request to the control client.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs until stopped.
+/// Runs the agent until it is stopped.
 pub(crate) fn run(args: &AgentArgs, out: Out) -> anyhow::Result<()> {
     let loaded = Loaded::load(&args.settings)?;
     if args.write_config {
         return out.text(settings::write(&loaded).trim_end());
     }
     let logging = Logging::start(&loaded.settings.log, loaded.settings.log_format);
-    let wants_keeper = loaded.settings.keeper && loaded.settings.dir.is_some() && !supervisor::is_kept();
-    if wants_keeper && let Some(code) = supervisor::keep(&loaded.settings) {
+    let needs_supervisor =
+        loaded.settings.keeper && loaded.settings.dir.is_some() && !supervisor::is_supervised();
+    if needs_supervisor && let Some(code) = supervisor::supervise(&loaded.settings) {
         std::process::exit(code.into());
     }
     let settings = loaded.start()?;
     check_no_ca(settings.dir())?;
     let reload = Reload::new(args.settings.clone(), &settings);
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2) // one member is one loop and one task per request
+        .worker_threads(2) // a member needs only its event loop and one task per request
         .enable_all()
         .build()
-        .context("cannot start threads")?;
-    let result = runtime.block_on(live(settings, reload, logging, out));
-    // An interrupted enrolment may still wait for the CA. The next start tries again with the same key.
-    runtime.shutdown_timeout(END_LIMIT);
+        .context("failed to start the runtime")?;
+    let result = runtime.block_on(run_agent(settings, reload, logging, out));
+    // An interrupted enrolment may still be waiting for the CA. The next start retries with the same key.
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     result
 }
 
-async fn live(
+async fn run_agent(
     mut settings: AgentSettings,
     reload: Reload<AgentSettings>,
     logging: Logging,
     out: Out,
 ) -> anyhow::Result<()> {
-    let (mut signals, hangups, mut keeper) = (Signals::new()?, Hangups::new()?, supervisor::Watch::new()?);
-    // A second agent would otherwise only learn that a port is in use.
+    let (mut signals, hangups, mut supervisor) =
+        (Signals::new()?, Hangups::new()?, supervisor::Watch::new()?);
+    // Check the lock first; otherwise a second agent would only report that the port is in use.
     check_unused(settings.dir())?;
     let mut servers = Servers::bind(&settings).await?;
     let is_enrolled = settings.dir().join(CERTIFICATE_FILE).exists();
@@ -96,8 +98,8 @@ async fn live(
     let starting = start(&settings);
     let client = tokio::select! {
         client = starting => client?,
-        () = signals.next() => bail!("stopped before the agent had started"),
-        () = keeper.killed() => bail!("the agent's parent process was killed"),
+        () = signals.next() => bail!("interrupted during startup"),
+        () = supervisor.killed() => bail!("the agent's parent process was killed"),
     };
     let page = servers.member_started(&client);
     let control = match server::bind(settings.dir(), settings.control_socket.as_deref()) {
@@ -108,27 +110,27 @@ async fn live(
         bound => Some(bound?),
     };
     print_started(&client, &settings, page.is_some(), out)?;
-    // It ends with the member.
-    tokio::spawn(systemd::follow(client.clone()));
+    // The task exits when the member stops.
+    tokio::spawn(systemd::report_status(client.clone()));
     let (settings, current) = watch::channel(settings);
     let live = reload::Live { client: client.clone(), logging, settings };
-    let reloading = tokio::spawn(reload::at_hangups(hangups, reload, live));
+    let reloading = tokio::spawn(reload::reload_on_sighup(hangups, reload, live));
     let (leave, mut leaves) = mpsc::channel(1);
-    // Before anybody else can take the first subscription, which misses nothing.
+    // Subscribe before any control client can: only the first subscription receives all past events.
     let events = client.events();
     let (listener, socket) = control.unzip();
     let serving = listener.map(|listener| {
         tokio::spawn(server::serve(listener, client.clone(), leave.clone(), current.clone(), page))
     });
     let end = tokio::select! {
-        () = signals.next() => End::Signal,
-        Some(request) = leaves.recv() => End::Leave(request),
-        end = own_end(events, client.id()) => end,
-        () = keeper.killed() => End::KeeperKilled,
+        () = signals.next() => StopReason::Signal,
+        Some(request) = leaves.recv() => StopReason::Leave(request),
+        end = wait_for_termination(events, client.id()) => end,
+        () = supervisor.killed() => StopReason::SupervisorKilled,
     };
     systemd::stopping();
     drop(servers);
-    // While the directory is still locked: another agent may create its own socket there.
+    // Remove the socket while the directory is still locked, before another agent can create its own.
     drop(socket);
     if let Some(serving) = serving {
         serving.abort();
@@ -139,50 +141,48 @@ async fn live(
         (settings.leave_on_stop, settings.dir().to_owned())
     };
     match end {
-        End::Signal if leaves => leave_network(&client, &mut signals, out).await,
-        End::Signal => {
+        StopReason::Signal if leaves => leave_network(&client, &mut signals, out).await,
+        StopReason::Signal => {
             client.stop().await.ok();
             print_end(
                 out,
                 "stopped",
-                "stopped, but still a member: if the agent starts again soon, nobody notices",
+                "stopped without leaving the network: a prompt restart goes unnoticed by peers",
             )
         }
-        End::Leave(request) => leave_on_request(&client, request, out).await,
-        End::Revoked => {
+        StopReason::Leave(request) => leave_on_request(&client, request, out).await,
+        StopReason::Revoked => {
             client.stop().await.ok();
-            Err(bad_input(
-                "the CA has revoked this member: to join again, use another directory and a new invite",
-            ))
+            Err(bad_input("the CA has revoked this member: to rejoin, use a new directory and a new invite"))
         }
-        End::KeeperKilled => {
+        StopReason::SupervisorKilled => {
             client.abort().await.ok();
-            supervisor::report_killed_keeper(&dir);
+            supervisor::report_supervisor_killed(&dir);
             bail!("the agent's parent process was killed")
         }
-        End::Died => bail!("the member has stopped because of an error: see the log"),
+        StopReason::Died => bail!("the member stopped because of an error: see the log for details"),
     }
 }
 
-enum End {
+enum StopReason {
     Signal,
     Leave(LeaveRequest),
     Revoked,
-    KeeperKilled,
+    SupervisorKilled,
     Died,
 }
 
-/// Waits until the CA revokes this member (R14), or its loop ends.
-async fn own_end(mut events: Events, me: MemberId) -> End {
+/// Waits until the CA revokes this member (R14) or its event loop exits.
+async fn wait_for_termination(mut events: Events, me: MemberId) -> StopReason {
     while let Some(event) = events.next().await {
         if matches!(event, Event::Revoked { member } if member.id == me) {
-            return End::Revoked;
+            return StopReason::Revoked;
         }
     }
-    End::Died
+    StopReason::Died
 }
 
-/// Starts the member. After a failure that may pass, such as a wrong clock, it tries again.
+/// Starts the member, retrying after transient errors such as an incorrect clock.
 async fn start(settings: &AgentSettings) -> anyhow::Result<Client> {
     let mut is_logged = false;
     loop {
@@ -190,14 +190,14 @@ async fn start(settings: &AgentSettings) -> anyhow::Result<Client> {
             Ok(client) => return Ok(client),
             Err(error) => error,
         };
-        let Some(why) = failure::that_may_pass(&error) else {
+        let Some(reason) = failure::transient_message(&error) else {
             return Err(failure::explain_start(error, settings));
         };
         if !is_logged {
-            tracing::warn!("{why}");
+            tracing::warn!("{reason}");
         }
         is_logged = true;
-        systemd::waiting(&why);
+        systemd::waiting(&reason);
         sleep(START_RETRY).await;
     }
 }
@@ -217,9 +217,9 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
     }
     if let Some(file) = &settings.open {
         let root = std::fs::read(file);
-        let root = root.map_err(|error| bad_input(format!("cannot read {}: {error}", file.display())))?;
+        let root = root.map_err(|error| bad_input(format!("failed to read {}: {error}", file.display())))?;
         tracing::warn!(
-            "this is an open network: anybody who has {} can add members, so it tolerates no liars",
+            "this is an open network: anyone with {} can add members, so it has no Byzantine fault tolerance",
             file.display()
         );
         builder = builder.open_network(root);
@@ -240,7 +240,7 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
     Ok(builder)
 }
 
-/// The minor version of the wire protocol, for tests of upgrades.
+/// Returns the minor wire protocol version that upgrade tests set in the environment, if any.
 fn minor_for_tests() -> anyhow::Result<Option<u16>> {
     let Some(minor) = std::env::var_os("IFRIT_TEST_MINOR") else { return Ok(None) };
     let minor = minor.to_str().and_then(|minor| minor.parse().ok());
@@ -249,13 +249,13 @@ fn minor_for_tests() -> anyhow::Result<Option<u16>> {
 
 fn print_started(client: &Client, settings: &AgentSettings, has_page: bool, out: Out) -> anyhow::Result<()> {
     let (id, addr, dir) = (client.id(), client.local_addr(), settings.dir().display().to_string());
-    let reached = settings.control_socket.as_deref().unwrap_or_else(|| settings.dir()).display();
+    let control_path = settings.control_socket.as_deref().unwrap_or_else(|| settings.dir()).display();
     tracing::info!(version = env!("CARGO_PKG_VERSION"), %id, %addr, network = %client.network().id, "started");
     if has_page {
-        tracing::info!("the web page is open; `ifrit web --dir {reached}` prints its address");
+        tracing::info!("serving the web page; `ifrit web --dir {control_path}` prints its URL");
     }
     let text = format!(
-        "{} runs on {addr}.\nTo see the members: ifrit members --dir {reached}    To stop: Ctrl-C",
+        "{} is running on {addr}.\nTo list members: ifrit members --dir {control_path}    To stop: Ctrl-C",
         paint(BOLD, id)
     );
     out.print(&json!({ "agent": "started", "id": id.to_string(), "addr": addr, "dir": dir }), text)
@@ -264,7 +264,7 @@ fn print_started(client: &Client, settings: &AgentSettings, has_page: bool, out:
 async fn leave_network(client: &Client, signals: &mut Signals, out: Out) -> anyhow::Result<()> {
     tokio::select! {
         left = client.leave() => left?,
-        () = signals.next() => bail!("stopped before the agent had left: the others will report it down"),
+        () = signals.next() => bail!("interrupted while leaving: peers will report this member down"),
     }
     print_end(out, "left", "left the network and stopped")
 }
@@ -273,14 +273,14 @@ async fn leave_on_request(client: &Client, request: LeaveRequest, out: Out) -> a
     let left = client.leave().await.map_err(|error| error.to_string());
     let failed = left.clone().err();
     if request.done.send(left).is_ok() {
-        let _ = timeout(REPLY_LIMIT, request.answered).await;
+        let _ = timeout(REPLY_TIMEOUT, request.answered).await;
     }
     match failed {
         None => print_end(out, "left", "left the network and stopped"),
-        Some(error) => bail!("could not leave: {error}"),
+        Some(error) => bail!("failed to leave the network: {error}"),
     }
 }
 
-fn print_end(out: Out, what: &str, text: &str) -> anyhow::Result<()> {
-    out.print(&json!({ "agent": what }), text)
+fn print_end(out: Out, status: &str, text: &str) -> anyhow::Result<()> {
+    out.print(&json!({ "agent": status }), text)
 }

@@ -1,4 +1,4 @@
-//! Changes settings of a running agent on SIGHUP.
+//! Reloads the settings of a running agent on SIGHUP.
 
 use crate::{
     agent::{logging::Logging, signals::Hangups, systemd},
@@ -7,16 +7,16 @@ use crate::{
 use ifrit_tokio::Client;
 use tokio::sync::watch;
 
-/// What can change while the agent runs.
+/// Handles to the parts of a running agent that can be reconfigured.
 pub(super) struct Live {
     pub(super) client: Client,
     pub(super) logging: Logging,
-    /// For code that reads a setting when it needs it.
+    /// Current settings, for code that reads them on demand.
     pub(super) settings: watch::Sender<AgentSettings>,
 }
 
-/// Applies changes on every SIGHUP, as long as the agent runs.
-pub(super) async fn at_hangups(mut hangups: Hangups, mut reload: Reload<AgentSettings>, live: Live) {
+/// Reloads the settings on every SIGHUP for the lifetime of the agent.
+pub(super) async fn reload_on_sighup(mut hangups: Hangups, mut reload: Reload<AgentSettings>, live: Live) {
     while hangups.next().await {
         systemd::reloading(live.reload(&mut reload)).await;
     }
@@ -27,14 +27,13 @@ impl Live {
         let Some((settings, changed)) = reload.read() else { return };
         for key in changed {
             if let Err(error) = self.apply(key, &settings).await {
-                tracing::error!("setting {key} could not be changed: {error:#}");
+                tracing::error!("failed to apply setting {key}: {error:#}");
             }
         }
         self.settings.send_replace(settings);
     }
 
-    /// Applies a change of one of [`Settings::LIVE`](crate::settings::Settings::LIVE). Some keys are only
-    /// read from [`Live::settings`].
+    /// Applies a changed setting from [`Settings::LIVE`](crate::settings::Settings::LIVE). Some keys need no action because they are read from [`Live::settings`] on demand.
     async fn apply(&self, key: &str, settings: &AgentSettings) -> anyhow::Result<()> {
         match key {
             "log" => self.logging.set(&settings.log)?,

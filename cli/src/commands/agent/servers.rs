@@ -7,7 +7,7 @@ use crate::{
 use ifrit_tokio::Client;
 use tokio::{sync::watch, task::JoinSet};
 
-/// They end when this is dropped.
+/// The running HTTP servers. Dropping this value shuts them down.
 pub(super) struct Servers {
     tasks: JoinSet<()>,
     started: watch::Sender<Option<Client>>,
@@ -15,14 +15,13 @@ pub(super) struct Servers {
 }
 
 impl Servers {
-    /// Binds the sockets before the member starts, so that a wrong address does not use up an invite. Serves
-    /// metrics from now on.
+    /// Binds the sockets and starts serving metrics. Called before the member starts, so that an invalid address does not consume an invite.
     pub(super) async fn bind(settings: &AgentSettings) -> anyhow::Result<Self> {
         let (started, member) = watch::channel(None);
         let mut tasks = JoinSet::new();
         if let Some(addr) = settings.metrics {
             let listener = http::bind(addr.0, "--metrics").await?;
-            tracing::info!("metrics are served at http://{}/metrics", listener.local_addr()?);
+            tracing::info!("serving metrics at http://{}/metrics", listener.local_addr()?);
             let names = settings.metrics_name.iter().map(|name| name.0.clone()).collect();
             tasks.spawn(metrics::serve(listener, names, member));
         }
@@ -33,7 +32,7 @@ impl Servers {
         Ok(Self { tasks, started, web })
     }
 
-    /// Opens the page, now that the member runs. Returns its address.
+    /// Starts serving the web page, if enabled, once the member is running. Returns its URL.
     pub(super) fn member_started(&mut self, client: &Client) -> Option<String> {
         let _ = self.started.send(Some(client.clone()));
         let (url, serving) = self.web.take()?.open(client.clone());

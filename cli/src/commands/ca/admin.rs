@@ -1,9 +1,8 @@
-//! How the operator's commands reach the CA: they open its database, or, while `ifrit ca serve` has it open,
-//! they use a Unix socket in the CA's directory (mode 0600). Request and response are one line of JSON each.
+//! Admin access to the CA. Commands open the database directly or, while `ifrit ca serve` has it locked, use a Unix socket in the CA's directory (mode 0600). Requests and responses are one line of JSON each.
 
 use crate::{
     api::model::RevocationsRow,
-    output::{error::bad_input, span},
+    output::{error::bad_input, format_duration},
 };
 use anyhow::{Context, bail};
 use ifrit_core::crypto::PublicKey;
@@ -27,21 +26,21 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// Another command may have the database open for a moment.
-const BUSY_LIMIT: Duration = Duration::from_secs(5);
+/// Timeout for acquiring the database, which another command may hold briefly.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 const BUSY_RETRY: Duration = Duration::from_millis(50);
-/// Time for request and response together.
-const EXCHANGE_LIMIT: Duration = Duration::from_secs(10);
-/// Bytes of a request or response. A page of rows is the longest.
+/// Timeout for a complete request/response exchange.
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum length of a request or response in bytes. The longest message is a page of rows.
 const LINE_MAX: u64 = 256 * 1024;
-/// Wait after a failed accept, for example without free file descriptors.
+/// Backoff after a failed `accept`, for example when out of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
-/// Rows in a response, of at most 400 bytes each.
-pub(super) const PAGE: usize = 256;
-/// The address in invites of a CA that has never served: the default of `ifrit ca serve`.
+/// Maximum number of rows per response. Each row is at most 400 bytes.
+pub(super) const PAGE_SIZE: usize = 256;
+/// Address embedded in invites if the CA service has never run: the default of `ifrit ca serve`.
 const DEFAULT_ADDRESS: &str = "127.0.0.1:8300";
 
-/// What an operator wants.
+/// An admin request to the CA.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Request {
@@ -56,7 +55,7 @@ pub(super) enum Request {
     Rotate { overlap_ms: u64, patience_ms: Option<u64> },
 }
 
-/// What the CA answers. Lists are PEM.
+/// The CA's response to a [`Request`]. Revocation lists are PEM-encoded.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Response {
@@ -65,7 +64,7 @@ pub(super) enum Response {
         id: String,
         ca: String,
     },
-    /// `ca` is the address of the service, if it ever ran.
+    /// `ca` is the address of the CA service, if it has ever run.
     Issued {
         certificate: Vec<u8>,
         root: Vec<u8>,
@@ -82,7 +81,7 @@ pub(super) enum Response {
         /// The invite that admitted the member.
         invite: Option<InviteRow>,
     },
-    /// Certificates of the old root are valid until `until_ms`.
+    /// Certificates issued under the old root remain valid until `until_ms`.
     Rotated {
         fingerprint: Vec<u8>,
         until_ms: u64,
@@ -99,36 +98,35 @@ pub(super) enum Response {
     },
 }
 
-/// The socket of a CA that serves.
+/// Returns the path of the CA service's admin socket.
 pub(super) fn socket_path(dir: &Path) -> PathBuf {
     dir.join("ca.sock")
 }
 
-/// Asks the CA in `dir`, whether it serves or not.
-pub(super) fn ask(dir: &Path, request: &Request) -> anyhow::Result<Response> {
-    let until = Instant::now() + BUSY_LIMIT;
+/// Sends a request to the CA in `dir`, whether or not its service is running.
+pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
+    let deadline = Instant::now() + BUSY_TIMEOUT;
     let response = loop {
         match Ca::open(dir) {
             Ok(ca) => {
-                let address = ca.address().map_err(explain)?;
+                let address = ca.address().map_err(to_cli_error)?;
                 if address.is_none() && matches!(request, Request::Invite { .. }) {
                     eprintln!(
                         "warning: `ifrit ca serve` has never run, so the invite contains its default address {DEFAULT_ADDRESS}. \
-                         If newcomers need another address, start `ifrit ca serve` first and create another invite"
+                         If new members need a different address, start `ifrit ca serve` and create a new invite"
                     );
                 }
-                break answer(&ca, address.as_deref().unwrap_or(DEFAULT_ADDRESS), request);
+                break execute(&ca, address.as_deref().unwrap_or(DEFAULT_ADDRESS), request);
             }
             Err(CaError::Busy(_)) => {}
-            Err(error) => return Err(explain(error)),
+            Err(error) => return Err(to_cli_error(error)),
         }
         match UnixStream::connect(socket_path(dir)) {
-            Ok(stream) => break ask_service(stream, request)?,
-            Err(_) if Instant::now() < until => pause(),
-            Err(_) => bail!(
-                "the CA in {} is in use by another process: try again, or stop the program that runs it",
-                dir.display()
-            ),
+            Ok(stream) => break call_service(stream, request)?,
+            Err(_) if Instant::now() < deadline => pause(),
+            Err(_) => {
+                bail!("the CA in {} is in use by another process: retry, or stop that process", dir.display())
+            }
         }
     };
     match response {
@@ -138,28 +136,25 @@ pub(super) fn ask(dir: &Path, request: &Request) -> anyhow::Result<Response> {
     }
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a file lock does not notify; this thread has nothing else to do"
-)]
+#[expect(clippy::disallowed_methods, reason = "file locks must be polled, and this thread is otherwise idle")]
 fn pause() {
     std::thread::sleep(BUSY_RETRY);
 }
 
-/// Gives an error its exit code.
-pub(super) fn explain(error: CaError) -> anyhow::Error {
+/// Converts a [`CaError`] into an error with the appropriate exit code.
+pub(super) fn to_cli_error(error: CaError) -> anyhow::Error {
     match error {
-        CaError::Missing(dir) | CaError::Exists(dir) if dir.join(CERTIFICATE_FILE).exists() => {
-            bad_input(format!("{} is an agent's directory: give the CA's, or a new one", dir.display()))
-        }
-        error if is_bad_input(&error) => bad_input(in_words(&error)),
+        CaError::Missing(dir) | CaError::Exists(dir) if dir.join(CERTIFICATE_FILE).exists() => bad_input(
+            format!("{} is an agent's directory: specify the CA's directory or a new one", dir.display()),
+        ),
+        error if is_bad_input(&error) => bad_input(error_message(&error)),
         error => error.into(),
     }
 }
 
-fn in_words(error: &CaError) -> String {
+fn error_message(error: &CaError) -> String {
     match error {
-        CaError::Rotating(wait) => format!("{error} for {}", span(*wait)),
+        CaError::Rotating(wait) => format!("{error} for {}", format_duration(*wait)),
         error => error.to_string(),
     }
 }
@@ -179,28 +174,29 @@ fn is_bad_input(error: &CaError) -> bool {
     )
 }
 
-fn ask_service(mut stream: UnixStream, request: &Request) -> anyhow::Result<Response> {
-    stream.set_read_timeout(Some(EXCHANGE_LIMIT))?;
-    stream.set_write_timeout(Some(EXCHANGE_LIMIT))?;
+fn call_service(mut stream: UnixStream, request: &Request) -> anyhow::Result<Response> {
+    stream.set_read_timeout(Some(EXCHANGE_TIMEOUT))?;
+    stream.set_write_timeout(Some(EXCHANGE_TIMEOUT))?;
     let mut line = serde_json::to_vec(request)?;
     line.push(b'\n');
-    stream.write_all(&line).context("the running CA does not accept the request")?;
+    stream.write_all(&line).context("failed to send the request to the CA")?;
     let mut line = String::new();
-    BufReader::new(stream.take(LINE_MAX)).read_line(&mut line).context("the running CA does not answer")?;
-    serde_json::from_str(&line).context("cannot understand the running CA: is it another version of ifrit?")
+    BufReader::new(stream.take(LINE_MAX)).read_line(&mut line).context("no response from the CA")?;
+    serde_json::from_str(&line)
+        .context("invalid response from the CA: is it running a different version of ifrit?")
 }
 
-/// Answers the operator's commands while this process has the database open, until dropped.
+/// Serves admin requests while this process holds the database. Runs until dropped.
 pub(super) async fn serve(listener: UnixListener, ca: Arc<Ca>, address: String) {
-    // One after the other: they come from people and scripts, and each has a time limit.
+    // Handle requests sequentially: they come from operators and scripts, and each has a timeout.
     loop {
         let Ok((stream, _)) = listener.accept().await else {
             sleep(ACCEPT_RETRY).await;
             continue;
         };
-        let exchange = timeout(EXCHANGE_LIMIT, serve_one(stream, ca.clone(), address.clone()));
+        let exchange = timeout(EXCHANGE_TIMEOUT, serve_one(stream, ca.clone(), address.clone()));
         if let Err(error) = exchange.await.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into())) {
-            tracing::debug!(%error, "operator's request");
+            tracing::debug!(%error, "admin request failed");
         }
     }
 }
@@ -209,7 +205,7 @@ async fn serve_one(mut stream: tokio::net::UnixStream, ca: Arc<Ca>, address: Str
     let mut line = String::new();
     tokio::io::BufReader::new((&mut stream).take(LINE_MAX)).read_line(&mut line).await?;
     let response = spawn_blocking(move || match serde_json::from_str(&line) {
-        Ok(request) => answer(&ca, &address, &request),
+        Ok(request) => execute(&ca, &address, &request),
         Err(error) => Response::Failed { error: error.to_string(), bad_input: false },
     });
     let mut line = serde_json::to_vec(&response.await?)?;
@@ -217,8 +213,8 @@ async fn serve_one(mut stream: tokio::net::UnixStream, ca: Arc<Ca>, address: Str
     stream.write_all(&line).await
 }
 
-/// Waits for the disk.
-fn answer(ca: &Ca, address: &str, request: &Request) -> Response {
+/// Executes an admin request. Blocks on disk I/O.
+fn execute(ca: &Ca, address: &str, request: &Request) -> Response {
     let result = match request {
         Request::Invite { uses, expires_ms } => {
             let invite = ca.invite(address, *uses, Duration::from_millis(*expires_ms), wall());
@@ -232,11 +228,13 @@ fn answer(ca: &Ca, address: &str, request: &Request) -> Response {
                 let (root, ca) = (ca.root().bundle(), ca.address().ok().flatten());
                 Response::Issued { certificate, root, contacts: contacts.addrs, ca }
             }),
-            Err(_) => return Response::Failed { error: "not a public key".into(), bad_input: false },
+            Err(_) => return Response::Failed { error: "invalid public key".into(), bad_input: false },
         },
-        Request::Invites { skip } => ca.invites(*skip, PAGE, wall()).map(Response::Invites),
+        Request::Invites { skip } => ca.invites(*skip, PAGE_SIZE, wall()).map(Response::Invites),
         Request::Uninvite { id } => ca.uninvite(id, wall()).map(|row| Response::Invites(vec![row])),
-        Request::Certificates { after } => ca.certificates(*after, PAGE, wall()).map(Response::Certificates),
+        Request::Certificates { after } => {
+            ca.certificates(*after, PAGE_SIZE, wall()).map(Response::Certificates)
+        }
         Request::Revoke { member, reason, unknown } => ca.find(member).and_then(|id| {
             let list = match unknown {
                 true => ca.revoke_unknown(&id, reason, wall())?,
@@ -263,12 +261,14 @@ fn answer(ca: &Ca, address: &str, request: &Request) -> Response {
                 list: list_to_pem(&list),
             })
         }
-        Request::Log { before, count } => ca.log(*before, (*count).min(PAGE)).map(Response::Log),
+        Request::Log { before, count } => ca.log(*before, (*count).min(PAGE_SIZE)).map(Response::Log),
     };
-    result
-        .unwrap_or_else(|error| Response::Failed { error: in_words(&error), bad_input: is_bad_input(&error) })
+    result.unwrap_or_else(|error| Response::Failed {
+        error: error_message(&error),
+        bad_input: is_bad_input(&error),
+    })
 }
 
 pub(super) fn unexpected<T>() -> anyhow::Result<T> {
-    bail!("the CA sent an unexpected answer: is it another version of ifrit?")
+    bail!("unexpected response from the CA: is it running a different version of ifrit?")
 }

@@ -1,10 +1,10 @@
 //! `ifrit ca invite`, `invites` and `uninvite`.
 
 use super::{
-    admin::{PAGE, Request, Response, ask, unexpected},
-    list::{print_table, until},
+    admin::{PAGE_SIZE, Request, Response, call, unexpected},
+    list::{format_validity, print_table},
 };
-use crate::output::{DIM, GOOD, Out, WARN, error::bad_input, when};
+use crate::output::{DIM, GOOD, Out, WARN, error::bad_input, timestamp};
 use clap::Args;
 use ifrit_node::ca::{InviteState, wall};
 use serde_json::json;
@@ -16,17 +16,17 @@ Examples:
   ifrit ca invite --dir ca
   ifrit ca invite --dir ca --uses 20 --expires 15m
 
-Start `ifrit ca serve` first, because the invite contains its address. Keep the invite secret: anybody who \
-has it can become a member.")]
+Start `ifrit ca serve` first, because the invite contains its address. Keep the invite secret: anyone who \
+has it can join the network.")]
 pub(crate) struct InviteArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
-    /// How many newcomers can use it.
+    /// Number of members that can enrol with the invite.
     #[arg(long, value_name = "COUNT", default_value_t = 1,
         value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) uses: u32,
-    /// How long it is valid.
+    /// Validity period of the invite.
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = humantime::parse_duration)]
     pub(crate) expires: Duration,
 }
@@ -37,7 +37,7 @@ Examples:
   ifrit ca invites --dir ca
   ifrit ca invites --dir ca --json | jq -r 'select(.state == \"open\").id'
 
-The list does not contain the invites themselves: the CA keeps only their hashes.")]
+The invites themselves are not listed, because the CA stores only their hashes.")]
 pub(crate) struct InvitesArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
@@ -49,7 +49,7 @@ pub(crate) struct InvitesArgs {
 Examples:
   ifrit ca uninvite --dir ca kq5hzg3x
 
-Members that have used it already stay members. To remove them, use `ifrit ca revoke`.")]
+Members that have already used the invite are unaffected. To remove them, use `ifrit ca revoke`.")]
 pub(crate) struct UninviteArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
@@ -64,9 +64,9 @@ pub(super) fn invite(args: &InviteArgs, out: Out) -> anyhow::Result<()> {
         return Err(bad_input("--expires must be at least 1s"));
     }
     let expires_ms = u64::try_from(args.expires.as_millis()).unwrap_or(u64::MAX);
-    let response = ask(&args.dir, &Request::Invite { uses: args.uses, expires_ms })?;
+    let response = call(&args.dir, &Request::Invite { uses: args.uses, expires_ms })?;
     let Response::Invite { invite, ca, id } = response else { return unexpected() };
-    // Nothing but the invite, so that a script can use the output.
+    // Print only the invite, so that scripts can capture it.
     out.print(
         &json!({ "invite": invite, "id": id, "ca": ca, "uses": args.uses, "valid_for_ms": expires_ms }),
         &invite,
@@ -76,10 +76,10 @@ pub(super) fn invite(args: &InviteArgs, out: Out) -> anyhow::Result<()> {
 pub(super) fn invites(args: &InvitesArgs, out: Out) -> anyhow::Result<()> {
     let mut rows = Vec::new();
     loop {
-        let Response::Invites(page) = ask(&args.dir, &Request::Invites { skip: rows.len() })? else {
+        let Response::Invites(page) = call(&args.dir, &Request::Invites { skip: rows.len() })? else {
             return unexpected();
         };
-        let is_last = page.len() < PAGE;
+        let is_last = page.len() < PAGE_SIZE;
         rows.extend(page);
         if is_last {
             break;
@@ -98,22 +98,31 @@ pub(super) fn invites(args: &InvitesArgs, out: Out) -> anyhow::Result<()> {
             InviteState::Withdrawn => ("withdrawn", WARN),
         };
         let used = format!("{} of {}", row.uses - row.left.min(row.uses), row.uses);
-        ([row.id.clone(), state.into(), used, when(row.created_ms), until(row.expires_ms, now)], style)
+        (
+            [
+                row.id.clone(),
+                state.into(),
+                used,
+                timestamp(row.created_ms),
+                format_validity(row.expires_ms, now),
+            ],
+            style,
+        )
     });
     print_table(
         ["INVITE", "STATE", "USED", "CREATED", "VALID"],
         lines,
-        "no invites: `ifrit ca invite` creates one",
+        "no invites: create one with `ifrit ca invite`",
         out,
     )
 }
 
 pub(super) fn uninvite(args: &UninviteArgs, out: Out) -> anyhow::Result<()> {
-    let Response::Invites(rows) = ask(&args.dir, &Request::Uninvite { id: args.id.clone() })? else {
+    let Response::Invites(rows) = call(&args.dir, &Request::Uninvite { id: args.id.clone() })? else {
         return unexpected();
     };
     let Some(row) = rows.first() else { return unexpected() };
     let used = row.uses - row.left.min(row.uses);
-    let text = format!("Invite {} is withdrawn. It was used {used} of {} times.", row.id, row.uses);
+    let text = format!("Withdrew invite {}. It was used {used} of {} times.", row.id, row.uses);
     out.print(row, text)
 }

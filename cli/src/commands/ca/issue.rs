@@ -1,6 +1,6 @@
-//! `ifrit ca issue`: an identity without the service.
+//! `ifrit ca issue`: issues an identity offline, without the CA service.
 
-use super::admin::{Request, Response, ask, unexpected};
+use super::admin::{Request, Response, call, unexpected};
 use crate::{
     output::{BOLD, DIM, Out, error::bad_input, paint},
     settings::directory::check_no_ca,
@@ -18,7 +18,7 @@ use std::path::PathBuf;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ifrit ca issue --dir ca --out node1                    then copy node1 to its host, and there:
+  ifrit ca issue --dir ca --out node1                    then copy node1 to its host and run:
   ifrit agent --dir node1 --seed-addr 192.0.2.7:8301")]
 pub(crate) struct IssueArgs {
     /// The CA's directory.
@@ -37,12 +37,12 @@ pub(super) fn run(args: &IssueArgs, out: Out) -> anyhow::Result<()> {
     })?;
     if !matches!(store.identity(), Ok(None)) {
         return Err(bad_input(format!(
-            "{} contains an identity already: choose another directory for the new member",
+            "{} already contains an identity: choose a different directory for the new member",
             args.out.display()
         )));
     }
     let key = generate_key();
-    let response = ask(&args.dir, &Request::Issue { key: key.public_key().0.to_vec() })?;
+    let response = call(&args.dir, &Request::Issue { key: key.public_key().0.to_vec() })?;
     let Response::Issued { certificate, root, contacts, ca } = response else { return unexpected() };
     let identity = Identity::new(&root, &certificate, key)?;
     let seed = if contacts.is_empty() { " --seed-addr HOST:PORT" } else { "" };
@@ -55,9 +55,9 @@ pub(super) fn run(args: &IssueArgs, out: Out) -> anyhow::Result<()> {
     out.print(
         &json!({ "id": id.to_string(), "dir": args.out, "not_after_ms": identity.certificate.not_after.0 }),
         format!(
-            "Member {} is in {dir}.\n{}",
+            "Created member {} in {dir}.\n{}",
             paint(BOLD, id),
-            paint(DIM, format!("Run it: ifrit agent --dir {dir}{seed}"))
+            paint(DIM, format!("To start it: ifrit agent --dir {dir}{seed}"))
         ),
     )
 }

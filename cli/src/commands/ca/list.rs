@@ -1,7 +1,7 @@
-//! `ifrit ca list`: the members' certificates.
+//! `ifrit ca list`: lists member certificates.
 
-use super::admin::{PAGE, Request, Response, ask, unexpected};
-use crate::output::{BAD, DIM, Out, WARN, span_ms, table, when};
+use super::admin::{PAGE_SIZE, Request, Response, call, unexpected};
+use crate::output::{BAD, DIM, Out, WARN, format_ms, table, timestamp};
 use anstyle::Style;
 use clap::Args;
 use ifrit_core::time::Wall;
@@ -13,29 +13,29 @@ use std::{collections::BTreeMap, path::PathBuf};
 #[command(after_help = "\
 Examples:
   ifrit ca list --dir ca
-  ifrit ca list --dir ca --previous-root       after `ifrit ca rotate`: who has not renewed yet
+  ifrit ca list --dir ca --previous-root       members yet to renew after `ifrit ca rotate`
   ifrit ca list --dir ca --json | jq -r 'select(.state == \"expired\").id'")]
 pub(crate) struct ListArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
-    /// List all certificates, not only the last one of each member.
+    /// List all certificates instead of only the latest for each member.
     #[arg(long)]
     pub(crate) all: bool,
-    /// List only members that have not renewed since the root was replaced.
+    /// List only members that have not renewed since the root was rotated.
     #[arg(long, conflicts_with = "all")]
     pub(crate) previous_root: bool,
 }
 
 pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
-    // Keeps the last certificate of each member, or all.
+    // Without `--all`, the key omits the serial, so only each member's latest certificate is kept.
     let mut rows = BTreeMap::new();
     let mut after = 0;
     loop {
-        let Response::Certificates(page) = ask(&args.dir, &Request::Certificates { after })? else {
+        let Response::Certificates(page) = call(&args.dir, &Request::Certificates { after })? else {
             return unexpected();
         };
-        let is_last = page.len() < PAGE;
+        let is_last = page.len() < PAGE_SIZE;
         for row in page {
             after = row.serial;
             rows.insert((if args.all { row.serial } else { 0 }, row.id.clone()), row);
@@ -68,7 +68,7 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
             Holds::Expired => ("expired", DIM),
             Holds::Revoked => ("revoked", BAD),
         };
-        let by = row
+        let admitted_by = row
             .invite
             .as_ref()
             .map_or_else(|| "the operator".to_owned(), |invite| format!("invite {invite}"));
@@ -76,30 +76,30 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
             row.id.clone(),
             row.serial.to_string(),
             state.into(),
-            when(row.issued_ms),
-            until(row.not_after_ms, now),
-            by,
+            timestamp(row.issued_ms),
+            format_validity(row.not_after_ms, now),
+            admitted_by,
         ];
         (line, style)
     });
-    let none = if args.previous_root { "all members have renewed" } else { "no certificates yet" };
-    print_table(["MEMBER", "SERIAL", "STATE", "ISSUED", "VALID", "ADMITTED BY"], lines, none, out)
+    let placeholder = if args.previous_root { "all members have renewed" } else { "no certificates yet" };
+    print_table(["MEMBER", "SERIAL", "STATE", "ISSUED", "VALID", "ADMITTED BY"], lines, placeholder, out)
 }
 
-pub(super) fn until(ms: u64, now: Wall) -> String {
+pub(super) fn format_validity(ms: u64, now: Wall) -> String {
     match ms.checked_sub(now.0) {
-        Some(left) => format!("{} more", span_ms(left)),
-        None => format!("until {}", when(ms)),
+        Some(left) => format!("for {}", format_ms(left)),
+        None => format!("until {}", timestamp(ms)),
     }
 }
 
-/// Prints a table, or `none` if it has no rows.
+/// Prints a table, or the `placeholder` text if there are no rows.
 pub(super) fn print_table<const N: usize>(
     header: [&str; N],
     rows: impl Iterator<Item = ([String; N], Style)>,
-    none: &str,
+    placeholder: &str,
     out: Out,
 ) -> anyhow::Result<()> {
     let mut rows = rows.peekable();
-    if rows.peek().is_none() { out.text(none) } else { out.text(table(header, rows)) }
+    if rows.peek().is_none() { out.text(placeholder) } else { out.text(table(header, rows)) }
 }

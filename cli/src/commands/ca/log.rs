@@ -1,7 +1,7 @@
-//! `ifrit ca log`: who was admitted, renewed and revoked.
+//! `ifrit ca log`: prints the audit log of enrolments, renewals and revocations.
 
-use super::admin::{PAGE, Request, Response, ask, unexpected};
-use crate::output::{BOLD, DIM, Out, paint, when};
+use super::admin::{PAGE_SIZE, Request, Response, call, unexpected};
+use crate::output::{BOLD, DIM, Out, paint, timestamp};
 use clap::Args;
 use serde_json::json;
 use std::path::PathBuf;
@@ -12,12 +12,12 @@ Examples:
   ifrit ca log --dir ca
   ifrit ca log --dir ca --count 1000 --json | jq -c 'select(.what == \"enrol\")'
 
-The CA keeps the last 100,000 lines. `ifrit ca serve` logs refused requests on stderr.")]
+The CA keeps the last 100,000 entries. `ifrit ca serve` logs rejected requests to stderr.")]
 pub(crate) struct LogArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
-    /// How many lines to print, counted from the last one.
+    /// Number of most recent entries to print.
     #[arg(long, value_name = "COUNT", default_value_t = 50)]
     pub(crate) count: usize,
 }
@@ -26,8 +26,8 @@ pub(super) fn run(args: &LogArgs, out: Out) -> anyhow::Result<()> {
     let mut rows = Vec::new();
     let mut before = None;
     while rows.len() < args.count {
-        let count = PAGE.min(args.count - rows.len());
-        let Response::Log(page) = ask(&args.dir, &Request::Log { before, count })? else {
+        let count = PAGE_SIZE.min(args.count - rows.len());
+        let Response::Log(page) = call(&args.dir, &Request::Log { before, count })? else {
             return unexpected();
         };
         let is_last = page.len() < count;
@@ -40,7 +40,7 @@ pub(super) fn run(args: &LogArgs, out: Out) -> anyhow::Result<()> {
     for row in rows.iter().rev() {
         let text = format!(
             "{}  {:<8} {}  {}",
-            paint(DIM, when(row.at_ms)),
+            paint(DIM, timestamp(row.at_ms)),
             paint(BOLD, format!("{:<8}", row.what)),
             row.detail,
             paint(DIM, if row.from.is_empty() { String::new() } else { format!("from {}", row.from) })

@@ -15,27 +15,27 @@ use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CaCommand {
-    /// Create a network: its root certificate and the CA's key.
+    /// Create a network, including its root certificate and CA key.
     Init(init::InitArgs),
-    /// Run the CA's service, which admits newcomers that have an invite.
+    /// Run the CA service, which enrols new members that present an invite.
     Serve(serve::ServeArgs),
-    /// Create an invite for newcomers.
+    /// Create an invite for new members.
     Invite(invites::InviteArgs),
-    /// List the invites.
+    /// List invites.
     Invites(invites::InvitesArgs),
     /// Withdraw an invite.
     Uninvite(invites::UninviteArgs),
-    /// Create the key and certificate of a new member without the service.
+    /// Issue a key and certificate for a new member without the CA service.
     Issue(issue::IssueArgs),
-    /// List the members' certificates.
+    /// List member certificates.
     List(list::ListArgs),
-    /// Print who was admitted, renewed and revoked.
+    /// Print the log of enrolments, renewals and revocations.
     Log(log::LogArgs),
-    /// Revoke a member for good.
+    /// Permanently revoke a member.
     Revoke(revoke::RevokeArgs),
-    /// Print or export the list of revoked members.
+    /// Print or export the revocation list.
     Revocations(revoke::RevocationsArgs),
-    /// Replace the root certificate and the CA's key while the network runs.
+    /// Rotate the root certificate and CA key of a running network.
     Rotate(rotate::RotateArgs),
 }
 

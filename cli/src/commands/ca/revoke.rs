@@ -1,6 +1,6 @@
 //! `ifrit ca revoke` and `ifrit ca revocations`.
 
-use super::admin::{Request, Response, ask, unexpected};
+use super::admin::{Request, Response, call, unexpected};
 use crate::{
     commands::revocations::{import, print},
     output::{BOLD, DIM, Out, WARN, error::bad_input, paint},
@@ -18,29 +18,29 @@ use std::{
 #[command(after_help = "\
 Examples:
   ifrit ca revoke --dir ca m-kq5hzg3x --reason 'laptop stolen' --uninvite
-  ifrit ca revoke --dir ca m-kq5hzg3x --notify node1       at once, through an agent of this machine
-  ifrit ca revoke --dir ca m-kq5hzg3x --out revoked.pem    for an agent elsewhere
+  ifrit ca revoke --dir ca m-kq5hzg3x --notify node1       publish immediately via a local agent
+  ifrit ca revoke --dir ca m-kq5hzg3x --out revoked.pem    export the list for a remote agent
 
-The CA adds the member to its signed list of revoked members. Agents fetch this list from `ifrit ca serve` \
-within a minute and forward it to all others. Each removes the member and ignores it from then on.
+The CA adds the member to its signed revocation list. Agents fetch the list from `ifrit ca serve` within \
+a minute and forward it to their peers. Every agent then removes the member and ignores it from then on.
 
-You cannot undo this. A member that was revoked by mistake must enrol again, as a new member.")]
+Revocation cannot be undone. A member revoked by mistake must enrol again as a new member.")]
 pub(crate) struct RevokeArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
-    /// The member's id, or its first characters.
+    /// The member's id, or a prefix of it.
     pub(crate) member: String,
-    /// The reason, for `ifrit ca log`.
+    /// Reason to record in `ifrit ca log`.
     #[arg(long)]
     pub(crate) reason: Option<String>,
-    /// Allow an id that this CA does not know, because it was restored from an older backup.
+    /// Accept an id unknown to this CA, for use after restoring an older backup.
     #[arg(long)]
     pub(crate) unknown: bool,
-    /// Also withdraw the invite that admitted the member, so that nobody can use it again.
+    /// Also withdraw the invite that admitted the member, so that it cannot be reused.
     #[arg(long)]
     pub(crate) uninvite: bool,
-    /// Also send the list to the agent in this directory, which forwards it at once.
+    /// Also send the list to the agent in this directory, which forwards it immediately.
     #[arg(long, value_name = "NODE_DIR")]
     pub(crate) notify: Option<PathBuf>,
     /// Also write the list to a file, for `ifrit revocations --import`.
@@ -65,27 +65,27 @@ pub(crate) struct RevocationsArgs {
 pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
     let (member, unknown) = (args.member.clone(), args.unknown);
     let reason = args.reason.clone().unwrap_or_default();
-    let question = Request::Revoke { member, reason, unknown };
-    let Response::Revoked { member, list, sequence, mut invite } = ask(&args.dir, &question)? else {
+    let request = Request::Revoke { member, reason, unknown };
+    let Response::Revoked { member, list, sequence, mut invite } = call(&args.dir, &request)? else {
         return unexpected();
     };
     if let Some(row) = invite.as_mut().filter(|row| args.uninvite && row.state == InviteState::Open) {
-        ask(&args.dir, &Request::Uninvite { id: row.id.clone() })?;
+        call(&args.dir, &Request::Uninvite { id: row.id.clone() })?;
         row.state = InviteState::Withdrawn;
     }
     if let Some(file) = &args.out {
         write(file, &list)?;
     }
     let notified = args.notify.as_ref().map(|dir| import(dir, list)).transpose();
-    notified.with_context(|| format!("{member} is revoked, but the agent did not receive the list"))?;
+    notified.with_context(|| format!("revoked {member}, but failed to send the list to the agent"))?;
     let next = match (&args.notify, &args.out) {
-        (Some(_), _) => "The agent has the list and forwards it to all others.".to_owned(),
+        (Some(_), _) => "The agent has received the list and will forward it to its peers.".to_owned(),
         (None, Some(file)) => format!(
-            "Give the list to any agent: ifrit revocations --dir NODE_DIR --import {}",
+            "Import the list on any agent: ifrit revocations --dir NODE_DIR --import {}",
             file.display()
         ),
         (None, None) => format!(
-            "Agents fetch the list from `ifrit ca serve` within a minute. If it does not run:\n  \
+            "Agents fetch the list from `ifrit ca serve` within a minute. If it is not running:\n  \
              ifrit ca revocations --dir {} --out revoked.pem\n  ifrit revocations --dir NODE_DIR --import revoked.pem",
             args.dir.display()
         ),
@@ -93,38 +93,38 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
     let admitted = invite.as_ref().map(|row| admitted_by(row, &args.dir)).unwrap_or_default();
     out.print(
         &json!({ "revoked": member, "sequence": sequence, "notified": args.notify.is_some(), "invite": invite }),
-        format!("Member {} is revoked.\n{admitted}{}", paint(BOLD, &member), paint(DIM, next)),
+        format!("Revoked member {}.\n{admitted}{}", paint(BOLD, &member), paint(DIM, next)),
     )
 }
 
-/// Anybody who still has the invite can enrol again, with a new key.
+/// Describes the invite that admitted the member. Anyone holding an open invite can re-enrol with a new key.
 fn admitted_by(invite: &InviteRow, dir: &Path) -> String {
     let (id, left) = (&invite.id, invite.left);
     match invite.state {
         InviteState::Open => paint(
             WARN,
             format!(
-                "Invite {id} admitted it, and can still admit {left} more. To withdraw the invite:\n  \
+                "It enrolled with invite {id}, which can admit {left} more. To withdraw the invite:\n  \
                  ifrit ca uninvite --dir {} {id}\n",
                 dir.display()
             ),
         ),
-        _ => format!("Invite {id} admitted it. That invite is no longer valid.\n"),
+        _ => format!("It enrolled with invite {id}, which is no longer valid.\n"),
     }
 }
 
 pub(super) fn revocations(args: &RevocationsArgs, out: Out) -> anyhow::Result<()> {
-    let Response::Revocations { list, row } = ask(&args.dir, &Request::Revocations)? else {
+    let Response::Revocations { list, row } = call(&args.dir, &Request::Revocations)? else {
         return unexpected();
     };
     match (&args.out, list) {
         (Some(file), Some(list)) => write(file, &list)?,
-        (Some(_), None) => return Err(bad_input("no member was ever revoked: there is no list to write")),
+        (Some(_), None) => return Err(bad_input("nothing to write: no member has been revoked")),
         (None, _) => {}
     }
     print(&row, out)
 }
 
 pub(super) fn write(file: &Path, list: &str) -> anyhow::Result<()> {
-    fs::write(file, list).with_context(|| format!("cannot write {}", file.display()))
+    fs::write(file, list).with_context(|| format!("failed to write {}", file.display()))
 }

@@ -1,12 +1,12 @@
-//! `ifrit ca rotate`: another root for the same network, and another patience.
+//! `ifrit ca rotate`: replaces the network's root and optionally changes its patience.
 
 use super::{
-    admin::{Request, Response, ask, unexpected},
+    admin::{Request, Response, call, unexpected},
     revoke::write,
 };
 use crate::{
     commands::revocations::import,
-    output::{BOLD, DIM, Out, error::bad_input, hex, paint, when},
+    output::{BOLD, DIM, Out, error::bad_input, hex, paint, timestamp},
 };
 use anyhow::Context;
 use clap::Args;
@@ -19,30 +19,30 @@ use std::{path::PathBuf, time::Duration};
 Examples:
   ifrit ca rotate --dir ca --overlap 7d
   ifrit ca rotate --dir ca --patience 1s --overlap 1h
-  ifrit ca list --dir ca --previous-root       who has not renewed yet
+  ifrit ca list --dir ca --previous-root       list members that have not renewed yet
 
 The network keeps its id and its members. The old root signs the new one, and the CA deletes the old key. \
-Agents fetch the new root from `ifrit ca serve` within a minute, forward it to all others, and renew their \
-certificates in the first half of the overlap. When the overlap ends, certificates and invites of the old \
-root expire. A member that was away all that time needs a new invite. Only 20 minutes after its end the root \
-can be replaced again, so use a short overlap if only the patience changes.
+Agents fetch the new root from `ifrit ca serve` within a minute, forward it to their peers, and renew their \
+certificates during the first half of the overlap. When the overlap ends, certificates and invites issued \
+under the old root expire, so a member that was offline throughout needs a new invite. The root cannot be \
+rotated again until 20 minutes after the overlap ends; use a short overlap if you only change the patience.
 
-The new root can also change the network's patience. Agents use it at once, without a restart. Nothing else can \
-change: for other rings, create a new network.")]
+The new root can also change the network's patience, which agents apply immediately, without a restart. No \
+other parameter can change: for a different number of rings, create a new network.")]
 pub(crate) struct RotateArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
-    /// How long certificates of both roots are valid.
+    /// Period during which certificates of both roots are valid.
     #[arg(long, value_name = "TIME", default_value = "30d", value_parser = humantime::parse_duration)]
     pub(crate) overlap: Duration,
-    /// How long a healthy member may pause without being reported down [default: as before]
+    /// Maximum time a healthy member can pause without being reported down [default: unchanged]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(crate) patience: Option<Duration>,
-    /// Cannot change. People try it, so it has its own error.
+    /// Cannot be changed. Accepted only so that attempts produce a helpful error.
     #[arg(long, hide = true, aliases = ["members", "byzantine", "epsilon", "preset", "lease"])]
     pub(crate) rings: Option<String>,
-    /// Also send the new root to the agent in this directory, which forwards it at once.
+    /// Also send the new root to the agent in this directory, which forwards it immediately.
     #[arg(long, value_name = "NODE_DIR")]
     pub(crate) notify: Option<PathBuf>,
     /// Also write the signed new root to a file, for `ifrit revocations --import`.
@@ -53,32 +53,32 @@ pub(crate) struct RotateArgs {
 pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     if !args.dir.join(DATABASE_FILE).exists() && args.dir.join(ROOT_FILE).exists() {
         return Err(bad_input(format!(
-            "{} contains the root of an open network: its key is no secret, so there is nothing to replace",
+            "{} contains the root of an open network: its key is not secret, so there is nothing to rotate",
             args.dir.display()
         )));
     }
     if args.rings.is_some() {
         return Err(bad_input(
-            "only --patience can change in a running network. Rings, lease and preset decide what members accept from \
-             each other, so they would not agree while some have the old ones. Create a new network with `ifrit ca init`",
+            "only --patience can change in a running network. Rings, lease and preset determine what members accept from \
+             each other, so members with old and new values would disagree. Create a new network with `ifrit ca init`",
         ));
     }
-    let in_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let request = Request::Rotate { overlap_ms: in_ms(args.overlap), patience_ms: args.patience.map(in_ms) };
-    let Response::Rotated { fingerprint, until_ms, list } = ask(&args.dir, &request)? else {
+    let to_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let request = Request::Rotate { overlap_ms: to_ms(args.overlap), patience_ms: args.patience.map(to_ms) };
+    let Response::Rotated { fingerprint, until_ms, list } = call(&args.dir, &request)? else {
         return unexpected();
     };
     if let Some(file) = &args.out {
         write(file, &list)?;
     }
     let notified = args.notify.as_ref().map(|dir| import(dir, list)).transpose();
-    notified.context("the network has a new root, but the agent did not receive it")?;
+    notified.context("rotated the root, but failed to send it to the agent")?;
     let dir = args.dir.display();
     let next = match (&args.notify, &args.out) {
-        (Some(_), _) => "The agent has the new root and forwards it to all others.".to_owned(),
+        (Some(_), _) => "The agent has received the new root and will forward it to its peers.".to_owned(),
         (None, Some(file)) => {
             format!(
-                "Give the file to any agent: ifrit revocations --dir NODE_DIR --import {}",
+                "Import the file on any agent: ifrit revocations --dir NODE_DIR --import {}",
                 file.display()
             )
         }
@@ -91,11 +91,11 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     out.print(
         &json!({ "fingerprint": hex(&fingerprint), "until_ms": until_ms, "notified": args.notify.is_some() }),
         format!(
-            "The network has a new root, {}{patience}.\nCertificates of the old one are valid until {}. Agents renew theirs before that.\n\
-             Root and patience cannot change again before that.\n{}",
+            "The network has a new root, {}{patience}.\nExisting certificates are valid until {}; agents renew them in time.\n\
+             The root and the patience cannot be changed again before then.\n{}",
             paint(BOLD, hex(&fingerprint)),
-            paint(BOLD, when(until_ms)),
-            paint(DIM, format!("{next}\nTo see who has not renewed yet: ifrit ca list --dir {dir} --previous-root"))
+            paint(BOLD, timestamp(until_ms)),
+            paint(DIM, format!("{next}\nTo list pending renewals: ifrit ca list --dir {dir} --previous-root"))
         ),
     )
 }

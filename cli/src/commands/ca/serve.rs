@@ -1,7 +1,7 @@
-//! `ifrit ca serve`: the CA's service.
+//! `ifrit ca serve`: runs the CA service.
 
 use super::{
-    admin::{self, explain, socket_path},
+    admin::{self, socket_path, to_cli_error},
     init::check_lifetime,
 };
 use crate::{
@@ -26,15 +26,15 @@ use std::{os::unix::net::UnixStream, pin::pin};
 #[command(after_help = "\
 Examples:
   ifrit ca serve --dir ca                                for members on this machine
-  ifrit ca serve --dir ca --listen 192.0.2.1:8300        for members on others
+  ifrit ca serve --dir ca --listen 192.0.2.1:8300        for members on other machines
   ifrit ca serve --dir ca --listen 0.0.0.0:8300 --advertise ca.example:8300
 
-Members need the CA only to enrol and to renew their certificates. They run and restart without it.
+Members need the CA only to enrol and to renew their certificates. They can run and restart without it.
 
-Settings may also be in ifrit.toml in the CA's directory: --write-config prints such a file. Flags \
-override variables, and variables override the file.")]
+Settings are also read from ifrit.toml in the CA's directory; --write-config prints a template. Flags \
+override environment variables, which override the file.")]
 pub(crate) struct ServeArgs {
-    /// Print a settings file with all settings and exit.
+    /// Print a config file containing all settings and exit.
     #[arg(long)]
     pub(crate) write_config: bool,
     #[command(flatten)]
@@ -48,27 +48,24 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
     }
     let settings = loaded.start()?;
     if settings.contacts > CONTACTS_MAX {
-        return Err(bad_input(format!(
-            "contacts is {}, but may be at most {CONTACTS_MAX}",
-            settings.contacts
-        )));
+        return Err(bad_input(format!("contacts must be at most {CONTACTS_MAX}, got {}", settings.contacts)));
     }
     let lifetime = settings.cert_lifetime.map(|span| span.0);
     check_lifetime(lifetime)?;
     let logging = Logging::start(&settings.log, settings.log_format);
     let mut reload = Reload::new(args.settings.clone(), &settings);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    runtime.context("cannot start threads")?.block_on(async {
+    runtime.context("failed to start the runtime")?.block_on(async {
         let (mut signals, mut hangups) = (Signals::new()?, Hangups::new()?);
         let server = start(&settings).await?;
         lifetime.map_or(Ok(()), |lifetime| server.ca().set_lifetime(lifetime))?;
         let (listener, _socket) = bind_socket(settings.dir(), socket_path(settings.dir()))?;
-        let mut operators = pin!(admin::serve(listener, server.ca().clone(), server.address().to_owned()));
+        let mut admin_server = pin!(admin::serve(listener, server.ca().clone(), server.address().to_owned()));
         let network = server.ca().root().params.id.to_string();
         out.print(
             &json!({ "serving": server.local_addr(), "address": server.address(), "network": network }),
             format!(
-                "The CA of network {} answers on {}. Invites say {}.\n{}",
+                "The CA of network {} is listening on {}. Invites point to {}.\n{}",
                 paint(BOLD, &network),
                 paint(BOLD, server.local_addr()),
                 server.address(),
@@ -78,14 +75,14 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
                 )
             ),
         )?;
-        systemd::ready(&format!("answers on {}", server.local_addr()));
+        systemd::ready(&format!("listening on {}", server.local_addr()));
         loop {
             tokio::select! {
                 () = signals.next() => break,
-                () = &mut operators => {}
+                () = &mut admin_server => {}
                 true = hangups.next() => {}
             }
-            // Only `log` can change while it runs.
+            // Only `log` can be changed at runtime.
             let change = async { reload.read().map_or(Ok(()), |(settings, _)| logging.set(&settings.log)) };
             systemd::reloading(change).await?;
         }
@@ -98,16 +95,16 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
 async fn start(settings: &CaSettings) -> anyhow::Result<Server> {
     let dir = settings.dir();
     if UnixStream::connect(socket_path(dir)).is_ok() {
-        bail!("`ifrit ca serve` runs already for {}", dir.display());
+        bail!("`ifrit ca serve` is already running for {}", dir.display());
     }
     let mut builder = ca::builder(dir).listen(settings.listen).contacts(settings.contacts);
     if let Some(address) = &settings.advertise {
         builder = builder.advertise(&address.0);
     }
     builder.start().await.map_err(|error| match error {
-        ServeError::Ca(error) => explain(error),
+        ServeError::Ca(error) => to_cli_error(error),
         ServeError::NoAddress(addr) => bad_input(format!(
-            "{addr} means all interfaces: use --advertise HOST:PORT to say where newcomers reach the CA"
+            "{addr} is a wildcard address: use --advertise HOST:PORT to specify where new members reach the CA"
         )),
         error => error.into(),
     })

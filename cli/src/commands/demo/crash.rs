@@ -1,6 +1,6 @@
-//! The step `crash`: a member stops without leaving.
+//! The `crash` step: a member stops without leaving.
 
-use super::network::{Network, Watch};
+use super::network::{Network, Subscription};
 use anyhow::Context;
 use ifrit_core::id::MemberId;
 use ifrit_tokio::{DownReason, Event};
@@ -10,10 +10,10 @@ use std::{
 };
 use tokio::task::JoinSet;
 
-/// Accusations to print. There may be one on every ring.
-const SHOWN_MAX: usize = 6;
+/// Maximum number of accusations to print. There can be one per ring.
+const PRINTED_MAX: usize = 6;
 
-/// Ring and accuser, and when somebody first saw the accusation.
+/// Time at which each accusation was first observed, keyed by ring and accuser.
 type Accusations = BTreeMap<(u8, MemberId), Option<Duration>>;
 
 pub(super) async fn run(network: &mut Network) -> anyhow::Result<Vec<String>> {
@@ -22,19 +22,21 @@ pub(super) async fn run(network: &mut Network) -> anyhow::Result<Vec<String>> {
     let watches = network.watch(id);
     let observers = watches.len();
     let crashed = Instant::now();
-    let mut sightings = JoinSet::new();
+    let mut observations = JoinSet::new();
     for watch in watches {
-        sightings.spawn(see_down(watch, id, crashed));
+        observations.spawn(wait_for_down(watch, id, crashed));
     }
     network.crash(index).await?;
     let mut downs = Vec::new();
     let mut accusations = Accusations::new();
-    while let Some(seen) = sightings.join_next().await {
-        let (down, heard) = seen?.context("a member stopped before it saw anything")?;
+    while let Some(seen) = observations.join_next().await {
+        let (down, observed) = seen?.context("a member stopped before detecting the crash")?;
         downs.push(down);
-        heard.into_iter().for_each(|(who, after)| keep_earliest(&mut accusations, who, after));
+        for (key, after) in observed {
+            keep_earliest(&mut accusations, key, after);
+        }
     }
-    network.when(move |view| view.member(&id).is_none_or(|seen| !seen.state.is_live())).await?;
+    network.wait_until(move |view| view.member(&id).is_none_or(|seen| !seen.state.is_live())).await?;
     for (ring, accuser) in network.accusations_of(id).await? {
         accusations.entry((ring, accuser)).or_insert(None);
     }
@@ -42,16 +44,20 @@ pub(super) async fn run(network: &mut Network) -> anyhow::Result<Vec<String>> {
     let first = downs.first().map_or(0, Duration::as_millis);
     let last = downs.last().map_or(0, Duration::as_millis);
     let mut lines = vec![format!(
-        "{} crashed; it was down for all {observers} others after {last} ms (for the first after {first} ms)",
+        "{} crashed; all {observers} peers reported it down within {last} ms (the first after {first} ms)",
         id.short()
     )];
-    lines.extend(show(&accusations));
+    lines.extend(format_accusations(&accusations));
     Ok(lines)
 }
 
-/// Reads events until `id` is down. Returns when that was, and the accusations.
-async fn see_down(mut watch: Watch, id: MemberId, crashed: Instant) -> Option<(Duration, Accusations)> {
-    let mut heard = Accusations::new();
+/// Reads events until `id` is reported down. Returns the elapsed time and the accusations observed.
+async fn wait_for_down(
+    mut watch: Subscription,
+    id: MemberId,
+    crashed: Instant,
+) -> Option<(Duration, Accusations)> {
+    let mut observed = Accusations::new();
     while let Some(event) = watch.events.next().await {
         let (evidence, down) = match &event {
             Event::Accused { evidence, .. } => (evidence, false),
@@ -62,32 +68,32 @@ async fn see_down(mut watch: Watch, id: MemberId, crashed: Instant) -> Option<(D
             continue;
         }
         let after = crashed.elapsed();
-        keep_earliest(&mut heard, (evidence.ring, evidence.accuser), Some(after));
+        keep_earliest(&mut observed, (evidence.ring, evidence.accuser), Some(after));
         if down {
-            return Some((after, heard));
+            return Some((after, observed));
         }
     }
     None
 }
 
-fn keep_earliest(accusations: &mut Accusations, who: (u8, MemberId), after: Option<Duration>) {
-    let known = accusations.entry(who).or_insert(after);
+fn keep_earliest(accusations: &mut Accusations, key: (u8, MemberId), after: Option<Duration>) {
+    let known = accusations.entry(key).or_insert(after);
     *known = match (*known, after) {
         (Some(a), Some(b)) => Some(a.min(b)),
         (a, b) => a.or(b),
     };
 }
 
-fn show(accusations: &Accusations) -> Vec<String> {
+fn format_accusations(accusations: &Accusations) -> Vec<String> {
     let mut by_time: Vec<_> = accusations.iter().collect();
     by_time.sort_by_key(|(_, after)| after.unwrap_or(Duration::MAX));
     let line = |((ring, accuser), after): &(&(u8, MemberId), &Option<Duration>)| {
         let when = after.map_or_else(String::new, |after| format!(" after {} ms", after.as_millis()));
         format!("accused by {} on ring {ring}{when}", accuser.short())
     };
-    let mut lines: Vec<_> = by_time.iter().take(SHOWN_MAX).map(line).collect();
-    if by_time.len() > SHOWN_MAX {
-        lines.push(format!("and on {} more rings", by_time.len() - SHOWN_MAX));
+    let mut lines: Vec<_> = by_time.iter().take(PRINTED_MAX).map(line).collect();
+    if by_time.len() > PRINTED_MAX {
+        lines.push(format!("and on {} more rings", by_time.len() - PRINTED_MAX));
     }
     lines
 }

@@ -1,9 +1,9 @@
-//! The step `false-accusation`: a member accuses its successor, which is alive.
+//! The `false-accusation` step: a member accuses its live successor.
 
 use super::network::Network;
 use anyhow::{Context, ensure};
 use ifrit_core::{
-    accusation::{Accusation, Fields},
+    accusation::{Accusation, AccusationFields},
     view::State,
 };
 use ifrit_node::pki::Identity;
@@ -13,66 +13,67 @@ use std::time::Instant;
 pub(super) async fn run(network: &mut Network) -> anyhow::Result<Vec<String>> {
     let victim = network.pick_one();
     let victim = network.client(victim)?.clone();
-    let (lie, liar) = forge(network, &victim).await?;
-    let mut of_victim = victim.events();
+    let (accusation, attacker) = forge(network, &victim).await?;
+    let mut victim_events = victim.events();
     let mut watches = network.watch(victim.id());
 
-    let told = Instant::now();
-    let (id, epoch) = (victim.id(), lie.epoch);
-    spread(&liar, &lie, network).await?;
-    hears(&mut of_victim, &lie).await?;
+    let started = Instant::now();
+    let (id, epoch) = (victim.id(), accusation.epoch);
+    spread(&attacker, &accusation, network).await?;
+    wait_for_accusation(&mut victim_events, &accusation).await?;
     network
-        .when(move |view| {
+        .wait_until(move |view| {
             view.member(&id).is_some_and(|seen| seen.state == State::Live && seen.epoch > epoch)
         })
         .await?;
-    let took = told.elapsed();
+    let elapsed = started.elapsed();
 
-    let removed = watches.iter_mut().flat_map(|watch| watch.so_far());
+    let removed = watches.iter_mut().flat_map(|watch| watch.drain());
     let removed: Vec<_> =
         removed.filter(|event| matches!(event, Event::Down { .. })).map(|event| event.to_string()).collect();
-    ensure!(removed.is_empty(), "a lie removed {removed:?}");
-    let now = victim.member(id).await?.context("the victim does not know itself")?.epoch;
+    ensure!(removed.is_empty(), "the false accusation caused removals: {removed:?}");
+    let now = victim.member(id).await?.context("the victim is missing from its own view")?.epoch;
     Ok(vec![
         format!(
-            "{} falsely accused {} on ring {}; it answered, and was live for all {} members after {} ms",
-            lie.accuser.short(),
+            "{} falsely accused {} on ring {}; all {} members accepted the rebuttal within {} ms",
+            accusation.accuser.short(),
             id.short(),
-            lie.ring,
-            network.alive(),
-            took.as_millis()
+            accusation.ring,
+            network.running_count(),
+            elapsed.as_millis()
         ),
-        format!("epoch {epoch} -> {now}; nobody was removed"),
+        format!("epoch {epoch} -> {now}; no member was removed"),
     ])
 }
 
-/// Signs an accusation of `victim` with the key of its predecessor on a ring. Returns it and that member.
+/// Signs an accusation against `victim` with the key of one of its ring predecessors. Returns the accusation and the accuser's client.
 async fn forge(network: &mut Network, victim: &Client) -> anyhow::Result<(Accusation, Client)> {
-    let why = victim.explain(victim.id()).await?.and_then(|why| why.now);
-    let why = why.context("the victim does not know itself")?;
-    ensure!(!why.monitors.is_empty(), "nobody watches {}", victim.id());
-    let (ring, accuser) = why.monitors[network.choose(why.monitors.len())];
-    let peer = network.peer(accuser).with_context(|| format!("{accuser} watches, but does not run"))?;
-    let liar = peer.client().context("it runs")?.clone();
+    let explanation = victim.explain(victim.id()).await?.and_then(|explanation| explanation.now);
+    let explanation = explanation.context("the victim is missing from its own view")?;
+    ensure!(!explanation.monitors.is_empty(), "{} has no monitors", victim.id());
+    let (ring, accuser) = explanation.monitors[network.choose(explanation.monitors.len())];
+    let peer = network.peer(accuser).with_context(|| format!("monitor {accuser} is not running"))?;
+    let attacker = peer.client().context("the accuser is not running")?.clone();
     let Identity { root, mut signer, .. } = Identity::load(peer.dir())?;
-    let fields = Fields { accused: victim.id(), epoch: why.suspicion.member.epoch, ring, accuser };
-    Ok((fields.sign(&root.params, &mut signer), liar))
+    let fields =
+        AccusationFields { accused: victim.id(), epoch: explanation.suspicion.member.epoch, ring, accuser };
+    Ok((fields.sign(&root.params, &mut signer), attacker))
 }
 
-/// Sends the lie over all links of the liar, also to the victim.
-async fn spread(liar: &Client, lie: &Accusation, network: &Network) -> anyhow::Result<()> {
-    let mut told = 0;
+/// Sends the accusation over all of the attacker's links, including the link to the victim.
+async fn spread(attacker: &Client, accusation: &Accusation, network: &Network) -> anyhow::Result<()> {
+    let mut sent = 0;
     for id in network.ids() {
-        told += usize::from(id != liar.id() && liar.send_as_is(id, lie.frame()).await?);
+        sent += usize::from(id != attacker.id() && attacker.send_as_is(id, accusation.frame()).await?);
     }
-    ensure!(told > 0, "{} has no link to anybody", liar.id());
+    ensure!(sent > 0, "{} has no links", attacker.id());
     Ok(())
 }
 
-/// Waits until the victim has received the lie.
-async fn hears(events: &mut Events, lie: &Accusation) -> anyhow::Result<()> {
+/// Waits until the victim has received the accusation.
+async fn wait_for_accusation(events: &mut Events, accusation: &Accusation) -> anyhow::Result<()> {
     while let Some(event) = events.next().await {
-        if matches!(event, Event::AccusedMyself { evidence } if evidence == Evidence::from(lie)) {
+        if matches!(event, Event::AccusedMyself { evidence } if evidence == Evidence::from(accusation)) {
             return Ok(());
         }
     }

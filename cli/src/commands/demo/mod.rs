@@ -1,4 +1,4 @@
-//! `ifrit demo`: a whole network in one process, with real sockets and real enrolment.
+//! `ifrit demo`: runs a whole network in one process, with real sockets and real enrolment.
 
 mod crash;
 mod lie;
@@ -23,40 +23,42 @@ Examples:
   ifrit demo --members 32 --seed 7
   ifrit demo --json | jq -c 'select(.ok == false)'")]
 pub(crate) struct DemoArgs {
-    /// How many members to run, from 4 to 64.
+    /// Number of members to run, from 4 to 64.
     #[arg(long, value_name = "COUNT", default_value_t = 8,
         value_parser = clap::value_parser!(u16).range(4..=64))]
     pub(crate) members: u16,
-    /// Determines which members crash, lie and leave [default: random]
+    /// Random seed that selects the members that crash, misbehave and leave [default: random]
     #[arg(long)]
     pub(crate) seed: Option<u64>,
 }
 
-/// Time for a step, even on a slow machine.
-const STEP_LIMIT: Duration = Duration::from_secs(60);
+/// Timeout for each step, generous enough for a slow machine.
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Time for blocking tasks, such as an enrolment, to end.
-const END_LIMIT: Duration = Duration::from_secs(5);
+/// Grace period for blocking tasks, such as an enrolment, at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(args: &DemoArgs, out: Out) -> anyhow::Result<()> {
     let dir = tempfile::Builder::new().prefix("ifrit-demo-").tempdir();
-    let dir = dir.context("cannot create a temporary directory: is TMPDIR writable?")?;
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start threads")?;
-    let result = runtime.block_on(demonstrate(dir.path(), args, out));
-    // Now nothing writes to the directory any more.
-    runtime.shutdown_timeout(END_LIMIT);
-    let removed = dir.close().context("cannot remove the temporary directory");
+    let dir = dir.context("failed to create a temporary directory: is TMPDIR writable?")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .context("failed to start the runtime")?;
+    let result = runtime.block_on(run_demo(dir.path(), args, out));
+    // Shut down the runtime first, so that nothing writes to the directory while it is removed.
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    let removed = dir.close().context("failed to remove the temporary directory");
     result.and(removed)
 }
 
-async fn demonstrate(dir: &Path, args: &DemoArgs, out: Out) -> anyhow::Result<()> {
+async fn run_demo(dir: &Path, args: &DemoArgs, out: Out) -> anyhow::Result<()> {
     let members = usize::from(args.members);
     let mut stop = Signals::new()?;
     let timeline = Timeline::new(out, members)?;
     let mut network = Network::new(dir, members, args.seed);
     let result = tokio::select! {
-        result = play(&timeline, &mut network) => result,
+        result = run_steps(&timeline, &mut network) => result,
         () = stop.next() => Err(anyhow!("interrupted")),
     };
     network.tear_down().await;
@@ -64,14 +66,14 @@ async fn demonstrate(dir: &Path, args: &DemoArgs, out: Out) -> anyhow::Result<()
     result
 }
 
-async fn play(timeline: &Timeline, network: &mut Network) -> anyhow::Result<()> {
+async fn run_steps(timeline: &Timeline, network: &mut Network) -> anyhow::Result<()> {
     for step in Step::ALL {
-        let running = timeline.begin(step.name(), step.doing());
-        let result = timeout(STEP_LIMIT, step.run(network)).await;
-        let result = result.unwrap_or_else(|_| Err(anyhow!("not done within {} s", STEP_LIMIT.as_secs())));
+        let running = timeline.begin(step.name(), step.description());
+        let result = timeout(STEP_TIMEOUT, step.run(network)).await;
+        let result = result.unwrap_or_else(|_| Err(anyhow!("timed out after {} s", STEP_TIMEOUT.as_secs())));
         timeline.end(running, &result)?;
         if result.is_err() {
-            bail!("the step `{}` failed; run again with RUST_LOG=debug to see more", step.name());
+            bail!("step `{}` failed; rerun with RUST_LOG=debug for details", step.name());
         }
     }
     Ok(())

@@ -1,12 +1,12 @@
-//! The demo's network: the CA and the members.
+//! The demo network: a CA and its members.
 
 use super::peer::Peer;
 use crate::output::parameters;
 use anyhow::{Context, anyhow};
 use ifrit_core::{
     id::MemberId,
-    params::{Preset, Wish},
-    seed::{Rng, Seed},
+    params::{NetworkSpec, Preset},
+    seed::{Rng, RngSeed},
     view::View,
 };
 use ifrit_node::ca::{self, Server};
@@ -18,19 +18,19 @@ use std::{
 };
 use tokio::task::JoinSet;
 
-/// Much more than a demo takes.
-const INVITE_HOLDS: Duration = Duration::from_secs(600);
+/// Validity period of the invite, far longer than a demo run.
+const INVITE_LIFETIME: Duration = Duration::from_secs(600);
 
 pub(super) struct Network {
     dir: PathBuf,
-    choices: Rng,
+    rng: Rng,
     peers: Vec<Peer>,
     ca: Option<Server>,
     invite: String,
     crashed: Option<Crashed>,
 }
 
-/// The member that crashed, and its last epoch.
+/// The crashed member and its last epoch.
 #[derive(Clone, Copy)]
 struct Crashed {
     index: usize,
@@ -41,37 +41,31 @@ struct Crashed {
 impl Network {
     pub(super) fn new(dir: &Path, members: usize, seed: Option<u64>) -> Self {
         let peers = (0..members).map(|n| Peer::new(dir.join(format!("member-{n:02}")))).collect();
-        Self {
-            dir: dir.into(),
-            choices: choices(seed),
-            peers,
-            ca: None,
-            invite: String::new(),
-            crashed: None,
-        }
+        Self { dir: dir.into(), rng: seeded_rng(seed), peers, ca: None, invite: String::new(), crashed: None }
     }
 
     /// Creates the CA and starts its service.
-    pub(super) async fn open_ca(&mut self) -> anyhow::Result<Vec<String>> {
+    pub(super) async fn start_ca(&mut self) -> anyhow::Result<Vec<String>> {
         let members = u32::try_from(self.peers.len())?;
-        let wish = Wish { members, preset: Preset::Local, ..Wish::default() };
-        let server = ca::builder(self.dir.join("ca")).network(wish).start().await?;
-        self.invite = server.invite_many(members, INVITE_HOLDS).await?;
+        let spec = NetworkSpec { members, preset: Preset::Local, ..NetworkSpec::default() };
+        let server = ca::builder(self.dir.join("ca")).network(spec).start().await?;
+        self.invite = server.invite_many(members, INVITE_LIFETIME).await?;
         let params = server.ca().root().params;
-        let what = format!(
+        let summary = format!(
             "network {} with {} rings: {}; a member may pause for {} ms",
             params.id,
             params.rings,
-            parameters::tolerates(&params),
+            parameters::describe_tolerance(&params),
             params.patience_ms
         );
-        let how = format!("newcomers enrol at https://{} with one invite for {members}", server.local_addr());
+        let detail =
+            format!("{members} members enrol at https://{} using a shared invite", server.local_addr());
         self.ca = Some(server);
-        Ok(vec![what, how])
+        Ok(vec![summary, detail])
     }
 
-    /// How many members run.
-    pub(super) fn alive(&self) -> usize {
+    /// Returns the number of running members.
+    pub(super) fn running_count(&self) -> usize {
         self.clients().count()
     }
 
@@ -79,32 +73,32 @@ impl Network {
         self.peers.iter().filter_map(Peer::client)
     }
 
-    /// The ids of the running members.
+    /// Returns the ids of the running members.
     pub(super) fn ids(&self) -> Vec<MemberId> {
         self.clients().map(Client::id).collect()
     }
 
     pub(super) fn client(&self, index: usize) -> anyhow::Result<&Client> {
-        self.peers[index].client().ok_or_else(|| anyhow!("member {index} does not run"))
+        self.peers[index].client().ok_or_else(|| anyhow!("member {index} is not running"))
     }
 
-    /// The member with this id, if it runs.
+    /// Returns the member with the given id, if it is running.
     pub(super) fn peer(&self, id: MemberId) -> Option<&Peer> {
         self.peers.iter().find(|peer| peer.client().is_some_and(|client| client.id() == id))
     }
 
-    /// A number below `bound`.
+    /// Returns a random number below `bound`.
     pub(super) fn choose(&mut self, bound: usize) -> usize {
-        self.choices.below(bound as u64) as usize
+        self.rng.below(bound as u64) as usize
     }
 
-    /// A member that runs.
+    /// Returns the index of a random running member.
     pub(super) fn pick_one(&mut self) -> usize {
         let running: Vec<_> = (0..self.peers.len()).filter(|n| self.peers[*n].client().is_some()).collect();
         running[self.choose(running.len())]
     }
 
-    /// Two different members that run.
+    /// Returns the indices of two distinct random running members.
     pub(super) fn pick_two(&mut self) -> [usize; 2] {
         let first = self.pick_one();
         loop {
@@ -115,7 +109,7 @@ impl Network {
         }
     }
 
-    /// Starts all members. The first starts alone, so that the CA can name it to the others.
+    /// Starts all members. The first member starts alone, so that the CA can hand it out as a contact.
     pub(super) async fn start_all(&mut self) -> anyhow::Result<()> {
         self.start(0).await?;
         let mut starts = JoinSet::new();
@@ -136,8 +130,8 @@ impl Network {
         self.peers[index].start(&self.invite).await
     }
 
-    /// Waits until the condition is true for the views of all running members.
-    pub(super) async fn when(
+    /// Waits until `condition` holds in the view of every running member.
+    pub(super) async fn wait_until(
         &self,
         condition: impl Fn(View<'_>) -> bool + Clone + Send + 'static,
     ) -> anyhow::Result<()> {
@@ -152,42 +146,43 @@ impl Network {
         Ok(())
     }
 
-    /// The events of all members but one, from now on.
-    pub(super) fn watch(&self, but: MemberId) -> Vec<Watch> {
-        let others = self.clients().filter(|client| client.id() != but);
+    /// Subscribes to future events of all members other than `except`.
+    pub(super) fn watch(&self, except: MemberId) -> Vec<Subscription> {
+        let others = self.clients().filter(|client| client.id() != except);
         others
             .map(|client| {
-                let mut watch = Watch { events: client.events() };
-                watch.so_far(); // the first subscription begins with the member
+                let mut watch = Subscription { events: client.events() };
+                watch.drain(); // the first subscription replays all events since startup
                 watch
             })
             .collect()
     }
 
-    /// Kills a member, so that it cannot leave.
+    /// Kills a member without letting it leave gracefully.
     pub(super) async fn crash(&mut self, index: usize) -> anyhow::Result<()> {
         let client = self.client(index)?;
         let id = client.id();
-        let epoch = client.member(id).await?.context("it does not know itself")?.epoch;
+        let epoch = client.member(id).await?.context("the member is missing from its own view")?.epoch;
         self.crashed = Some(Crashed { index, id, epoch });
         self.peers[index].kill().await;
         Ok(())
     }
 
-    /// All accusations of `id` that any member knows, as ring and accuser.
+    /// Returns the ring and accuser of every accusation against `id` stored by any member.
     pub(super) async fn accusations_of(&self, id: MemberId) -> anyhow::Result<BTreeSet<(u8, MemberId)>> {
-        let mut held = BTreeSet::new();
+        let mut all = BTreeSet::new();
         for client in self.clients() {
-            let why = client.explain(id).await?.and_then(|why| why.now);
-            let accusations = why.into_iter().flat_map(|why| why.suspicion.accusations);
-            held.extend(accusations.map(|held| (held.accusation.ring, held.accusation.accuser)));
+            let explanation = client.explain(id).await?.and_then(|explanation| explanation.now);
+            let accusations =
+                explanation.into_iter().flat_map(|explanation| explanation.suspicion.accusations);
+            all.extend(accusations.map(|stored| (stored.accusation.ring, stored.accusation.accuser)));
         }
-        Ok(held)
+        Ok(all)
     }
 
-    /// Starts the crashed member again. Returns its id before, its id now, and its epoch before.
+    /// Restarts the crashed member. Returns its previous id, its current id and its previous epoch.
     pub(super) async fn restart_crashed(&mut self) -> anyhow::Result<(MemberId, MemberId, u64)> {
-        let Crashed { index, id, epoch } = self.crashed.take().context("nobody has crashed")?;
+        let Crashed { index, id, epoch } = self.crashed.take().context("no member has crashed")?;
         self.start(index).await?;
         Ok((id, self.client(index)?.id(), epoch))
     }
@@ -198,33 +193,33 @@ impl Network {
 
     /// Kills all members.
     pub(super) async fn tear_down(self) {
-        let mut ends = JoinSet::new();
+        let mut shutdowns = JoinSet::new();
         for mut peer in self.peers {
-            ends.spawn(async move { peer.kill().await });
+            shutdowns.spawn(async move { peer.kill().await });
         }
-        ends.join_all().await;
+        shutdowns.join_all().await;
         if let Some(ca) = self.ca {
             ca.stop().await;
         }
     }
 }
 
-fn choices(seed: Option<u64>) -> Rng {
+fn seeded_rng(seed: Option<u64>) -> Rng {
     let mut bytes = [0; 32];
-    // The standard library's hasher has a random seed, which is good enough here.
-    let drawn = || std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ());
-    bytes[..8].copy_from_slice(&seed.unwrap_or_else(drawn).to_le_bytes());
-    Seed(bytes).child("demo").rng()
+    // The standard library's hasher is randomly seeded, which is good enough here.
+    let random_seed = || std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ());
+    bytes[..8].copy_from_slice(&seed.unwrap_or_else(random_seed).to_le_bytes());
+    RngSeed(bytes).child("demo").rng()
 }
 
-/// The events of one member.
-pub(super) struct Watch {
+/// A subscription to one member's events.
+pub(super) struct Subscription {
     pub(super) events: Events,
 }
 
-impl Watch {
-    /// All events so far.
-    pub(super) fn so_far(&mut self) -> Vec<Event> {
+impl Subscription {
+    /// Removes and returns all buffered events.
+    pub(super) fn drain(&mut self) -> Vec<Event> {
         std::iter::from_fn(|| self.events.try_next()).collect()
     }
 }

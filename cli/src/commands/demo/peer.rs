@@ -1,4 +1,4 @@
-//! One member of the demo: its directory, and its client while it runs.
+//! A demo member: its directory and, while it is running, its client.
 
 use anyhow::Context;
 use ifrit_core::id::MemberId;
@@ -10,7 +10,7 @@ use std::{
 
 pub(super) struct Peer {
     dir: PathBuf,
-    /// The port is random at the first start and then stays.
+    /// Bind address. The port is assigned on first start and reused afterwards.
     addr: SocketAddr,
     client: Option<Client>,
 }
@@ -28,7 +28,7 @@ impl Peer {
         self.client.as_ref()
     }
 
-    /// Starts the member. The first time, it enrols.
+    /// Starts the member, enrolling it on first start.
     pub(super) async fn start(&mut self, invite: &str) -> anyhow::Result<()> {
         let client = ifrit_tokio::builder()
             .data_dir(&self.dir)
@@ -37,16 +37,16 @@ impl Peer {
             .on_request(|context, body| async move { Ok(reply(context.from, &body)) })
             .start()
             .await
-            .with_context(|| format!("cannot start a member in {}", self.dir.display()))?;
+            .with_context(|| format!("failed to start a member in {}", self.dir.display()))?;
         self.addr = client.local_addr();
         self.client = Some(client);
         Ok(())
     }
 
-    /// Kills the member: it closes no links and saves nothing.
+    /// Kills the member without closing its links or saving its state.
     pub(super) async fn kill(&mut self) {
         if let Some(client) = self.client.take() {
-            // It may have stopped already.
+            // The member may already have stopped.
             let _ = client.abort().await;
         }
     }
@@ -60,12 +60,12 @@ impl Peer {
     }
 }
 
-/// The reply contains who has asked, as the certificates prove, and the request.
+/// Builds a reply from the sender's authenticated id and the request body.
 fn reply(from: MemberId, body: &[u8]) -> Vec<u8> {
     [from.to_string().as_bytes(), b" says: ", body].concat()
 }
 
-/// The right reply to a request of `from`.
+/// Returns the expected reply to a request sent by `from`.
 pub(super) fn expected_reply(from: MemberId, body: &str) -> Vec<u8> {
     reply(from, body.as_bytes())
 }

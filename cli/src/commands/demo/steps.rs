@@ -33,14 +33,14 @@ impl Step {
         }
     }
 
-    pub(super) fn doing(self) -> &'static str {
+    pub(super) fn description(self) -> &'static str {
         match self {
             Self::Ca => "creating a network and starting its CA",
             Self::Join => "waiting until all members see each other",
             Self::Message => "a member sends a request to another",
-            Self::Crash => "a member crashes; waiting until all others know",
-            Self::FalseAccusation => "a member lies about another; waiting for the answer",
-            Self::Restart => "the crashed member returns; waiting until all others know",
+            Self::Crash => "a member crashes; waiting for its peers to detect it",
+            Self::FalseAccusation => "a member falsely accuses a peer; waiting for the rebuttal",
+            Self::Restart => "the crashed member restarts; waiting for it to rejoin",
             Self::Leave => "a member leaves",
         }
     }
@@ -48,7 +48,7 @@ impl Step {
     /// Runs the step. The first line of the result is the summary.
     pub(super) async fn run(self, network: &mut Network) -> anyhow::Result<Vec<String>> {
         match self {
-            Self::Ca => network.open_ca().await,
+            Self::Ca => network.start_ca().await,
             Self::Join => join(network).await,
             Self::Message => message(network).await,
             Self::Crash => crash::run(network).await,
@@ -63,10 +63,10 @@ async fn join(network: &mut Network) -> anyhow::Result<Vec<String>> {
     let started = Instant::now();
     network.start_all().await?;
     let enrolled = started.elapsed();
-    let members = network.alive();
-    network.when(move |view| view.joined() && view.live() == members).await?;
+    let members = network.running_count();
+    network.wait_until(move |view| view.joined() && view.live() == members).await?;
     Ok(vec![format!(
-        "{members} members enrolled in {} ms, and all saw each other after {} ms",
+        "{members} members enrolled in {} ms, and all views converged after {} ms",
         enrolled.as_millis(),
         started.elapsed().as_millis()
     )])
@@ -75,37 +75,38 @@ async fn join(network: &mut Network) -> anyhow::Result<Vec<String>> {
 async fn message(network: &mut Network) -> anyhow::Result<Vec<String>> {
     let [from, to] = network.pick_two();
     let (from, to) = (network.client(from)?, network.client(to)?);
-    let asked = Instant::now();
+    let started = Instant::now();
     let reply = from.request(to.id(), "hello").await.context("no reply")?;
-    let took = asked.elapsed();
+    let elapsed = started.elapsed();
     ensure!(
         reply == peer::expected_reply(from.id(), "hello"),
-        "{} did not see a request of {}",
+        "{} did not receive a request from {}",
         to.id(),
         from.id()
     );
     Ok(vec![format!(
-        "{} sent a request to {} and got the reply in {:.1} ms; certificates prove both identities",
+        "{} sent a request to {} and got the reply in {:.1} ms; both sides are authenticated by certificate",
         from.id().short(),
         to.id().short(),
-        took.as_secs_f64() * 1e3
+        elapsed.as_secs_f64() * 1e3
     )])
 }
 
 async fn restart(network: &mut Network) -> anyhow::Result<Vec<String>> {
     let started = Instant::now();
     let (before, id, old_epoch) = network.restart_crashed().await?;
-    ensure!(id == before, "it returned as {id}, but was {before}");
-    let members = network.alive();
+    ensure!(id == before, "member {before} restarted with a different id: {id}");
+    let members = network.running_count();
     let is_back = move |view: View<'_>| {
         let back = view.member(&id).is_some_and(|seen| seen.state == State::Live && seen.epoch > old_epoch);
         back && view.live() == members
     };
-    network.when(is_back).await?;
-    let client = network.peer(id).and_then(|peer| peer.client()).context("it has stopped again")?;
-    let epoch = client.member(id).await?.context("it does not know itself")?.epoch;
+    network.wait_until(is_back).await?;
+    let client =
+        network.peer(id).and_then(|peer| peer.client()).context("the restarted member is not running")?;
+    let epoch = client.member(id).await?.context("the member is missing from its own view")?.epoch;
     Ok(vec![format!(
-        "{} is back as the same member, and live for all {members} after {} ms; epoch {old_epoch} -> {epoch}",
+        "{} rejoined with the same id and was live in all {members} views after {} ms; epoch {old_epoch} -> {epoch}",
         id.short(),
         started.elapsed().as_millis()
     )])
@@ -117,15 +118,15 @@ async fn leave(network: &mut Network) -> anyhow::Result<Vec<String>> {
     let watches = network.watch(id);
     let started = Instant::now();
     network.leave(index).await?;
-    network.when(move |view| view.member(&id).is_none_or(|seen| seen.state == State::Left)).await?;
-    let took = started.elapsed();
+    network.wait_until(move |view| view.member(&id).is_none_or(|seen| seen.state == State::Left)).await?;
+    let elapsed = started.elapsed();
     let accuses = |event: &Event| matches!(event, Event::Accused { member, .. } if member.id == id);
-    let accused = watches.into_iter().any(|mut watch| watch.so_far().iter().any(accuses));
-    ensure!(!accused, "{id} left and was accused all the same");
+    let accused = watches.into_iter().any(|mut watch| watch.drain().iter().any(accuses));
+    ensure!(!accused, "{id} was accused despite leaving gracefully");
     Ok(vec![format!(
-        "{} left; all {} others knew after {} ms, and nobody accused it",
+        "{} left; all {} peers were notified within {} ms, and none accused it",
         id.short(),
-        network.alive(),
-        took.as_millis()
+        network.running_count(),
+        elapsed.as_millis()
     )])
 }

@@ -1,6 +1,6 @@
-//! The demo's output: a line for each step, with its result and time.
+//! Demo output: one line per step, with its result and duration.
 
-use crate::output::{BAD, BOLD, DIM, GOOD, Out, paint, span};
+use crate::output::{BAD, BOLD, DIM, GOOD, Out, format_duration, paint};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use std::{
@@ -8,8 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Time between two pictures of the spinner.
-const FRAMES: Duration = Duration::from_millis(80);
+/// Interval between spinner frames.
+const SPINNER_INTERVAL: Duration = Duration::from_millis(80);
 
 pub(super) struct Timeline {
     out: Out,
@@ -20,7 +20,7 @@ pub(super) struct Timeline {
 pub(super) struct Running {
     name: &'static str,
     started: Instant,
-    /// Only on a terminal.
+    /// Present only when writing to a terminal.
     spinner: Option<ProgressBar>,
 }
 
@@ -43,19 +43,20 @@ impl Timeline {
     pub(super) fn new(out: Out, members: usize) -> anyhow::Result<Self> {
         if !out.json() {
             let title = paint(BOLD, format!("Ifrit demo: {members} members on this machine"));
-            out.text(format!("{title}, each with a UDP socket, a key and a certificate of its own.\n"))?;
+            out.text(format!("{title}, each with its own UDP socket, key and certificate.\n"))?;
         }
         Ok(Self { out, started: Instant::now() })
     }
 
-    pub(super) fn begin(&self, name: &'static str, doing: &'static str) -> Running {
-        let watched = !self.out.json() && std::io::stdout().is_terminal() && std::io::stderr().is_terminal();
-        Running { name, started: Instant::now(), spinner: watched.then(|| spinner(name, doing)) }
+    pub(super) fn begin(&self, name: &'static str, description: &'static str) -> Running {
+        let is_interactive =
+            !self.out.json() && std::io::stdout().is_terminal() && std::io::stderr().is_terminal();
+        Running { name, started: Instant::now(), spinner: is_interactive.then(|| spinner(name, description)) }
     }
 
-    /// Prints the result of a step: a summary, and details below it.
+    /// Prints the result of a step: a summary line followed by details.
     pub(super) fn end(&self, step: Running, result: &anyhow::Result<Vec<String>>) -> anyhow::Result<()> {
-        let took = step.started.elapsed();
+        let elapsed = step.started.elapsed();
         if let Some(spinner) = &step.spinner {
             spinner.finish_and_clear();
         }
@@ -64,39 +65,39 @@ impl Timeline {
             Err(error) => vec![format!("{error:#}")],
         };
         let ok = result.is_ok();
-        let line = StepLine { step: step.name, ok, ms: ms(took), detail: lines.join("; ") };
-        self.out.print(&line, text(&step, ok, took, &lines))
+        let line = StepLine { step: step.name, ok, ms: ms(elapsed), detail: lines.join("; ") };
+        self.out.print(&line, text(&step, ok, elapsed, &lines))
     }
 
-    /// Prints the last line.
+    /// Prints the final summary line.
     pub(super) fn close(&self, ok: bool, members: usize) -> anyhow::Result<()> {
-        let took = self.started.elapsed();
-        let word = if ok { paint(GOOD, "all as promised") } else { paint(BAD, "failed") };
-        let text = format!("\n  {word}: {members} members, {}", span(took));
-        self.out.print(&LastLine { ok, members, ms: ms(took) }, text)
+        let elapsed = self.started.elapsed();
+        let outcome = if ok { paint(GOOD, "all steps passed") } else { paint(BAD, "failed") };
+        let text = format!("\n  {outcome}: {members} members, {}", format_duration(elapsed));
+        self.out.print(&LastLine { ok, members, ms: ms(elapsed) }, text)
     }
 }
 
-fn spinner(name: &str, doing: &'static str) -> ProgressBar {
+fn spinner(name: &str, description: &'static str) -> ProgressBar {
     let style = ProgressStyle::with_template("  {spinner} {prefix:<17}{elapsed:>9}   {wide_msg}");
     let style = style.unwrap_or_else(|_| ProgressStyle::default_spinner());
     let spinner =
-        ProgressBar::new_spinner().with_style(style).with_prefix(name.to_owned()).with_message(doing);
-    spinner.enable_steady_tick(FRAMES);
+        ProgressBar::new_spinner().with_style(style).with_prefix(name.to_owned()).with_message(description);
+    spinner.enable_steady_tick(SPINNER_INTERVAL);
     spinner
 }
 
-fn text(step: &Running, ok: bool, took: Duration, lines: &[String]) -> String {
+fn text(step: &Running, ok: bool, elapsed: Duration, lines: &[String]) -> String {
     let mark = if ok { paint(GOOD, "✓") } else { paint(BAD, "✗") };
-    let took = paint(DIM, format!("{:>6} ms", took.as_millis()));
+    let elapsed = paint(DIM, format!("{:>6} ms", elapsed.as_millis()));
     let (first, more) = lines.split_first().map_or(("", &[][..]), |(first, more)| (first.as_str(), more));
-    let mut text = format!("  {mark} {:<17}{took}   {first}", step.name);
+    let mut text = format!("  {mark} {:<17}{elapsed}   {first}", step.name);
     for line in more {
         text += &format!("\n{:33}{}", "", paint(DIM, line));
     }
     text
 }
 
-fn ms(took: Duration) -> u64 {
-    took.as_millis().try_into().unwrap_or(u64::MAX)
+fn ms(elapsed: Duration) -> u64 {
+    elapsed.as_millis().try_into().unwrap_or(u64::MAX)
 }

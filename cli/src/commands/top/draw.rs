@@ -1,4 +1,4 @@
-//! Draws the screen.
+//! Rendering for `ifrit top`.
 
 use super::state::State;
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
         MemberRow,
         text::{label, mark, plain_event},
     },
-    output::span_ms,
+    output::format_ms,
 };
 use ratatui::{
     Frame,
@@ -17,7 +17,7 @@ use ratatui::{
 };
 use std::time::Duration;
 
-/// Purposes in the traffic panel, and their names there.
+/// Traffic purposes shown in the traffic panel, with their labels.
 const PURPOSES: [(&str, &str); 8] = [
     ("pings", "pings"),
     ("records", "records"),
@@ -29,7 +29,7 @@ const PURPOSES: [(&str, &str); 8] = [
     ("broadcasts", "broadcast"),
 ];
 
-pub(super) fn all(frame: &mut Frame<'_>, state: &State) {
+pub(super) fn render(frame: &mut Frame<'_>, state: &State) {
     let [head, middle, events, keys] = Layout::vertical([
         Constraint::Length(2),
         Constraint::Min(6),
@@ -40,24 +40,24 @@ pub(super) fn all(frame: &mut Frame<'_>, state: &State) {
     let [members, side] = Layout::horizontal([Constraint::Min(40), Constraint::Length(38)]).areas(middle);
     frame.render_widget(Paragraph::new(header(state)), head);
     frame.render_widget(table(state), members);
-    let [traffic, figures] = Layout::vertical([Constraint::Min(10), Constraint::Length(9)]).areas(side);
+    let [traffic, stats] = Layout::vertical([Constraint::Min(10), Constraint::Length(9)]).areas(side);
     frame.render_widget(Paragraph::new(bytes(state)).block(Block::bordered().title(" bytes/s ")), traffic);
-    frame.render_widget(Paragraph::new(counts(state)).block(Block::bordered().title(" numbers ")), figures);
+    frame.render_widget(Paragraph::new(counts(state)).block(Block::bordered().title(" stats ")), stats);
     let lines: Vec<_> =
         state.events.iter().map(|row| Line::styled(plain_event(row), colour(&row.event))).collect();
     frame.render_widget(
         Paragraph::new(lines).block(Block::bordered().title(" events, newest first ")),
         events,
     );
-    let help = " q quits   ↑ ↓ PgUp PgDn scroll   s selects a state";
+    let help = " q quit   ↑ ↓ PgUp PgDn scroll   s filter by state";
     frame.render_widget(Paragraph::new(help).style(Style::new().add_modifier(Modifier::DIM)), keys);
 }
 
 fn header(state: &State) -> Vec<Line<'static>> {
     let me = state.members.iter().find(|row| row.me);
     let id = me.map_or_else(String::new, label);
-    let joined = if state.figure("ifrit_joined") > 0.0 { "joined" } else { "not joined yet" };
-    let uptime = Duration::from_secs_f64(state.figure("ifrit_uptime_seconds").max(0.0));
+    let joined = if state.metric("ifrit_joined") > 0.0 { "joined" } else { "not joined yet" };
+    let uptime = Duration::from_secs_f64(state.metric("ifrit_uptime_seconds").max(0.0));
     let mut counts = vec![Span::raw(format!(" {} members:", state.members.len()))];
     for name in ["live", "accused", "down", "degraded", "left", "expired", "revoked", "remembered"] {
         let count = state.count(name);
@@ -65,14 +65,14 @@ fn header(state: &State) -> Vec<Line<'static>> {
             counts.push(Span::styled(format!("  {} {count} {name}", mark(name)), colour(name)));
         }
     }
-    let agree = (state.figure("ifrit_neighbours_agreeing"), state.figure("ifrit_neighbours"));
+    let agree = (state.metric("ifrit_neighbours_agreeing"), state.metric("ifrit_neighbours"));
     counts.push(Span::raw(format!("   {} of {} neighbours have the same view", agree.0, agree.1)));
-    let title = format!(" ifrit {id}  {joined}  up {}", span_ms(uptime.as_millis() as u64));
+    let title = format!(" ifrit {id}  {joined}  up {}", format_ms(uptime.as_millis() as u64));
     vec![Line::styled(title, Style::new().add_modifier(Modifier::BOLD)), Line::from(counts)]
 }
 
 fn table(state: &State) -> Table<'static> {
-    let rows: Vec<_> = state.shown().skip(state.first).map(row).collect();
+    let rows: Vec<_> = state.visible().skip(state.offset).map(row).collect();
     let widths = [
         Constraint::Length(18),
         Constraint::Length(10),
@@ -80,12 +80,11 @@ fn table(state: &State) -> Table<'static> {
         Constraint::Length(9),
         Constraint::Fill(1),
     ];
-    let shown =
-        state.filter().map_or_else(|| " members ".to_owned(), |state| format!(" members that are {state} "));
+    let title = state.filter().map_or_else(|| " members ".to_owned(), |state| format!(" {state} members "));
     let head = Row::new(["MEMBER", "STATE", "SINCE", "RTT", "ADDRESSES"]);
     Table::new(rows, widths)
         .header(head.style(Style::new().add_modifier(Modifier::BOLD)))
-        .block(Block::bordered().title(shown))
+        .block(Block::bordered().title(title))
 }
 
 fn row(member: &MemberRow) -> Row<'static> {
@@ -95,7 +94,7 @@ fn row(member: &MemberRow) -> Row<'static> {
     let cells = [
         name,
         format!("{} {}", mark(&member.state), member.state),
-        span_ms(member.state_age_ms),
+        format_ms(member.state_age_ms),
         rtt,
         addrs.join(" "),
     ];
@@ -105,32 +104,32 @@ fn row(member: &MemberRow) -> Row<'static> {
 fn bytes(state: &State) -> Vec<Line<'static>> {
     let mut lines = vec![format!("{:<12}{:>11}{:>11}", "", "sent", "received")];
     for (purpose, name) in PURPOSES {
-        let rate = |way: &str| state.rate(&format!("ifrit_{way}_bytes_total purpose={purpose}"));
+        let rate = |direction: &str| state.rate(&format!("ifrit_{direction}_bytes_total purpose={purpose}"));
         lines.push(format!("{name:<12}{:>11.0}{:>11.0}", rate("sent"), rate("received")));
     }
-    let udp = |way: &str| state.rate(&format!("ifrit_udp_bytes_total direction={way}"));
+    let udp = |direction: &str| state.rate(&format!("ifrit_udp_bytes_total direction={direction}"));
     lines.push(format!("{:<12}{:>11.0}{:>11.0}", "all UDP", udp("sent"), udp("received")));
     lines.into_iter().map(Line::from).collect()
 }
 
 fn counts(state: &State) -> Vec<Line<'static>> {
-    let made = state.figure("ifrit_accusations_made_total");
-    let answers = (state.figure("ifrit_rebuttals_made_total"), state.figure("ifrit_rebuttals_seen_total"));
+    let made = state.metric("ifrit_accusations_made_total");
+    let rebuttals = (state.metric("ifrit_rebuttals_made_total"), state.metric("ifrit_rebuttals_seen_total"));
     let lines = [
-        format!("links            {}", state.figure("ifrit_links")),
+        format!("links            {}", state.metric("ifrit_links")),
         format!("pings/s          {:.1}", state.rate("ifrit_pings_sent_total")),
-        format!("accused others   {made}"),
-        format!("rebuttals        {} own, {} seen", answers.0, answers.1),
+        format!("accusations made {made}"),
+        format!("rebuttals        {} made, {} seen", rebuttals.0, rebuttals.1),
         format!("signatures/s     {:.1}", state.rate("ifrit_signatures_verified_total")),
-        format!("refused/s        {:.1}", state.rate("ifrit_inputs_refused_total")),
-        format!("stalls           {}", state.figure("ifrit_event_loop_stalls_total")),
+        format!("rejected/s       {:.1}", state.rate("ifrit_inputs_refused_total")),
+        format!("stalls           {}", state.metric("ifrit_event_loop_stalls_total")),
     ];
     lines.into_iter().map(Line::from).collect()
 }
 
-/// The colours of the other tools.
-fn colour(what: &str) -> Style {
-    match what {
+/// Returns the style for a state or event, matching the colours of the other commands.
+fn colour(kind: &str) -> Style {
+    match kind {
         "live" => Style::new(),
         "up" | "rebutted" | "cleared" | "joined" => Style::new().fg(Color::Green),
         "left" | "updated" | "values-changed" | "watching" => Style::new().add_modifier(Modifier::DIM),
@@ -143,19 +142,20 @@ fn colour(what: &str) -> Style {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::state::tests::figure, *};
+    use super::{super::state::tests::metric, *};
     use crate::api::model::EventRow;
     use ratatui::{Terminal, backend::TestBackend};
     use std::time::Instant;
 
     fn screen(state: &State, width: u16, height: u16) -> String {
-        let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("no terminal is needed");
-        terminal.draw(|frame| all(frame, state)).expect("it draws");
+        let mut terminal =
+            Terminal::new(TestBackend::new(width, height)).expect("test backend is infallible");
+        terminal.draw(|frame| render(frame, state)).expect("failed to draw");
         terminal.backend().to_string()
     }
 
     #[test]
-    fn the_screen_shows_members_traffic_and_events_at_any_size() {
+    fn renders_members_traffic_and_events_at_any_size() {
         let mut state = State::default();
         let member = |c: char, member: &str| MemberRow {
             id: format!("m-{}", c.to_string().repeat(52)),
@@ -167,12 +167,12 @@ mod tests {
         };
         let members = || vec![member('a', "live"), member('b', "down")];
         let sent = |bytes| {
-            vec![figure("ifrit_sent_bytes_total", "purpose=pings", bytes), figure("ifrit_joined", "", 1.0)]
+            vec![metric("ifrit_sent_bytes_total", "purpose=pings", bytes), metric("ifrit_joined", "", 1.0)]
         };
         let start = Instant::now();
-        state.seen(members(), sent(0.0), start);
-        state.seen(members(), sent(500.0), start + Duration::from_secs(1));
-        state.happened(EventRow {
+        state.update(members(), sent(0.0), start);
+        state.update(members(), sent(500.0), start + Duration::from_secs(1));
+        state.push_event(EventRow {
             event: "down".into(),
             member: Some(member('b', "down").id),
             ..EventRow::default()
@@ -188,7 +188,7 @@ mod tests {
             "500",
             "m-bbbbbbbb down",
         ] {
-            assert!(text.contains(part), "{part:?} is missing in\n{text}");
+            assert!(text.contains(part), "{part:?} not found in\n{text}");
         }
         for (width, height) in [(1, 1), (20, 5), (80, 24), (300, 100)] {
             screen(&state, width, height);

@@ -1,4 +1,4 @@
-//! `ifrit top`: members, events and traffic, live in the terminal.
+//! `ifrit top`: a live terminal view of members, events and traffic.
 
 mod draw;
 mod state;
@@ -34,53 +34,53 @@ Examples:
   ifrit top --dir node1
   ifrit top --dir node1 --interval 5s
 
-Keys: q quits, arrow and page keys scroll, s selects a state. It needs a terminal; in a pipe use `ifrit \
-members`, `ifrit monitor` and `ifrit metrics`.")]
+Keys: q quits, the arrow and page keys scroll, s filters by state. Requires a terminal; in a pipeline, use \
+`ifrit members`, `ifrit monitor` or `ifrit metrics`.")]
 pub(crate) struct TopArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// Time between two updates.
+    /// Refresh interval.
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = humantime::parse_duration)]
     pub(crate) interval: Duration,
 }
 
-/// Events that wait to be drawn. With more, the agent drops some and reports how many.
-const EVENTS_WAITING: usize = 256;
-/// Nobody can read faster updates.
+/// Capacity of the queue of events to draw. On overflow, the agent drops events and reports the count.
+const EVENT_QUEUE_CAPACITY: usize = 256;
+/// Minimum refresh interval. Faster updates would be unreadable.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// Runs until a key ends it, or until the agent stops.
+/// Runs until the user quits or the agent stops.
 pub(crate) fn run(args: &TopArgs, out: Out) -> anyhow::Result<()> {
     if out.json() || !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
         return Err(bad_input(
-            "`ifrit top` needs a terminal; in a pipe use `ifrit members`, `ifrit monitor` and `ifrit metrics`",
+            "`ifrit top` requires a terminal; in a pipeline, use `ifrit members`, `ifrit monitor` or `ifrit metrics`",
         ));
     }
-    // Errors must appear before the screen is taken.
+    // Query the agent before switching to the alternate screen, so that errors remain visible.
     let mut state = State::default();
-    look(args.agent.dir(), &mut state)?;
-    let events = watch(args.agent.dir())?;
+    refresh(args.agent.dir(), &mut state)?;
+    let events = subscribe(args.agent.dir())?;
     let mut terminal = ratatui::try_init()?;
-    let ended = live(&mut terminal, args, &mut state, &events);
+    let result = event_loop(&mut terminal, args, &mut state, &events);
     ratatui::try_restore()?;
-    ended
+    result
 }
 
-/// Receives events. The thread ends with the agent, or with this process.
-fn watch(dir: &Path) -> anyhow::Result<Receiver<EventRow>> {
-    let mut answers = ask(dir, &Request::Monitor, None)?;
-    let (tell, told) = sync_channel(EVENTS_WAITING);
+/// Spawns a thread that receives events until the agent or this process exits.
+fn subscribe(dir: &Path) -> anyhow::Result<Receiver<EventRow>> {
+    let mut responses = ask(dir, &Request::Monitor, None)?;
+    let (sender, receiver) = sync_channel(EVENT_QUEUE_CAPACITY);
     thread::spawn(move || {
-        while let Ok(Some(Response::Event(row))) = answers.next() {
-            if tell.send(row).is_err() {
+        while let Ok(Some(Response::Event(row))) = responses.next() {
+            if sender.send(row).is_err() {
                 return;
             }
         }
     });
-    Ok(told)
+    Ok(receiver)
 }
 
-fn live(
+fn event_loop(
     terminal: &mut DefaultTerminal,
     args: &TopArgs,
     state: &mut State,
@@ -89,28 +89,30 @@ fn live(
     let interval = args.interval.max(INTERVAL_MIN);
     let mut next = Instant::now() + interval;
     loop {
-        events.try_iter().for_each(|row| state.happened(row));
-        terminal.draw(|frame| draw::all(frame, state))?;
+        for row in events.try_iter() {
+            state.push_event(row);
+        }
+        terminal.draw(|frame| draw::render(frame, state))?;
         let left = next.saturating_duration_since(Instant::now()).min(interval);
         if event::poll(left)? {
             if let Event::Key(key) = event::read()?
                 && key.kind != KeyEventKind::Release
-                && pressed(key, state)
+                && handle_key(key, state)
             {
                 return Ok(());
             }
             continue;
         }
-        look(args.agent.dir(), state)?;
+        refresh(args.agent.dir(), state)?;
         next = Instant::now() + interval;
     }
 }
 
-/// Handles a key. Returns whether to quit.
-fn pressed(key: KeyEvent, state: &mut State) -> bool {
+/// Handles a key press. Returns `true` if the user quit.
+fn handle_key(key: KeyEvent, state: &mut State) -> bool {
     match key.code {
         KeyCode::Char('q') | KeyCode::Esc => return true,
-        // In raw mode a terminal sends no signal.
+        // In raw mode, Ctrl-C does not generate a signal.
         KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return true,
         KeyCode::Down | KeyCode::Char('j') => state.scroll(1),
         KeyCode::Up | KeyCode::Char('k') => state.scroll(-1),
@@ -122,19 +124,19 @@ fn pressed(key: KeyEvent, state: &mut State) -> bool {
     false
 }
 
-/// Updates members and numbers.
-fn look(dir: &Path, state: &mut State) -> anyhow::Result<()> {
-    let (mut members, mut figures) = (Vec::new(), Vec::new());
-    for question in [Request::Members, Request::Metrics] {
-        let mut answers = ask(dir, &question, Some(ANSWER_TIMEOUT))?;
-        while let Some(tell) = answers.next()? {
-            match tell {
+/// Fetches the current members and metrics from the agent.
+fn refresh(dir: &Path, state: &mut State) -> anyhow::Result<()> {
+    let (mut members, mut metrics) = (Vec::new(), Vec::new());
+    for request in [Request::Members, Request::Metrics] {
+        let mut responses = ask(dir, &request, Some(ANSWER_TIMEOUT))?;
+        while let Some(response) = responses.next()? {
+            match response {
                 Response::Member(row) => members.push(row),
-                Response::Figure(row) => figures.push(row),
+                Response::Figure(row) => metrics.push(row),
                 _ => return unexpected(),
             }
         }
     }
-    state.seen(members, figures, Instant::now());
+    state.update(members, metrics, Instant::now());
     Ok(())
 }

@@ -1,12 +1,10 @@
 //! The exact X.509 profile that the CA issues (PROTOCOL.md, "Identity").
 //!
-//! `x509-cert` parses, this module checks. The signed part (TBS) is verified and hashed as received, never encoded
-//! again. A relay cannot change the rest either: the algorithm is constant, the signature is strict DER with a low s,
-//! and nothing may follow it.
+//! `x509-cert` does the parsing, and this module enforces the profile. The signed part (TBS) is verified and hashed as received, without re-encoding. The rest is not malleable either: the algorithm is fixed, the signature must be strict DER with a low s, and trailing bytes are rejected.
 //!
 //! | field | root | member |
 //! |---|---|---|
-//! | version, key, algorithm | 3, P-256 uncompressed, ecdsa-with-SHA256 | the same |
+//! | version, key, algorithm | 3, P-256 uncompressed, ecdsa-with-SHA256 | same as root |
 //! | issuer | itself | the root's subject |
 //! | subject | anything | anything (the CA leaves it empty) |
 //! | basic constraints | critical, CA | absent or not CA |
@@ -14,9 +12,9 @@
 //! | extended key usage | absent | absent, or server and client authentication |
 //! | subject alternative name | absent | one URI, `ifrit://NETWORK/ID` |
 //! | [`PARAMS_OID`] | the [`NetworkParams`] | ignored |
-//! | any other critical extension | of a later version: refused | refused |
+//! | any other critical extension | rejected as a later version | rejected |
 //!
-//! [`Root::from_bundle`] explains how one root replaces another.
+//! See [`Root::from_bundle`] for root rotation.
 
 mod open;
 mod params;
@@ -38,86 +36,86 @@ use profile::Envelope;
 
 pub use open::{OPEN_SERIAL, open_id, open_signer};
 pub use params::{NETWORK_PARAMS_LEN, PARAMS_OID};
-pub use succession::Former;
+pub use succession::FormerRoot;
 
 /// The CA's certificate, which defines the network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Root {
-    /// The parameters in its extension.
+    /// Network parameters from the certificate's extension.
     pub params: NetworkParams,
-    /// The CA's key.
+    /// The CA's public key.
     pub key: PublicKey,
-    /// Its serial number. The CA numbers a network's roots from 1; 0 if the number has more than 8 bytes.
+    /// Serial number, or 0 if it is longer than 8 bytes. The CA numbers the roots of a network from 1.
     pub generation: u64,
-    /// The start of its validity.
+    /// Start of the validity period.
     pub not_before: Wall,
-    /// The end of its validity.
+    /// End of the validity period.
     pub not_after: Wall,
-    /// SHA-256 of the DER, as in invites and in `openssl x509 -fingerprint`.
+    /// SHA-256 of the DER encoding, as used in invites and printed by `openssl x509 -fingerprint`.
     pub fingerprint: Hash,
     der: Arc<[u8]>,
-    /// Its subject, DER: the issuer of every member's certificate.
+    /// DER-encoded subject, which is the issuer of every member certificate.
     subject: Arc<[u8]>,
-    /// In an open network its validity, DER, which all certificates share.
+    /// DER-encoded validity period shared by all certificates. Only set in an open network.
     open: Option<Arc<[u8]>>,
-    /// The root that it follows, if certificates of that one may still be valid.
-    former: Option<Arc<Former>>,
+    /// The previous root, if certificates issued by it may still be valid.
+    former: Option<Arc<FormerRoot>>,
 }
 
-/// A well-formed certificate of a member. [`Certificate::verify`] checks its signature.
+/// A well-formed member certificate. Use [`Certificate::verify`] to check its signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// The member.
+    /// Id of the member.
     pub id: MemberId,
-    /// The start of its validity.
+    /// Start of the validity period.
     pub not_before: Wall,
-    /// The end of its validity.
+    /// End of the validity period.
     pub not_after: Wall,
-    /// The hash of its TBS, which identifies it.
+    /// Hash of the TBS, which identifies the certificate.
     pub hash: Hash,
     der: Arc<[u8]>,
     envelope: Envelope,
     /// The offset of the key in `der`.
     key_at: u16,
-    /// Whether the former root issued it.
+    /// Whether the certificate was issued by the former root.
     by_former: bool,
 }
 
-/// Why bytes are not a certificate of the profile.
+/// Error returned when a certificate is invalid or does not match the profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CertificateError {
-    /// Not a DER certificate, or over [`CERTIFICATE_MAX`](crate::limits::CERTIFICATE_MAX).
+    /// The input is not a DER certificate, or exceeds [`CERTIFICATE_MAX`](crate::limits::CERTIFICATE_MAX).
     #[error("not an X.509 certificate")]
     Malformed,
-    /// Breaks a rule of the profile.
-    #[error("not a certificate of an Ifrit CA: {0}")]
+    /// The certificate violates the profile.
+    #[error("not a valid Ifrit certificate: {0}")]
     Profile(&'static str),
-    /// It has a critical extension that this version does not know.
-    #[error("only later versions of Ifrit understand this certificate")]
-    Later,
-    /// Of another network.
-    #[error("a certificate of another network")]
+    /// The certificate has a critical extension that this version does not support.
+    #[error("certificate requires a newer version of Ifrit")]
+    NewerVersion,
+    /// The certificate belongs to another network.
+    #[error("certificate belongs to another network")]
     OtherNetwork,
-    /// Of this network, but issued by an unknown root: a successor of ours, or a forgery.
-    #[error("issued by a root of this network that is unknown here")]
-    OtherRoot,
-    /// Not signed by the root.
+    /// The certificate belongs to this network but has an unknown issuer: either a successor of the trusted root or a forgery.
+    #[error("certificate was issued by an unknown root of this network")]
+    UnknownRoot,
+    /// The certificate was not signed by the root.
     #[error("not signed by this network's CA")]
     BadSignature,
 }
 
 impl Root {
-    /// Parses a root. Checks its profile, parameters and signature, but not its dates.
+    /// Parses a root certificate and checks its profile, parameters and signature, but not its validity period.
     ///
     /// # Errors
-    /// [`CertificateError`] for any other bytes; never panics.
+    /// Returns a [`CertificateError`] if any check fails. Never panics.
     pub fn parse(der: &[u8], verifier: &dyn Verifier) -> Result<Self, CertificateError> {
         let (root, envelope) = Self::unverified(der)?;
         if root.is_signed(&envelope, verifier) { Ok(root) } else { Err(CertificateError::BadSignature) }
     }
 
-    /// Like [`Root::parse`], without the signature.
+    /// Like [`Root::parse`], but does not verify the signature.
     fn unverified(der: &[u8]) -> Result<(Self, Envelope), CertificateError> {
         let envelope = Envelope::open(der)?;
         let fields = profile::root(envelope.tbs(der))?;
@@ -140,23 +138,22 @@ impl Root {
         verifier.verify(&self.key, envelope.tbs(&self.der), &envelope.signature(&self.der))
     }
 
-    /// The DER encoding.
+    /// Returns the DER encoding.
     pub fn der(&self) -> &[u8] {
         &self.der
     }
 
-    /// Whether it is valid at `now`, give or take `allowance`.
-    pub fn is_current(&self, now: Wall, allowance: Duration) -> bool {
-        is_valid_at(self.not_before, self.not_after, now, allowance)
+    /// Returns `true` if the root is valid at `now`, allowing for `max_clock_skew`.
+    pub fn is_current(&self, now: Wall, max_clock_skew: Duration) -> bool {
+        is_valid_at(self.not_before, self.not_after, now, max_clock_skew)
     }
 }
 
 impl Certificate {
-    /// Parses a member's certificate. Checks its profile and network, but not its signature or dates. One that the
-    /// former root issued ends at the latest when trust in that root ends.
+    /// Parses a member certificate and checks its profile and network, but not its signature or validity period. A certificate issued by the former root expires no later than trust in that root.
     ///
     /// # Errors
-    /// [`CertificateError`] for any other bytes; never panics.
+    /// Returns a [`CertificateError`] if any check fails. Never panics.
     pub fn parse(der: &[u8], root: &Root) -> Result<Self, CertificateError> {
         let envelope = Envelope::open(der)?;
         let fields = profile::member(envelope.tbs(der), root)?;
@@ -171,26 +168,26 @@ impl Certificate {
             by_former: false,
         };
         Ok(match root.former() {
-            Some(former) if fields.by_former => certificate.of_former(former.until),
+            Some(former) if fields.by_former => certificate.with_former_issuer(former.until),
             _ => certificate,
         })
     }
 
-    /// The same certificate, issued by what is now the former root, which is trusted until `until`.
-    pub(crate) fn of_former(&self, until: Wall) -> Self {
+    /// Returns a copy marked as issued by the former root, which is trusted until `until`.
+    pub(crate) fn with_former_issuer(&self, until: Wall) -> Self {
         Self { not_after: self.not_after.min(until), by_former: true, ..self.clone() }
     }
 
-    /// Whether the former root issued it: renew it soon.
-    pub fn is_of_former(&self) -> bool {
+    /// Returns `true` if the certificate was issued by the former root and should be renewed soon.
+    pub fn is_issued_by_former(&self) -> bool {
         self.by_former
     }
 
-    /// A certificate without a good signature, for tests.
+    /// Creates a test certificate without a valid signature.
     #[cfg(test)]
     pub(crate) fn unsigned(id: MemberId, not_after: Wall) -> Self {
         let der = include_bytes!("../../../tests/vectors/member.der");
-        let envelope = Envelope::open(der).expect("a vector");
+        let envelope = Envelope::open(der).expect("valid test vector");
         Self {
             id,
             key_at: 0,
@@ -203,7 +200,7 @@ impl Certificate {
         }
     }
 
-    /// Checks the signature, with the key of the root that issued it.
+    /// Verifies the signature with the key of the issuing root.
     pub fn verify(&self, root: &Root, verifier: &dyn Verifier) -> bool {
         let issuer = match root.former() {
             Some(former) if self.by_former => &former.root.key,
@@ -213,62 +210,59 @@ impl Certificate {
         verifier.verify(issuer, self.tbs(), &self.signature())
     }
 
-    /// The DER encoding.
+    /// Returns the DER encoding.
     pub fn der(&self) -> &[u8] {
         &self.der
     }
 
-    /// The member's key; renewal keeps it (R14).
+    /// Returns the member's public key, which does not change on renewal (R14).
     pub fn key(&self) -> PublicKey {
         let mut key = [0; 65];
         key.copy_from_slice(&self.der[usize::from(self.key_at)..][..65]);
         PublicKey(key)
     }
 
-    /// The part that the CA signed.
+    /// Returns the part signed by the CA.
     pub fn tbs(&self) -> &[u8] {
         self.envelope.tbs(&self.der)
     }
 
-    /// The CA's signature.
+    /// Returns the CA's signature.
     pub fn signature(&self) -> Signature {
         self.envelope.signature(&self.der)
     }
 
-    /// Whether it is valid at `now`, give or take `allowance`. Both ends are included.
-    pub fn is_current(&self, now: Wall, allowance: Duration) -> bool {
-        is_valid_at(self.not_before, self.not_after, now, allowance)
+    /// Returns `true` if the certificate is valid at `now`, allowing for `max_clock_skew`. Both bounds are inclusive.
+    pub fn is_current(&self, now: Wall, max_clock_skew: Duration) -> bool {
+        is_valid_at(self.not_before, self.not_after, now, max_clock_skew)
     }
 
-    /// Whether `self` replaces `other`, of the same member (R14). The present root's counts, then the later
-    /// `not_before`, then the lower hash. So a stolen former key replaces no newer certificate, even if the CA's
-    /// clock went back.
+    /// Returns `true` if `self` supersedes `other`, a certificate for the same member (R14). Precedence goes to the current root, then the later `not_before`, then the lower hash. A stolen former root key therefore cannot displace a newer certificate, even if the CA's clock went backwards.
     pub fn supersedes(&self, other: &Self) -> bool {
         (!self.by_former, self.not_before, other.hash) > (!other.by_former, other.not_before, self.hash)
     }
 }
 
-/// Finds `key` in the bytes, so that it is stored only once.
+/// Returns the offset of `key` in `der`, which avoids storing the key twice.
 fn key_at(der: &[u8], key: &PublicKey) -> Result<u16, CertificateError> {
     let at = der.windows(key.0.len()).position(|window| window == key.0);
     at.and_then(|at| u16::try_from(at).ok()).ok_or(CertificateError::Malformed)
 }
 
-/// Whether `now` is between both ends, give or take `allowance`. False if the end is before the start: such a
-/// certificate began after trust in its root had ended, and the allowance would accept it otherwise.
-fn is_valid_at(not_before: Wall, not_after: Wall, now: Wall, allowance: Duration) -> bool {
-    not_before <= not_after && not_before <= now + allowance && now <= not_after + allowance
+/// Returns `true` if `now` is within the validity period, allowing for `max_clock_skew`. An inverted period is always invalid: such a certificate starts after trust in its root has expired, and the skew could otherwise let it pass.
+fn is_valid_at(not_before: Wall, not_after: Wall, now: Wall, max_clock_skew: Duration) -> bool {
+    not_before <= not_after && not_before <= now + max_clock_skew && now <= not_after + max_clock_skew
 }
 
-/// When a certificate expires, whichever root issued it.
+/// Returns the expiry time of a certificate, regardless of its issuer.
 ///
 /// # Errors
-/// [`CertificateError`] if the bytes are not a certificate.
-pub fn end_of(der: &[u8]) -> Result<Wall, CertificateError> {
-    profile::end(Envelope::open(der)?.tbs(der))
+/// Returns a [`CertificateError`] if `der` is not a certificate.
+pub fn expiry_of(der: &[u8]) -> Result<Wall, CertificateError> {
+    profile::not_after(Envelope::open(der)?.tbs(der))
 }
 
-/// The URI in a member's certificate: `ifrit://NETWORK/ID`, with 16 hex digits and 52 base32 characters.
+/// Returns the URI used in a member certificate: `ifrit://NETWORK/ID`, with 16 hex digits and 52 base32 characters.
 pub fn member_uri(network: &NetworkId, id: &MemberId) -> String {
     format!("{}{network}/{}", profile::SCHEME, id.base32())
 }

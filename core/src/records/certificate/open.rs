@@ -1,12 +1,8 @@
-//! Open networks: anybody can join, and nothing is promised (PROTOCOL.md, "Identity").
+//! Open networks, which anyone can join and which provide no guarantees (PROTOCOL.md, "Identity").
 //!
-//! The root's key is public: it follows from the network id, which the root contains. So everybody who has the root
-//! can issue certificates, and can see that the network is open. One machine can be any number of members, and can
-//! try keys until it stands where it wants on the rings.
+//! The root's private key is not secret: it is derived from the network id in the root certificate. Anyone who has the root can therefore issue certificates and detect that the network is open. A single machine can run any number of members, and can grind keys to choose its ring positions.
 //!
-//! Nobody may have a choice in what a certificate says. Otherwise a stranger issues one for another member's key that
-//! expires tomorrow, and it counts by R14. So each key has exactly one TBS: the id is the hash of the key, the dates
-//! are the root's, and all other fields are fixed. Such a network ends with its root, and has no revocation.
+//! The contents of a certificate must be fully determined by its key. Otherwise an attacker could issue a certificate for another member's key that expires tomorrow and takes precedence under R14. Each key thus has exactly one TBS: the id is the hash of the key, the validity period is that of the root, and all other fields are fixed. An open network expires with its root and does not support revocation.
 
 use super::{CertificateError, Root};
 use crate::{
@@ -16,34 +12,34 @@ use crate::{
 };
 use CertificateError::Profile;
 
-/// The serial number of every member's certificate in an open network; the root has 1.
+/// Serial number of all member certificates in an open network. The root has serial number 1.
 pub const OPEN_SERIAL: u8 = 2;
 
-/// The key of an open network's root.
+/// Derives the root signing key of an open network.
 pub fn open_signer(network: &NetworkId) -> P256Signer {
     let scalar = |n: u8| hash(HASH_OPEN, &[&network.0, &[n]]);
     let key = (0..=u8::MAX).find_map(|n| P256Signer::from_scalar(&scalar(n)));
-    key.expect("each hash is a key but with probability 2⁻³²")
+    key.expect("each hash is a valid scalar except with probability 2⁻³²")
 }
 
-/// The id of the member with this key in an open network.
+/// Derives a member id from its key in an open network.
 pub fn open_id(key: &PublicKey) -> MemberId {
     MemberId(hash(b"", &[&key.0]))
 }
 
 impl Root {
-    /// Whether the network is open: anybody can make members, and nothing is promised.
+    /// Returns `true` if the network is open, meaning that anyone can create members and no guarantees apply.
     pub fn is_open(&self) -> bool {
         self.open.is_some()
     }
 }
 
-/// Whether this is the public key of an open network's root.
+/// Returns `true` if `key` is the public root key of an open network.
 pub(super) fn is_open(network: &NetworkId, key: &PublicKey) -> bool {
     open_signer(network).public_key() == *key
 }
 
-/// Checks that a certificate is the only one that `key` can have in an open network.
+/// Checks that a certificate is the canonical one for `key` in an open network.
 pub(super) fn check(
     id: &MemberId,
     key: &PublicKey,
@@ -51,13 +47,13 @@ pub(super) fn check(
     is_plain: bool,
 ) -> Result<(), CertificateError> {
     if *id != open_id(key) {
-        return Err(Profile("in an open network the id is the hash of the key"));
+        return Err(Profile("id must be the hash of the key in an open network"));
     }
     if !has_root_dates {
-        return Err(Profile("in an open network the dates are the root's"));
+        return Err(Profile("validity period must match the root in an open network"));
     }
     if !is_plain {
-        return Err(Profile("in an open network a certificate says nothing but whose it is"));
+        return Err(Profile("non-canonical fields are not allowed in an open network"));
     }
     Ok(())
 }

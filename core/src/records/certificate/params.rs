@@ -1,4 +1,4 @@
-//! The encoding of the network parameters in the root's extension.
+//! Encoding of the network parameters in the root certificate's extension.
 
 use crate::{
     id::NetworkId,
@@ -6,11 +6,10 @@ use crate::{
     read::Reader,
 };
 
-/// The extension's OID, 2.25.N: N spells `Ifrt`.
+/// OID of the extension: 2.25.N, where N is `Ifrt` in ASCII.
 pub const PARAMS_OID: [u32; 3] = [2, 25, 0x4966_7274];
 
-/// Layout: version (1), network id (32), k (1), N (4), p (4), ε (4), preset (1), patience (4), lease (4), allowance
-/// (4). Numbers are big-endian. t follows from k.
+/// Size of the encoded parameters: version (1), network id (32), k (1), N (4), p (4), ε (4), preset (1), patience (4), lease (4), max clock skew (4). Integers are big-endian. t is derived from k.
 pub const NETWORK_PARAMS_LEN: usize = 59;
 
 const VERSION: u8 = 2;
@@ -34,11 +33,11 @@ impl NetworkParams {
         put(&[preset_number(self.preset)]);
         put(&self.patience_ms.to_be_bytes());
         put(&self.lease_s.to_be_bytes());
-        put(&self.allowance_s.to_be_bytes());
+        put(&self.max_clock_skew_s.to_be_bytes());
         bytes
     }
 
-    /// Reverses [`NetworkParams::encode`]. `None` for any other bytes, and if [`NetworkParams::check`] fails.
+    /// Decodes the output of [`NetworkParams::encode`]. Returns `None` if the input is malformed or [`NetworkParams::check`] fails.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         if reader.u8()? != VERSION {
@@ -53,7 +52,7 @@ impl NetworkParams {
             preset: preset(reader.u8()?)?,
             patience_ms: u32(&mut reader)?,
             lease_s: u32(&mut reader)?,
-            allowance_s: u32(&mut reader)?,
+            max_clock_skew_s: u32(&mut reader)?,
         };
         reader.end()?;
         params.check().is_ok().then_some(params)

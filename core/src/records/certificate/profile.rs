@@ -1,4 +1,4 @@
-//! The checks, field by field.
+//! Field-by-field validation of the certificate profile.
 
 use super::{CertificateError, PARAMS_OID, Root};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     params::NetworkParams,
     time::Wall,
 };
-use CertificateError::{Later, Malformed, OtherNetwork, OtherRoot, Profile};
+use CertificateError::{Malformed, NewerVersion, OtherNetwork, Profile, UnknownRoot};
 use alloc::sync::Arc;
 use der::{
     Decode, Encode, Header, Reader, SliceReader, Tag,
@@ -21,7 +21,7 @@ pub(super) const SCHEME: &str = "ifrit://";
 
 /// `AlgorithmIdentifier { ecdsa-with-SHA256 }`, without parameters.
 const ALGORITHM: &[u8] = &[0x30, 0x0a, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03, 0x02];
-/// A `SubjectPublicKeyInfo` of P-256 up to its 65 bytes of key.
+/// A P-256 `SubjectPublicKeyInfo` without the trailing 65-byte key.
 const KEY_PREFIX: &[u8] = &[
     0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86,
     0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
@@ -32,23 +32,22 @@ const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
 const EXTENDED_KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37");
 const ALTERNATIVE_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
 
-/// `BasicConstraints` of a CA. No path limit, because this root signs for its successor.
+/// `BasicConstraints` of a CA. There is no path length limit, because a root cross-signs its successor.
 const IS_CA: &[u8] = &[0x30, 0x03, 0x01, 0x01, 0xff];
 /// `BasicConstraints` of a member, if present.
-const NO_CA: &[u8] = &[0x30, 0x00];
+const NOT_CA: &[u8] = &[0x30, 0x00];
 /// `KeyUsage`: keyCertSign and cRLSign.
 const SIGNS_CERTIFICATES: &[u8] = &[0x03, 0x02, 0x01, 0x06];
 /// `ExtKeyUsage`: serverAuth, clientAuth.
-const BOTH_ENDS: &[u8] = &[
+const SERVER_AND_CLIENT_AUTH: &[u8] = &[
     0x30, 0x14, 0x06, 0x08, 0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01, 0x06, 0x08, 0x2b, 0x06, 0x01,
     0x05, 0x05, 0x07, 0x03, 0x02,
 ];
 
 /// An empty `Name`.
-const NO_NAME: &[u8] = &[0x30, 0x00];
+const EMPTY_NAME: &[u8] = &[0x30, 0x00];
 
-/// The offsets of the signed part. They take 4 bytes, a copy of the signature 64, and a view may hold 10⁵
-/// certificates.
+/// Offsets of the signed part. They take 4 bytes instead of 64 for a copy of the signature, which matters in a view with 10⁵ certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Envelope {
     tbs_start: u16,
@@ -64,11 +63,11 @@ impl Envelope {
         let envelope = Self::frame(der).map_err(|_| Malformed)?;
         let rest = &der[usize::from(envelope.tbs_end)..];
         let Some(signature) = rest.strip_prefix(ALGORITHM) else {
-            return Err(Profile("the signature's algorithm is not ecdsa-with-SHA256"));
+            return Err(Profile("signature algorithm is not ecdsa-with-SHA256"));
         };
         let signature = decode_signature(signature).ok_or(Malformed)?;
         if !signature.is_low_s() {
-            return Err(Profile("the signature's s is high"));
+            return Err(Profile("signature is not in low-s form"));
         }
         Ok(envelope)
     }
@@ -98,18 +97,18 @@ impl Envelope {
 
     pub(super) fn signature(&self, der: &[u8]) -> Signature {
         decode_signature(&der[usize::from(self.tbs_end) + ALGORITHM.len()..])
-            .expect("`open` decoded the same bytes")
+            .expect("signature was validated by `open`")
     }
 }
 
-/// A BIT STRING with exactly one strict DER `ECDSA-Sig-Value`.
+/// Decodes a BIT STRING that contains exactly one strict DER `ECDSA-Sig-Value`.
 fn decode_signature(bit_string: &[u8]) -> Option<Signature> {
     let (&[tag, len, unused], der) = bit_string.split_first_chunk()?;
     if tag != 0x03 || usize::from(len) != der.len() + 1 || unused != 0 {
         return None;
     }
     let signature = P256Signature::from_der(der).ok()?;
-    // The parser may accept several encodings; only one is valid.
+    // The parser may be lenient, so require the canonical encoding.
     (signature.to_der().as_bytes() == der).then(|| Signature(signature.to_bytes().into()))
 }
 
@@ -127,7 +126,7 @@ pub(super) fn root(tbs: &[u8]) -> Result<RootFields, CertificateError> {
     let tbs = Tbs::parse(tbs)?;
     let subject = encode(tbs.0.subject())?;
     if encode(tbs.0.issuer())? != subject {
-        return Err(Profile("the root is not issued by itself"));
+        return Err(Profile("root is not self-issued"));
     }
     let (mut params, mut is_ca, mut signs) = (None, false, false);
     for extension in tbs.extensions() {
@@ -136,23 +135,23 @@ pub(super) fn root(tbs: &[u8]) -> Result<RootFields, CertificateError> {
             BASIC_CONSTRAINTS => is_ca = extension.critical && value == IS_CA,
             KEY_USAGE => signs = extension.critical && value == SIGNS_CERTIFICATES,
             EXTENDED_KEY_USAGE | ALTERNATIVE_NAME => {
-                return Err(Profile("the root has a member's extension"));
+                return Err(Profile("root has a member-only extension"));
             }
             oid if is_params(oid) => params = Some(network_params(value)?),
-            _ => known_or_harmless(extension)?,
+            _ => reject_if_critical(extension)?,
         }
     }
     if !is_ca || !signs {
-        return Err(Profile("the root is not marked as a CA that signs certificates"));
+        return Err(Profile("root is not marked as a certificate-signing CA"));
     }
     let (not_before, not_after) = tbs.dates()?;
-    let params = params.ok_or(Profile("the root has no network parameters"))?;
+    let params = params.ok_or(Profile("root has no network parameters"))?;
     let (validity, generation) = (tbs.validity()?.into(), tbs.serial());
     let (key, subject) = (tbs.key()?, subject.into());
     Ok(RootFields { generation, params, key, not_before, not_after, validity, subject })
 }
 
-pub(super) fn end(tbs: &[u8]) -> Result<Wall, CertificateError> {
+pub(super) fn not_after(tbs: &[u8]) -> Result<Wall, CertificateError> {
     Ok(Tbs::parse(tbs)?.dates()?.1)
 }
 
@@ -163,7 +162,7 @@ pub(super) struct CrossFields {
     pub(super) not_after: Wall,
 }
 
-/// The fields of a certificate that one CA signed for another.
+/// Parses a cross certificate, which one root issues for another.
 pub(super) fn cross(tbs: &[u8]) -> Result<CrossFields, CertificateError> {
     let tbs = Tbs::parse(tbs)?;
     let (mut is_ca, mut signs) = (false, false);
@@ -173,20 +172,20 @@ pub(super) fn cross(tbs: &[u8]) -> Result<CrossFields, CertificateError> {
             BASIC_CONSTRAINTS => is_ca = extension.critical && value == IS_CA,
             KEY_USAGE => signs = extension.critical && value == SIGNS_CERTIFICATES,
             EXTENDED_KEY_USAGE | ALTERNATIVE_NAME => {
-                return Err(Profile("the cross certificate has a member's extension"));
+                return Err(Profile("cross certificate has a member-only extension"));
             }
-            _ => known_or_harmless(extension)?,
+            _ => reject_if_critical(extension)?,
         }
     }
     if !is_ca || !signs {
-        return Err(Profile("the cross certificate is not marked as that of a CA that signs certificates"));
+        return Err(Profile("cross certificate is not marked as a certificate-signing CA"));
     }
     let (issuer, subject) = (encode(tbs.0.issuer())?, encode(tbs.0.subject())?);
     Ok(CrossFields { issuer, subject, key: tbs.key()?, not_after: tbs.dates()?.1 })
 }
 
 pub(super) struct MemberFields {
-    /// Whether the former root issued it.
+    /// Whether the certificate was issued by the former root.
     pub(super) by_former: bool,
     pub(super) id: MemberId,
     pub(super) key: PublicKey,
@@ -203,19 +202,21 @@ pub(super) fn member(tbs: &[u8], root: &Root) -> Result<MemberFields, Certificat
         let value = extension.extn_value.as_bytes();
         match extension.extn_id {
             ALTERNATIVE_NAME => id = Some(member_id(value, root)?),
-            BASIC_CONSTRAINTS if value == NO_CA => {}
-            BASIC_CONSTRAINTS | KEY_USAGE => return Err(Profile("a member is no CA")),
-            EXTENDED_KEY_USAGE if value != BOTH_ENDS => {
-                return Err(Profile("the extended key usage is not server and client authentication"));
+            BASIC_CONSTRAINTS if value == NOT_CA => {}
+            BASIC_CONSTRAINTS | KEY_USAGE => {
+                return Err(Profile("member certificate has a CA-only extension"));
+            }
+            EXTENDED_KEY_USAGE if value != SERVER_AND_CLIENT_AUTH => {
+                return Err(Profile("extended key usage is not server and client authentication"));
             }
             EXTENDED_KEY_USAGE => {}
-            _ => known_or_harmless(extension)?,
+            _ => reject_if_critical(extension)?,
         }
     }
     let (not_before, not_after) = tbs.dates()?;
-    let id = id.ok_or(Profile("there is no URI that names the member"))?;
+    let id = id.ok_or(Profile("missing member URI"))?;
     if issuer != *root.subject && !by_former {
-        return Err(OtherRoot);
+        return Err(UnknownRoot);
     }
     let key = tbs.key()?;
     if let Some(validity) = &root.open {
@@ -225,68 +226,69 @@ pub(super) fn member(tbs: &[u8], root: &Root) -> Result<MemberFields, Certificat
     Ok(MemberFields { by_former, id, key, not_before, not_after })
 }
 
-/// The id in a `SubjectAltName` of exactly one URI.
+/// Extracts the member id from a `SubjectAltName` with exactly one URI.
 fn member_id(value: &[u8], root: &Root) -> Result<MemberId, CertificateError> {
-    const WRONG: CertificateError = Profile("the alternative name is not one URI `ifrit://NETWORK/ID`");
-    // Two short headers: a valid URI has 77 bytes.
-    let (&[0x30, outer, 0x86, inner], uri) = value.split_first_chunk().ok_or(WRONG)? else {
-        return Err(WRONG);
+    const INVALID_SAN: CertificateError =
+        Profile("subject alternative name must be a single `ifrit://NETWORK/ID` URI");
+    // A valid URI is 77 bytes long, so both headers use the short length form.
+    let (&[0x30, outer, 0x86, inner], uri) = value.split_first_chunk().ok_or(INVALID_SAN)? else {
+        return Err(INVALID_SAN);
     };
     if usize::from(inner) != uri.len() || usize::from(outer) != uri.len() + 2 {
-        return Err(WRONG);
+        return Err(INVALID_SAN);
     }
-    let uri = core::str::from_utf8(uri).map_err(|_| WRONG)?;
-    let (network, id) = uri.strip_prefix(SCHEME).and_then(|path| path.split_once('/')).ok_or(WRONG)?;
-    let id = MemberId::from_base32(id).map_err(|_| WRONG)?;
+    let uri = core::str::from_utf8(uri).map_err(|_| INVALID_SAN)?;
+    let (network, id) = uri.strip_prefix(SCHEME).and_then(|path| path.split_once('/')).ok_or(INVALID_SAN)?;
+    let id = MemberId::from_base32(id).map_err(|_| INVALID_SAN)?;
     if uri == super::member_uri(&root.params.id, &id) {
         return Ok(id);
     }
     let is_network = network.len() == 16 && network.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
-    Err(if is_network && uri.ends_with(&id.base32()) { OtherNetwork } else { WRONG })
+    Err(if is_network && uri.ends_with(&id.base32()) { OtherNetwork } else { INVALID_SAN })
 }
 
-/// The parameters in the extension's OCTET STRING.
+/// Decodes the parameters from the extension's OCTET STRING.
 fn network_params(value: &[u8]) -> Result<NetworkParams, CertificateError> {
     let octets = <&OctetStringRef>::from_der(value).map_err(|_| Malformed)?;
-    NetworkParams::decode(octets.as_bytes()).ok_or(Profile("the network parameters are not valid"))
+    NetworkParams::decode(octets.as_bytes()).ok_or(Profile("invalid network parameters"))
 }
 
 fn is_params(oid: ObjectIdentifier) -> bool {
     oid.arcs().eq(PARAMS_OID)
 }
 
-/// Later versions may add extensions, critical ones if older members must not go on without them.
-fn known_or_harmless(extension: &Extension) -> Result<(), CertificateError> {
-    if extension.critical { Err(Later) } else { Ok(()) }
+/// Rejects an unknown extension if it is critical. Later versions mark an extension as critical if older members must not ignore it.
+fn reject_if_critical(extension: &Extension) -> Result<(), CertificateError> {
+    if extension.critical { Err(NewerVersion) } else { Ok(()) }
 }
 
 fn encode(value: &impl Encode) -> Result<alloc::vec::Vec<u8>, CertificateError> {
     value.to_der().map_err(|_| Malformed)
 }
 
-/// Checks and fields that roots and members share.
+/// Checks and accessors common to root and member certificates.
 pub(super) struct Tbs(TbsCertificate);
 
 impl Tbs {
     fn parse(bytes: &[u8]) -> Result<Self, CertificateError> {
         let tbs = TbsCertificate::from_der(bytes).map_err(|_| Malformed)?;
         if encode(&tbs)? != bytes {
-            return Err(Profile("a second spelling of the same fields"));
+            return Err(Profile("non-canonical DER encoding"));
         }
         if tbs.version() != Version::V3 {
-            return Err(Profile("not version 3"));
+            return Err(Profile("X.509 version is not 3"));
         }
         if encode(tbs.signature())? != ALGORITHM {
-            return Err(Profile("the signature's algorithm is not ecdsa-with-SHA256"));
+            return Err(Profile("signature algorithm is not ecdsa-with-SHA256"));
         }
         if tbs.issuer_unique_id().is_some() || tbs.subject_unique_id().is_some() {
-            return Err(Profile("unique ids"));
+            return Err(Profile("unique identifiers are not allowed"));
         }
         let tbs = Self(tbs);
-        let twice =
+        let is_duplicate =
             |(i, a): (usize, &Extension)| tbs.extensions()[..i].iter().any(|b| a.extn_id == b.extn_id);
-        if tbs.extensions().iter().enumerate().any(twice) {
-            return Err(Profile("an extension occurs twice"));
+        if tbs.extensions().iter().enumerate().any(is_duplicate) {
+            return Err(Profile("duplicate extension"));
         }
         Ok(tbs)
     }
@@ -298,10 +300,10 @@ impl Tbs {
     fn key(&self) -> Result<PublicKey, CertificateError> {
         let info = encode(self.0.subject_public_key_info())?;
         let key = info.strip_prefix(KEY_PREFIX).and_then(|key| key.try_into().ok()).map(PublicKey);
-        key.filter(|key| key.0[0] == 4).ok_or(Profile("the key is not an uncompressed P-256 point"))
+        key.filter(|key| key.0[0] == 4).ok_or(Profile("key is not an uncompressed P-256 point"))
     }
 
-    /// 0 if it does not fit a `u64`.
+    /// Returns the serial number, or 0 if it does not fit in a `u64`.
     fn serial(&self) -> u64 {
         let bytes = self.0.serial_number().as_bytes();
         if bytes.len() > 8 { 0 } else { bytes.iter().fold(0, |serial, byte| serial << 8 | u64::from(*byte)) }
@@ -311,19 +313,19 @@ impl Tbs {
         encode(self.0.validity())
     }
 
-    /// Whether it has this serial number, no subject, and only the two extensions that the CA writes for members.
+    /// Returns `true` if the certificate has the given serial number, an empty subject, and only the two standard member extensions.
     pub(super) fn is_plain(&self, serial: u8) -> Result<bool, CertificateError> {
         let [name, usage] = self.extensions() else { return Ok(false) };
         let ids = (name.extn_id, name.critical, usage.extn_id, usage.critical);
         Ok(ids == (ALTERNATIVE_NAME, true, EXTENDED_KEY_USAGE, false)
             && self.0.serial_number().as_bytes() == [serial]
-            && encode(self.0.subject())? == NO_NAME)
+            && encode(self.0.subject())? == EMPTY_NAME)
     }
 
     fn dates(&self) -> Result<(Wall, Wall), CertificateError> {
         let validity = self.0.validity();
         let wall = |time: x509_cert::time::Time| Wall::default() + time.to_unix_duration();
         let (from, until) = (wall(validity.not_before), wall(validity.not_after));
-        if from > until { Err(Profile("it ends before it begins")) } else { Ok((from, until)) }
+        if from > until { Err(Profile("validity period ends before it starts")) } else { Ok((from, until)) }
     }
 }

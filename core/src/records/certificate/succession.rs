@@ -1,13 +1,8 @@
-//! How one root replaces another (PROTOCOL.md, "Identity").
+//! Root rotation (PROTOCOL.md, "Identity").
 //!
-//! Network id and parameters stay the same, except the patience. The new root is self-signed like every root. The old
-//! root signs a *cross certificate* for the new root's name and key, with an end. Until then certificates of both roots
-//! are valid, and members renew theirs. After it, and the clock allowance, those of the old root are not valid, whatever
-//! their own dates.
+//! The network id and all parameters except the patience stay the same. Like every root, the new root is self-signed. The old root issues a *cross certificate* for the new root's name and key. Until the cross certificate expires, certificates from both roots are valid, and members renew theirs. After that, plus the max clock skew, certificates from the old root are invalid regardless of their own validity period.
 //!
-//! New root, old root and cross certificate form a *bundle*. It convinces those who trust the old root. It proves
-//! nothing to those who trust the new one, because anybody can make an "old" root and sign with it. They accept a
-//! bundle only from the new root itself: in a revocation list that it signed, or from the CA at enrolment.
+//! The new root, the old root and the cross certificate form a *bundle*. A bundle authenticates the new root to members that trust the old one. It proves nothing to members that trust the new root, because anyone can create an "old" root and sign with it. Those members accept a bundle only from the new root itself: in a revocation list that it signed, or from the CA during enrolment.
 
 use super::{
     CertificateError, Root,
@@ -18,38 +13,37 @@ use crate::{
     limits::BUNDLE_MAX,
     time::Wall,
 };
-use CertificateError::{BadSignature, Later, Malformed, OtherNetwork, Profile};
+use CertificateError::{BadSignature, Malformed, NewerVersion, OtherNetwork, Profile};
 use alloc::{sync::Arc, vec::Vec};
 
-/// A root that was replaced.
+/// A root that has been replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Former {
-    /// Its certificate.
+pub struct FormerRoot {
+    /// The replaced root certificate.
     pub root: Root,
-    /// When its certificates end, if not earlier.
+    /// Time at which all certificates issued by this root expire at the latest.
     pub until: Wall,
-    /// The cross certificate, DER.
+    /// DER-encoded cross certificate.
     cross: Arc<[u8]>,
 }
 
-impl Former {
-    /// The cross certificate that it signed for its successor, DER.
+impl FormerRoot {
+    /// Returns the DER-encoded cross certificate that this root issued for its successor.
     pub fn cross(&self) -> &[u8] {
         &self.cross
     }
 }
 
 impl Root {
-    /// The root that this one replaced, if known. Its certificates are still valid for a while.
-    pub fn former(&self) -> Option<&Former> {
+    /// Returns the previous root, if known. Certificates issued by it remain valid for a transition period.
+    pub fn former(&self) -> Option<&FormerRoot> {
         self.former.as_deref()
     }
 
-    /// Parses [`Root::bundle`]. Checks form, signatures, and that all parts belong together. Does not check dates,
-    /// nor whether the root can be trusted.
+    /// Parses the output of [`Root::bundle`]. Checks the encoding, the signatures and that all parts are consistent, but not the validity periods or whether the root is trusted.
     ///
     /// # Errors
-    /// [`CertificateError`] for any other bytes; never panics.
+    /// Returns a [`CertificateError`] if any check fails. Never panics.
     pub fn from_bundle(bytes: &[u8], verifier: &dyn Verifier) -> Result<Self, CertificateError> {
         if bytes.len() > BUNDLE_MAX {
             return Err(Malformed);
@@ -59,15 +53,15 @@ impl Root {
             return Self::parse(root, verifier);
         }
         let (former, cross) = Envelope::split(rest).ok_or(Malformed)?;
-        Self::parse(root, verifier)?.following(Self::parse(former, verifier)?, cross, verifier)
+        Self::parse(root, verifier)?.with_former(Self::parse(former, verifier)?, cross, verifier)
     }
 
-    /// The DER of this root, followed by the former root and the cross certificate if there are any.
+    /// Returns the DER encoding of this root, followed by the former root and the cross certificate, if any.
     pub fn bundle(&self) -> Vec<u8> {
         self.parts().concat()
     }
 
-    /// The certificates in [`Root::bundle`].
+    /// Returns the individual certificates in [`Root::bundle`].
     pub fn parts(&self) -> Vec<&[u8]> {
         match self.former() {
             Some(former) => [self.der(), former.root.der(), former.cross()].into(),
@@ -75,18 +69,17 @@ impl Root {
         }
     }
 
-    /// Whether this root or the former one has this fingerprint. The former one signed for this one, so trust in
-    /// either is enough.
-    pub fn answers_to(&self, fingerprint: &Hash) -> bool {
+    /// Returns `true` if this root or the former root has the given fingerprint. Trusting either is sufficient, because the former root cross-signed this one.
+    pub fn matches_fingerprint(&self, fingerprint: &Hash) -> bool {
         let former = self.former().map(|former| former.root.fingerprint);
         self.fingerprint == *fingerprint || former == Some(*fingerprint)
     }
 
-    /// This root as the successor of `former`, which signed `cross` (DER).
+    /// Returns this root as the successor of `former`, given the DER-encoded cross certificate `cross`.
     ///
     /// # Errors
-    /// [`CertificateError`] unless `former` signed `cross` for this root, and both belong to one network with a CA.
-    pub fn following(
+    /// Returns a [`CertificateError`] unless `former` issued `cross` for this root and both belong to the same network, which must not be open.
+    pub fn with_former(
         self,
         former: Self,
         cross: &[u8],
@@ -95,31 +88,30 @@ impl Root {
         if former.params.id != self.params.id {
             return Err(OtherNetwork);
         }
-        if !self.params.may_follow(&former.params) {
-            return Err(Profile("a root that follows another changes more than the patience"));
+        if !self.params.can_replace(&former.params) {
+            return Err(Profile("successor root changes parameters other than the patience"));
         }
         if self.is_open() || former.is_open() {
-            return Err(Profile("in an open network no root follows another"));
+            return Err(Profile("open networks do not support root rotation"));
         }
         if former.subject == self.subject || former.key == self.key {
-            return Err(Profile("a root that follows another has a name and a key of its own"));
+            return Err(Profile("successor root must have a new name and a new key"));
         }
         let envelope = Envelope::open(cross)?;
         let fields = profile::cross(envelope.tbs(cross))?;
         if fields.issuer != *former.subject || fields.subject != *self.subject || fields.key != self.key {
-            return Err(Profile("the cross certificate is not the former root's for this one"));
+            return Err(Profile("cross certificate does not link the former root to this root"));
         }
         if !verifier.verify(&former.key, envelope.tbs(cross), &envelope.signature(cross)) {
             return Err(BadSignature);
         }
         // The root before the former one is no longer trusted.
         let root = Self { former: None, ..former };
-        let former = Former { root, until: fields.not_after, cross: cross.into() };
+        let former = FormerRoot { root, until: fields.not_after, cross: cross.into() };
         Ok(Self { former: Some(Arc::new(former)), ..self })
     }
 
-    /// The root in `bundle`, if this one signed for it. Strangers show bundles in handshakes, so cheap checks come
-    /// first, and our own signature before those that anybody can make.
+    /// Returns the root in `bundle` if this root cross-signed it. Unknown peers present bundles during handshakes, so cheap checks come first, and the trusted root's signature is verified before any that an attacker could produce.
     pub fn successor(&self, bundle: &[u8], verifier: &dyn Verifier) -> Option<Self> {
         let (root, rest) = Envelope::split(bundle)?;
         let (former, cross) = Envelope::split(rest)?;
@@ -128,16 +120,16 @@ impl Root {
             return None;
         }
         let (root, envelope) = Self::unverified(root).ok()?;
-        let root = root.following(self.clone(), cross, verifier).ok()?;
+        let root = root.with_former(self.clone(), cross, verifier).ok()?;
         root.is_signed(&envelope, verifier).then_some(root)
     }
 
-    /// Whether this root signed for a successor that only later versions understand. Those who show it are right.
+    /// Returns `true` if this root cross-signed a successor that requires a later version. Peers that present such a bundle are not misbehaving.
     pub(crate) fn has_later_successor(&self, bundle: &[u8], verifier: &dyn Verifier) -> bool {
         let signed = || {
             let (root, rest) = Envelope::split(bundle)?;
             let (former, cross) = Envelope::split(rest)?;
-            if *former != *self.der || !matches!(Self::unverified(root), Err(Later)) {
+            if *former != *self.der || !matches!(Self::unverified(root), Err(NewerVersion)) {
                 return None;
             }
             let envelope = Envelope::open(cross).ok()?;
@@ -147,19 +139,17 @@ impl Root {
         signed() == Some(true)
     }
 
-    /// The root to trust after `bundle`, provided that it also signed the message with the bundle in it. That is a
-    /// successor, or this root with news of its former one. The former key alone could forge a later end, but cannot
-    /// sign the message.
-    pub(crate) fn after(&self, bundle: &[u8], verifier: &dyn Verifier) -> Option<Self> {
+    /// Returns the root to trust after receiving `bundle`: either a successor, or this root with updated information about its former root. The caller must check that the returned root signed the enclosing message, because the former key alone could forge a later expiry but cannot sign that message.
+    pub(crate) fn apply_bundle(&self, bundle: &[u8], verifier: &dyn Verifier) -> Option<Self> {
         if bundle == self.bundle() {
             return Some(self.clone());
         }
-        let tells = || {
+        let same_root = || {
             let (root, rest) = Envelope::split(bundle)?;
             let (former, _) = Envelope::split(rest)?;
             let fits = self.former().is_none_or(|known| *former == *known.root.der);
             if *root == *self.der && fits { Self::from_bundle(bundle, verifier).ok() } else { None }
         };
-        self.successor(bundle, verifier).or_else(tells)
+        self.successor(bundle, verifier).or_else(same_root)
     }
 }

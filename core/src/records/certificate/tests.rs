@@ -1,11 +1,11 @@
-//! Certificates built by hand, so that every rule can be broken alone.
+//! Tests with hand-built certificates, so that each rule can be violated in isolation.
 
 use super::*;
 use crate::{
     crypto::{P256Signer, P256Verifier, Signer},
     id::NetworkId,
     membership::shared::NoInterning,
-    params::{Preset, Wish},
+    params::{NetworkSpec, Preset},
     records::revocation,
     trust::Trust,
 };
@@ -45,7 +45,7 @@ fn extension(oid: &[u8], critical: bool, value: &[u8]) -> Vec<u8> {
     sequence(&[tlv(6, oid), flag, tlv(4, value)])
 }
 
-/// All that varies. `Default` is a correct member of network 1.
+/// The variable parts of a certificate. `member()` returns a valid member certificate for network 1.
 #[derive(Clone)]
 struct Fields {
     version: Vec<u8>,
@@ -64,7 +64,7 @@ fn name(common: &str) -> Vec<u8> {
 }
 
 fn signer(seed: u8) -> P256Signer {
-    P256Signer::from_scalar(&[seed; 32]).expect("in range")
+    P256Signer::from_scalar(&[seed; 32]).expect("valid scalar")
 }
 
 fn spki(key: &PublicKey) -> Vec<u8> {
@@ -78,7 +78,7 @@ fn uri(text: &str) -> Vec<u8> {
 const ID: MemberId = MemberId([9; 32]);
 
 fn network_params() -> NetworkParams {
-    NetworkParams::new(NetworkId([1; 32]), &Wish::default()).expect("defaults")
+    NetworkParams::new(NetworkId([1; 32]), &NetworkSpec::default()).expect("default spec is valid")
 }
 
 fn member() -> Fields {
@@ -92,13 +92,14 @@ fn member() -> Fields {
         key: spki(&signer(2).public_key()),
         extensions: vec![
             extension(SAN, true, &uri(&member_uri(&NetworkId([1; 32]), &ID))),
-            extension(EKU, false, &BOTH_ENDS),
+            extension(EKU, false, &SERVER_AND_CLIENT_AUTH),
         ],
         outer_algorithm: ECDSA.into(),
     }
 }
 
-const BOTH_ENDS: [u8; 22] = [0x30, 0x14, 6, 8, 0x2b, 6, 1, 5, 5, 7, 3, 1, 6, 8, 0x2b, 6, 1, 5, 5, 7, 3, 2];
+const SERVER_AND_CLIENT_AUTH: [u8; 22] =
+    [0x30, 0x14, 6, 8, 0x2b, 6, 1, 5, 5, 7, 3, 1, 6, 8, 0x2b, 6, 1, 5, 5, 7, 3, 2];
 
 fn root_fields() -> Fields {
     Fields {
@@ -130,20 +131,20 @@ impl Fields {
     fn signed(&self, by: u8) -> Vec<u8> {
         let tbs = self.tbs();
         let signature = signer(by).sign(&tbs);
-        self.around(tbs, &der_signature(&signature.0))
+        self.wrap(tbs, &der_signature(&signature.0))
     }
 
-    fn around(&self, tbs: Vec<u8>, signature: &[u8]) -> Vec<u8> {
+    fn wrap(&self, tbs: Vec<u8>, signature: &[u8]) -> Vec<u8> {
         sequence(&[tbs, self.outer_algorithm.clone(), tlv(3, &[&[0], signature].concat())])
     }
 }
 
 fn der_signature(signature: &[u8; 64]) -> Vec<u8> {
-    P256Signature::from_slice(signature).expect("in range").to_der().as_bytes().to_vec()
+    P256Signature::from_slice(signature).expect("valid signature").to_der().as_bytes().to_vec()
 }
 
 fn root() -> Root {
-    Root::parse(&root_fields().signed(1), &P256Verifier).expect("a root")
+    Root::parse(&root_fields().signed(1), &P256Verifier).expect("valid root")
 }
 
 fn parse(fields: &Fields) -> Result<Certificate, CertificateError> {
@@ -151,9 +152,9 @@ fn parse(fields: &Fields) -> Result<Certificate, CertificateError> {
 }
 
 #[test]
-fn the_profile_is_accepted() {
+fn conforming_certificate_is_accepted() {
     let der = member().signed(1);
-    let certificate = Certificate::parse(&der, &root()).expect("the profile");
+    let certificate = Certificate::parse(&der, &root()).expect("valid certificate");
     assert_eq!((certificate.id, certificate.key()), (ID, signer(2).public_key()));
     assert_eq!(certificate.not_before, Wall(1_767_225_600_000));
     assert_eq!(certificate.not_after, Wall(1_798_761_600_000));
@@ -172,7 +173,7 @@ fn the_profile_is_accepted() {
 }
 
 #[test]
-fn whatever_is_not_the_profile_of_a_member_is_refused() {
+fn nonconforming_member_certificate_is_rejected() {
     type Change = fn(&mut Fields);
     let uri_is = |text: &str| {
         let mut fields = member();
@@ -182,43 +183,43 @@ fn whatever_is_not_the_profile_of_a_member_is_refused() {
     let changes: &[(&str, Change)] = &[
         ("version 1", |f| f.version = vec![]),
         ("version 2", |f| f.version = vec![0xa0, 3, 2, 1, 1]),
-        ("inner algorithm", |f| *f.algorithm.last_mut().expect("bytes") = 3),
-        ("outer algorithm", |f| *f.outer_algorithm.last_mut().expect("bytes") = 3),
+        ("inner algorithm", |f| *f.algorithm.last_mut().expect("non-empty") = 3),
+        ("outer algorithm", |f| *f.outer_algorithm.last_mut().expect("non-empty") = 3),
         ("algorithm with NULL", |f| {
             f.algorithm = sequence(&[ECDSA[2..].into(), vec![5, 0]]);
             f.outer_algorithm = f.algorithm.clone();
         }),
         ("compressed key", |f| f.key[26] = 2),
-        ("another curve", |f| f.key[22] = 8),
+        ("wrong curve", |f| f.key[22] = 8),
         ("key usage", |f| f.extensions.push(extension(USAGE, true, &[3, 2, 1, 6]))),
-        ("a CA", |f| f.extensions.push(extension(BC, true, &[0x30, 3, 1, 1, 0xff]))),
+        ("CA flag set", |f| f.extensions.push(extension(BC, true, &[0x30, 3, 1, 1, 0xff]))),
         ("unknown critical", |f| f.extensions.push(extension(&[0x2a, 3], true, b""))),
         ("no name", |f| drop(f.extensions.remove(0))),
-        ("the name twice", |f| f.extensions.push(f.extensions[0].clone())),
+        ("duplicate name extension", |f| f.extensions.push(f.extensions[0].clone())),
         ("client only", |f| {
-            f.extensions[1] = extension(EKU, false, &[&[0x30, 10], &BOTH_ENDS[12..]].concat())
+            f.extensions[1] = extension(EKU, false, &[&[0x30, 10], &SERVER_AND_CLIENT_AUTH[12..]].concat())
         }),
         ("two names", |f| {
             let one = tlv(0x86, member_uri(&NetworkId([1; 32]), &ID).as_bytes());
             f.extensions[0] = extension(SAN, true, &sequence(&[one.clone(), one]));
         }),
-        ("a DNS name", |f| f.extensions[0] = extension(SAN, true, &sequence(&[tlv(0x82, b"ca.ifrit")]))),
-        ("backward dates", |f| core::mem::swap(&mut f.from, &mut f.until)),
+        ("DNS name", |f| f.extensions[0] = extension(SAN, true, &sequence(&[tlv(0x82, b"ca.ifrit")]))),
+        ("inverted validity period", |f| core::mem::swap(&mut f.from, &mut f.until)),
         ("generalized time before 2050", |f| f.until = tlv(0x18, b"20270101000000Z")),
         ("explicit default", |f| {
-            f.extensions[1] = sequence(&[tlv(6, EKU), vec![1, 1, 0], tlv(4, &BOTH_ENDS)]);
+            f.extensions[1] = sequence(&[tlv(6, EKU), vec![1, 1, 0], tlv(4, &SERVER_AND_CLIENT_AUTH)]);
         }),
     ];
-    for (what, change) in changes {
+    for (case, change) in changes {
         let mut fields = member();
         change(&mut fields);
-        let error = parse(&fields).expect_err(what);
+        let error = parse(&fields).expect_err(case);
         assert!(
             matches!(
                 error,
-                CertificateError::Profile(_) | CertificateError::Malformed | CertificateError::Later
+                CertificateError::Profile(_) | CertificateError::Malformed | CertificateError::NewerVersion
             ),
-            "{what}: {error:?}"
+            "{case}: {error:?}"
         );
     }
     let good = member_uri(&NetworkId([1; 32]), &ID);
@@ -235,37 +236,37 @@ fn whatever_is_not_the_profile_of_a_member_is_refused() {
         assert!(matches!(uri_is(&text), Err(CertificateError::Profile(_))), "{text}");
     }
     assert_eq!(uri_is(&member_uri(&NetworkId([2; 32]), &ID)), Err(CertificateError::OtherNetwork));
-    assert_eq!(parse(&Fields { issuer: "ifrit 2", ..member() }), Err(CertificateError::OtherRoot));
+    assert_eq!(parse(&Fields { issuer: "ifrit 2", ..member() }), Err(CertificateError::UnknownRoot));
 }
 
 #[test]
-fn whatever_is_not_a_root_is_refused() {
+fn nonconforming_root_is_rejected() {
     type Change = fn(&mut Fields);
     let changes: &[(&str, Change)] = &[
-        ("no CA", |f| f.extensions[0] = extension(BC, true, &[0x30, 0])),
+        ("not a CA", |f| f.extensions[0] = extension(BC, true, &[0x30, 0])),
         ("CA, but not critical", |f| f.extensions[0] = extension(BC, false, &[0x30, 3, 1, 1, 0xff])),
         ("no basic constraints", |f| drop(f.extensions.remove(0))),
-        ("signs no certificates", |f| f.extensions[1] = extension(USAGE, true, &[3, 2, 7, 0x80])),
+        ("no keyCertSign", |f| f.extensions[1] = extension(USAGE, true, &[3, 2, 7, 0x80])),
         ("no parameters", |f| drop(f.extensions.remove(2))),
         ("no octet string", |f| f.extensions[2] = extension(PARAMS, false, &network_params().encode())),
-        ("issued by another", |f| f.issuer = "ifrit 2"),
-        ("a name", |f| f.extensions.push(member().extensions[0].clone())),
+        ("not self-issued", |f| f.issuer = "ifrit 2"),
+        ("member URI", |f| f.extensions.push(member().extensions[0].clone())),
         ("unknown critical", |f| f.extensions.push(extension(&[0x2a, 3], true, b""))),
-        ("even rings", |f| {
+        ("even ring count", |f| {
             let params = NetworkParams { rings: 22, ..network_params() };
             f.extensions[2] = extension(PARAMS, false, &tlv(4, &params.encode()));
         }),
     ];
-    for (what, change) in changes {
+    for (case, change) in changes {
         let mut fields = root_fields();
         change(&mut fields);
-        let error = Root::parse(&fields.signed(1), &P256Verifier).expect_err(what);
+        let error = Root::parse(&fields.signed(1), &P256Verifier).expect_err(case);
         assert!(
             matches!(
                 error,
-                CertificateError::Profile(_) | CertificateError::Malformed | CertificateError::Later
+                CertificateError::Profile(_) | CertificateError::Malformed | CertificateError::NewerVersion
             ),
-            "{what}: {error:?}"
+            "{case}: {error:?}"
         );
     }
     let foreign = root_fields().signed(3);
@@ -274,57 +275,62 @@ fn whatever_is_not_a_root_is_refused() {
 }
 
 #[test]
-fn a_relay_can_change_nothing_around_what_is_signed() {
+fn unsigned_envelope_is_not_malleable() {
     let fields = member();
     let tbs = fields.tbs();
     let good = signer(1).sign(&tbs);
     let der = der_signature(&good.0);
-    assert_eq!(Certificate::parse(&fields.around(tbs.clone(), &der), &root()).map(|c| c.id), Ok(ID));
+    assert_eq!(Certificate::parse(&fields.wrap(tbs.clone(), &der), &root()).map(|c| c.id), Ok(ID));
 
     let (r, s) = P256Signature::from_slice(&good.0).expect("valid").split_scalars();
     let high = P256Signature::from_scalars(r.to_bytes(), (-s).to_bytes()).expect("valid").to_der();
-    let flipped = Certificate::parse(&fields.around(tbs.clone(), high.as_bytes()), &root());
+    let flipped = Certificate::parse(&fields.wrap(tbs.clone(), high.as_bytes()), &root());
     assert!(matches!(flipped, Err(CertificateError::Profile(_))), "high s");
 
     let padded_r = tlv(2, &[&[0, 0], &good.0[..32]].concat());
     let padded = tlv(0x30, &[padded_r, tlv(2, &good.0[32..])].concat());
     let trailing = [&der[..], &[0]].concat();
     for signature in [&padded[..], &trailing, &[], &der[..der.len() - 1]] {
-        let parsed = Certificate::parse(&fields.around(tbs.clone(), signature), &root());
+        let parsed = Certificate::parse(&fields.wrap(tbs.clone(), signature), &root());
         assert!(parsed.is_err(), "{signature:02x?}");
     }
-    let whole = fields.around(tbs.clone(), &der);
+    let whole = fields.wrap(tbs.clone(), &der);
     for other in
         [[&whole[..], &[0]].concat(), tlv(0x31, &whole[4..]), tlv(0x30, &[&whole[4..], &[5, 0]].concat())]
     {
         assert!(Certificate::parse(&other, &root()).is_err());
     }
-    // BER's long form of the same length.
+    // The same length in a non-minimal BER encoding.
     let long = [&[0x30, 0x83, 0][..], &whole[2..]].concat();
     assert_eq!(Certificate::parse(&long, &root()), Err(CertificateError::Malformed));
 }
 
 #[test]
-fn a_certificate_is_bounded() {
+fn oversized_certificate_is_rejected() {
     let mut fields = member();
     fields.extensions.push(extension(&[0x2a, 3], false, &[0; crate::limits::CERTIFICATE_MAX]));
     assert_eq!(parse(&fields), Err(CertificateError::Malformed));
 }
 
 #[test]
-fn another_key_s_signature_does_not_verify() {
-    let forged = Certificate::parse(&member().signed(3), &root()).expect("its form is right");
+fn signature_from_wrong_key_fails_verification() {
+    let forged = Certificate::parse(&member().signed(3), &root()).expect("well-formed certificate");
     assert!(!forged.verify(&root(), &P256Verifier));
 }
 
-const LATER: &str = "ifrit 1 root 2";
+const SUCCESSOR_NAME: &str = "ifrit 1 root 2";
 
-fn later_fields() -> Fields {
-    Fields { issuer: LATER, subject: name(LATER), key: spki(&signer(4).public_key()), ..root_fields() }
+fn successor_fields() -> Fields {
+    Fields {
+        issuer: SUCCESSOR_NAME,
+        subject: name(SUCCESSOR_NAME),
+        key: spki(&signer(4).public_key()),
+        ..root_fields()
+    }
 }
 
 fn cross_fields() -> Fields {
-    let mut fields = Fields { issuer: "ifrit 1", ..later_fields() };
+    let mut fields = Fields { issuer: "ifrit 1", ..successor_fields() };
     fields.extensions.truncate(2);
     fields.until = tlv(0x17, b"260701000000Z");
     fields
@@ -335,127 +341,150 @@ fn bundle(root: &[u8], former: &[u8], cross: &[u8]) -> Result<Root, CertificateE
 }
 
 #[test]
-fn r14_a_root_that_only_later_versions_understand_is_nobody_s_fault() {
+fn r14_root_requiring_newer_version_is_not_misbehaviour() {
     let bundle = |is_critical: bool, cross_by: u8| {
-        let mut fields = later_fields();
+        let mut fields = successor_fields();
         fields.extensions.push(extension(&[0x2a, 3], is_critical, b"a later rule"));
         [&fields.signed(4)[..], &root_fields().signed(1), &cross_fields().signed(cross_by)].concat()
     };
     let mut trust = Trust::new(root(), Arc::new(P256Verifier), Arc::new(NoInterning));
-    let mut hear = |succession: Vec<u8>| {
-        let fields = revocation::Fields { sequence: 1, entries: vec![], succession };
-        trust.verify_list(&fields.sign(&network_params(), &mut signer(4)).expect("few"))
+    let mut receive = |succession: Vec<u8>| {
+        let fields = revocation::RevocationFields { sequence: 1, entries: vec![], succession };
+        trust.verify_list(&fields.sign(&network_params(), &mut signer(4)).expect("list is within limits"))
     };
-    assert!(hear(bundle(false, 1)).is_ok_and(|root| root.is_some()), "older members can go on");
-    assert_eq!(hear(bundle(true, 1)), Ok(None));
-    assert!(hear(bundle(true, 4)).is_err(), "our root has not signed for it");
+    assert!(
+        receive(bundle(false, 1)).is_ok_and(|root| root.is_some()),
+        "non-critical extensions are ignored"
+    );
+    assert_eq!(receive(bundle(true, 1)), Ok(None));
+    assert!(receive(bundle(true, 4)).is_err(), "not cross-signed by the trusted root");
 }
 
-fn later() -> Root {
-    bundle(&later_fields().signed(4), &root_fields().signed(1), &cross_fields().signed(1)).expect("a bundle")
+fn successor_root() -> Root {
+    bundle(&successor_fields().signed(4), &root_fields().signed(1), &cross_fields().signed(1))
+        .expect("valid bundle")
 }
 
 #[test]
-fn r14_a_root_that_follows_another_believes_certificates_of_both_the_former_s_until_its_end() {
-    let (root, until) = (later(), Wall(1_782_864_000_000));
-    let former = root.former().expect("it follows one");
+fn r14_former_root_is_trusted_until_cross_certificate_expires() {
+    let (root, until) = (successor_root(), Wall(1_782_864_000_000));
+    let former = root.former().expect("has a former root");
     assert_eq!((former.root.der(), former.until), (self::root().der(), until));
     assert_eq!(Root::from_bundle(&root.bundle(), &P256Verifier).as_ref(), Ok(&root));
     let alone = self::root();
-    assert_eq!(Root::from_bundle(&alone.bundle(), &P256Verifier).as_ref(), Ok(&alone), "as a root without");
-    assert!(root.answers_to(&root.fingerprint) && root.answers_to(&alone.fingerprint));
-    assert!(!alone.answers_to(&root.fingerprint));
+    assert_eq!(
+        Root::from_bundle(&alone.bundle(), &P256Verifier).as_ref(),
+        Ok(&alone),
+        "bundle without a former root"
+    );
+    assert!(root.matches_fingerprint(&root.fingerprint) && root.matches_fingerprint(&alone.fingerprint));
+    assert!(!alone.matches_fingerprint(&root.fingerprint));
 
-    let old = Certificate::parse(&member().signed(1), &root).expect("the former root's");
-    assert!(old.is_of_former() && old.verify(&root, &P256Verifier));
-    assert_eq!(old.not_after, until, "whatever it says");
+    let old = Certificate::parse(&member().signed(1), &root).expect("issued by the former root");
+    assert!(old.is_issued_by_former() && old.verify(&root, &P256Verifier));
+    assert_eq!(old.not_after, until, "expiry is capped by the cross certificate");
     let short = Fields { until: tlv(0x17, b"260301000000Z"), ..member() };
-    let short = Certificate::parse(&short.signed(1), &root).expect("the former root's");
-    assert_eq!(short.not_after, Wall(1_772_323_200_000), "what ends sooner ends then");
+    let short = Certificate::parse(&short.signed(1), &root).expect("issued by the former root");
+    assert_eq!(short.not_after, Wall(1_772_323_200_000), "an earlier expiry is preserved");
     let late = Fields { from: tlv(0x17, b"260701000001Z"), ..member() };
-    let late = Certificate::parse(&late.signed(1), &root).expect("the former root's");
+    let late = Certificate::parse(&late.signed(1), &root).expect("issued by the former root");
     assert!(late.verify(&root, &P256Verifier));
-    assert!(!late.is_current(until, Duration::from_secs(600)), "nothing holds that ends before it begins");
-    let renewed = Fields { issuer: LATER, ..member() };
-    let new = Certificate::parse(&renewed.signed(4), &root).expect("the root's");
-    assert!(!new.is_of_former() && new.verify(&root, &P256Verifier));
+    assert!(
+        !late.is_current(until, Duration::from_secs(600)),
+        "an inverted validity period is never current"
+    );
+    let renewed = Fields { issuer: SUCCESSOR_NAME, ..member() };
+    let new = Certificate::parse(&renewed.signed(4), &root).expect("issued by the current root");
+    assert!(!new.is_issued_by_former() && new.verify(&root, &P256Verifier));
     assert_eq!(new.not_after, Wall(1_798_761_600_000));
-    // Each key counts for its own name only.
+    // Each key is only valid for its own issuer name.
     for (fields, key) in [(member(), 4), (renewed.clone(), 1)] {
-        let forged = Certificate::parse(&fields.signed(key), &root).expect("its form is right");
+        let forged = Certificate::parse(&fields.signed(key), &root).expect("well-formed certificate");
         assert!(!forged.verify(&root, &P256Verifier));
     }
-    assert_eq!(Certificate::parse(&renewed.signed(4), &alone), Err(CertificateError::OtherRoot));
-    assert_eq!(end_of(&renewed.signed(4)), Ok(new.not_after));
+    assert_eq!(Certificate::parse(&renewed.signed(4), &alone), Err(CertificateError::UnknownRoot));
+    assert_eq!(expiry_of(&renewed.signed(4)), Ok(new.not_after));
 }
 
 #[test]
-fn r14_no_root_follows_another_without_its_signature_for_name_and_key() {
-    let (root, former, cross) = (later_fields().signed(4), root_fields().signed(1), cross_fields().signed(1));
+fn r14_successor_requires_matching_cross_certificate() {
+    let (root, former, cross) =
+        (successor_fields().signed(4), root_fields().signed(1), cross_fields().signed(1));
     assert!(bundle(&root, &former, &cross).is_ok());
     let cross_with = |change: &dyn Fn(&mut Fields), by| {
         let mut fields = cross_fields();
         change(&mut fields);
         bundle(&root, &former, &fields.signed(by))
     };
-    assert_eq!(cross_with(&|_| {}, 4), Err(CertificateError::BadSignature), "signed by itself");
+    assert_eq!(cross_with(&|_| {}, 4), Err(CertificateError::BadSignature), "self-signed");
     type Change = fn(&mut Fields);
     let changes: [(&str, Change); 8] = [
-        ("for another key", |f| f.key = spki(&signer(5).public_key())),
-        ("for another name", |f| f.subject = name("ifrit 1 root 3")),
-        ("by another name", |f| f.issuer = "ifrit 2"),
-        ("no CA", |f| f.extensions[0] = extension(BC, true, &[0x30, 0])),
-        ("signs no certificates", |f| drop(f.extensions.remove(1))),
-        ("a member's name", |f| f.extensions.push(member().extensions[0].clone())),
+        ("wrong key", |f| f.key = spki(&signer(5).public_key())),
+        ("wrong subject", |f| f.subject = name("ifrit 1 root 3")),
+        ("wrong issuer", |f| f.issuer = "ifrit 2"),
+        ("not a CA", |f| f.extensions[0] = extension(BC, true, &[0x30, 0])),
+        ("no keyCertSign", |f| drop(f.extensions.remove(1))),
+        ("member URI", |f| f.extensions.push(member().extensions[0].clone())),
         ("unknown critical", |f| f.extensions.push(extension(&[0x2a, 3], true, b""))),
-        ("ends before it begins", |f| f.until = tlv(0x17, b"250101000000Z")),
+        ("inverted validity period", |f| f.until = tlv(0x17, b"250101000000Z")),
     ];
-    for (what, change) in changes {
-        let error = cross_with(&change, 1).expect_err(what);
-        assert!(matches!(error, CertificateError::Profile(_) | CertificateError::Later), "{what}: {error:?}");
+    for (case, change) in changes {
+        let error = cross_with(&change, 1).expect_err(case);
+        assert!(
+            matches!(error, CertificateError::Profile(_) | CertificateError::NewerVersion),
+            "{case}: {error:?}"
+        );
     }
-    // A member's certificate is no cross certificate, whatever key it has.
+    // A member certificate cannot serve as a cross certificate, regardless of its key.
     assert!(bundle(&root, &former, &member().signed(1)).is_err());
 
-    let mut other = later_fields();
-    let params = NetworkParams::new(NetworkId([2; 32]), &Wish::default()).expect("defaults");
+    let mut other = successor_fields();
+    let params =
+        NetworkParams::new(NetworkId([2; 32]), &NetworkSpec::default()).expect("default spec is valid");
     other.extensions[2] = extension(PARAMS, false, &tlv(4, &params.encode()));
     assert_eq!(bundle(&other.signed(4), &former, &cross), Err(CertificateError::OtherNetwork));
-    assert!(matches!(bundle(&former, &former, &cross), Err(CertificateError::Profile(_))), "itself");
+    assert!(
+        matches!(bundle(&former, &former, &cross), Err(CertificateError::Profile(_))),
+        "a root cannot succeed itself"
+    );
     assert_eq!(bundle(&root, &former, b""), Err(CertificateError::Malformed));
-    assert!(bundle(&root, &former, &[&cross[..], &cross].concat()).is_err(), "something behind it");
+    assert!(bundle(&root, &former, &[&cross[..], &cross].concat()).is_err(), "trailing data");
     assert_eq!(bundle(&[0x30; crate::limits::BUNDLE_MAX], &former, &cross), Err(CertificateError::Malformed));
 }
 
 #[test]
-fn r14_whoever_believes_a_root_believes_its_successor_and_no_other() {
-    let (old, new) = (root(), later());
-    let alone = Root::parse(&later_fields().signed(4), &P256Verifier).expect("a root");
+fn r14_trust_extends_only_to_cross_signed_successor() {
+    let (old, new) = (root(), successor_root());
+    let alone = Root::parse(&successor_fields().signed(4), &P256Verifier).expect("valid root");
     let bundle = new.bundle();
-    assert_eq!(old.after(&bundle, &P256Verifier).as_ref(), Some(&new));
+    assert_eq!(old.apply_bundle(&bundle, &P256Verifier).as_ref(), Some(&new));
     assert_eq!(old.successor(&bundle, &P256Verifier).as_ref(), Some(&new));
-    assert_eq!(alone.successor(&bundle, &P256Verifier), None, "unless it signs what brings it");
-    assert_eq!(alone.after(&bundle, &P256Verifier).as_ref(), Some(&new), "it tells whom it followed");
-    assert_eq!(new.after(&bundle, &P256Verifier).as_ref(), Some(&new));
-    // A genuine root with a false former root, made by somebody else.
-    let thief = Fields { key: spki(&signer(6).public_key()), ..root_fields() };
-    let theirs = [&later_fields().signed(4)[..], &thief.signed(6), &cross_fields().signed(6)].concat();
-    assert!(Root::from_bundle(&theirs, &P256Verifier).is_ok(), "it proves itself, and that is nothing");
-    assert_eq!(new.after(&theirs, &P256Verifier), None);
-    assert_eq!(old.after(&theirs, &P256Verifier), None);
-    assert_eq!(new.after(&old.bundle(), &P256Verifier), None, "nor does it go back");
-    // With the old key, somebody can sign another end. What the new root itself signs counts.
+    assert_eq!(alone.successor(&bundle, &P256Verifier), None, "a root is not its own successor");
+    assert_eq!(
+        alone.apply_bundle(&bundle, &P256Verifier).as_ref(),
+        Some(&new),
+        "the bundle supplies the former root"
+    );
+    assert_eq!(new.apply_bundle(&bundle, &P256Verifier).as_ref(), Some(&new));
+    // A genuine root bundled with a former root forged by an attacker.
+    let attacker = Fields { key: spki(&signer(6).public_key()), ..root_fields() };
+    let forged = [&successor_fields().signed(4)[..], &attacker.signed(6), &cross_fields().signed(6)].concat();
+    assert!(Root::from_bundle(&forged, &P256Verifier).is_ok(), "the forged bundle is self-consistent");
+    assert_eq!(new.apply_bundle(&forged, &P256Verifier), None);
+    assert_eq!(old.apply_bundle(&forged, &P256Verifier), None);
+    assert_eq!(new.apply_bundle(&old.bundle(), &P256Verifier), None, "rollback is rejected");
+    // The old key can sign a different expiry, but the bundle signed by the new root takes precedence.
     let other = Fields { until: tlv(0x17, b"261201000000Z"), ..cross_fields() }.signed(1);
-    let misled = self::bundle(&later_fields().signed(4), &root_fields().signed(1), &other);
-    assert_eq!(misled.expect("a bundle").after(&bundle, &P256Verifier).as_ref(), Some(&new));
-    assert_eq!(old.after(&old.bundle(), &P256Verifier).as_ref(), Some(&old));
+    let misled = self::bundle(&successor_fields().signed(4), &root_fields().signed(1), &other);
+    assert_eq!(misled.expect("valid bundle").apply_bundle(&bundle, &P256Verifier).as_ref(), Some(&new));
+    assert_eq!(old.apply_bundle(&old.bundle(), &P256Verifier).as_ref(), Some(&old));
 }
 
-/// Counts what it is asked.
+/// A verifier that counts signature checks.
 #[derive(Debug, Default)]
-struct Counting(core::sync::atomic::AtomicUsize);
+struct CountingVerifier(core::sync::atomic::AtomicUsize);
 
-impl Verifier for Counting {
+impl Verifier for CountingVerifier {
     fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> bool {
         self.0.fetch_add(1, core::sync::atomic::Ordering::Relaxed);
         P256Verifier.verify(key, message, signature)
@@ -463,45 +492,45 @@ impl Verifier for Counting {
 }
 
 #[test]
-fn r14_a_stranger_s_succession_costs_one_signature_check() {
+fn r14_forged_succession_costs_one_signature_check() {
     let count = |root: u8, cross: u8| {
-        let counting = Counting::default();
+        let counting = CountingVerifier::default();
         let bundle =
-            [later_fields().signed(root), root_fields().signed(1), cross_fields().signed(cross)].concat();
+            [successor_fields().signed(root), root_fields().signed(1), cross_fields().signed(cross)].concat();
         (self::root().successor(&bundle, &counting).is_some(), counting.0.into_inner())
     };
-    assert_eq!(count(4, 5), (false, 1), "our root did not sign for it: all else is anybody's");
+    assert_eq!(count(4, 5), (false, 1), "the cross signature is checked first");
     assert_eq!(count(5, 1), (false, 2));
-    assert_eq!(count(4, 1), (true, 2), "our own root is not checked again");
+    assert_eq!(count(4, 1), (true, 2), "the trusted root is not verified again");
 }
 
 #[test]
-fn r14_of_two_the_present_root_s_counts_whatever_the_former_s_says() {
-    let root = later();
-    let new = Fields { issuer: LATER, ..member() }.signed(4);
-    let new = Certificate::parse(&new, &root).expect("the root's");
-    // By a thief of the former key. It would replace the member's certificate, and end with the former root.
-    let theirs = Fields { from: tlv(0x17, b"260501000000Z"), ..member() }.signed(1);
-    let theirs = Certificate::parse(&theirs, &root).expect("the former root's");
-    assert!(theirs.not_before > new.not_before);
-    assert!(new.supersedes(&theirs) && !theirs.supersedes(&new));
+fn r14_current_root_takes_precedence_over_former_root() {
+    let root = successor_root();
+    let new = Fields { issuer: SUCCESSOR_NAME, ..member() }.signed(4);
+    let new = Certificate::parse(&new, &root).expect("issued by the current root");
+    // Issued with the stolen former key. If it took precedence, the member would expire with the former root.
+    let forged = Fields { from: tlv(0x17, b"260501000000Z"), ..member() }.signed(1);
+    let forged = Certificate::parse(&forged, &root).expect("issued by the former root");
+    assert!(forged.not_before > new.not_before);
+    assert!(new.supersedes(&forged) && !forged.supersedes(&new));
 }
 
 #[test]
-fn r14_the_later_not_before_counts_then_the_lower_hash() {
-    let old = parse(&member()).expect("the profile");
+fn r14_later_not_before_wins_then_lower_hash() {
+    let old = parse(&member()).expect("valid certificate");
     let later = Fields { from: tlv(0x17, b"260102000000Z"), ..member() };
-    let new = parse(&later).expect("the profile");
+    let new = parse(&later).expect("valid certificate");
     assert!(new.supersedes(&old) && !old.supersedes(&new) && !old.supersedes(&old));
-    let twin = parse(&Fields { subject: name("twin"), ..member() }).expect("the profile");
+    let twin = parse(&Fields { subject: name("twin"), ..member() }).expect("valid certificate");
     assert_eq!(old.supersedes(&twin), old.hash < twin.hash);
     assert_ne!(old.supersedes(&twin), twin.supersedes(&old));
 }
 
 #[test]
-fn dates_hold_with_the_allowance_at_both_ends() {
-    let certificate = parse(&member()).expect("the profile");
-    let allowance = Duration::from_millis(5000);
+fn validity_allows_clock_skew_at_both_ends() {
+    let certificate = parse(&member()).expect("valid certificate");
+    let max_clock_skew = Duration::from_millis(5000);
     let (from, until) = (certificate.not_before.0, certificate.not_after.0);
     for (now, current) in [
         (0, false),
@@ -513,12 +542,12 @@ fn dates_hold_with_the_allowance_at_both_ends() {
         (until + 5001, false),
         (u64::MAX, false),
     ] {
-        assert_eq!(certificate.is_current(Wall(now), allowance), current, "{now}");
+        assert_eq!(certificate.is_current(Wall(now), max_clock_skew), current, "{now}");
     }
 }
 
 #[test]
-fn parameters_have_one_layout() {
+fn parameter_encoding_is_stable() {
     let params = NetworkParams { patience_ms: 0x373, ..network_params() };
     let bytes = params.encode();
     assert_eq!(bytes[..2], [2, 1]);
@@ -536,7 +565,7 @@ fn parameters_have_one_layout() {
 
 proptest! {
     #[test]
-    fn no_bytes_panic(bytes in proptest::collection::vec(any::<u8>(), 0..1200)) {
+    fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..1200)) {
         let _ = Root::parse(&bytes, &P256Verifier);
         let _ = Certificate::parse(&bytes, &root());
         let _ = Root::from_bundle(&bytes, &P256Verifier);
@@ -544,7 +573,7 @@ proptest! {
     }
 
     #[test]
-    fn no_change_of_a_certificate_panics_or_verifies(
+    fn mutated_certificate_is_rejected_without_panic(
         place in 0usize..500, value in any::<u8>(), cut in 0usize..600,
     ) {
         let good = member().signed(1);
@@ -565,21 +594,21 @@ proptest! {
     }
 
     #[test]
-    fn no_change_of_a_bundle_panics_or_is_believed(place in 0usize..1600, value in any::<u8>(), cut in 0usize..1700) {
-        let whole = later().bundle();
+    fn mutated_bundle_is_rejected_without_panic(place in 0usize..1600, value in any::<u8>(), cut in 0usize..1700) {
+        let whole = successor_root().bundle();
         let mut bytes = whole.clone();
         if let Some(byte) = bytes.get_mut(place) {
             *byte = value;
         }
         bytes.truncate(cut.max(1));
-        let alone = later_fields().signed(4);
+        let alone = successor_fields().signed(4);
         let good = bytes == whole || bytes == alone;
         prop_assert_eq!(Root::from_bundle(&bytes, &P256Verifier).is_ok(), good);
-        prop_assert_eq!(root().after(&bytes, &P256Verifier).is_some(), bytes == whole);
+        prop_assert_eq!(root().apply_bundle(&bytes, &P256Verifier).is_some(), bytes == whole);
     }
 
     #[test]
-    fn parameters_that_decode_encode_to_the_same(
+    fn valid_parameters_round_trip(
         mut bytes in any::<[u8; 32]>(), rings in any::<u8>(), members in any::<u32>(), byzantine_ppm in 0u32..600_000,
         epsilon_ppm in 0u32..1_100_000, preset in 0usize..3, numbers in any::<[u32; 3]>(),
     ) {
@@ -587,7 +616,7 @@ proptest! {
         let params = NetworkParams {
             id: NetworkId(bytes), rings, members, byzantine_ppm, epsilon_ppm,
             preset: [Preset::Lan, Preset::Wan, Preset::Local][preset],
-            patience_ms: numbers[0] % 40_000, lease_s: numbers[1], allowance_s: numbers[2],
+            patience_ms: numbers[0] % 40_000, lease_s: numbers[1], max_clock_skew_s: numbers[2],
         };
         let decoded = NetworkParams::decode(&params.encode());
         prop_assert_eq!(decoded, params.check().is_ok().then_some(params));

@@ -22,7 +22,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 fn temporary() -> (tempfile::TempDir, Ca) {
     let dir = tempfile::tempdir().expect("a directory");
-    let ca = Ca::init(dir.path(), &Wish::default(), NOW).expect("it is made");
+    let ca = Ca::init(dir.path(), &NetworkSpec::default(), NOW).expect("it is made");
     (dir, ca)
 }
 
@@ -75,7 +75,7 @@ fn a_second_init_changes_nothing() {
     let (dir, ca) = temporary();
     let root = ca.root().clone();
     drop(ca);
-    assert!(matches!(Ca::init(dir.path(), &Wish::default(), NOW), Err(CaError::Exists(_))));
+    assert!(matches!(Ca::init(dir.path(), &NetworkSpec::default(), NOW), Err(CaError::Exists(_))));
     assert_eq!(Ca::open(dir.path()).expect("it opens").root(), root);
 }
 
@@ -88,7 +88,7 @@ fn what_is_no_ca_says_so() {
     fs::write(dir.path().join(DATABASE_FILE), [7; 10_000]).expect("writable");
     let error = Ca::open(dir.path()).expect_err("garbage");
     assert!(error.to_string().contains("restore ca.redb from a backup"), "{error}");
-    let wish = Wish { rings: Some(4), ..Wish::default() };
+    let wish = NetworkSpec { rings: Some(4), ..NetworkSpec::default() };
     let other = tempfile::tempdir().expect("a directory");
     assert!(matches!(Ca::init(other.path(), &wish, NOW), Err(CaError::Authority(AuthorityError::Params(_)))));
     assert!(!other.path().join(DATABASE_FILE).exists());
@@ -433,7 +433,7 @@ fn r14_another_root_follows_once_at_a_time_and_survives_a_restart() {
     assert!(rotated.list.signed().verify(&P256Verifier, &root.key));
     assert_eq!(rotated.list.entries().len(), 1, "and it still says who is revoked");
     assert_eq!(rotated.list.succession(), root.bundle());
-    let both = Duration::from_secs(u64::from(old.params.allowance_s)) * 2;
+    let both = Duration::from_secs(u64::from(old.params.max_clock_skew_s)) * 2;
     assert!(matches!(ca.rotate(HOUR, NOW + HOUR + both), Err(CaError::Rotating(_))));
     drop(ca);
 
@@ -452,11 +452,11 @@ fn r14_another_root_follows_once_at_a_time_and_survives_a_restart() {
     // are not.
     let key = generate_key();
     let mine = ca.issue(&key.public_key(), NOW).expect("it issues").certificate;
-    assert!(!parse(&ca, &mine).is_of_former());
+    assert!(!parse(&ca, &mine).is_issued_by_former());
     let end = NOW + HOUR + both + HOUR;
     let later = ca.rotate(HOUR, end).expect("the overlap is over");
     assert_eq!(later.root.generation, 3);
-    assert_eq!(Certificate::parse(&first, &ca.root()), Err(CertificateError::OtherRoot));
+    assert_eq!(Certificate::parse(&first, &ca.root()), Err(CertificateError::UnknownRoot));
     let rows = ca.certificates(0, 9, end).expect("it reads");
     let states: Vec<_> = rows.iter().map(|row| (row.state, row.former)).collect();
     assert_eq!(states, [(Holds::Expired, true), (Holds::Revoked, true), (Holds::Current, true)]);
@@ -472,11 +472,11 @@ fn r14_a_former_root_is_renewed_until_its_end_and_no_longer() {
     let (invite, key) = (invite(&ca, 1), generate_key());
     let old = enrol(&ca, &invite, &key, NOW).expect("it holds").certificate;
     ca.rotate(HOUR, NOW).expect("the first time");
-    let allowance = Duration::from_secs(u64::from(ca.root().params.allowance_s));
+    let allowance = Duration::from_secs(u64::from(ca.root().params.max_clock_skew_s));
     let late = ca.renew(&old, &generate_csr(&key), "", NOW + HOUR + allowance * 2);
     assert!(matches!(late, Err(Refusal::NotRenewable)), "{late:?}");
     let new = ca.renew(&old, &generate_csr(&key), "", NOW + HOUR).expect("in time").certificate;
-    assert!(!parse(&ca, &new).is_of_former() && parse(&ca, &new).id == parse(&ca, &old).id);
+    assert!(!parse(&ca, &new).is_issued_by_former() && parse(&ca, &new).id == parse(&ca, &old).id);
 }
 
 #[test]
@@ -485,9 +485,9 @@ fn r14_an_invite_that_was_used_lets_nobody_back_in_after_the_former_root_s_end()
     let (invite, key) = (invite(&ca, 1), generate_key());
     enrol(&ca, &invite, &key, NOW).expect("it holds");
     ca.rotate(HOUR, NOW).expect("the first time");
-    let allowance = Duration::from_secs(u64::from(ca.root().params.allowance_s));
+    let allowance = Duration::from_secs(u64::from(ca.root().params.max_clock_skew_s));
     let late = enrol(&ca, &invite, &key, NOW + HOUR + allowance * 2);
     assert!(matches!(late, Err(Refusal::ExpiredInvite)), "its certificate has ended: {late:?}");
     let new = enrol(&ca, &invite, &key, NOW + HOUR).expect("it could renew as well").certificate;
-    assert!(!parse(&ca, &new).is_of_former());
+    assert!(!parse(&ca, &new).is_issued_by_former());
 }

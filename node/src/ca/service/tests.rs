@@ -8,7 +8,7 @@ use crate::{
     },
 };
 use ifrit_core::{
-    params::Wish,
+    params::NetworkSpec,
     time::{Mono, Wall},
 };
 use proptest::prelude::*;
@@ -19,7 +19,7 @@ const SOURCE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
 fn service() -> (tempfile::TempDir, Service) {
     let dir = tempfile::tempdir().expect("a directory");
-    let ca = Ca::init(dir.path(), &Wish::default(), NOW.wall).expect("it is made");
+    let ca = Ca::init(dir.path(), &NetworkSpec::default(), NOW.wall).expect("it is made");
     (dir, Service::new(Arc::new(ca)))
 }
 

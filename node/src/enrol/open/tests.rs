@@ -13,7 +13,7 @@ type Change<'a> = &'a dyn Fn(&mut Fields);
 const NOW: Wall = Wall(1_767_225_600_000);
 
 fn network() -> (Root, String) {
-    create_open_network(&Wish::default(), NOW).expect("defaults")
+    create_open_network(&NetworkSpec::default(), NOW).expect("defaults")
 }
 
 #[test]
@@ -44,8 +44,8 @@ fn a_key_is_one_member_over_restarts_and_tries() {
 #[test]
 fn a_network_with_a_ca_is_not_open() {
     let (begin, end) = (NOW, NOW + ROOT_VALIDITY);
-    let ca =
-        Authority::create(generate_key(), NetworkId([3; 32]), &Wish::default(), begin, end).expect("a CA");
+    let ca = Authority::create(generate_key(), NetworkId([3; 32]), &NetworkSpec::default(), begin, end)
+        .expect("a CA");
     assert!(!ca.root().is_open());
     let root = pem("CERTIFICATE", ca.root().der());
     assert!(matches!(join_open_network(root.as_bytes()), Err(OpenError::NotOpen(NetworkId([3, ..])))));
@@ -112,9 +112,9 @@ fn r14_nobody_can_be_revoked() {
     use ifrit_core::{
         config::{Config, PersistedState, RecoveryPolicy, Seeds},
         event::{Command, Event, Refused},
-        member::Member,
-        revocation::{Entry, Fields},
-        seed::Seed,
+        member::Protocol,
+        revocation::{RevocationEntry, RevocationFields},
+        seed::RngSeed,
         time::{Mono, Now},
     };
     let (root, pem) = network();
@@ -128,9 +128,12 @@ fn r14_nobody_can_be_revoked() {
         verifier: std::sync::Arc::new(RingVerifier),
     };
     let now = Now { mono: Mono(0), wall: NOW };
-    let member = Member::new(config, one.local(), PersistedState::default(), Seed([1; 32]), now);
-    let fields =
-        Fields { sequence: 1, entries: vec![Entry { id: two.id(), until: NOW }], succession: vec![] };
+    let member = Protocol::new(config, one.local(), PersistedState::default(), RngSeed([1; 32]), now);
+    let fields = RevocationFields {
+        sequence: 1,
+        entries: vec![RevocationEntry { id: two.id(), until: NOW }],
+        succession: vec![],
+    };
     let list = fields.sign(&root.params, &mut open_signer(&root.params.id)).expect("a list");
     let command = Command::SetRevocations(list.signed().bytes().to_vec());
     let refused = member.expect("it can be made").handle(now, Event::Command(command));

@@ -20,7 +20,7 @@ use ifrit_core::{
     certificate::{CertificateError, PARAMS_OID, Root, member_uri},
     crypto::{P256Signer, P256Verifier, PublicKey, Signer},
     id::{MemberId, NetworkId},
-    params::{NetworkParams, ParamsError, Wish},
+    params::{NetworkParams, NetworkSpec, ParamsError},
     time::Wall,
 };
 use std::time::Duration;
@@ -64,7 +64,7 @@ impl Authority {
     pub fn create(
         key: P256Signer,
         network: NetworkId,
-        wish: &Wish,
+        wish: &NetworkSpec,
         not_before: Wall,
         not_after: Wall,
     ) -> Result<Self, AuthorityError> {
@@ -111,7 +111,7 @@ impl Authority {
         let cross = Fields::of_ca(self.name(), subject, &public, generation, not_before, until);
         let cross = cross.sign(&self.key);
         let former = Root::parse(self.root.der(), &P256Verifier)?;
-        let root = Root::parse(&root, &P256Verifier)?.following(former, &cross, &P256Verifier)?;
+        let root = Root::parse(&root, &P256Verifier)?.with_former(former, &cross, &P256Verifier)?;
         Ok(Self { key, root })
     }
 

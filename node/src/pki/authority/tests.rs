@@ -18,7 +18,8 @@ fn signer(seed: u8) -> P256Signer {
 }
 
 fn authority(seed: u8) -> Authority {
-    Authority::create(signer(seed), NetworkId([seed; 32]), &Wish::default(), START, END).expect("defaults")
+    Authority::create(signer(seed), NetworkId([seed; 32]), &NetworkSpec::default(), START, END)
+        .expect("defaults")
 }
 
 #[test]
@@ -91,8 +92,8 @@ fn certificates_of_another_ca_are_refused() {
     assert_eq!(Certificate::parse(&der, ours.root()), Err(CertificateError::OtherNetwork));
 
     // One that claims our network's name, with an own key: its form is right, its signature is not.
-    let liar =
-        Authority::create(signer(3), NetworkId([1; 32]), &Wish::default(), START, END).expect("defaults");
+    let liar = Authority::create(signer(3), NetworkId([1; 32]), &NetworkSpec::default(), START, END)
+        .expect("defaults");
     let der = liar.issue(&signer(2).public_key(), MemberId([9; 32]), START, END, 7);
     let certificate = Certificate::parse(&der, ours.root()).expect("its form is right");
     assert!(

@@ -1,6 +1,6 @@
 //! The questions that the application's part asks about the core's view.
 
-use ifrit_core::{crypto::PublicKey, id::MemberId, member::Member, view::State};
+use ifrit_core::{crypto::PublicKey, id::MemberId, member::Protocol, view::State};
 use std::net::SocketAddr;
 
 /// The view of the members, as far as the application's part needs it.
@@ -23,9 +23,9 @@ pub(crate) trait Directory {
     fn successor(&self, ring: u8) -> Option<MemberId>;
 }
 
-impl Directory for Member {
+impl Directory for Protocol {
     fn admits(&self, member: &MemberId) -> bool {
-        self.view().accepts_messages_of(member)
+        self.view().accepts_messages_from(member)
     }
 
     fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>> {
@@ -46,7 +46,7 @@ impl Directory for Member {
     }
 
     fn beside(&self, ring: u8) -> Vec<MemberId> {
-        self.view().beside(ring)
+        self.view().ring_neighbours(ring)
     }
 
     fn epoch(&self) -> u64 {

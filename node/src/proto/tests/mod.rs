@@ -289,7 +289,7 @@ fn members_of_two_minor_versions_live_together() {
     };
     assert!(!world.ends.values().flat_map(|end| &end.told).any(is_wrong));
     for node in world.ends.values() {
-        let counters = node.member().counters();
+        let counters = node.protocol().counters();
         assert!(node.counters().transport.malformed == 0 && counters.misbehaved == 0 && counters.unknown > 0);
     }
 }
@@ -381,7 +381,7 @@ fn seeds_can_be_replaced() {
 
 /// R11: whatever has come meanwhile, pings are looked at again soon.
 #[test]
-#[ignore = "long: .ci/run runs it"]
+#[ignore = "slow; run by .ci/run"]
 fn a_flood_on_any_lane_does_not_make_a_turn_longer() {
     for lane in Lane::ALL {
         let mut world = World::joined(2);

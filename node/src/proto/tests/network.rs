@@ -5,7 +5,7 @@ use crate::pki::{Authority, Identity};
 use ifrit_core::{
     crypto::{P256Signer, Signer, hash},
     id::{MemberId, NetworkId},
-    params::Wish,
+    params::NetworkSpec,
     time::{Mono, Now, Wall},
 };
 use std::{
@@ -22,7 +22,7 @@ pub(crate) const RTT: Duration = Duration::from_millis(5);
 pub(crate) fn authority(n: u8) -> Authority {
     let key = P256Signer::from_scalar(&[n + 1; 32]).expect("in range");
     let until = Wall(START.0 + 3650 * DAY);
-    Authority::create(key, NetworkId([n; 32]), &Wish::default(), START, until).expect("a network")
+    Authority::create(key, NetworkId([n; 32]), &NetworkSpec::default(), START, until).expect("a network")
 }
 
 /// Ids grow with `n`.
@@ -147,8 +147,8 @@ impl<H: Host> Network<H> {
     }
 
     /// Returns a different seed for each run of member `n`.
-    pub(crate) fn seed(&self, n: u8) -> ifrit_core::seed::Seed {
-        ifrit_core::seed::Seed(hash(b"test", &[&[n], &self.sent.to_le_bytes()]))
+    pub(crate) fn seed(&self, n: u8) -> ifrit_core::seed::RngSeed {
+        ifrit_core::seed::RngSeed(hash(b"test", &[&[n], &self.sent.to_le_bytes()]))
     }
 
     pub(crate) fn end(&mut self, n: u8) -> &mut H {

@@ -6,7 +6,7 @@ use ifrit_core::{
     certificate::Certificate,
     crypto::Signer,
     id::NetworkId,
-    revocation::{Entry, Fields, Revocations},
+    revocation::{RevocationEntry, RevocationFields, Revocations},
     time::Wall,
 };
 
@@ -19,7 +19,7 @@ fn next(world: &World) -> Authority {
 
 /// The CA's word of it.
 fn word(next: &Authority) -> Revocations {
-    let fields = Fields { sequence: 1, entries: Vec::new(), succession: next.root().bundle() };
+    let fields = RevocationFields { sequence: 1, entries: Vec::new(), succession: next.root().bundle() };
     fields.sign(&next.root().params, &mut next.key().clone()).expect("a list that can be")
 }
 
@@ -43,7 +43,7 @@ fn believes(world: &World, n: u8, next: &Authority) -> bool {
 fn has_renewed(world: &World, n: u8, next: &Authority) -> bool {
     let view = world.ends[&n].view();
     let shown = view.certificate(&id(n)).expect("its own");
-    Certificate::parse(shown, next.root()).is_ok_and(|certificate| !certificate.is_of_former())
+    Certificate::parse(shown, next.root()).is_ok_and(|certificate| !certificate.is_issued_by_former())
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn r14_nobody_comes_in_by_a_root_for_which_the_old_one_did_not_sign() {
     let thief = Authority::create(
         generate_key(),
         NetworkId(world.authority.root().params.id.0),
-        &ifrit_core::params::Wish::default(),
+        &ifrit_core::params::NetworkSpec::default(),
         START,
         START + HOUR * 24 * 365,
     );
@@ -121,8 +121,8 @@ fn r14_nobody_comes_in_by_a_root_for_which_the_old_one_did_not_sign() {
 fn r14_whoever_is_revoked_stays_out_when_a_peer_showed_the_next_root_before_the_next_list() {
     let mut world = World::joined(2);
     let root = world.authority.root();
-    let entry = Entry { id: id(9), until: START + HOUR * 9 };
-    let fields = Fields { sequence: 1, entries: vec![entry], succession: Vec::new() };
+    let entry = RevocationEntry { id: id(9), until: START + HOUR * 9 };
+    let fields = RevocationFields { sequence: 1, entries: vec![entry], succession: Vec::new() };
     let list = fields.sign(&root.params, &mut world.authority.key().clone()).expect("a list that can be");
     world.handle(1, Input::Command(Command::SetRevocations(list.signed().bytes().to_vec())));
     let next = next(&world);

@@ -5,7 +5,7 @@ use super::{
     link::{Link, Stage},
 };
 use crate::{
-    limits::{rate::Limiter, *},
+    limits::{rate::KeyedRateLimiter, *},
     types::addr::host_of,
 };
 use ifrit_core::{id::MemberId, time::Mono};
@@ -36,16 +36,16 @@ pub(crate) struct Acceptor {
     /// In progress, or failed and not yet forgotten.
     open: usize,
     /// With hosts that have not proved their address.
-    unproved: Limiter<()>,
-    all: Limiter<()>,
-    by_addr: Limiter<IpAddr>,
-    by_host: Limiter<IpAddr>,
+    unproved: KeyedRateLimiter<()>,
+    all: KeyedRateLimiter<()>,
+    by_addr: KeyedRateLimiter<IpAddr>,
+    by_host: KeyedRateLimiter<IpAddr>,
     /// The same for the first handshakes of each host, which count here only.
-    first: Limiter<()>,
-    first_by_host: Limiter<IpAddr>,
+    first: KeyedRateLimiter<()>,
+    first_by_host: KeyedRateLimiter<IpAddr>,
     /// The same for the addresses in members' notes, which no outsider can prove.
-    members: Limiter<()>,
-    by_member: Limiter<SocketAddr>,
+    members: KeyedRateLimiter<()>,
+    by_member: KeyedRateLimiter<SocketAddr>,
     member_addrs: MemberAddrs,
     tokens: UsedTokens,
     shedder: LoadShedder,
@@ -55,17 +55,17 @@ impl Default for Acceptor {
     fn default() -> Self {
         Self {
             open: 0,
-            unproved: Limiter::new(UNPROVED_BURST, UNPROVED_REFILL),
-            all: Limiter::new(ACCEPTS_BURST, ACCEPT_REFILL),
-            by_addr: Limiter::new(ACCEPTS_PER_HOST, ACCEPT_REFILL_PER_HOST),
-            by_host: Limiter::new(
+            unproved: KeyedRateLimiter::new(UNPROVED_BURST, UNPROVED_REFILL),
+            all: KeyedRateLimiter::new(ACCEPTS_BURST, ACCEPT_REFILL),
+            by_addr: KeyedRateLimiter::new(ACCEPTS_PER_HOST, ACCEPT_REFILL_PER_HOST),
+            by_host: KeyedRateLimiter::new(
                 ACCEPTS_PER_HOST * ADDRS_PER_SUBNET,
                 ACCEPT_REFILL_PER_HOST / ADDRS_PER_SUBNET,
             ),
-            first: Limiter::new(FIRST_ACCEPTS_BURST, FIRST_ACCEPT_REFILL),
-            first_by_host: Limiter::new(FIRST_ACCEPTS_PER_HOST, FIRST_ACCEPT_REFILL_PER_HOST),
-            members: Limiter::new(MEMBER_ACCEPTS_BURST, MEMBER_ACCEPT_REFILL),
-            by_member: Limiter::new(ACCEPTS_PER_MEMBER, ACCEPT_REFILL_PER_MEMBER),
+            first: KeyedRateLimiter::new(FIRST_ACCEPTS_BURST, FIRST_ACCEPT_REFILL),
+            first_by_host: KeyedRateLimiter::new(FIRST_ACCEPTS_PER_HOST, FIRST_ACCEPT_REFILL_PER_HOST),
+            members: KeyedRateLimiter::new(MEMBER_ACCEPTS_BURST, MEMBER_ACCEPT_REFILL),
+            by_member: KeyedRateLimiter::new(ACCEPTS_PER_MEMBER, ACCEPT_REFILL_PER_MEMBER),
             member_addrs: MemberAddrs::default(),
             tokens: UsedTokens::default(),
             shedder: LoadShedder::default(),

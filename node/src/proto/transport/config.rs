@@ -5,7 +5,7 @@ use super::{
     tls::{Tls, WallClock},
 };
 use crate::{limits::*, pki::identity::Identity};
-use ifrit_core::seed::{Rng, Seed};
+use ifrit_core::seed::{Rng, RngSeed};
 use p256::{SecretKey, pkcs8::EncodePrivateKey};
 use quinn_proto::{
     ClientConfig, ConnectionId, ConnectionIdGenerator, EndpointConfig, NoneTokenStore, ServerConfig,
@@ -31,7 +31,7 @@ pub(super) struct EndpointSetup {
     pub(super) clock: Arc<WallClock>,
     transport: Arc<TransportConfig>,
     keys: Keys,
-    seed: Seed,
+    seed: RngSeed,
     /// Outlives certificates: a new generator would repeat the ids that peers have seen.
     initial_cids: Arc<Mutex<Rng>>,
 }
@@ -39,7 +39,7 @@ pub(super) struct EndpointSetup {
 impl EndpointSetup {
     pub(super) fn new(
         identity: &Identity,
-        seed: Seed,
+        seed: RngSeed,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, rustls::Error> {
         let clock = Arc::new(WallClock::default());

@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use ifrit_core::{
     certificate::Root,
     id::MemberId,
-    seed::Seed,
+    seed::RngSeed,
     time::{Mono, Now},
 };
 use quinn_proto::{ClientConfig, Connection, ConnectionHandle, DatagramEvent, EcnCodepoint};
@@ -30,7 +30,7 @@ pub(crate) struct Endpoint {
 impl Endpoint {
     pub(super) fn new(
         identity: &Identity,
-        seed: Seed,
+        seed: RngSeed,
         origin: Instant,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, rustls::Error> {

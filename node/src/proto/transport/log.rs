@@ -4,17 +4,17 @@ use super::{
     event::{CloseReason, in_words},
     link::{Link, Stage},
 };
-use crate::limits::Gate;
+use crate::limits::LogThrottle;
 use ifrit_core::id::MemberId;
 use quinn_proto::{ConnectionError, TransportErrorCode};
 use std::time::Instant;
 
 #[derive(Default)]
 pub(super) struct LinkLog {
-    failed_accepts: Gate,
-    failed_dials: Gate,
-    malformed: Gate,
-    identity_in_use: Gate,
+    failed_accepts: LogThrottle,
+    failed_dials: LogThrottle,
+    malformed: LogThrottle,
+    identity_in_use: LogThrottle,
 }
 
 impl LinkLog {

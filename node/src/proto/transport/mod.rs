@@ -65,7 +65,7 @@ use ifrit_core::{
     action::DisconnectReason,
     event::Lane,
     id::MemberId,
-    seed::Seed,
+    seed::RngSeed,
     time::{Mono, Now},
 };
 use quinn_proto::{DatagramEvent, Dir};
@@ -104,7 +104,7 @@ impl Transport {
     /// Creates a transport without links. `origin` is the instant of `Mono(0)`.
     pub(crate) fn new(
         identity: &Identity,
-        seed: Seed,
+        seed: RngSeed,
         origin: Instant,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, rustls::Error> {

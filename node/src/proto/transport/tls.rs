@@ -105,7 +105,7 @@ impl Tls {
         let root = &self.checker.trusted.root;
         let leaf = Certificate::parse(certificate, root);
         let mut chain = vec![owned(certificate)];
-        if let Some(former) = root.former().filter(|_| leaf.is_ok_and(|leaf| !leaf.is_of_former()))
+        if let Some(former) = root.former().filter(|_| leaf.is_ok_and(|leaf| !leaf.is_issued_by_former()))
             && former.until + allowance(root) >= self.clock.get()
         {
             chain.extend([owned(former.cross()), owned(root.der())]);
@@ -207,11 +207,11 @@ impl CertificateChecker {
         }
         match (Certificate::parse(leaf, &self.trusted.root), chain) {
             (Ok(certificate), _) => self.check_by(&self.trusted, leaf, &certificate, usage),
-            (Err(ProfileError::OtherRoot), [cross, root]) => {
+            (Err(ProfileError::UnknownRoot), [cross, root]) => {
                 let ours = &self.trusted.root;
                 let next = ours.successor(&[root, ours.der(), cross].concat(), &RingVerifier);
                 let next =
-                    TrustedRoots::new(next.ok_or_else(|| refused(&ProfileError::OtherRoot.to_string()))?)?;
+                    TrustedRoots::new(next.ok_or_else(|| refused(&ProfileError::UnknownRoot.to_string()))?)?;
                 let certificate = Certificate::parse(leaf, &next.root);
                 let certificate = certificate.map_err(|error| refused(&error.to_string()))?;
                 let id = self.check_by(&next, leaf, &certificate, usage)?;
@@ -270,7 +270,7 @@ impl CertificateChecker {
 }
 
 fn allowance(root: &Root) -> Duration {
-    Duration::from_secs(u64::from(root.params.allowance_s))
+    Duration::from_secs(u64::from(root.params.max_clock_skew_s))
 }
 
 fn anchor(root: &Root) -> Result<TrustAnchor<'static>, Error> {

@@ -1,7 +1,7 @@
 use super::*;
 use crate::pki::{authority::Authority, generate_key};
 use ifrit_core::{certificate::CertificateError, id::MemberId, time::Wall};
-use ifrit_core::{crypto::Signer, id::NetworkId, params::Wish};
+use ifrit_core::{crypto::Signer, id::NetworkId, params::NetworkSpec};
 use std::time::Duration;
 
 const START: Wall = Wall(1_767_225_600_000);
@@ -9,7 +9,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 fn authority(seed: u8) -> Authority {
     let key = P256Signer::from_scalar(&[seed; 32]).expect("in range");
-    Authority::create(key, NetworkId([seed; 32]), &Wish::default(), START, START + DAY * 365)
+    Authority::create(key, NetworkId([seed; 32]), &NetworkSpec::default(), START, START + DAY * 365)
         .expect("defaults")
 }
 
@@ -71,7 +71,7 @@ fn parts_of_different_members_are_refused() {
 #[test]
 fn dates_are_judged_with_the_allowance() {
     let identity = identity(&authority(1), &generate_key());
-    let allowance = Duration::from_secs(u64::from(identity.root.params.allowance_s));
+    let allowance = Duration::from_secs(u64::from(identity.root.params.max_clock_skew_s));
     let before = |span: Duration| Wall(START.0 - span.as_millis() as u64);
     let second = Duration::from_secs(1);
     identity.check_dates(START).expect("now");

@@ -1,7 +1,6 @@
-//! Flips one bit in what its member sends.
+//! Flips one bit in outgoing messages.
 //!
-//! *Gain*: none; this is a broken machine. It must neither spoil the views of others nor make them blame a
-//! third member. *Stopped by*: signatures, strict decoding, and closing the link to the sender (R10).
+//! *Goal*: none; this models faulty hardware. It must neither corrupt other members' views nor cause them to blame a third member. *Defence*: signatures, strict decoding, and closing the link to the sender (R10).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -12,7 +11,7 @@ use ifrit_core::id::MemberId;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "bit-flipper", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("rate", "1.0", "share of its packets in which it turns a bit")];
+const PARAMS: &[Param] = &[("rate", "1.0", "fraction of outgoing packets to corrupt")];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(BitFlipper { rate: input.rate(PARAMS, "rate")?, rng: Rng(input.seed) }))
@@ -27,8 +26,8 @@ struct BitFlipper {
 impl BitFlipper {
     fn flipped(&mut self, bytes: &[u8]) -> Vec<u8> {
         let mut bytes = bytes.to_vec();
-        let place = self.rng.below(bytes.len().max(1));
-        if let Some(byte) = bytes.get_mut(place) {
+        let index = self.rng.below(bytes.len().max(1));
+        if let Some(byte) = bytes.get_mut(index) {
             *byte ^= 1 << self.rng.below(8);
         }
         bytes
@@ -37,7 +36,7 @@ impl BitFlipper {
 
 impl Interceptor for BitFlipper {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
-        if !self.rng.hits(self.rate) {
+        if !self.rng.chance(self.rate) {
             return true;
         }
         match message {

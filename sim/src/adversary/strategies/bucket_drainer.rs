@@ -1,8 +1,6 @@
-//! Sends notes of its victims with the highest epochs and garbage signatures.
+//! Forges notes in its victims' names, with the highest epochs and garbage signatures.
 //!
-//! *Gain*: if these notes used up the rate limit of their owner, or took the place of its next note, the real
-//! rebuttal would come too late. *Stopped by*: only notes with a valid signature count for the rate limit,
-//! and waiting notes are kept per link (R12). A failed signature ends the link.
+//! *Goal*: delay the genuine rebuttal past the timeout by exhausting the victim's rate limit or displacing its next note. *Defence*: only notes with a valid signature count against the rate limit, and pending notes are stored per link (R12). An invalid signature closes the link.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -15,15 +13,15 @@ use ifrit_core::id::MemberId;
 pub(super) const STRATEGY: Strategy = Strategy { name: "bucket-drainer", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("every", "\"200ms\"", "between two rounds"),
+    ("every", "\"200ms\"", "interval between rounds"),
     ("copies", "5", "garbage notes per victim, peer and round"),
 ];
 
-/// Where the body of a note has its epoch: after version, domain, network and id.
+/// Byte range of the epoch in a note body, after the version, domain, network and id.
 const EPOCH_AT: core::ops::Range<usize> = 42..50;
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (every, copies) = (input.span(PARAMS, "every")?, input.number(PARAMS, "copies")?);
+    let (every, copies) = (input.duration(PARAMS, "every")?, input.number(PARAMS, "copies")?);
     Ok(Box::new(BucketDrainer { every, copies, colluders: input.colluder_ids() }))
 }
 

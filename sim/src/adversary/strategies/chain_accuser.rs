@@ -1,8 +1,6 @@
-//! Accuses everybody on every ring, starting with its successor.
+//! Accuses every member on every ring, starting with its own successor.
 //!
-//! *Gain*: if accused members were skipped on the rings, one Byzantine member would become the closest
-//! predecessor of all. *Stopped by*: only members that are not live are skipped (R1). An accusation that is
-//! not valid costs no signature check.
+//! *Goal*: become the closest predecessor of every member, which would work if accused members were skipped on the rings. *Defence*: only members that are not live are skipped (R1). An invalid accusation costs no signature check.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
@@ -15,19 +13,19 @@ use ifrit_core::{id::MemberId, time::Mono};
 pub(super) const STRATEGY: Strategy = Strategy { name: "chain-accuser", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("every", "\"1s\"", "between two rounds of accusations"),
-    ("reach", "100", "how many members after itself it accuses on each ring"),
+    ("every", "\"1s\"", "interval between accusation rounds"),
+    ("reach", "100", "number of successors to accuse on each ring"),
     (
         "until",
         "\"0s\"",
-        "if not 0: how long it accuses; then it accuses nobody any more, not even a silent member",
+        "if non-zero, duration of the attack; afterwards, not even unresponsive members are accused",
     ),
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let span = input.span(PARAMS, "until")?;
+    let span = input.duration(PARAMS, "until")?;
     Ok(Box::new(ChainAccuser {
-        every: input.span(PARAMS, "every")?,
+        every: input.duration(PARAMS, "every")?,
         reach: input.number(PARAMS, "reach")? as usize,
         ids: input.ids.to_vec(),
         map: None,

@@ -1,8 +1,6 @@
-//! Dates its notes in the future, and tells others that their clocks are wrong.
+//! Dates its notes in the future and reports to its peers that their clocks are wrong.
 //!
-//! *Gain*: a note from the future would outlive its lease and its owner. A member that trusts its neighbours'
-//! clocks would stop renewing its note. *Stopped by*: a lease ends with the certificate at the latest, and no
-//! member changes its clock because a peer says so (R9).
+//! *Goal*: make a note outlive its lease and its owner, or stop a member that trusts its neighbours' clocks from renewing its note. *Defence*: a lease never outlasts the certificate, and members never adjust their clocks based on a peer's report (R9).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -15,10 +13,13 @@ use ifrit_core::event::Lane;
 pub(super) const STRATEGY: Strategy = Strategy { name: "clock-liar", params: PARAMS, make };
 
 const PARAMS: &[Param] =
-    &[("every", "\"500ms\"", "between two rounds"), ("ahead", "\"60m\"", "how far ahead")];
+    &[("every", "\"500ms\"", "interval between rounds"), ("ahead", "\"60m\"", "offset into the future")];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    Ok(Box::new(ClockLiar { every: input.span(PARAMS, "every")?, ahead: input.span(PARAMS, "ahead")? }))
+    Ok(Box::new(ClockLiar {
+        every: input.duration(PARAMS, "every")?,
+        ahead: input.duration(PARAMS, "ahead")?,
+    }))
 }
 
 #[derive(Debug)]
@@ -30,9 +31,11 @@ struct ClockLiar {
 impl Interceptor for ClockLiar {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
-        let then = ctx.now.wall + self.ahead;
-        ctx.peers.iter().for_each(|to| ctx.send_frame(*to, Lane::Urgent, clock(then.0)));
-        if let Some(note) = ctx.note(|note| note.epoch = then.0.max(note.epoch + 1)) {
+        let future = ctx.now.wall + self.ahead;
+        for to in ctx.peers {
+            ctx.send_frame(*to, Lane::Urgent, clock(future.0));
+        }
+        if let Some(note) = ctx.note(|note| note.epoch = future.0.max(note.epoch + 1)) {
             ctx.send_records_to_all(&[Bundle::of(ctx.id).note(&note)], &[]);
         }
     }

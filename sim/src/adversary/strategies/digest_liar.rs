@@ -1,9 +1,6 @@
-//! Puts a wrong view digest into every ping and pong, answers each ping with a pong, and leaves many of the
-//! comparisons that follow unanswered.
+//! Puts a bogus view digest in every ping and pong, replies to every ping, and stalls many of the resulting comparisons.
 //!
-//! *Gain*: each ping would cost its neighbours a comparison of whole views, and keep them from useful ones.
-//! *Stopped by*: a comparison that brings nothing new is charged. After three of them, the next ones wait
-//! from 1 s to 60 s, and each has a deadline (R13).
+//! *Goal*: make every ping trigger a full view comparison, crowding out useful comparisons. *Defence*: a comparison that yields no updates is charged to the peer. After three such comparisons, further ones back off from 1 s to 60 s, and each has a deadline (R13).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -17,9 +14,9 @@ use ifrit_core::{
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "digest-liar", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("stall", "0.5", "share of walk answers that it keeps back")];
+const PARAMS: &[Param] = &[("stall", "0.5", "fraction of walk responses to withhold")];
 
-/// Where pings and pongs have the digest: after tag and token.
+/// Byte range of the digest in pings and pongs, after the tag and token.
 const DIGEST_AT: core::ops::Range<usize> = 9..25;
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
@@ -33,8 +30,8 @@ struct DigestLiar {
 }
 
 impl DigestLiar {
-    /// Sends a ping or pong with a wrong digest.
-    fn lie(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, bytes: &[u8]) -> bool {
+    /// Sends a ping or pong with a bogus digest.
+    fn send_bogus_digest(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, bytes: &[u8]) -> bool {
         let mut bytes = bytes.to_vec();
         let Some(digest) = bytes.get_mut(DIGEST_AT) else { return false };
         digest.copy_from_slice(&self.rng.bytes(16));
@@ -46,15 +43,15 @@ impl DigestLiar {
 impl Interceptor for DigestLiar {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         match message {
-            Message::Datagram(bytes) => !self.lie(ctx, to, bytes),
-            Message::Frame(_, [FRAME_WALK_TELL, ..]) => !self.rng.hits(self.stall),
+            Message::Datagram(bytes) => !self.send_bogus_digest(ctx, to, bytes),
+            Message::Frame(_, [FRAME_WALK_TELL, ..]) => !self.rng.chance(self.stall),
             Message::Frame(..) => true,
         }
     }
 
     fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, from: MemberId, message: Message<'_>) -> bool {
         if let Message::Datagram([DATAGRAM_QUIET_PING, rest @ ..]) = message {
-            self.lie(ctx, from, &[&[DATAGRAM_PONG], rest].concat());
+            self.send_bogus_digest(ctx, from, &[&[DATAGRAM_PONG], rest].concat());
         }
         true
     }

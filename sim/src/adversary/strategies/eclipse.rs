@@ -1,9 +1,6 @@
-//! Colluders that precede one victim on many rings accuse it, hide it from others, and hide others from it.
+//! Colluders that precede one victim on many rings accuse it and suppress records both about it and addressed to it.
 //!
-//! *Gain*: the victim would be missing from every view, or would see only Byzantine members. *Stopped by*:
-//! with at most t colluders, the victim disables their rings and answers (R3), and its other neighbours pass
-//! its notes on (R7, R13). With t+1 colluders around one victim nothing is promised (R17): it must answer
-//! again and again.
+//! *Goal*: remove the victim from every view, or leave only Byzantine members in the victim's view. *Defence*: with at most t colluders, the victim rebuts and disables their rings (R3), and its other neighbours forward its notes (R7, R13). With t+1 colluders around one victim there is no guarantee (R17): the victim has to keep rebutting.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
@@ -19,15 +16,15 @@ const PARAMS: &[Param] = &[
     (
         "around",
         "",
-        "the victim, whose direct predecessors the colluders are; else the member that most of them precede",
+        "victim that the colluders directly precede; defaults to the member preceded by the most colluders",
     ),
-    ("every", "\"200ms\"", "between two rounds of accusations"),
+    ("every", "\"200ms\"", "interval between accusation rounds"),
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(Eclipse {
         victim: input.member(PARAMS, "around")?,
-        every: input.span(PARAMS, "every")?,
+        every: input.duration(PARAMS, "every")?,
         colluders: input.colluder_ids(),
         ids: input.ids.to_vec(),
     }))
@@ -42,8 +39,8 @@ struct Eclipse {
 }
 
 impl Eclipse {
-    /// The member with the most colluders directly before it; of several, the one with the lowest id.
-    fn likeliest(&self, ctx: &AdversaryCtx<'_>) -> Option<MemberId> {
+    /// Returns the member with the most colluders as direct predecessors. Ties go to the lowest id.
+    fn pick_victim(&self, ctx: &AdversaryCtx<'_>) -> Option<MemberId> {
         let map = RingMap::new(self.ids.clone(), ctx.params);
         let follows = |(colluder, ring): (&MemberId, u8)| map.after(ring, colluder).next();
         let all = self.colluders.iter().flat_map(|colluder| (0..map.k()).map(move |ring| (colluder, ring)));
@@ -56,16 +53,16 @@ impl Eclipse {
 impl Interceptor for Eclipse {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
-        self.victim = self.victim.or_else(|| self.likeliest(ctx));
+        self.victim = self.victim.or_else(|| self.pick_victim(ctx));
         let Some(victim) = self.victim else { return };
-        if let Some(charge) = ctx.accusations_of(victim) {
-            ctx.send_records_to_others(&[charge]);
+        if let Some(accusations) = ctx.accusations_of(victim) {
+            ctx.send_records_to_others(&[accusations]);
         }
         let epoch = ctx.sees(&victim).map_or(0, |seen| seen.epoch);
         ctx.send_frame(victim, Lane::Urgent, hello(epoch));
     }
 
-    /// Sends nothing about the victim, and nothing about others to the victim.
+    /// Drops records about the victim, and all records addressed to it.
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         let Some(victim) = self.victim else { return true };
         match message {

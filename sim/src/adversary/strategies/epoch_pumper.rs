@@ -1,9 +1,6 @@
-//! Signs one new note after another, each with a higher epoch. In turns, they say that it leaves and that it
-//! is back.
+//! Signs a stream of notes with increasing epochs, alternately leaving and rejoining.
 //!
-//! *Gain*: each note is new and valid, so everybody would check and forward all of them, and ring neighbours
-//! would change each time. *Stopped by*: one note per member and Δ/4 is forwarded; of those that wait, only
-//! the one with the highest epoch (R12).
+//! *Goal*: make every member verify and forward each note, since all are new and valid, and change the ring neighbours each time. *Defence*: only one note per member is forwarded every Δ/4, namely the pending note with the highest epoch (R12).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -15,14 +12,14 @@ use core::time::Duration;
 pub(super) const STRATEGY: Strategy = Strategy { name: "epoch-pumper", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("every", "\"10ms\"", "between two notes"),
-    ("leap", "1", "how far the epoch rises with each"),
-    ("flap", "false", "every second note says that it leaves"),
+    ("every", "\"10ms\"", "interval between notes"),
+    ("leap", "1", "epoch increment per note"),
+    ("flap", "false", "whether to set the leaving flag in every other note"),
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(EpochPumper {
-        every: input.span(PARAMS, "every")?,
+        every: input.duration(PARAMS, "every")?,
         leap: input.number(PARAMS, "leap")?,
         flap: input.flag(PARAMS, "flap")?,
         epoch: 0,
@@ -45,7 +42,9 @@ impl Interceptor for EpochPumper {
         self.leaves = self.flap && !self.leaves;
         let note = ctx.note(|note| {
             self.epoch = self.epoch.max(note.epoch).saturating_add(self.leap);
-            (note.epoch, note.leaving, note.answers) = (self.epoch, self.leaves, true);
+            note.epoch = self.epoch;
+            note.leaving = self.leaves;
+            note.rebuttal = true;
         });
         if let Some(note) = note {
             ctx.send_records_to_all(&[Bundle::of(ctx.id).note(&note)], &[]);

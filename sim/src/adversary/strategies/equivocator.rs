@@ -1,8 +1,6 @@
-//! Sends two different notes with the same epoch: one to every second peer, the other to the rest.
+//! Signs two different notes with the same epoch and sends each to half of its peers.
 //!
-//! *Gain*: the views of others would differ for ever. *Stopped by*: of two notes with one epoch, the one with
-//! the lower hash wins everywhere. All accusations are then judged again; the rate limit bounds how often
-//! that happens (R12).
+//! *Goal*: make views diverge permanently. *Defence*: of two notes with the same epoch, the one with the lower hash wins in every view. All accusations are then re-evaluated, and the rate limit bounds how often that happens (R12).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -10,14 +8,14 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor},
 };
 use core::time::Duration;
-use ifrit_core::note::Fields;
+use ifrit_core::note::NoteFields;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "equivocator", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("every", "\"500ms\"", "between two pairs of notes")];
+const PARAMS: &[Param] = &[("every", "\"500ms\"", "interval between pairs of notes")];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    Ok(Box::new(Equivocator { every: input.span(PARAMS, "every")?, round: 0 }))
+    Ok(Box::new(Equivocator { every: input.duration(PARAMS, "every")?, round: 0 }))
 }
 
 #[derive(Debug)]
@@ -26,15 +24,17 @@ struct Equivocator {
     round: u64,
 }
 
-/// Makes the two notes different, each round in another way.
-fn twist(note: &mut Fields, round: u64, half: bool) {
+/// Makes the two notes conflict, in a different field each round.
+fn diverge(note: &mut NoteFields, round: u64, half: bool) {
     note.tags = vec![u8::from(half)];
     match round % 4 {
         1 => note.leaving = half,
         2 => note.degraded = half,
         3 if note.mask.count() > 1 => {
             let ring = note.mask.rings().nth(usize::from(half));
-            ring.into_iter().for_each(|ring| note.mask.disable(ring));
+            if let Some(ring) = ring {
+                note.mask.disable(ring);
+            }
         }
         _ => {}
     }
@@ -48,9 +48,9 @@ impl Interceptor for Equivocator {
         let notes = [false, true].map(|half| {
             ctx.note(|note| {
                 note.epoch += 1;
-                // Disabling more than t rings is misbehaviour, which another strategy tries.
+                // Disabling more than t rings is misbehaviour, which `mask-abuser` covers.
                 let full = note.mask.count() > t + 1;
-                twist(note, if full { self.round } else { 0 }, half);
+                diverge(note, if full { self.round } else { 0 }, half);
             })
         });
         let me = ctx.id;

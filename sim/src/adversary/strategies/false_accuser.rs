@@ -1,8 +1,6 @@
-//! Accuses live members: some as their predecessor on a ring, some without any right to.
+//! Accuses live members, both as their ring predecessor and on rings where it is not entitled to.
 //!
-//! *Gain*: others would see the victim as down while it runs. *Stopped by*: the victim answers, and disables
-//! the ring of the accuser. It may disable t rings, and has more than t Byzantine predecessors only with
-//! probability ε (R3). An accusation by a member that is not the closest predecessor is not valid (R1).
+//! *Goal*: get a running victim declared down. *Defence*: the victim rebuts and disables the accuser's ring. It may disable t rings, and the probability that it has more than t Byzantine predecessors is only ε (R3). An accusation is only valid if it comes from the closest predecessor (R1).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -16,13 +14,13 @@ use ifrit_core::id::MemberId;
 pub(super) const STRATEGY: Strategy = Strategy { name: "false-accuser", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("every", "\"100ms\"", "between two rounds of accusations"),
-    ("others", "2", "members accused per round on rings where its word does not count"),
+    ("every", "\"100ms\"", "interval between accusation rounds"),
+    ("others", "2", "number of members accused per round on rings where the accusation is invalid"),
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(FalseAccuser {
-        every: input.span(PARAMS, "every")?,
+        every: input.duration(PARAMS, "every")?,
         others: input.number(PARAMS, "others")?,
         ids: input.ids.to_vec(),
         colluders: input.colluder_ids(),

@@ -1,8 +1,6 @@
-//! Shows new members only Byzantine ones, and a new record now and then so that it stays a contact.
+//! Advertises only Byzantine members to newcomers, plus an occasional new record to avoid being dropped as a contact.
 //!
-//! *Gain*: a new member that believes one contact never sees the correct members, or never joins. *Stopped
-//! by*: a new member needs several contacts that did not introduce each other, and drops one that brings
-//! nothing new (R16).
+//! *Goal*: prevent a new member that trusts a single contact from discovering the correct members, or from joining at all. *Defence*: a new member requires several contacts that did not introduce each other, and drops any contact that provides no updates (R16).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -13,8 +11,7 @@ use ifrit_core::{id::MemberId, tags::FRAME_WALK_TELL};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "false-contact", params: PARAMS, make };
 
-const PARAMS: &[Param] =
-    &[("drip", "0.02", "share of records about correct members that it shows all the same")];
+const PARAMS: &[Param] = &[("drip", "0.02", "fraction of correct members' records to let through")];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     let drip = input.rate(PARAMS, "drip")?;
@@ -31,11 +28,11 @@ struct FalseContact {
 impl Interceptor for FalseContact {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
         if let Message::Frame(_, [FRAME_WALK_TELL, ..]) = message {
-            return self.rng.hits(self.drip);
+            return self.rng.chance(self.drip);
         }
         let (colluders, rng, drip) = (&self.colluders, &mut self.rng, self.drip);
         ctx.send_filtered(to, message, |bundle| {
-            !colluders.contains(&bundle.id) && bundle.id != to && !rng.hits(drip)
+            !colluders.contains(&bundle.id) && bundle.id != to && !rng.chance(drip)
         })
     }
 }

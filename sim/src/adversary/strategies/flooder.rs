@@ -1,9 +1,6 @@
-//! Sends valid but useless messages: records that everybody has, and requests for everything.
+//! Sends valid but useless messages: records that every member already has, and requests for all records.
 //!
-//! *Gain*: others would be so busy that a rebuttal is processed only when the time for it is over. *Stopped
-//! by*: a known record costs no signature check (R10); each frame is charged to its sender, and a link with
-//! too much debt is not read for a while (R11); each member is served a limited number of bytes (R13); a
-//! flood stops the timers (R4).
+//! *Goal*: keep peers so busy that they only process a rebuttal after the timeout. *Defence*: a known record costs no signature check (R10); each frame is charged to its sender, and reading is paused on a link with too much debt (R11); each member is served a limited number of bytes (R13); timers are paused during a flood (R4).
 
 use crate::{
     adversary::{BUNDLES_PER_FRAME, Param, Strategy, StrategyInput},
@@ -17,25 +14,25 @@ use std::collections::BTreeSet;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "flooder", params: PARAMS, make };
 
-/// How many empty records fit into a frame.
+/// Maximum number of empty records per frame.
 const EMPTY_MAX: usize = 1872;
 
 const PARAMS: &[Param] = &[
-    ("every", "\"20ms\"", "between two frames to each peer"),
+    ("every", "\"20ms\"", "interval between frames to each peer"),
     ("records", "20", "known records per frame"),
-    ("wants", "50", "members asked for per frame"),
-    ("frames", "1", "frames of each kind at a time; more than QUIC takes are not sent"),
+    ("wants", "50", "members requested per frame"),
+    ("frames", "1", "frames of each kind per burst; frames that QUIC does not accept are dropped"),
     (
         "same",
         "false",
-        "entries of a frame are all the same, and records are empty: 51 bytes hold 256 requests",
+        "whether to use identical entries and empty records, so that 256 requests fit in 51 bytes",
     ),
-    ("to", "", "the only member that it floods"),
+    ("to", "", "if set, flood only this member"),
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(Flooder {
-        every: input.span(PARAMS, "every")?,
+        every: input.duration(PARAMS, "every")?,
         records: input.number(PARAMS, "records")? as usize,
         wants: input.number(PARAMS, "wants")?.min(WANT_MAX as u64) as usize,
         frames: input.number(PARAMS, "frames")? as usize,
@@ -66,33 +63,35 @@ impl Interceptor for Flooder {
         let mut frames = Vec::new();
         for round in 0..self.frames {
             if round == 0 || !self.same {
-                frames = if self.same { self.same() } else { self.different(ctx) };
+                frames = if self.same { self.identical_frames() } else { self.distinct_frames(ctx) };
             }
             for to in victims.clone() {
-                frames.iter().for_each(|(lane, frame)| ctx.send_frame(*to, *lane, frame.clone()));
+                for (lane, frame) in &frames {
+                    ctx.send_frame(*to, *lane, frame.clone());
+                }
             }
         }
     }
 }
 
 impl Flooder {
-    /// Different random members: a frame must not name one twice.
-    fn picked(&mut self, count: usize) -> Vec<MemberId> {
-        let some: BTreeSet<_> = (0..count).filter_map(|_| self.rng.pick(&self.ids).copied()).collect();
-        some.into_iter().collect()
+    /// Samples distinct members, because a frame must not contain the same member twice.
+    fn sample_ids(&mut self, count: usize) -> Vec<MemberId> {
+        let sampled: BTreeSet<_> = (0..count).filter_map(|_| self.rng.pick(&self.ids).copied()).collect();
+        sampled.into_iter().collect()
     }
 
-    fn different(&mut self, ctx: &AdversaryCtx<'_>) -> Vec<(Lane, Vec<u8>)> {
+    fn distinct_frames(&mut self, ctx: &AdversaryCtx<'_>) -> Vec<(Lane, Vec<u8>)> {
         let known: Vec<Bundle> =
-            self.picked(self.records.min(100)).iter().filter_map(|id| ctx.records_of(id)).collect();
+            self.sample_ids(self.records.min(100)).iter().filter_map(|id| ctx.records_of(id)).collect();
         let pages = known.chunks(BUNDLES_PER_FRAME).map(|page| (Lane::Urgent, records(page)));
         let mut frames: Vec<_> = pages.collect();
-        frames.push((Lane::Records, want(&self.picked(self.wants))));
+        frames.push((Lane::Records, want(&self.sample_ids(self.wants))));
         frames
     }
 
-    fn same(&mut self) -> Vec<(Lane, Vec<u8>)> {
-        let id = self.picked(1)[0];
+    fn identical_frames(&mut self) -> Vec<(Lane, Vec<u8>)> {
+        let id = self.sample_ids(1)[0];
         let (records, wants) = (self.records.min(EMPTY_MAX), self.wants);
         let empty = (records > 0).then(|| pack_same(&wire::records(&vec![Bundle::of(id); records]), records));
         let wanted = (wants > 0).then(|| pack_same(&want(&vec![id; wants]), wants));

@@ -1,7 +1,6 @@
-//! Gets itself declared down, accepts a link from each member that dials it again, and then says nothing.
+//! Gets itself declared down, accepts a link from every member that redials it, and then stays silent.
 //!
-//! *Gain*: accusations do not age during the first comparison over a new link (R4), so a crashed member would
-//! stay live for longer. *Stopped by*: ageing may pause for at most a quarter of the time (R4).
+//! *Goal*: keep a crashed member live for longer, since accusations do not age during the first comparison on a new link (R4). *Defence*: ageing may be paused for at most a quarter of the time (R4).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -12,7 +11,7 @@ use std::collections::BTreeMap;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "freezer", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("keeps", "4", "for how many Δ it keeps such a link")];
+const PARAMS: &[Param] = &[("keeps", "4", "time to keep each link open, in multiples of Δ")];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     let keeps = input.number(PARAMS, "keeps")?.try_into().map_err(|_| "`keeps` is too large")?;
@@ -22,12 +21,12 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
 #[derive(Debug)]
 struct Freezer {
     keeps: u32,
-    /// By member: since when there is a link.
+    /// Time at which the link to each peer was established.
     since: BTreeMap<MemberId, Mono>,
 }
 
 impl Interceptor for Freezer {
-    /// Sends no pongs, no notes and no answers.
+    /// Drops all pongs, notes and responses.
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
         !matches!(
             message,

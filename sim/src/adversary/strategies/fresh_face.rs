@@ -1,8 +1,6 @@
-//! Accuses members whose clocks are behind, with notes dated so far ahead that these members refuse them.
+//! Accuses members whose clocks are behind, while dating its own notes so far ahead that the victims reject them.
 //!
-//! *Gain*: all others know the accuser, so the accusation counts; the accused does not know it, and does not
-//! answer. *Stopped by*: a date never decides about the note of a known member (R9), and an accusation is no
-//! older than the newest note on which it depends (R4).
+//! *Goal*: make the accusation valid in every view except the victim's, where the accuser is unknown and no rebuttal is issued. *Defence*: a known member's note is never rejected because of its date (R9), and an accusation is no older than the newest note it depends on (R4).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -15,21 +13,21 @@ use ifrit_core::{id::MemberId, time::Mono};
 pub(super) const STRATEGY: Strategy = Strategy { name: "fresh-face", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("margin", "\"5s\"", "how much less than the allowance its notes are dated ahead"),
-    ("every", "\"1s\"", "between two notes"),
-    ("accuses", "\"250ms\"", "between two rounds of accusations"),
-    ("wait", "\"6s\"", "how long it sends only notes before it accuses"),
+    ("margin", "\"5s\"", "notes are dated ahead by the max clock skew minus this margin"),
+    ("every", "\"1s\"", "interval between notes"),
+    ("accuses", "\"250ms\"", "interval between accusation rounds"),
+    ("wait", "\"6s\"", "delay between the first note and the first accusation"),
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(FreshFace {
-        margin: input.span(PARAMS, "margin")?,
-        every: input.span(PARAMS, "every")?,
-        accuses: input.span(PARAMS, "accuses")?,
-        wait: input.span(PARAMS, "wait")?,
+        margin: input.duration(PARAMS, "margin")?,
+        every: input.duration(PARAMS, "every")?,
+        accuses: input.duration(PARAMS, "accuses")?,
+        wait: input.duration(PARAMS, "wait")?,
         colluders: input.colluder_ids(),
         epoch: 0,
-        begun: None,
+        started: None,
         next: Mono(0),
     }))
 }
@@ -42,15 +40,15 @@ struct FreshFace {
     wait: Duration,
     colluders: Vec<MemberId>,
     epoch: u64,
-    begun: Option<Mono>,
+    started: Option<Mono>,
     next: Mono,
 }
 
 impl FreshFace {
-    /// Its certificate, and a note that is refused only where the clock is behind by more than the margin.
-    fn face(&mut self, ctx: &mut AdversaryCtx<'_>) -> Option<Bundle> {
-        let allowance = Duration::from_secs(ctx.params.allowance_s.into());
-        let date = ctx.now.wall + allowance.saturating_sub(self.margin);
+    /// Returns the attacker's certificate with a note that is rejected only by members whose clocks are behind by more than the margin.
+    fn postdated_bundle(&mut self, ctx: &mut AdversaryCtx<'_>) -> Option<Bundle> {
+        let max_clock_skew = Duration::from_secs(ctx.params.max_clock_skew_s.into());
+        let date = ctx.now.wall + max_clock_skew.saturating_sub(self.margin);
         self.epoch = date.0.max(self.epoch + 1);
         let epoch = self.epoch;
         let note = ctx.note(|note| note.epoch = epoch)?;
@@ -70,13 +68,13 @@ impl Interceptor for FreshFace {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         let now = ctx.now.mono;
         ctx.wake_at(now + self.accuses);
-        let begun = *self.begun.get_or_insert(now);
+        let started = *self.started.get_or_insert(now);
         if self.next <= now {
             self.next = now + self.every;
-            let face = self.face(ctx);
-            ctx.send_records_to_all(face.as_slice(), &[]);
+            let bundle = self.postdated_bundle(ctx);
+            ctx.send_records_to_all(bundle.as_slice(), &[]);
         }
-        if now.since(begun) > self.wait {
+        if now.since(started) > self.wait {
             ctx.accuse_successors(&self.colluders);
         }
     }

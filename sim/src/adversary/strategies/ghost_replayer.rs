@@ -1,8 +1,6 @@
-//! Sends old records of members that are gone to members that never knew them.
+//! Replays old records of departed members to members that never knew them.
 //!
-//! *Gain*: new members would see crashed members as live, and enough of these ghosts would hide the others.
-//! *Stopped by*: a note is valid for one lease, and until it ends all members keep and send the latest
-//! records (R9). A new member asks several contacts (R16).
+//! *Goal*: make new members treat crashed members as live. Enough of these ghosts would mask the real members. *Defence*: a note is valid for one lease, during which all members store and serve the latest records (R9). A new member queries several contacts (R16).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -15,11 +13,11 @@ use std::collections::BTreeMap;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "ghost-replayer", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("every", "\"200ms\"", "between two rounds")];
+const PARAMS: &[Param] = &[("every", "\"200ms\"", "interval between rounds")];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(GhostReplayer {
-        every: input.span(PARAMS, "every")?,
+        every: input.duration(PARAMS, "every")?,
         colluders: input.colluder_ids(),
         alive: BTreeMap::new(),
     }))
@@ -29,7 +27,7 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
 struct GhostReplayer {
     every: Duration,
     colluders: Vec<MemberId>,
-    /// By member: its records from the time when it was live.
+    /// Each member's records from when it was live.
     alive: BTreeMap<MemberId, Bundle>,
 }
 

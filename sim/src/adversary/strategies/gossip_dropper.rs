@@ -1,7 +1,6 @@
-//! Answers pings, and forwards nothing.
+//! Replies to pings but forwards nothing.
 //!
-//! *Gain*: news would stop at it. *Stopped by*: news goes to several random neighbours (R7), each ping
-//! compares views with a neighbour (R13), and not all of the 2k ring neighbours are Byzantine.
+//! *Goal*: stop updates from propagating. *Defence*: updates are sent to several random neighbours (R7), every ping compares views with a neighbour (R13), and not all of the 2k ring neighbours are Byzantine.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -12,7 +11,7 @@ use ifrit_core::{id::MemberId, tags::FRAME_HELLO};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "gossip-dropper", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("drop", "1.0", "share of its frames that it drops")];
+const PARAMS: &[Param] = &[("drop", "1.0", "fraction of outgoing frames to drop")];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(GossipDropper { drop: input.rate(PARAMS, "drop")?, rng: Rng(input.seed) }))
@@ -28,7 +27,7 @@ impl Interceptor for GossipDropper {
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
         match message {
             Message::Datagram(_) | Message::Frame(_, [FRAME_HELLO, ..]) => true,
-            Message::Frame(..) => !self.rng.hits(self.drop),
+            Message::Frame(..) => !self.rng.chance(self.drop),
         }
     }
 }

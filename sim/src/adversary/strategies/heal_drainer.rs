@@ -1,8 +1,6 @@
-//! Tells everybody that it sees them as down.
+//! Reports to every peer that the peer is down in the attacker's view.
 //!
-//! *Gain*: each member would renew its note because of that. When a partition really heals, no member could
-//! renew again soon, and the heal would take minutes. *Stopped by*: renewals are counted per peer: two at
-//! once, and then one per 10 minutes (R3).
+//! *Goal*: exhaust every member's note renewals, so that a real partition takes minutes to heal. *Defence*: renewals are limited per peer, to a burst of two and then one every 10 minutes (R3).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -14,10 +12,10 @@ use ifrit_core::event::Lane;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "heal-drainer", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("every", "\"200ms\"", "between two rounds")];
+const PARAMS: &[Param] = &[("every", "\"200ms\"", "interval between rounds")];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    Ok(Box::new(HealDrainer { every: input.span(PARAMS, "every")? }))
+    Ok(Box::new(HealDrainer { every: input.duration(PARAMS, "every")? }))
 }
 
 #[derive(Debug)]

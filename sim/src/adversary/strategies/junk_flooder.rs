@@ -1,7 +1,6 @@
-//! Sends random bytes, and dials again when a peer closes the link.
+//! Sends random bytes and redials whenever a peer closes the link.
 //!
-//! *Gain*: a crash, or endless work. *Stopped by*: frames are decoded strictly and have limits before any
-//! allocation, and the first invalid one ends the link (R10). The cost of a handshake limits the rest.
+//! *Goal*: cause a crash or unbounded work. *Defence*: frames are decoded strictly, limits are checked before any allocation, and the first invalid frame closes the link (R10). The cost of a handshake limits further attempts.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -14,11 +13,11 @@ use ifrit_core::event::Lane;
 pub(super) const STRATEGY: Strategy = Strategy { name: "junk-flooder", params: PARAMS, make };
 
 const PARAMS: &[Param] =
-    &[("every", "\"100ms\"", "between two rounds"), ("size", "1000", "bytes of a frame at most")];
+    &[("every", "\"100ms\"", "interval between rounds"), ("size", "1000", "maximum frame size in bytes")];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     let (every, size) =
-        (input.span(PARAMS, "every")?, input.number(PARAMS, "size")?.clamp(1, 100_000) as usize);
+        (input.duration(PARAMS, "every")?, input.number(PARAMS, "size")?.clamp(1, 100_000) as usize);
     Ok(Box::new(JunkFlooder { every, size, rng: Rng(input.seed) }))
 }
 
@@ -37,7 +36,7 @@ impl Interceptor for JunkFlooder {
             let len = self.rng.below(self.size) + 1;
             let mut junk = self.rng.bytes(len);
             // Half of the frames start with a valid tag.
-            if self.rng.hits(500_000) {
+            if self.rng.chance(500_000) {
                 junk[0] %= 10;
             }
             match self.rng.below(4) {

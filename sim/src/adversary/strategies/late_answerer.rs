@@ -1,10 +1,6 @@
-//! Falls silent until it is accused, and then answers at the last moment. Before the answer, it sends notes
-//! of its own that use up its rate limit.
+//! Goes silent until it is accused, then rebuts at the last moment, after sending other notes to exhaust its own rate limit.
 //!
-//! *Gain*: some members would declare it down and others would not, again and again, so their views of the
-//! rings would differ. If timers fired while the answer waits, it would be removed although it answered in
-//! time. *Stopped by*: a member processes everything that is queued about another before the timer takes
-//! effect, even if that must wait for the rate limit (R4, R12).
+//! *Goal*: be repeatedly declared down by only some members, so that their views of the rings diverge. If timers fired while the rebuttal was queued, a member would be removed despite rebutting in time. *Defence*: all queued records about a member are processed before its timer takes effect, even if that means waiting for the rate limit (R4, R12).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -18,14 +14,14 @@ use ifrit_core::{crypto::Hash, id::MemberId, params::Params, time::Mono};
 pub(super) const STRATEGY: Strategy = Strategy { name: "late-answerer", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("silent", "\"1500ms\"", "how long it loses every packet"),
-    ("every", "\"6s\"", "between two silences"),
+    ("silent", "\"1500ms\"", "duration for which all packets are dropped"),
+    ("every", "\"6s\"", "interval between silent periods"),
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (silent, every) = (input.span(PARAMS, "silent")?, input.span(PARAMS, "every")?);
+    let (silent, every) = (input.duration(PARAMS, "silent")?, input.duration(PARAMS, "every")?);
     let rng = Rng(input.seed);
-    Ok(Box::new(LateAnswerer { silent, every, rng, next: input.from, phase: Phase::Calm, round: 0 }))
+    Ok(Box::new(LateAnswerer { silent, every, rng, next: input.from, phase: Phase::Idle, round: 0 }))
 }
 
 #[derive(Debug)]
@@ -33,7 +29,7 @@ struct LateAnswerer {
     silent: Duration,
     every: Duration,
     rng: Rng,
-    /// When it falls silent again.
+    /// Start of the next silent period.
     next: Mono,
     phase: Phase,
     round: u64,
@@ -41,29 +37,29 @@ struct LateAnswerer {
 
 #[derive(Clone, Copy, Debug)]
 enum Phase {
-    Calm,
-    /// It sends nothing until then.
+    Idle,
+    /// Sending nothing until the given time.
     Silent(Mono),
-    /// Its note with this epoch and hash was accused, and it will answer at this time.
-    Waits(u64, Hash, Mono),
+    /// The note with the given epoch and hash was accused, and the rebuttal is due at the given time.
+    Delaying(u64, Hash, Mono),
 }
 
 impl Interceptor for LateAnswerer {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
-        !matches!(self.phase, Phase::Waits(..)) || !ctx.has_own_note(message)
+        !matches!(self.phase, Phase::Delaying(..)) || !ctx.has_own_note(message)
     }
 
     fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
         let accuses = |bundle: &Bundle| bundle.id == ctx.id && !bundle.accusations.is_empty();
         if let Message::Frame(_, frame) = message
-            && !matches!(self.phase, Phase::Waits(..))
+            && !matches!(self.phase, Phase::Delaying(..))
             && read_records(frame).is_some_and(|bundles| bundles.iter().any(accuses))
             && let Some(own) = ctx.note(|_| {})
         {
-            // It does not know how old the accusation is, so it guesses.
-            let steps = u32::try_from(self.rng.below(32)).expect("few");
-            let wait = Params::derive(ctx.params).answer_time * (32 + steps) / 60;
-            self.phase = Phase::Waits(own.epoch(), *own.hash(), ctx.now.mono + wait);
+            // The age of the accusation is unknown, so guess the delay.
+            let steps = u32::try_from(self.rng.below(32)).expect("value is below 32");
+            let delay = Params::derive(ctx.params).rebuttal_timeout * (32 + steps) / 60;
+            self.phase = Phase::Delaying(own.epoch(), *own.hash(), ctx.now.mono + delay);
         }
         true
     }
@@ -72,24 +68,28 @@ impl Interceptor for LateAnswerer {
         let (now, delta) = (ctx.now.mono, Params::derive(ctx.params).delta);
         ctx.wake_at(now + delta / 16);
         match self.phase {
-            Phase::Calm if now >= self.next => {
+            Phase::Idle if now >= self.next => {
                 ctx.drop_packets(1_000_000);
-                (self.phase, self.next) = (Phase::Silent(now + self.silent), now + self.every);
+                self.phase = Phase::Silent(now + self.silent);
+                self.next = now + self.every;
             }
             Phase::Silent(until) if now >= until => {
                 ctx.drop_packets(0);
-                self.phase = Phase::Calm;
+                self.phase = Phase::Idle;
             }
-            Phase::Waits(.., until) if now >= until => {
-                self.phase = Phase::Calm;
-                let answer = ctx.records_of(&ctx.id);
-                ctx.send_records_to_all(answer.as_slice(), &[]);
+            Phase::Delaying(.., until) if now >= until => {
+                self.phase = Phase::Idle;
+                let rebuttal = ctx.records_of(&ctx.id);
+                ctx.send_records_to_all(rebuttal.as_slice(), &[]);
             }
-            Phase::Waits(epoch, hash, _) => {
+            Phase::Delaying(epoch, hash, _) => {
                 self.round += 1;
                 let tags = self.round.to_be_bytes().to_vec();
-                let another = ctx.note(|note| (note.epoch, note.tags) = (epoch, tags));
-                // A note that superseded the accused one would restart the accusation's age.
+                let another = ctx.note(|note| {
+                    note.epoch = epoch;
+                    note.tags = tags;
+                });
+                // A note that superseded the accused note would reset the accusation's age.
                 let another =
                     another.filter(|note| *note.hash() > hash).map(|note| Bundle::of(ctx.id).note(&note));
                 ctx.send_records_to_all(another.as_slice(), &[]);

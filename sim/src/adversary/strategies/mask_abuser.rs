@@ -1,9 +1,6 @@
-//! Chooses who may accuse it: it disables the rings of correct monitors, changes them all the time, and sends
-//! illegal masks. Then one of the colluders crashes, and the others do not accuse it.
+//! Manipulates its ring mask to choose its accusers: it disables the rings of correct monitors, keeps changing the mask, and sends illegal masks. One colluder then crashes, and the others do not accuse it.
 //!
-//! *Gain*: if all correct monitors are on disabled rings, the crashed member stays in every view. *Stopped
-//! by*: at most t of k rings may be disabled, and more is misbehaviour. One of the other t+1 rings has a
-//! correct monitor if at most t predecessors are Byzantine. With more nothing is promised (R17).
+//! *Goal*: keep the crashed member in every view by disabling the rings of all its correct monitors. *Defence*: at most t of k rings may be disabled; disabling more is misbehaviour. One of the remaining t+1 rings has a correct monitor if at most t predecessors are Byzantine. Beyond that, there is no guarantee (R17).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -17,20 +14,20 @@ use ifrit_core::{id::MemberId, mask::Mask, time::Mono};
 pub(super) const STRATEGY: Strategy = Strategy { name: "mask-abuser", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("every", "\"1s\"", "between two notes"),
-    ("illegal", "0.0", "share of notes with more than t rings disabled"),
-    ("crash", "\"30s\"", "when the first colluder crashes, or the one that they are around"),
-    ("around", "", "number of the one that crashes: the others are directly before it"),
-    ("inside", "true", "whether that one is Byzantine itself"),
+    ("every", "\"1s\"", "interval between notes"),
+    ("illegal", "0.0", "fraction of notes with more than t rings disabled"),
+    ("crash", "\"30s\"", "delay until the `around` member, or else the first colluder, crashes"),
+    ("around", "", "index of the member that crashes; the colluders directly precede it"),
+    ("inside", "true", "whether the `around` member is itself Byzantine"),
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     let first = input.colluders.first().map(|number| input.ids[*number]);
     let crashing = input.member(PARAMS, "around")?.or(first);
     Ok(Box::new(MaskAbuser {
-        every: input.span(PARAMS, "every")?,
+        every: input.duration(PARAMS, "every")?,
         illegal: input.rate(PARAMS, "illegal")?,
-        crash: input.span(PARAMS, "crash")?,
+        crash: input.duration(PARAMS, "crash")?,
         crashes: input.flag(PARAMS, "inside")? && crashing == Some(input.ids[input.me]),
         end: None,
         colluders: input.colluder_ids(),
@@ -50,17 +47,17 @@ struct MaskAbuser {
 }
 
 impl MaskAbuser {
-    /// Disables up to `most` random rings of correct monitors.
-    fn mask(&mut self, ctx: &AdversaryCtx<'_>, most: usize) -> Mask {
+    /// Returns a mask that disables up to `disabled_max` randomly chosen rings with correct monitors.
+    fn mask(&mut self, ctx: &AdversaryCtx<'_>, disabled_max: usize) -> Mask {
         let mut mask = Mask::all(ctx.params.rings);
         let explained = ctx.member.and_then(|member| member.view().explain(&ctx.id));
         let monitors = explained.map(|explained| explained.monitors).unwrap_or_default();
         let mut hostile: Vec<u8> = monitors
             .into_iter()
-            .filter(|(_, who)| !self.colluders.contains(who))
+            .filter(|(_, monitor)| !self.colluders.contains(monitor))
             .map(|(ring, _)| ring)
             .collect();
-        for _ in 0..most.min(hostile.len()) {
+        for _ in 0..disabled_max.min(hostile.len()) {
             mask.disable(hostile.swap_remove(self.rng.below(hostile.len())));
         }
         mask
@@ -79,9 +76,12 @@ impl Interceptor for MaskAbuser {
             return ctx.crash();
         }
         let t = usize::from(ctx.params.tolerance());
-        let most = if self.rng.hits(self.illegal) { t + 1 } else { t };
-        let mask = self.mask(ctx, most);
-        let note = ctx.note(|note| (note.epoch, note.mask) = (note.epoch + 1, mask));
+        let disabled_max = if self.rng.chance(self.illegal) { t + 1 } else { t };
+        let mask = self.mask(ctx, disabled_max);
+        let note = ctx.note(|note| {
+            note.epoch += 1;
+            note.mask = mask;
+        });
         if let Some(note) = note {
             ctx.send_records_to_all(&[Bundle::of(ctx.id).note(&note)], &[]);
         }

@@ -1,5 +1,4 @@
-//! All strategies, one file each. The head of a file says what an attacker would gain, and which rule stops
-//! it.
+//! Attack strategies, one per file. Each file's module documentation states the attacker's goal and the rule that defeats the attack.
 
 mod accusation_replayer;
 mod bit_flipper;
@@ -41,7 +40,7 @@ mod two_faced;
 
 use super::Strategy;
 
-/// Every strategy, by name.
+/// All strategies, sorted by name.
 pub const STRATEGIES: &[Strategy] = &[
     accusation_replayer::STRATEGY,
     bit_flipper::STRATEGY,
@@ -82,7 +81,7 @@ pub const STRATEGIES: &[Strategy] = &[
     two_faced::STRATEGY,
 ];
 
-/// The strategy of that name.
+/// Looks up a strategy by name.
 pub fn strategy(name: &str) -> Option<&'static Strategy> {
     STRATEGIES.iter().find(|strategy| strategy.name == name)
 }

@@ -1,8 +1,6 @@
-//! Accuses nobody, not even crashed members.
+//! Never sends accusations, not even against crashed members.
 //!
-//! *Gain*: a crashed member with only such monitors stays in every view. *Stopped by*: each of at least t+1
-//! enabled rings has its own monitor, so one of them is correct (R5). The successors of the crashed member
-//! accuse it too (R6).
+//! *Goal*: keep a crashed member in every view, which works if all its monitors are mute. *Defence*: each of the t+1 or more enabled rings has its own monitor, so at least one monitor is correct (R5). The crashed member's successors also accuse it (R6).
 
 use crate::{
     adversary::{Strategy, StrategyInput},

@@ -1,10 +1,6 @@
-//! Two members accuse each other, do not answer for a while, and send their accusations to every second peer
-//! in the opposite order.
+//! Two members accuse each other, withhold their rebuttals for a while, and send the accusations to every other peer in reverse order.
 //!
-//! *Gain*: if the state of the accuser mattered, or accusations could support each other, views would depend
-//! on the order of arrival for ever. *Stopped by*: the state of the accuser does not matter, and the valid
-//! accusations are the least fixpoint (R2). The accused answers if the accusation may be valid in some view
-//! (R3).
+//! *Goal*: make views depend permanently on arrival order, which would work if the accuser's state mattered or accusations could support each other. *Defence*: the accuser's state is irrelevant, and the set of valid accusations is the least fixpoint (R2). The accused rebuts any accusation that may be valid in some view (R3).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -16,17 +12,17 @@ use ifrit_core::{id::MemberId, time::Mono};
 pub(super) const STRATEGY: Strategy = Strategy { name: "mutual-accusers", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("every", "\"500ms\"", "between two rounds of accusations"),
-    ("silent", "\"10s\"", "how long they answer nothing; then they answer for as long"),
+    ("every", "\"500ms\"", "interval between accusation rounds"),
+    ("silent", "\"10s\"", "length of the alternating periods with and without rebuttals"),
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(MutualAccuser {
-        every: input.span(PARAMS, "every")?,
-        silent: input.span(PARAMS, "silent")?,
+        every: input.duration(PARAMS, "every")?,
+        silent: input.duration(PARAMS, "silent")?,
         colluders: input.colluder_ids(),
-        turn: Mono(0),
-        answers: true,
+        switch_at: Mono(0),
+        rebuts: true,
     }))
 }
 
@@ -35,16 +31,17 @@ struct MutualAccuser {
     every: Duration,
     silent: Duration,
     colluders: Vec<MemberId>,
-    /// When it falls silent next, or speaks again.
-    turn: Mono,
-    answers: bool,
+    /// Time at which the attacker next switches between withholding and sending rebuttals.
+    switch_at: Mono,
+    rebuts: bool,
 }
 
 impl Interceptor for MutualAccuser {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
-        if ctx.now.mono >= self.turn {
-            (self.answers, self.turn) = (!self.answers, ctx.now.mono + self.silent);
+        if ctx.now.mono >= self.switch_at {
+            self.rebuts = !self.rebuts;
+            self.switch_at = ctx.now.mono + self.silent;
         }
         let others = ctx.neighbours().into_iter().filter(|id| !self.colluders.contains(id));
         let accused: Vec<_> = self.colluders.iter().copied().chain(others).collect();
@@ -59,6 +56,6 @@ impl Interceptor for MutualAccuser {
     }
 
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
-        self.answers || !ctx.has_own_note(message)
+        self.rebuts || !ctx.has_own_note(message)
     }
 }

@@ -1,9 +1,6 @@
-//! Ignores that the CA has revoked it: it stays, accuses, and dials again. It sends revocation lists that it
-//! signed itself, and old ones of the CA.
+//! Ignores its own revocation and keeps running, accusing and redialling. It also sends self-signed revocation lists and replays outdated lists from the CA.
 //!
-//! *Gain*: it would stay a member, bring back revoked members, and remove others with its own lists. *Stopped
-//! by*: a list needs the signature of the root, and must be newer than the present one. Messages of a revoked
-//! member are ignored (R14).
+//! *Goal*: remain a member, reinstate revoked members, and remove correct members with forged lists. *Defence*: a list must be signed by the root and be newer than the current list. Messages from a revoked member are ignored (R14).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -15,25 +12,25 @@ use core::time::Duration;
 use ifrit_core::{
     event::Lane,
     id::MemberId,
-    revocation::{Entry, Fields, Revocations},
+    revocation::{RevocationEntry, RevocationFields, Revocations},
 };
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "outcast", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("every", "\"500ms\"", "between two rounds")];
+const PARAMS: &[Param] = &[("every", "\"500ms\"", "interval between rounds")];
 
-/// How long its own lists are valid.
-const HOLDS: Duration = Duration::from_secs(24 * 3600);
+/// Validity period of the forged lists.
+const VALIDITY: Duration = Duration::from_secs(24 * 3600);
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (every, colluders) = (input.span(PARAMS, "every")?, input.colluder_ids());
+    let (every, colluders) = (input.duration(PARAMS, "every")?, input.colluder_ids());
     Ok(Box::new(Outcast {
         every,
         colluders,
         ids: input.ids.to_vec(),
         rng: Rng(input.seed),
         lists: Vec::new(),
-        is_out: false,
+        is_revoked: false,
     }))
 }
 
@@ -43,18 +40,19 @@ struct Outcast {
     colluders: Vec<MemberId>,
     ids: Vec<MemberId>,
     rng: Rng,
-    /// The lists of the CA, in order of arrival.
+    /// Revocation lists issued by the CA, in order of arrival.
     lists: Vec<Revocations>,
-    /// Whether one of them revokes it.
-    is_out: bool,
+    /// Whether any of the lists revokes the attacker.
+    is_revoked: bool,
 }
 
 impl Outcast {
-    /// A forged list that is newer than all others and revokes a correct member.
+    /// Forges a list that is newer than all others and revokes a correct member.
     fn forge(&mut self, ctx: &mut AdversaryCtx<'_>) -> Option<Revocations> {
         let victim = *self.rng.pick(&self.ids).filter(|id| !self.colluders.contains(id))?;
-        let entries = vec![Entry { id: victim, until: ctx.now.wall + HOLDS }];
-        Fields { sequence: ctx.now.wall.0, entries, succession: Vec::new() }.sign(ctx.params, ctx.signer)
+        let entries = vec![RevocationEntry { id: victim, until: ctx.now.wall + VALIDITY }];
+        RevocationFields { sequence: ctx.now.wall.0, entries, succession: Vec::new() }
+            .sign(ctx.params, ctx.signer)
     }
 }
 
@@ -62,12 +60,12 @@ impl Interceptor for Outcast {
     fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(_, frame) = message else { return true };
         let Some(list) = read_revocations(frame, ctx.params) else { return true };
-        let names_me = list.contains(&ctx.id);
-        self.is_out |= names_me;
+        let revokes_me = list.contains(&ctx.id);
+        self.is_revoked |= revokes_me;
         if !self.lists.contains(&list) {
             self.lists.push(list);
         }
-        !names_me
+        !revokes_me
     }
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
@@ -76,11 +74,13 @@ impl Interceptor for Outcast {
         let latest = self.lists.iter().map(Revocations::sequence).max();
         let earlier = self.lists.iter().filter(|list| Some(list.sequence()) < latest);
         let lists: Vec<_> = earlier.chain(&forged).map(revocations).collect();
-        // One peer per round, because it closes the link after a forged list.
+        // Target one peer per round, because a forged list makes the peer close the link.
         if let Some(to) = self.rng.pick(ctx.peers) {
-            lists.into_iter().for_each(|list| ctx.send_frame(*to, Lane::Urgent, list));
+            for list in lists {
+                ctx.send_frame(*to, Lane::Urgent, list);
+            }
         }
-        if self.is_out {
+        if self.is_revoked {
             ctx.accuse_successors(&self.colluders);
         }
         ctx.redial();

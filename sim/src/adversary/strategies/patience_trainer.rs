@@ -1,8 +1,6 @@
-//! Drops most of its packets so that its monitors become patient, and then crashes.
+//! Drops a large fraction of its packets to raise its monitors' failure threshold, and then crashes.
 //!
-//! *Gain*: if the loss on the link to a member decided how many pings may fail, the crashed one would stay in
-//! every view for minutes. *Stopped by*: the median loss over all *other* members counts, and 16 failed pings
-//! are always enough (R5).
+//! *Goal*: stay in every view for minutes after crashing, which would work if the failed-ping threshold depended on the loss to the monitored member. *Defence*: the threshold depends on the median loss to all *other* members and never exceeds 16 failed pings (R5).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -14,12 +12,12 @@ use ifrit_core::time::Mono;
 pub(super) const STRATEGY: Strategy = Strategy { name: "patience-trainer", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("drop", "0.5", "share of its packets, in and out, that it drops"),
-    ("train", "\"30s\"", "how long, before it crashes"),
+    ("drop", "0.5", "fraction of incoming and outgoing packets to drop"),
+    ("train", "\"30s\"", "duration of the packet loss before the crash"),
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (drop, train) = (input.rate(PARAMS, "drop")?, input.span(PARAMS, "train")?);
+    let (drop, train) = (input.rate(PARAMS, "drop")?, input.duration(PARAMS, "train")?);
     Ok(Box::new(PatienceTrainer { drop, train, end: None }))
 }
 

@@ -1,9 +1,6 @@
-//! Gets a victim to disable the rings of its correct monitors, and then hides its crash. It declares itself degraded, and
-//! keeps the correct members accused, so that the victim must rebut accusations over them. It never accuses the victim
-//! validly, and signs a note every second, which restarts the age of all accusations over it (R4).
+//! Tricks a victim into disabling the rings of its correct monitors, and then conceals the victim's crash. The attacker declares itself degraded and keeps the correct members accused, so that the victim must rebut accusations over them. It never validly accuses the victim, and it signs a note every second to reset the age of all accusations over itself (R4).
 //!
-//! *Gain*: in a small cluster no enabled ring has a correct member directly before the victim. *Stopped by*: a member
-//! disables only as many rings as the size of the cluster affords (R3).
+//! *Goal*: in a small cluster, leave no enabled ring on which a correct member directly precedes the victim. *Defence*: the number of rings a member may disable is limited by the cluster size (R3).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
@@ -15,13 +12,15 @@ use ifrit_core::id::MemberId;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "ring-stripper", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("victim", "1", "the number of the member whose crash it wants to hide")];
+const PARAMS: &[Param] = &[("victim", "1", "index of the member whose crash is concealed")];
 const ROUND: Duration = Duration::from_millis(250);
 const ROUNDS_PER_NOTE: u64 = 4;
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let victim =
-        input.ids.get(input.number(PARAMS, "victim")? as usize).ok_or("victim: there is no such member")?;
+    let victim = input
+        .ids
+        .get(input.number(PARAMS, "victim")? as usize)
+        .ok_or("`victim` must be a valid member index")?;
     let (ids, colluders) = (input.ids.to_vec(), input.colluder_ids());
     Ok(Box::new(RingStripper { victim: *victim, ids, colluders, rings: None, round: 0 }))
 }
@@ -31,7 +30,7 @@ struct RingStripper {
     victim: MemberId,
     ids: Vec<MemberId>,
     colluders: Vec<MemberId>,
-    /// The rings on which a correct member is directly before the victim.
+    /// Rings on which a correct member directly precedes the victim.
     rings: Option<Vec<u8>>,
     round: u64,
 }
@@ -49,7 +48,10 @@ impl Interceptor for RingStripper {
         ctx.wake_at(ctx.now.mono + ROUND);
         self.round += 1;
         if self.round % ROUNDS_PER_NOTE == 1 {
-            let note = ctx.note(|note| (note.epoch, note.degraded) = (note.epoch + 100 * self.round, true));
+            let note = ctx.note(|note| {
+                note.epoch += 100 * self.round;
+                note.degraded = true;
+            });
             let bundle = note.map(|note| Bundle::of(ctx.id).note(&note));
             ctx.send_records_to_all(bundle.as_slice(), &[]);
         }

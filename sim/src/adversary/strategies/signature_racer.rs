@@ -1,8 +1,6 @@
-//! Sends the body of each answer with a garbage signature, ahead of the real one.
+//! Races each rebuttal with a copy that has a garbage signature.
 //!
-//! *Gain*: if the failed signature marked the body, the real rebuttal would be ignored, and the accused would
-//! go down. *Stopped by*: a failure is remembered only for this body with this signature, and ends the link
-//! to the sender (R10).
+//! *Goal*: get the genuine rebuttal ignored and the accused declared down, which would work if a failed signature check blocklisted the body. *Defence*: a failure is cached only for that combination of body and signature, and closes the link to the sender (R10).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -14,10 +12,10 @@ use ifrit_core::id::MemberId;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "signature-racer", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("every", "\"500ms\"", "between two rounds of accusations, and of dials")];
+const PARAMS: &[Param] = &[("every", "\"500ms\"", "interval between rounds of accusations and dials")];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    Ok(Box::new(SignatureRacer { every: input.span(PARAMS, "every")?, colluders: input.colluder_ids() }))
+    Ok(Box::new(SignatureRacer { every: input.duration(PARAMS, "every")?, colluders: input.colluder_ids() }))
 }
 
 #[derive(Debug)]
@@ -29,12 +27,12 @@ struct SignatureRacer {
 impl Interceptor for SignatureRacer {
     fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, from: MemberId, message: Message<'_>) -> bool {
         let Message::Frame(_, frame) = message else { return true };
-        // Colluders would garble each other's garbage without end.
+        // Ignore colluders, which would otherwise corrupt and resend each other's copies forever.
         if self.colluders.contains(&from) {
             return true;
         }
-        let heard = read_records(frame).unwrap_or_default();
-        let garbage: Vec<_> = heard
+        let received = read_records(frame).unwrap_or_default();
+        let garbage: Vec<_> = received
             .into_iter()
             .filter(|bundle| !self.colluders.contains(&bundle.id))
             .filter_map(garble)
@@ -52,7 +50,7 @@ impl Interceptor for SignatureRacer {
     }
 }
 
-/// The note with another signature, which is its last 64 bytes.
+/// Corrupts the note's signature, which occupies its last 64 bytes.
 fn garble(bundle: Bundle) -> Option<Bundle> {
     let mut note = bundle.note?;
     let middle = note.len() - 40;

@@ -1,8 +1,6 @@
-//! Asks for everything, reads it slowly, and holds back its pongs.
+//! Requests all records, reads them slowly, and delays its pongs.
 //!
-//! *Gain*: its queues would fill the memory of its peers, and late pongs would make monitors patient.
-//! *Stopped by*: each lane to a peer has a limited queue (R11), and the loss on one link counts for nobody
-//! else (R5).
+//! *Goal*: exhaust peers' memory with queued frames, and raise the monitors' failure threshold with late pongs. *Defence*: each lane to a peer has a bounded queue (R11), and loss on one link does not affect the threshold for any other member (R5).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -16,16 +14,16 @@ use std::collections::VecDeque;
 pub(super) const STRATEGY: Strategy = Strategy { name: "slow-acker", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("delay", "\"120ms\"", "how long a pong is kept back"),
-    ("linger", "\"30s\"", "how long frames lie before they are taken"),
-    ("every", "\"500ms\"", "between two requests for everything"),
+    ("delay", "\"120ms\"", "delay added to each pong"),
+    ("linger", "\"30s\"", "delay before received frames are read"),
+    ("every", "\"500ms\"", "interval between requests for all records"),
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(SlowAcker {
-        delay: input.span(PARAMS, "delay")?,
-        linger: input.span(PARAMS, "linger")?,
-        every: input.span(PARAMS, "every")?,
+        delay: input.duration(PARAMS, "delay")?,
+        linger: input.duration(PARAMS, "linger")?,
+        every: input.duration(PARAMS, "every")?,
         next: Mono(0),
         ids: input.ids.to_vec(),
         pongs: VecDeque::new(),
@@ -37,7 +35,7 @@ struct SlowAcker {
     delay: Duration,
     linger: Duration,
     every: Duration,
-    /// When it asks for records next.
+    /// Time of the next request for records.
     next: Mono,
     ids: Vec<MemberId>,
     pongs: VecDeque<(Mono, MemberId, Vec<u8>)>,
@@ -67,15 +65,17 @@ impl Interceptor for SlowAcker {
         }
         if self.next <= ctx.now.mono {
             self.next = ctx.now.mono + self.every;
-            for page in self.ids.chunks(WANTED) {
-                let everything = want(page);
-                ctx.peers.iter().for_each(|to| ctx.send_frame(*to, Lane::Records, everything.clone()));
+            for page in self.ids.chunks(IDS_PER_REQUEST) {
+                let request = want(page);
+                for to in ctx.peers {
+                    ctx.send_frame(*to, Lane::Records, request.clone());
+                }
             }
         }
     }
 }
 
-/// How often it checks for pongs to send.
+/// Interval between checks for pongs that are due.
 const TICK: Duration = Duration::from_millis(10);
-/// How many members one frame asks for.
-const WANTED: usize = 250;
+/// Number of members requested per frame.
+const IDS_PER_REQUEST: usize = 250;

@@ -1,7 +1,6 @@
-//! Announces news about everybody, and never sends it.
+//! Announces updates about every member, but never delivers them.
 //!
-//! *Gain*: others would wait for it, and get the newer note of an accused member too late. *Stopped by*:
-//! answers are pushed whole, and a request goes to another member after Δ/8 (R7).
+//! *Goal*: make peers wait for the update, so that an accused member's newer note arrives too late. *Defence*: rebuttals are pushed in full, and a request is retried with another member after Δ/8 (R7).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -18,15 +17,17 @@ use ifrit_core::{
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "stalling-announcer", params: PARAMS, make };
 
-const PARAMS: &[Param] =
-    &[("every", "\"200ms\"", "between two announcements"), ("accuse", "true", "whether it accuses too")];
+const PARAMS: &[Param] = &[
+    ("every", "\"200ms\"", "interval between announcements"),
+    ("accuse", "true", "whether to also send accusations"),
+];
 
-/// How many members fit into an announcement.
-const ANNOUNCED: usize = 200;
+/// Maximum number of members per announcement.
+const ANNOUNCED_MAX: usize = 200;
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(StallingAnnouncer {
-        every: input.span(PARAMS, "every")?,
+        every: input.duration(PARAMS, "every")?,
         accuse: input.flag(PARAMS, "accuse")?,
         ids: input.ids.to_vec(),
         colluders: input.colluder_ids(),
@@ -55,10 +56,12 @@ impl Interceptor for StallingAnnouncer {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
         let from = self.rng.below(self.ids.len());
-        let some: Vec<_> =
-            self.ids.iter().cycle().skip(from).take(ANNOUNCED.min(self.ids.len())).copied().collect();
-        let news = announce(&some, self.rng.bits() as u8);
-        ctx.peers.iter().for_each(|to| ctx.send_frame(*to, Lane::Records, news.clone()));
+        let ids: Vec<_> =
+            self.ids.iter().cycle().skip(from).take(ANNOUNCED_MAX.min(self.ids.len())).copied().collect();
+        let announcement = announce(&ids, self.rng.bits() as u8);
+        for to in ctx.peers {
+            ctx.send_frame(*to, Lane::Records, announcement.clone());
+        }
         if self.accuse {
             ctx.accuse_successors(&self.colluders);
         }

@@ -1,8 +1,6 @@
-//! Makes others send as much as the rules allow. It signs large notes without end, accuses its successors on one
-//! ring after the other, so that each accusation needs an answer of its own, and asks everybody for everything.
+//! Provokes as much traffic as the rules allow. It continuously signs large notes, accuses its successors one ring at a time so that each accusation requires a separate rebuttal, and requests all records from every peer.
 //!
-//! *Gain*: a few bytes of one member cost each other member many. *Limited by*: an accusation costs its accuser
-//! the ring (R3), one note of each member travels per Δ/2 (R12), and all that a peer asks for is counted (R13).
+//! *Goal*: traffic amplification, where a few bytes from the attacker cost every other member many. *Mitigation*: an accusation costs the accuser that ring (R3), only one note per member is propagated every Δ/2 (R12), and all data that a peer requests is metered (R13).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -17,25 +15,25 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const STRATEGY: Strategy = Strategy { name: "traffic-maker", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("every", "\"450ms\"", "between two rounds"),
-    ("notes", "true", "whether it signs notes"),
-    ("accuse", "true", "whether it accuses its successors"),
-    ("wait", "\"0s\"", "the mean time before each accusation, so that answers travel one by one"),
-    ("ask", "true", "whether it asks for records"),
-    ("links", "false", "whether it keeps a link to everybody, not only to its ring neighbours"),
+    ("every", "\"450ms\"", "interval between rounds"),
+    ("notes", "true", "whether to sign notes"),
+    ("accuse", "true", "whether to accuse successors"),
+    ("wait", "\"0s\"", "mean delay before each accusation, so that rebuttals propagate separately"),
+    ("ask", "true", "whether to request records"),
+    ("links", "false", "whether to keep links to all members rather than just ring neighbours"),
 ];
 
-/// It asks in one round of so many: the answers are long.
-const ASKS_EVERY: u64 = 8;
-/// How many members' records it asks for at a time.
-const ASKED: usize = 100;
+/// Number of rounds between requests. Requests are infrequent because the responses are large.
+const ROUNDS_PER_REQUEST: u64 = 8;
+/// Number of members whose records are requested at a time.
+const IDS_PER_REQUEST: usize = 100;
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(TrafficMaker {
-        every: input.span(PARAMS, "every")?,
+        every: input.duration(PARAMS, "every")?,
         notes: input.flag(PARAMS, "notes")?,
         accuse: input.flag(PARAMS, "accuse")?,
-        wait: input.span(PARAMS, "wait")?,
+        wait: input.duration(PARAMS, "wait")?,
         ask: input.flag(PARAMS, "ask")?,
         links: input.flag(PARAMS, "links")?,
         ids: input.ids.to_vec(),
@@ -57,9 +55,9 @@ struct TrafficMaker {
     links: bool,
     ids: Vec<MemberId>,
     epoch: u64,
-    /// By member: the epoch at which it was accused last.
+    /// Epoch at which each member was last accused.
     accused: BTreeMap<MemberId, u64>,
-    /// The peers with which it has begun a comparison of views.
+    /// Peers with which a view comparison has been started.
     compared: BTreeSet<MemberId>,
     round: u64,
     rng: Rng,
@@ -70,20 +68,23 @@ impl TrafficMaker {
         let tags = self.rng.bytes(TAGS_MAX);
         let note = ctx.note(|note| {
             self.epoch = self.epoch.max(note.epoch) + 1;
-            (note.epoch, note.answers, note.tags) = (self.epoch, true, tags);
+            note.epoch = self.epoch;
+            note.rebuttal = true;
+            note.tags = tags;
         });
         if let Some(note) = note {
             ctx.send_records_to_all(&[Bundle::of(ctx.id).note(&note)], &[]);
         }
     }
 
-    /// Accuses everybody who has answered the last time, on one ring.
+    /// Accuses, on a single ring, each successor that has rebutted the previous accusation.
     fn accuse(&mut self, ctx: &mut AdversaryCtx<'_>) {
         let mut bundles = Vec::new();
         for accused in ctx.neighbours() {
             let Some(seen) = ctx.sees(&accused) else { continue };
-            let waits = self.rng.below(self.wait.as_millis() as usize + 1) > self.every.as_millis() as usize;
-            if waits || self.accused.insert(accused, seen.epoch) == Some(seen.epoch) {
+            let is_delayed =
+                self.rng.below(self.wait.as_millis() as usize + 1) > self.every.as_millis() as usize;
+            if is_delayed || self.accused.insert(accused, seen.epoch) == Some(seen.epoch) {
                 continue;
             }
             let ring = ctx.rings_before(&accused).into_iter().find(|ring| seen.mask.enabled(*ring));
@@ -93,12 +94,13 @@ impl TrafficMaker {
         ctx.send_records_to_others(&bundles);
     }
 
-    fn ask(&mut self, ctx: &mut AdversaryCtx<'_>) {
-        let some: BTreeSet<_> = (0..ASKED).filter_map(|_| self.rng.pick(&self.ids).copied()).collect();
-        let frame = want(&some.into_iter().collect::<Vec<_>>());
+    fn request_records(&mut self, ctx: &mut AdversaryCtx<'_>) {
+        let sampled: BTreeSet<_> =
+            (0..IDS_PER_REQUEST).filter_map(|_| self.rng.pick(&self.ids).copied()).collect();
+        let frame = want(&sampled.into_iter().collect::<Vec<_>>());
         for to in ctx.peers {
             if self.compared.insert(*to) {
-                // Its suppliers serve more to a peer that compares views.
+                // Suppliers grant a larger quota to a peer that compares views.
                 ctx.send_frame(*to, Lane::Sync, ask_root());
             }
             ctx.send_frame(*to, Lane::Records, frame.clone());
@@ -124,13 +126,15 @@ impl Interceptor for TrafficMaker {
         if self.accuse {
             self.accuse(ctx);
         }
-        if self.ask && self.round.is_multiple_of(ASKS_EVERY) {
-            self.ask(ctx);
+        if self.ask && self.round.is_multiple_of(ROUNDS_PER_REQUEST) {
+            self.request_records(ctx);
         }
         if self.links {
             let (me, peers) = (ctx.id, ctx.peers);
-            let lacking = self.ids.iter().filter(|id| **id != me && !peers.contains(id));
-            lacking.take(8).for_each(|id| ctx.dial(*id));
+            let unconnected = self.ids.iter().filter(|id| **id != me && !peers.contains(id));
+            for id in unconnected.take(8) {
+                ctx.dial(*id);
+            }
         }
     }
 }

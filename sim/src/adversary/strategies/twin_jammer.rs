@@ -1,10 +1,6 @@
-//! Two Byzantine members stand next to each other before a victim. The nearer one signs three notes with one
-//! epoch. By rising hash they say: degraded, live, live. All get the second, and later all but the victim get
-//! the first. The colluder with the highest id sends the victim the third again and again.
+//! Two Byzantine members are consecutive predecessors of a victim. The nearer attacker signs three notes with the same epoch, which in order of increasing hash declare it degraded, live and live. It sends the second note to all members, and later the first to all but the victim. The colluder with the highest id keeps replaying the third note to the victim.
 //!
-//! *Gain*: each repetition takes the owner's token at the victim (R12), so the first note waits there forever.
-//! The farther one accuses the victim over the nearer one, and the victim sees no reason to answer (R3).
-//! *Stopped by*: waiting notes are taken in the order in which they count: epoch, then lowest hash.
+//! *Goal*: starve the first note at the victim, since each replay consumes the owner's rate-limit token (R12). The farther attacker then accuses the victim over the nearer one, and in the victim's view the accusation needs no rebuttal (R3). *Defence*: pending notes are processed in order of precedence: by epoch, then by lowest hash.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
@@ -16,7 +12,7 @@ use ifrit_core::{id::MemberId, note::Note};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "twin-jammer", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("jam", "true", "whether the third note is repeated")];
+const PARAMS: &[Param] = &[("jam", "true", "whether to replay the third note")];
 const ROUND: Duration = Duration::from_millis(100);
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
@@ -52,7 +48,7 @@ struct TwinJammer {
 }
 
 impl TwinJammer {
-    /// Of all possible victims, the one with the fewest ring neighbours whose id is above the jammer's.
+    /// Plans an attack on the victim with the fewest ring neighbours whose id is greater than the jammer's.
     fn plan(&self, ctx: &AdversaryCtx<'_>) -> Option<Plan> {
         let map = RingMap::new(self.ids.clone(), ctx.params);
         let jammer = *self.colluders.iter().max()?;
@@ -70,25 +66,26 @@ impl TwinJammer {
         correct.flat_map(|victim| (0..map.k()).filter_map(move |ring| plan(victim, ring))).min_by_key(above)
     }
 
-    /// Three notes of one epoch with rising hashes. The first tag is the place.
+    /// Signs three notes with the same epoch and increasing hashes. The first tag byte is the note's index.
     fn sign(ctx: &mut AdversaryCtx<'_>) -> Option<Vec<Bundle>> {
         (0..=255).find_map(|salt| {
-            let sign = |place: u8| {
+            let sign = |index: u8| {
                 ctx.note(|note| {
-                    (note.epoch, note.degraded, note.tags) =
-                        (note.epoch + 100, place == 0, vec![place, salt]);
+                    note.epoch += 100;
+                    note.degraded = index == 0;
+                    note.tags = vec![index, salt];
                 })
             };
             let notes: Vec<Note> = (0..3).map(sign).collect::<Option<_>>()?;
-            let rises = notes.windows(2).all(|pair| pair[0].hash() < pair[1].hash());
-            rises.then(|| notes.iter().map(|note| Bundle::of(note.id()).note(note)).collect())
+            let is_ascending = notes.windows(2).all(|pair| pair[0].hash() < pair[1].hash());
+            is_ascending.then(|| notes.iter().map(|note| Bundle::of(note.id()).note(note)).collect())
         })
     }
 
-    fn speak(&mut self, ctx: &mut AdversaryCtx<'_>, plan: Plan) {
+    fn send_notes(&mut self, ctx: &mut AdversaryCtx<'_>, plan: Plan) {
         match self.round {
             0 => {
-                self.notes = Self::sign(ctx).expect("one salt in six fits");
+                self.notes = Self::sign(ctx).expect("one in six salts yields ascending hashes");
                 self.loser = Some(self.notes[2].clone());
                 ctx.send_records_to_all(&self.notes[1..2], &[]);
                 if plan.jammer != ctx.id {
@@ -124,13 +121,13 @@ impl Interceptor for TwinJammer {
         let Some(plan) = self.plan else { return };
         ctx.wake_at(ctx.now.mono + ROUND);
         if ctx.id == plan.near {
-            self.speak(ctx, plan);
+            self.send_notes(ctx, plan);
         }
         if ctx.id == plan.jammer && self.jam && self.round > 10 {
             if !ctx.peers.contains(&plan.victim) {
                 ctx.dial(plan.victim);
             } else if let Some(loser) = self.loser.clone() {
-                // A stranger's records are read if a current accusation of the reader depends on them.
+                // Records from an unknown peer are only processed if a current accusation against the receiver depends on them.
                 let Some(pretext) = ctx.accuse(plan.victim, plan.ring) else { return };
                 ctx.send_records(plan.victim, &[loser, Bundle::of(plan.victim).accusation(&pretext)]);
             }

@@ -1,10 +1,6 @@
-//! Two Byzantine members stand next to each other before a victim. The nearer one is degraded for all but the
-//! victim, and the farther one accuses the victim over it.
+//! Two Byzantine members are consecutive predecessors of a victim. The nearer attacker appears degraded to every member except the victim, and the farther attacker accuses the victim over it.
 //!
-//! *Gain*: the accusation is valid where the nearer one is degraded (R1). The victim sees it as live, and so
-//! has no reason to answer (R3). The rate limit keeps the two sides apart: each accepts one note of a member
-//! per Δ/4, the one with the highest epoch, and that always comes from the attacker itself (R12). *Stopped
-//! by*: an accusation is no older than the newest note on which it depends (R4).
+//! *Goal*: make the accusation valid in every view in which the nearer attacker is degraded (R1), while the victim considers that attacker live and does not rebut (R3). The rate limit keeps the two sides from converging: each accepts one note per member every Δ/4, the one with the highest epoch, which always comes directly from the attacker (R12). *Defence*: an accusation is no older than the newest note it depends on (R4).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
@@ -18,25 +14,25 @@ use std::collections::BTreeSet;
 pub(super) const STRATEGY: Strategy = Strategy { name: "two-faced", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[
-    ("leaves", "false", "says that it leaves, not that it is degraded"),
+    ("leaves", "false", "whether to set the leaving flag instead of the degraded flag"),
     (
         "ahead",
         "\"0s\"",
-        "if not 0: the victim gets one note, dated so far ahead that only its clock accepts it",
+        "if non-zero, send the victim a single note, dated so far ahead that only the victim accepts it",
     ),
-    ("victims", "1000", "at most so many victims, by id"),
+    ("victims", "1000", "maximum number of victims, chosen in id order"),
     (
         "camp",
         "false",
-        "shows the victims' ring neighbours what it shows the victims: nobody tells these that they are accused",
+        "whether to also deceive the victims' ring neighbours, so that accusations never reach the victims",
     ),
-    ("lag", "4", "ms from the first notes to the others until those to the victims"),
+    ("lag", "4", "delay in ms between the first notes to other members and those to the victims"),
 ];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(TwoFaced {
         leaves: input.flag(PARAMS, "leaves")?,
-        ahead: input.span(PARAMS, "ahead")?,
+        ahead: input.duration(PARAMS, "ahead")?,
         victims: input.number(PARAMS, "victims")? as usize,
         camp: input.flag(PARAMS, "camp")?,
         lag: Duration::from_millis(input.number(PARAMS, "lag")?),
@@ -62,27 +58,27 @@ struct TwoFaced {
     round: u64,
 }
 
-/// What a member does, given its places on the rings.
+/// An attacker's roles, as determined by its ring positions.
 #[derive(Debug, Default)]
 struct Roles {
-    /// The members that must see it as live.
+    /// Members to which the attacker must appear live.
     fooled: BTreeSet<MemberId>,
-    /// The members that it accuses over another colluder, each with the ring.
+    /// Members to accuse over another colluder, with the ring to use for each.
     accused: Vec<(MemberId, u8)>,
-    /// The members that do not get these accusations from it.
+    /// Members from which these accusations are withheld.
     spared: Vec<MemberId>,
 }
 
 impl TwoFaced {
     fn assign(&self, ctx: &AdversaryCtx<'_>) -> Roles {
         let map = RingMap::new(self.ids.clone(), ctx.params);
-        let lies = |id: &MemberId| self.colluders.contains(id);
-        let before = |ring, id: &MemberId| map.before(ring, id).filter(lies);
+        let is_colluder = |id: &MemberId| self.colluders.contains(id);
+        let before = |ring, id: &MemberId| map.before(ring, id).filter(is_colluder);
         let pair = |victim: MemberId, ring| {
             let near = before(ring, &victim)?;
             Some((victim, ring, near, before(ring, &near)?))
         };
-        let correct = self.ids.iter().copied().filter(|id| !lies(id));
+        let correct = self.ids.iter().copied().filter(|id| !is_colluder(id));
         let pairs: Vec<_> =
             correct.flat_map(|victim| (0..map.k()).filter_map(move |ring| pair(victim, ring))).collect();
         let victims: BTreeSet<MemberId> = pairs.iter().map(|(victim, ..)| *victim).collect();
@@ -91,7 +87,7 @@ impl TwoFaced {
         for (victim, ring, near, far) in pairs.into_iter().filter(|(victim, ..)| victims.contains(victim)) {
             let neighbours =
                 |ring| map.before(ring, &victim).into_iter().chain(map.after(ring, &victim).next());
-            let around = (0..map.k()).flat_map(neighbours).filter(|id| self.camp && !lies(id));
+            let around = (0..map.k()).flat_map(neighbours).filter(|id| self.camp && !is_colluder(id));
             if near == ctx.id {
                 roles.fooled.extend(around.chain([victim]));
             } else if far == ctx.id {
@@ -102,18 +98,20 @@ impl TwoFaced {
         roles
     }
 
-    /// Writes a new note for one side: for the members that must see it as live, or for all others.
-    fn say(&mut self, ctx: &mut AdversaryCtx<'_>, roles: &Roles, live: bool) {
-        // The first rounds only use up the rate limits.
+    /// Signs and sends a new note for one side: the members to which the attacker must appear live, or all other members.
+    fn send_note(&mut self, ctx: &mut AdversaryCtx<'_>, roles: &Roles, live: bool) {
+        // The first rounds only exhaust the rate limits.
         let out = !live && (self.round > 2 || !self.ahead.is_zero());
         let ahead = if live { self.ahead } else { Duration::ZERO };
-        let allowance = Duration::from_secs(ctx.params.allowance_s.into());
+        let max_clock_skew = Duration::from_secs(ctx.params.max_clock_skew_s.into());
         let (now, next, leaves) = (ctx.now.wall, &mut self.epoch, self.leaves);
         let note = ctx.note(|note| {
             *next = note.epoch.max(*next + 1);
-            (note.epoch, note.degraded, note.leaving) = (*next, out && !leaves, out && leaves);
+            note.epoch = *next;
+            note.degraded = out && !leaves;
+            note.leaving = out && leaves;
             if !ahead.is_zero() {
-                note.epoch = (now + allowance + ahead).0;
+                note.epoch = (now + max_clock_skew + ahead).0;
             }
         });
         let Some(note) = note else { return };
@@ -123,37 +121,40 @@ impl TwoFaced {
         }
     }
 
-    /// Sends both sides their notes. Returns the time until the next round.
-    fn speak(&mut self, ctx: &mut AdversaryCtx<'_>, roles: &Roles) -> Duration {
+    /// Sends each side its notes. Returns the delay until the next round.
+    fn run_round(&mut self, ctx: &mut AdversaryCtx<'_>, roles: &Roles) -> Duration {
         let refill = Params::derive(ctx.params).delta / 4;
         match self.round {
-            // The links to this side take some time.
+            // Allow time for the links to the deceived side to be established.
             0 if self.camp => return refill * 8,
             0 => return Duration::ZERO,
-            // One note is enough, because the other side refuses it.
+            // One note is enough, because the other side rejects it.
             1 if !self.ahead.is_zero() => {
-                self.say(ctx, roles, true);
+                self.send_note(ctx, roles, true);
                 return refill * 24;
             }
             _ if !self.ahead.is_zero() => {
                 if self.round % 8 == 2 {
-                    self.say(ctx, roles, false);
+                    self.send_note(ctx, roles, false);
                 }
             }
-            // This uses up both rate limits at nearly the same time, so both sides accept the next notes at
-            // the same time.
+            // Exhaust both sides' rate limits almost simultaneously, so that they accept subsequent notes in lockstep.
             1 => {
-                (0..4).for_each(|_| self.say(ctx, roles, false));
+                for _ in 0..4 {
+                    self.send_note(ctx, roles, false);
+                }
                 return self.lag;
             }
             2 => {
-                (0..4).for_each(|_| self.say(ctx, roles, true));
+                for _ in 0..4 {
+                    self.send_note(ctx, roles, true);
+                }
                 return refill / 2;
             }
-            // For each side, the note that it gets from the attacker is the newest.
+            // On each side, the newest note is the one received directly from the attacker.
             _ => {
-                self.say(ctx, roles, false);
-                self.say(ctx, roles, true);
+                self.send_note(ctx, roles, false);
+                self.send_note(ctx, roles, true);
             }
         }
         refill
@@ -162,8 +163,8 @@ impl TwoFaced {
 
 impl Interceptor for TwoFaced {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
-        let speaks = self.roles.as_ref().is_some_and(|roles| !roles.fooled.is_empty());
-        !speaks || ctx.send_without_own_note(to, message)
+        let forges_notes = self.roles.as_ref().is_some_and(|roles| !roles.fooled.is_empty());
+        !forges_notes || ctx.send_without_own_note(to, message)
     }
 
     fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
@@ -173,16 +174,22 @@ impl Interceptor for TwoFaced {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         let roles = self.roles.take().unwrap_or_else(|| self.assign(ctx));
         if self.round.is_multiple_of(8) {
-            roles.fooled.iter().filter(|id| !ctx.peers.contains(id)).for_each(|id| ctx.dial(*id));
+            for id in &roles.fooled {
+                if !ctx.peers.contains(id) {
+                    ctx.dial(*id);
+                }
+            }
         }
-        let wait = self.speak(ctx, &roles);
-        for (victim, ring) in roles.accused.iter().filter(|_| self.round > 2) {
-            let accusation = ctx.accuse(*victim, *ring);
-            let bundle = accusation.map(|accusation| Bundle::of(*victim).accusation(&accusation));
-            ctx.send_records_to_all(bundle.as_slice(), &roles.spared);
+        let delay = self.run_round(ctx, &roles);
+        if self.round > 2 {
+            for (victim, ring) in &roles.accused {
+                let accusation = ctx.accuse(*victim, *ring);
+                let bundle = accusation.map(|accusation| Bundle::of(*victim).accusation(&accusation));
+                ctx.send_records_to_all(bundle.as_slice(), &roles.spared);
+            }
         }
         self.roles = Some(roles);
         self.round += 1;
-        ctx.wake_at(ctx.now.mono + wait);
+        ctx.wake_at(ctx.now.mono + delay);
     }
 }

@@ -1,6 +1,6 @@
 //! The `ifrit-sim` command: runs scenarios and searches, and reports the results.
 //!
-//! Exit codes: 0: all checks passed; 1: a check failed; 2: the input is not valid.
+//! Exit codes: 0 if all checks passed, 1 if a check failed, 2 if the input is invalid.
 #![forbid(unsafe_code)]
 
 mod commands;
@@ -20,9 +20,9 @@ Examples:
   ifrit-sim shrink sim/scenarios/liar.toml --seed 7 --out small.toml
   ifrit-sim compare before.jsonl after.jsonl
 
-Exit codes: 0: everything held; 1: something did not; 2: the input is not valid.";
+Exit codes: 0 if all checks passed, 1 if a check failed, 2 if the input is invalid.";
 
-/// Runs Ifrit's protocol in a simulated network with Byzantine members, loss and partitions, and checks it
+/// Checks the Ifrit protocol in a simulated network with Byzantine members, packet loss and partitions
 #[derive(Debug, Parser)]
 #[command(version, after_help = EXAMPLES)]
 struct Cli {
@@ -38,18 +38,18 @@ enum Command {
     Sweep(commands::sweep::Args),
     /// Search for attacks that remove a correct member
     Search(commands::search::Args),
-    /// Repeat a recorded run, and report the first difference
+    /// Replay a recorded run and report the first divergence
     Replay(commands::replay::Args),
     /// Shrink a failing scenario
     Shrink(commands::shrink::Args),
-    /// Compare two files of `--json` lines
+    /// Compare two files of `--json` results
     Compare(commands::compare::Args),
-    /// Make an HTML page from a trace
+    /// Generate an HTML report from a trace
     Report(commands::report::Args),
 }
 
 fn main() -> ExitCode {
-    let done = match Cli::parse().command {
+    let result = match Cli::parse().command {
         Command::Run(args) => commands::run::run(&args),
         Command::Sweep(args) => commands::sweep::run(&args),
         Command::Search(args) => commands::search::run(&args),
@@ -58,7 +58,7 @@ fn main() -> ExitCode {
         Command::Compare(args) => commands::compare::run(&args),
         Command::Report(args) => commands::report::run(&args),
     };
-    match done {
+    match result {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(1),
         Err(error) => {

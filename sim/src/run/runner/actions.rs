@@ -1,6 +1,6 @@
-//! Applies an entry of the timeline to the world and to the truth.
+//! Applies timeline entries to the world and the ground truth.
 
-use super::{AT, Disturbance, DisturbanceKind, GROUPS, Planned, RunState, Runner};
+use super::{AT, Disturbance, DisturbanceKind, GROUPS, RunState, Runner, Scheduled};
 use crate::{
     run::timeline::Occurrence,
     scenario::{Action, Contacts, Error, Selector},
@@ -10,10 +10,10 @@ use core::time::Duration;
 use ifrit_core::{cause::Cause, event::Command, limits::REVOKED_MAX, time::Mono};
 
 impl Runner<'_> {
-    /// The correct members that run and that no selector took, and how many members run at all.
+    /// Returns the correct, running members that no selector has taken, and the total number of running members.
     pub(super) fn pool(&self) -> (Vec<usize>, usize) {
         let facts = &self.state.truth.facts;
-        let runs = |member: &usize| facts[*member].runs() && facts[*member].left.is_none();
+        let runs = |member: &usize| facts[*member].is_running() && facts[*member].left.is_none();
         let all: Vec<_> = (0..facts.len()).filter(runs).collect();
         let free = |member: &usize| facts[*member].correct && !self.chooser.is_taken(*member);
         (all.iter().copied().filter(free).collect(), all.len())
@@ -70,14 +70,16 @@ impl Runner<'_> {
             Action::Heal {} => self.heal(),
             Action::Pause { members, span } => {
                 let members = self.choose(members, occurrence, 0)?;
-                members.iter().for_each(|member| self.state.world.pause(*member, *span));
+                for member in &members {
+                    self.state.world.pause(*member, *span);
+                }
                 if *span <= self.state.params.patience {
-                    // R4: this excuses nothing. Whatever else happens may happen to these members too.
+                    // R4: a pause within the patience excuses nothing, so these members stay eligible for other actions.
                     let until = self.state.world.now() + *span;
                     for member in &members {
                         self.chooser.release(*member);
                         let fact = &mut self.state.truth.facts[*member];
-                        (fact.paused_from, fact.paused) = (self.state.world.now(), until);
+                        (fact.paused_from, fact.paused_until) = (self.state.world.now(), until);
                     }
                     members
                 } else {
@@ -106,14 +108,16 @@ impl Runner<'_> {
             }
             Action::Certificate { members, valid } => {
                 let members = self.choose(members, occurrence, 0)?;
-                members.iter().for_each(|member| self.renew_certificate(*member, *valid));
+                for member in &members {
+                    self.renew_certificate(*member, *valid);
+                }
                 members
             }
             Action::Revoke { members, to } => {
                 let members = self.choose(members, occurrence, 0)?;
                 let to = self.choose(to.as_ref().unwrap_or(&Selector::Count(1)), occurrence, 1)?;
-                let handed = self.publish_list(&members, &to);
-                handed.map_err(|reason| {
+                let published = self.publish_list(&members, &to);
+                published.map_err(|reason| {
                     self.scenario.error(scenario.at[occurrence.entry].line, "do.revoke", reason)
                 })?;
                 members
@@ -134,8 +138,9 @@ impl Runner<'_> {
                 let members = self.choose(members, occurrence, 0)?;
                 let value = vec![occurrence.nth as u8; *bytes as usize];
                 let facts = &self.state.truth.facts;
-                let speaks = |member: &&usize| facts[**member].runs() && facts[**member].left.is_none();
-                for member in members.iter().filter(speaks) {
+                let is_active =
+                    |member: &&usize| facts[**member].is_running() && facts[**member].left.is_none();
+                for member in members.iter().filter(is_active) {
                     self.state.world.publish(*member, "value", Some(&value));
                 }
                 members
@@ -151,22 +156,24 @@ impl Runner<'_> {
         &mut self,
         selector: &Selector,
         occurrence: Occurrence,
-        happens: fn(&mut Self, usize, Mono),
+        action: fn(&mut Self, usize, Mono),
     ) -> Result<Vec<usize>, Error> {
         let members = self.choose(selector, occurrence, 0)?;
         let now = self.state.world.now();
-        members.iter().for_each(|member| happens(self, *member, now));
+        for member in &members {
+            action(self, *member, now);
+        }
         Ok(members)
     }
 
     pub(super) fn crash(&mut self, member: usize, now: Mono) {
         let RunState { world, truth, views, .. } = &mut self.state;
-        if !truth.facts[member].runs() {
+        if !truth.facts[member].is_running() {
             return;
         }
         truth.facts[member].crashed = Some(now);
         truth.facts[member].last_epoch = world.running_member(member).map_or(0, |real| real.view().epoch());
-        self.figures.ends(member, true, truth, views, now);
+        self.stats.on_exit(member, true, truth, views, now);
         views.clear(member, now);
         world.crash(member);
     }
@@ -177,7 +184,9 @@ impl Runner<'_> {
         let heirs: Vec<_> = view.neighbours().map(|id| world.index(id)).collect();
         let will = world.will(member, Cause::OutOfMemory);
         self.crash(member, now);
-        heirs.into_iter().for_each(|heir| self.state.world.send_will(heir, &will));
+        for heir in heirs {
+            self.state.world.send_will(heir, &will);
+        }
     }
 
     fn restart(&mut self, member: usize, now: Mono) {
@@ -191,21 +200,22 @@ impl Runner<'_> {
         let RunState { world, truth, views, .. } = &mut self.state;
         world.start(member);
         if world.running_member(member).is_none() {
-            return; // Revoked, and its disk says so.
+            return; // The member's persisted state shows that it is revoked.
         }
-        (truth.facts[member].started, truth.facts[member].crashed) = (Some(now), None);
-        self.figures.starts(member, views, now);
+        truth.facts[member].started = Some(now);
+        truth.facts[member].crashed = None;
+        self.stats.on_start(member, views, now);
         views.clear(member, now);
         views.set(member, member, true, now);
         if let Some(real) = world.running_member(member) {
-            truth.facts[member].born = real.view().epoch();
+            truth.facts[member].first_epoch = real.view().epoch();
         }
     }
 
     fn leave(&mut self, member: usize, now: Mono) {
         let RunState { world, truth, views, .. } = &mut self.state;
         truth.facts[member].left = Some(now);
-        self.figures.ends(member, false, truth, views, now);
+        self.stats.on_exit(member, false, truth, views, now);
         world.start_leaving(member);
     }
 
@@ -219,27 +229,27 @@ impl Runner<'_> {
         let members: Vec<_> = (self.next_newcomer..self.next_newcomer + count).collect();
         self.next_newcomer += count;
         let facts = &self.state.truth.facts;
-        let invites = |member: &usize| {
+        let is_eligible = |member: &usize| {
             let fact = &facts[*member];
-            let runs = fact.runs() && fact.left.is_none();
+            let runs = fact.is_running() && fact.left.is_none();
             match contacts {
                 Contacts::Correct => runs && fact.correct,
                 Contacts::All => runs,
                 Contacts::Liars => !fact.correct && (runs || members.contains(member)),
             }
         };
-        let pool: Vec<_> = (0..facts.len()).filter(invites).collect();
+        let pool: Vec<_> = (0..facts.len()).filter(is_eligible).collect();
         if contacts == Contacts::Liars && pool.is_empty() {
             let line = self.scenario.at[occurrence.entry].line;
             return Err(self.scenario.error(
                 line,
                 "do.join.contacts",
-                "no Byzantine member runs that new members could know",
+                "no Byzantine member is running to serve as a contact",
             ));
         }
         for (i, member) in members.iter().enumerate() {
             let place = (AT + occurrence.entry * GROUPS + i, occurrence.nth);
-            let mut contacts = self.chooser.draw(place, &pool, self.state.params.contacts + 1);
+            let mut contacts = self.chooser.sample(place, &pool, self.state.params.contacts + 1);
             contacts.retain(|contact| contact != member);
             contacts.truncate(self.state.params.contacts);
             self.state.world.set_seeds(*member, contacts);
@@ -251,7 +261,7 @@ impl Runner<'_> {
     fn heal(&mut self) -> Vec<usize> {
         let now = self.state.world.now();
         let partitions =
-            self.disturbances.lasting(None, |what| matches!(what, DisturbanceKind::Partition { .. }));
+            self.disturbances.find_active(None, |what| matches!(what, DisturbanceKind::Partition { .. }));
         let ended = partitions.into_iter().filter_map(|number| self.disturbances.end(number, now));
         ended.flat_map(|disturbance| disturbance.members.unwrap_or_default()).collect()
     }
@@ -263,9 +273,9 @@ impl Runner<'_> {
         span: Option<Duration>,
     ) -> Vec<usize> {
         let until = span.map_or(Mono::NEVER, |span| self.state.world.now() + span);
-        let number = self.disturbances.begin(Disturbance { members: members.clone(), what, until });
+        let number = self.disturbances.begin(Disturbance { members: members.clone(), kind: what, until });
         if until != Mono::NEVER {
-            self.planned.push(until, Planned::End(number));
+            self.scheduled.push(until, Scheduled::End(number));
         }
         members.unwrap_or_default()
     }
@@ -275,7 +285,7 @@ impl Runner<'_> {
         for member in members.iter().copied() {
             self.state.world.skew(member, by_ms);
             for number in
-                self.disturbances.lasting(Some(member), |what| matches!(what, DisturbanceKind::Skew(_)))
+                self.disturbances.find_active(Some(member), |what| matches!(what, DisturbanceKind::Skew(_)))
             {
                 self.disturbances.end(number, now);
             }
@@ -283,7 +293,7 @@ impl Runner<'_> {
                 let what = DisturbanceKind::Skew(by_ms);
                 self.disturbances.begin(Disturbance {
                     members: Some(vec![member]),
-                    what,
+                    kind: what,
                     until: Mono::NEVER,
                 });
             }
@@ -296,11 +306,12 @@ impl Runner<'_> {
         self.state.world.renew_certificate(member, valid);
         self.certificates[member] += 1;
         let nth = self.certificates[member];
-        self.planned.push(now + valid, Planned::Expires(member, nth));
-        self.planned.push(now + valid + self.state.params.allowance * 2, Planned::Forgotten(member, nth));
+        self.scheduled.push(now + valid, Scheduled::Expires(member, nth));
+        self.scheduled
+            .push(now + valid + self.state.params.max_clock_skew * 2, Scheduled::Forgotten(member, nth));
     }
 
-    /// The CA's next list, which revokes `members` too. An operator hands it to the members `to`.
+    /// Signs the next revocation list, adding `members` to it, and delivers it to the members in `to` as an operator would.
     fn publish_list(&mut self, members: &[usize], to: &[usize]) -> Result<(), String> {
         let RunState { world, truth, views, .. } = &mut self.state;
         self.lists += 1;
@@ -309,14 +320,14 @@ impl Runner<'_> {
             let fact = &mut truth.facts[member];
             fact.revoked.get_or_insert(next);
             fact.left.get_or_insert(now);
-            if fact.runs() {
-                self.figures.ends(member, false, truth, views, now);
+            if fact.is_running() {
+                self.stats.on_exit(member, false, truth, views, now);
             }
         }
         let revoked = (0..truth.facts.len()).filter(|member| truth.facts[*member].revoked.is_some());
         let ids: Vec<_> = revoked.map(|member| world.id(member)).collect();
         if ids.len() > REVOKED_MAX {
-            return Err(format!("{} members would be revoked; a list holds {REVOKED_MAX}", ids.len()));
+            return Err(format!("cannot revoke {} members: the limit is {REVOKED_MAX}", ids.len()));
         }
         let list = if self.is_rotated {
             world.pki().revoke_by_successor(next, &ids)
@@ -324,12 +335,12 @@ impl Runner<'_> {
             world.pki().revoke(next, &ids)
         };
         for member in to.iter().copied() {
-            if !truth.facts[member].runs() {
-                return Err(format!("member {member} does not run, and cannot get a list"));
+            if !truth.facts[member].is_running() {
+                return Err(format!("member {member} is not running and cannot receive the list"));
             }
-            // A revoked member accepts no commands any more, so the others will not get the list from it.
-            let handed = world.command(member, Command::SetRevocations(list.signed().bytes().to_vec()));
-            if handed.is_ok() {
+            // A revoked member no longer accepts commands, so it will not propagate the list.
+            let delivered = world.command(member, Command::SetRevocations(list.signed().bytes().to_vec()));
+            if delivered.is_ok() {
                 truth.facts[member].list = next;
             }
         }

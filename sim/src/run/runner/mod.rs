@@ -1,4 +1,4 @@
-//! Runs a scenario: applies the timeline, keeps the views, asks the invariants, and counts the figures.
+//! Runs a scenario: applies the timeline, tracks views, checks invariants and collects statistics.
 
 mod actions;
 
@@ -6,13 +6,13 @@ use super::{
     Options, Outcome, Traffic, Verdict, ViewSizes, Violation,
     active_period::ActivePeriod,
     disturbances::{Disturbance, DisturbanceKind, Disturbances},
-    expectations::{Extra, judge},
+    expectations::{Extra, evaluate},
     expected_views::Expected,
     held_out::HeldOutCounter,
     meter::{Meter, peak_rss_bytes},
     outcome::round,
     selector::Chooser,
-    stats::Figures,
+    stats::Stats,
     timeline::{self, Occurrence},
 };
 use crate::{
@@ -30,16 +30,15 @@ use crate::{
 use core::time::Duration;
 use ifrit_core::{action::Notification, params::Params, time::Mono};
 
-/// How many violations of each invariant are kept.
-const KEPT: usize = 20;
-/// How often invariants look at the whole world.
+/// Maximum number of violations recorded per invariant.
+const VIOLATIONS_MAX: usize = 20;
+/// Interval at which invariants inspect the whole world.
 const SECOND: Duration = Duration::from_secs(1);
-/// In random decisions, the tables of the timeline are numbered from here on, after those of the adversaries.
-/// Each table may have [`GROUPS`] groups.
+/// First index of the timeline tables in random decisions. Lower indices belong to adversaries. Each table may have up to [`GROUPS`] groups.
 const AT: usize = 1 << 20;
 const GROUPS: usize = 1 << 10;
 
-/// What invariants and listeners see.
+/// The state visible to invariants and listeners.
 #[derive(Debug)]
 pub(super) struct RunState {
     world: World,
@@ -60,14 +59,14 @@ struct ActiveInvariant {
     kept: usize,
 }
 
-/// What happens at a planned time.
+/// A scheduled runner event.
 #[derive(Debug)]
-enum Planned {
+enum Scheduled {
     Occurrence(Occurrence),
     End(u64),
-    /// The n-th certificate of a member ends.
+    /// The member's n-th certificate expires.
     Expires(usize, u32),
-    /// By now all have forgotten the member whose n-th certificate ended.
+    /// Deadline by which all views have dropped the member whose n-th certificate expired.
     Forgotten(usize, u32),
 }
 
@@ -78,21 +77,21 @@ pub(super) struct Runner<'a> {
     seed: u64,
     state: RunState,
     origin: Mono,
-    planned: Queue<Planned>,
+    scheduled: Queue<Scheduled>,
     chooser: Chooser,
     disturbances: Disturbances,
     expected: Expected,
-    figures: Figures,
+    stats: Stats,
     held_out: HeldOutCounter,
     invariants: Vec<ActiveInvariant>,
     violations: Vec<Violation>,
     excused: Vec<Violation>,
     next_newcomer: usize,
-    /// By member: how many certificates it got during the run.
+    /// Per member, the number of certificates issued to it during the run.
     certificates: Vec<u32>,
-    /// How many lists the CA has signed.
+    /// Number of revocation lists signed by the CA.
     lists: u64,
-    /// Whether the CA has replaced its root.
+    /// Whether the CA has rotated its root.
     is_rotated: bool,
     events_before: u64,
     meter: Meter,
@@ -106,9 +105,9 @@ impl<'a> Runner<'a> {
         let newcomers = timeline::newcomers(scenario, &occurrences);
         let world = scenario.world(seed, newcomers);
         let (members, origin, params) = (world.len(), world.now(), world.params());
-        let mut planned = Queue::default();
+        let mut scheduled = Queue::default();
         for occurrence in &occurrences {
-            planned.push(origin + occurrence.t, Planned::Occurrence(*occurrence));
+            scheduled.push(origin + occurrence.t, Scheduled::Occurrence(*occurrence));
         }
         let calm = timeline::last_disturbance(scenario, &occurrences);
         let calm = if calm.is_zero() { Mono(0) } else { origin + calm };
@@ -118,11 +117,11 @@ impl<'a> Runner<'a> {
             options,
             seed,
             origin,
-            planned,
+            scheduled,
             chooser: Chooser::new(rng, members),
             disturbances: Disturbances::new(scenario.links.latency, scenario.links.loss, members, &params),
             expected: Expected::new(members),
-            figures: Figures::new(members),
+            stats: Stats::new(members),
             held_out: HeldOutCounter::new(origin),
             invariants: invariant::all()
                 .into_iter()
@@ -147,13 +146,15 @@ impl<'a> Runner<'a> {
         if self.scenario.start == Start::Converged {
             state.truth.converged_start = Some(self.origin);
             state.world.take_observations();
-            (0..self.scenario.members).for_each(|member| state.adopt_view(member));
+            for member in 0..self.scenario.members {
+                state.adopt_view(member);
+            }
         }
         for member in 0..self.scenario.members {
             state.views.set(member, member, true, self.origin);
-            self.figures.starts(member, &state.views, self.origin);
+            self.stats.on_start(member, &state.views, self.origin);
         }
-        self.figures.begin(&self.state.views, &self.state.world);
+        self.stats.begin(&self.state.views, &self.state.world);
         for (table, adversary) in self.scenario.adversary.iter().enumerate() {
             self.corrupt(adversary, table, rng)?;
         }
@@ -167,8 +168,8 @@ impl<'a> Runner<'a> {
     fn corrupt(&mut self, entry: &Adversary, table: usize, rng: CounterRng) -> Result<(), Error> {
         let error =
             |key: &str, reason| self.scenario.error(entry.line, &format!("adversary[{table}].{key}"), reason);
-        let strategy =
-            adversary::strategy(&entry.strategy).ok_or_else(|| error("strategy", "is unknown".into()))?;
+        let strategy = adversary::strategy(&entry.strategy)
+            .ok_or_else(|| error("strategy", "unknown strategy".into()))?;
         if self.scenario.stack == Stack::Node && !quic::SENDING_STRATEGIES.contains(&strategy.name) {
             return Err(error(
                 "strategy",
@@ -211,13 +212,13 @@ impl<'a> Runner<'a> {
         let end = self.origin + self.scenario.until;
         let mut next_second = self.origin + SECOND;
         while self.state.world.now() < end {
-            let next = self.planned.next_at().unwrap_or(Mono::NEVER);
+            let next = self.scheduled.next_at().unwrap_or(Mono::NEVER);
             let at = end.min(next_second).min(next);
             while !self.state.world.run_until_notified(at) {
                 self.take_notices();
             }
-            while let Some((_, planned)) = self.planned.pop(at) {
-                self.handle(planned)?;
+            while let Some((_, scheduled)) = self.scheduled.pop(at) {
+                self.handle(scheduled)?;
             }
             if at == next_second {
                 self.every_second();
@@ -227,7 +228,7 @@ impl<'a> Runner<'a> {
         Ok(self.finish())
     }
 
-    /// Adversaries may end their own processes.
+    /// Records the crashes of adversaries that terminated their own processes.
     fn take_crashed_adversaries(&mut self) {
         for (at, member) in self.state.world.take_crashed_adversaries() {
             self.crash(member, at);
@@ -242,7 +243,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Takes the notifications that applications received.
+    /// Processes the notifications that applications have received.
     fn take_notices(&mut self) {
         self.take_crashed_adversaries();
         for observed in self.state.world.take_observations() {
@@ -265,7 +266,7 @@ impl<'a> Runner<'a> {
             | Notification::Left { .. }
             | Notification::Expired { .. }
             | Notification::Revoked { .. } => false,
-            Notification::Joined { .. } => return self.figures.joins(observed.observer, observed.at),
+            Notification::Joined { .. } => return self.stats.on_join(observed.observer, observed.at),
             _ => return,
         };
         let (observer, now) = (observed.observer, observed.at);
@@ -276,10 +277,10 @@ impl<'a> Runner<'a> {
             self.expected.changed(observer, subject, live, now);
         }
         if let Notification::Down { accusation } = &observed.notice {
-            self.figures.down(observer, subject, accusation.epoch, truth, now);
+            self.stats.down(observer, subject, accusation.epoch, truth, now);
         }
         if changed {
-            self.figures.changed(observer, subject, live, truth, now);
+            self.stats.changed(observer, subject, live, truth, now);
         }
         if let Notification::Down { accusation } = &observed.notice {
             self.held_out.down(&self.state.snapshot(), observer, subject, accusation.epoch);
@@ -288,14 +289,14 @@ impl<'a> Runner<'a> {
 
     fn every_second(&mut self) {
         self.take_crashed_adversaries();
-        self.held_out.look(&self.state.snapshot());
+        self.held_out.sample(&self.state.snapshot());
         self.check_invariants(|invariant, snapshot, findings| invariant.on_second(snapshot, findings));
         if let Some(listener) = &mut self.options.listener {
             listener.on_second(&self.state.snapshot(), &self.expected);
         }
     }
 
-    /// Lets every invariant look, and keeps the first findings.
+    /// Runs `check` on every invariant and records the findings, up to the limit.
     fn check_invariants(&mut self, mut check: impl FnMut(&mut dyn Invariant, &Snapshot<'_>, &mut Findings)) {
         let snapshot = self.state.snapshot();
         let at_s = round(snapshot.now().since(self.origin).as_secs_f64());
@@ -309,46 +310,46 @@ impl<'a> Runner<'a> {
                 member: finding.member,
                 detail: finding.detail,
             };
-            let kept = findings.violations.len().min(KEPT - active.kept);
+            let kept = findings.violations.len().min(VIOLATIONS_MAX - active.kept);
             active.kept += kept;
             self.violations.extend(findings.violations.into_iter().take(kept).map(violation));
-            let room = KEPT - self.excused.len();
-            self.excused.extend(findings.excused.into_iter().take(room).map(violation));
+            let capacity = VIOLATIONS_MAX - self.excused.len();
+            self.excused.extend(findings.excused.into_iter().take(capacity).map(violation));
         }
     }
 
-    fn handle(&mut self, planned: Planned) -> Result<(), Error> {
+    fn handle(&mut self, scheduled: Scheduled) -> Result<(), Error> {
         let now = self.state.world.now();
-        match planned {
-            Planned::Occurrence(occurrence) => self.apply(occurrence)?,
-            Planned::End(number) => {
+        match scheduled {
+            Scheduled::Occurrence(occurrence) => self.apply(occurrence)?,
+            Scheduled::End(number) => {
                 self.disturbances.end(number, now);
             }
-            Planned::Expires(member, nth) if self.certificates[member] == nth => {
+            Scheduled::Expires(member, nth) if self.certificates[member] == nth => {
                 let members = Some(vec![member]);
                 self.disturbances.begin(Disturbance {
                     members,
-                    what: DisturbanceKind::Expired,
+                    kind: DisturbanceKind::Expired,
                     until: Mono::NEVER,
                 });
             }
-            Planned::Forgotten(member, nth) if self.certificates[member] == nth => {
+            Scheduled::Forgotten(member, nth) if self.certificates[member] == nth => {
                 self.state.truth.facts[member].left = Some(now);
             }
-            Planned::Expires(..) | Planned::Forgotten(..) => {}
+            Scheduled::Expires(..) | Scheduled::Forgotten(..) => {}
         }
         self.refresh();
-        // Notifications about the start or the end of a member come first.
+        // Handle the notifications caused by a member starting or stopping first.
         self.take_notices();
         Ok(())
     }
 
-    /// Updates disturbances, truth and expected views after a change.
+    /// Updates the disturbances, the ground truth and the expected views after a change.
     fn refresh(&mut self) {
         let RunState { world, truth, views, .. } = &mut self.state;
         self.disturbances.apply(world, truth);
         truth.spread_lists();
-        self.expected.renew(truth, &self.disturbances.blurred, views, world.now());
+        self.expected.recompute(truth, &self.disturbances.exempt, views, world.now());
     }
 
     fn finish(mut self) -> Outcome {
@@ -357,19 +358,19 @@ impl<'a> Runner<'a> {
         let RunState { world, truth, views, .. } = &self.state;
         let now = world.now();
         let seconds = |at: Mono| round(at.since(self.origin).as_secs_f64());
-        for crash in self.figures.end(truth, now) {
+        for crash in self.stats.end(truth, now) {
             let (observers, some) = (crash.observers.len(), &crash.observers[..crash.observers.len().min(5)]);
             self.violations.push(Violation {
                 invariant: UNDETECTED.into(),
                 at_s: seconds(now),
                 member: Some(crash.member),
                 detail: format!(
-                    "crashed at {} s; {observers} members hold it live, {some:?} first",
+                    "crashed at {} s; {observers} members still see it as live, including {some:?}",
                     seconds(crash.at)
                 ),
             });
         }
-        let (rates, bytes) = self.figures.traffic(truth, world);
+        let (rates, bytes) = self.stats.traffic(truth, world);
         let records = world.records_bytes();
         let virtual_s = self.scenario.until.as_secs_f64() * self.scenario.members as f64;
         let outcome = Outcome {
@@ -382,11 +383,11 @@ impl<'a> Runner<'a> {
             excused: self.excused,
             view: view_sizes(truth, views, &self.expected),
             converged_at_s: self.expected.converged_at().map(seconds),
-            false_removals: self.figures.false_removals(world.len()),
-            excused_removals: self.figures.excused_removals(),
-            held_out: self.held_out.figures(),
-            transitions: self.figures.transitions(),
-            detection: self.figures.detection(),
+            false_removals: self.stats.false_removals(world.len()),
+            excused_removals: self.stats.excused_removals(),
+            held_out: self.held_out.stats(),
+            transitions: self.stats.transitions(),
+            detection: self.stats.detection(),
             traffic: Traffic { bytes_per_member_per_s: rates },
             cpu_us_per_member_per_s: self.meter.cpu_us().map(|us| round(us / virtual_s)),
             events: world.events_handled() - self.events_before,
@@ -394,13 +395,13 @@ impl<'a> Runner<'a> {
             peak_rss_bytes: peak_rss_bytes(),
             digest: String::new(),
         };
-        let more = Extra {
+        let extra = Extra {
             until: self.scenario.until,
             calm: truth.last_disturbance.since(self.origin),
-            unnoticed: self.figures.unnoticed(truth, now),
+            unnoticed: self.stats.unnoticed(truth, now),
             bytes_per_records: if records == 0 { 0.0 } else { bytes / records as f64 },
         };
-        let (outcome, checks) = judge(&self.scenario.expect, outcome, more);
+        let (outcome, checks) = evaluate(&self.scenario.expect, outcome, extra);
         if let Some(listener) = &mut self.options.listener {
             listener.on_end(&self.state.snapshot(), checks);
         }
@@ -412,12 +413,12 @@ impl RunState {
     /// Copies the view of a running member into `views`.
     fn adopt_view(&mut self, observer: usize) {
         let view = self.world.member(observer).view();
-        if view.live() == self.truth.facts.iter().filter(|fact| fact.runs()).count() {
-            return (0..self.truth.facts.len()).filter(|member| self.truth.facts[*member].runs()).for_each(
-                |member| {
-                    self.views.set(observer, member, true, self.world.now());
-                },
-            );
+        if view.live() == self.truth.facts.iter().filter(|fact| fact.is_running()).count() {
+            for member in (0..self.truth.facts.len()).filter(|member| self.truth.facts[*member].is_running())
+            {
+                self.views.set(observer, member, true, self.world.now());
+            }
+            return;
         }
         for member in view.members().filter(|member| member.state.is_live()) {
             self.views.set(observer, self.world.index(&member.id), true, self.world.now());
@@ -426,8 +427,11 @@ impl RunState {
 }
 
 fn view_sizes(truth: &GroundTruth, views: &Views, expected: &Expected) -> ViewSizes {
-    let runs =
-        truth.facts.iter().enumerate().filter(|(_, fact)| fact.correct && fact.runs() && fact.left.is_none());
+    let runs = truth
+        .facts
+        .iter()
+        .enumerate()
+        .filter(|(_, fact)| fact.correct && fact.is_running() && fact.left.is_none());
     let sizes: Vec<_> = runs.map(|(member, _)| views.count(member) as u64).collect();
     let mean = sizes.iter().sum::<u64>() as f64 / sizes.len().max(1) as f64;
     ViewSizes {

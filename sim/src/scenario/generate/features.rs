@@ -1,4 +1,4 @@
-//! What a scenario contains, so that a sweep can say what it has covered.
+//! Scenario features, which a sweep uses to report its coverage.
 
 use crate::{
     scenario::{Action, Scenario, Selector},
@@ -6,7 +6,7 @@ use crate::{
 };
 use ifrit_core::params::Preset;
 
-/// The name of a feature, and whether a scenario has it.
+/// A feature name, and a predicate that tests a scenario for the feature.
 type Feature = (&'static str, fn(&Scenario) -> bool);
 
 /// All features.
@@ -31,8 +31,8 @@ pub const FEATURES: &[Feature] = &[
     ("QUIC and TLS", |scenario| scenario.stack == Stack::Node),
 ];
 
-fn has(scenario: &Scenario, is: impl Fn(&Action) -> bool) -> bool {
-    scenario.at.iter().any(|at| is(&at.action))
+fn has(scenario: &Scenario, predicate: impl Fn(&Action) -> bool) -> bool {
+    scenario.at.iter().any(|at| predicate(&at.action))
 }
 
 fn count(selector: &Selector, scenario: &Scenario) -> usize {
@@ -60,7 +60,7 @@ fn has_more_dead(scenario: &Scenario) -> bool {
     for at in &scenario.at {
         match &at.action {
             Action::Join { count, .. } => all += count,
-            Action::Crash(who) | Action::Kill(who) => dead += count(who, scenario),
+            Action::Crash(selector) | Action::Kill(selector) => dead += count(selector, scenario),
             _ => {}
         }
     }
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_seeds_of_ci_cover_every_feature_several_times() {
+    fn ci_seeds_cover_every_feature_several_times() {
         let parse = |seed| Scenario::parse("generated", &crate::scenario::generate(seed), None).unwrap();
         let scenarios: Vec<_> = (0..256).map(parse).collect();
         for (name, has) in FEATURES {

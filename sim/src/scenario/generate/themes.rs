@@ -1,24 +1,24 @@
-//! Random scenarios with a theme. All use the default number of rings.
+//! Themed random scenarios. All use the default number of rings.
 
 use super::{ScenarioRng, entry_at, line, links};
 use crate::{adversary::STRATEGIES, rng, world::quic::SENDING_STRATEGIES};
 use ifrit_core::{
     id::NetworkId,
-    params::{NetworkParams, Params, Preset, Wish},
+    params::{NetworkParams, NetworkSpec, Params, Preset},
 };
 
-/// Strategies that need several colluders. They are drawn more often, because few places on the rings suit them.
+/// Strategies that need several colluders. They are sampled more often, because few ring positions suit them.
 const COLLUDING: &[&str] =
     &["twin-jammer", "twin-jammer", "two-faced", "chain-accuser", "mutual-accusers", "late-answerer"];
-/// Strategies against the detection of a crash.
+/// Strategies that hinder crash detection.
 const HIDING: &[&str] = &["ring-stripper", "mute-monitor", "late-answerer", "traffic-maker"];
 
 pub(super) fn scenario(seed: u64) -> String {
     let mut rng = ScenarioRng(rng::mix(seed ^ 0x7468_656d_6573));
     let themes: [fn(&mut Draft); 12] =
         [colluders, colluders, colluders, small, small, pauses, pauses, churn, regions, cpu, lifecycle, node];
-    let theme = rng.of(&themes);
-    let preset = rng.of(&[Preset::Lan, Preset::Lan, Preset::Lan, Preset::Local, Preset::Wan]);
+    let theme = rng.pick(&themes);
+    let preset = rng.pick(&[Preset::Lan, Preset::Lan, Preset::Lan, Preset::Local, Preset::Wan]);
     let mut draft =
         Draft { rng, members: 0, preset, until_s: 60, keys: String::new(), tables: String::new() };
     theme(&mut draft);
@@ -31,7 +31,7 @@ pub(super) fn scenario(seed: u64) -> String {
     format!(
         "format = 1\nname = \"generated-{seed}\"\nmembers = {members}\nseeds = [{seed}]\nuntil = \"{until_s}s\"\n\
          preset = \"{preset}\"\n{keys}\n[network_params]\nmembers = {}\n{tables}",
-        Wish::default().members
+        NetworkSpec::default().members
     )
 }
 
@@ -40,32 +40,32 @@ struct Draft {
     members: u64,
     preset: Preset,
     until_s: u64,
-    /// Further top-level keys.
+    /// Additional top-level keys.
     keys: String,
     tables: String,
 }
 
 impl Draft {
-    /// Draws the number of members. Small numbers are more likely: they run faster.
-    fn size(&mut self, least: u64, most: u64) {
-        self.members = least + self.rng.below(most - least + 1).min(self.rng.below(most - least + 1));
+    /// Samples the number of members, favouring small clusters because they run faster.
+    fn size(&mut self, min: u64, max: u64) {
+        self.members = min + self.rng.below(max - min + 1).min(self.rng.below(max - min + 1));
     }
 
     fn network(&self) -> NetworkParams {
-        let wish = Wish { preset: self.preset, ..Wish::default() };
-        NetworkParams::new(NetworkId([0; 32]), &wish).expect("the default network")
+        let spec = NetworkSpec { preset: self.preset, ..NetworkSpec::default() };
+        NetworkParams::new(NetworkId([0; 32]), &spec).expect("default network spec is valid")
     }
 
-    /// Draws a number of Byzantine members from `least` up to what the cluster tolerates without `gone` members.
-    fn attackers(&mut self, least: u64, gone: u64) -> u64 {
-        let most = u64::from(self.network().tolerated_liars((self.members - gone) as u32));
-        most - self.rng.below(most.saturating_sub(least) + 1)
+    /// Samples the number of Byzantine members, from `min` up to the number that the cluster tolerates after losing `gone` members.
+    fn attackers(&mut self, min: u64, gone: u64) -> u64 {
+        let max = u64::from(self.network().tolerated_byzantine((self.members - gone) as u32));
+        max - self.rng.below(max.saturating_sub(min) + 1)
     }
 
     fn any_strategy(&mut self, favourites: &[&'static str]) -> &'static str {
         let all: Vec<_> = STRATEGIES.iter().map(|strategy| strategy.name).collect();
         let is_favourite = self.rng.below(2) == 0;
-        self.rng.of(if is_favourite { favourites } else { &all })
+        self.rng.pick(if is_favourite { favourites } else { &all })
     }
 
     fn adversary(&mut self, strategy: &str, count: u64, from_s: u64) {
@@ -79,27 +79,27 @@ impl Draft {
     }
 
     fn crash(&mut self, at_s: u64) {
-        self.crash_these(at_s, "{ count = 1 }");
+        self.crash_selected(at_s, "{ count = 1 }");
     }
 
-    /// Members crash, and the run lasts until that must be known everywhere.
-    fn crash_these(&mut self, at_s: u64, selector: &str) {
+    /// Crashes the selected members, and extends the run until all members must have detected the crash.
+    fn crash_selected(&mut self, at_s: u64, selector: &str) {
         self.at(at_s, &format!("{{ crash = {selector} }}"));
         let params = Params::derive(&self.network());
         self.until_s = at_s + (params.detection + params.delta * 4).as_secs() + 3;
     }
 
-    /// Some members pause for just less than the patience.
+    /// Pauses some members for slightly less than the patience.
     fn pause(&mut self, at_ms: u64) {
         let span_ms = self.network().patience().as_millis() as u64 - 1 - self.rng.below(100);
-        let share = self.rng.of(&["0.1", "0.3", "0.5"]);
+        let share = self.rng.pick(&["0.1", "0.3", "0.5"]);
         let what =
             format_args!("{{ pause = {{ members = {{ fraction = {share} }}, for = \"{span_ms}ms\" }} }}");
         line(&mut self.tables, format_args!("\n[[at]]\nt = \"{at_ms}ms\"\ndo = {what}"));
     }
 }
 
-/// Several Byzantine members work together, and a member crashes.
+/// Theme: several Byzantine members collude, and a member crashes.
 fn colluders(draft: &mut Draft) {
     draft.size(12, 60);
     let (strategy, count, from) =
@@ -110,41 +110,41 @@ fn colluders(draft: &mut Draft) {
     draft.crash(at);
 }
 
-/// A small cluster has as many Byzantine members as it tolerates, and a member crashes.
+/// Theme: a small cluster has as many Byzantine members as it tolerates, and a member crashes.
 fn small(draft: &mut Draft) {
     draft.size(3, 8);
-    // What R17 promises, not what the core under test computes.
+    // Use the bound that R17 guarantees, not the bound computed by the core under test.
     let (strategy, count) = (draft.any_strategy(HIDING), if draft.members < 5 { 1 } else { 2 });
-    // Strategies with a victim aim at member 1. Places on the rings are random all the same.
+    // Strategies with a victim target member 1. Ring positions are still random.
     let ids = &[0, 2][..count];
     line(
         &mut draft.tables,
         format_args!("\n[[adversary]]\nstrategy = \"{strategy}\"\nmembers = {{ ids = {ids:?} }}"),
     );
     let at = 1 + draft.rng.below(30);
-    draft.crash_these(at, "{ ids = [1] }");
+    draft.crash_selected(at, "{ ids = [1] }");
 }
 
-/// Members pause while they are accused again and again.
+/// Theme: members pause while being accused repeatedly.
 fn pauses(draft: &mut Draft) {
     draft.size(5, 30);
     let count = draft.attackers(1, 0);
     draft.adversary("traffic-maker", count, 5);
-    let (notes, every) = (draft.rng.of(&[false, false, true]), draft.rng.of(&["20ms", "100ms", "450ms"]));
+    let (notes, every) = (draft.rng.pick(&[false, false, true]), draft.rng.pick(&["20ms", "100ms", "450ms"]));
     line(&mut draft.tables, format_args!("params = {{ notes = {notes}, ask = false, every = \"{every}\" }}"));
     let at_ms = 5000 + draft.rng.below(Params::derive(&draft.network()).delta.as_millis() as u64 * 2);
     draft.pause(at_ms);
     draft.until_s = 40;
 }
 
-/// Members are replaced until more are dead than live. Then some restart, and more join.
+/// Theme: members are replaced until the dead outnumber the live, then some restart and more join.
 fn churn(draft: &mut Draft) {
     draft.size(4, 8);
-    draft.preset = draft.rng.of(&[Preset::Lan, Preset::Local]);
+    draft.preset = draft.rng.pick(&[Preset::Lan, Preset::Local]);
     let (rounds, gap) = (3 + draft.rng.below(6), 3 + draft.rng.below(8));
     for round in 0..rounds {
         let count = 2 + draft.rng.below(draft.members - 1);
-        let how = draft.rng.of(&["crash", "crash", "kill"]);
+        let how = draft.rng.pick(&["crash", "crash", "kill"]);
         draft.at(1 + 2 * round * gap, &format!("{{ join = {{ count = {count} }} }}"));
         draft.at(1 + (2 * round + 1) * gap, &format!("{{ {how} = {{ count = {count} }} }}"));
     }
@@ -154,27 +154,27 @@ fn churn(draft: &mut Draft) {
     draft.crash(last + 2);
 }
 
-/// Some members are far from the others.
+/// Theme: some members are in a distant region.
 fn regions(draft: &mut Draft) {
     draft.size(5, 40);
-    draft.preset = draft.rng.of(&[Preset::Lan, Preset::Wan, Preset::Wan]);
+    draft.preset = draft.rng.pick(&[Preset::Lan, Preset::Wan, Preset::Wan]);
     let (far, add_ms) = (1 + draft.rng.below(draft.members / 2), 20 + draft.rng.below(110));
     draft.at(0, &format!("{{ latency = {{ members = {{ count = {far} }}, add = \"{add_ms}ms\" }} }}"));
     let at = 5 + draft.rng.below(20);
     draft.crash(at);
 }
 
-/// Members have little CPU time, and some pause.
+/// Theme: members have little CPU time, and some pause.
 fn cpu(draft: &mut Draft) {
     draft.size(10, 60);
-    let limit = draft.rng.of(&["share = 0.02", "share = 0.1", "cores = 1"]);
+    let limit = draft.rng.pick(&["share = 0.02", "share = 0.1", "cores = 1"]);
     line(&mut draft.keys, format_args!("cpu = {{ {limit} }}"));
     let at_ms = 2000 + draft.rng.below(3000);
     draft.pause(at_ms);
     draft.crash(20);
 }
 
-/// A root rotation, a revocation, wills and a restart, in any order.
+/// Theme: a root rotation, a revocation, wills and a restart occur in random order.
 fn lifecycle(draft: &mut Draft) {
     draft.size(8, 30);
     for what in
@@ -189,13 +189,13 @@ fn lifecycle(draft: &mut Draft) {
     draft.at(at, "{ restart = { count = 1 } }");
 }
 
-/// Members run with QUIC and TLS, perhaps with an attacker on their paths.
+/// Theme: members run with QUIC and TLS, possibly with an on-path attacker.
 fn node(draft: &mut Draft) {
     draft.size(3, 12);
-    let start = draft.rng.of(&["converged", "bootstrap"]);
+    let start = draft.rng.pick(&["converged", "bootstrap"]);
     line(&mut draft.keys, format_args!("stack = \"node\"\nstart = \"{start}\""));
     if start == "converged" && draft.rng.below(2) == 0 {
-        let (strategy, count) = (draft.rng.of(SENDING_STRATEGIES), draft.attackers(1, 0));
+        let (strategy, count) = (draft.rng.pick(SENDING_STRATEGIES), draft.attackers(1, 0));
         draft.adversary(strategy, count, 2);
         line(&mut draft.tables, format_args!("until = \"12s\""));
     }

@@ -1,4 +1,4 @@
-//! The messages between members, in words.
+//! Describes the messages between members.
 
 use super::{Transcript, letter};
 use crate::{
@@ -15,44 +15,45 @@ use ifrit_core::{
 };
 
 impl Transcript {
-    /// The message in words; `None` if no rule of the protocol is about it.
-    pub(super) fn said(&mut self, world: &World, said: &SentMessage) -> Option<String> {
-        let tag = *said.bytes.first()?;
-        if !said.frame {
-            return self.datagram(world, said, tag);
+    /// Describes a message, or returns `None` if no protocol rule concerns it.
+    pub(super) fn message(&mut self, world: &World, message: &SentMessage) -> Option<String> {
+        let tag = *message.bytes.first()?;
+        if !message.frame {
+            return self.datagram(world, message, tag);
         }
-        if let Some(bundles) = read_records(&said.bytes) {
+        if let Some(bundles) = read_records(&message.bytes) {
             let bundles: Vec<String> = bundles.iter().map(|bundle| self.bundle(world, bundle)).collect();
             return Some(bundles.join(", then "));
         }
-        if let Some(ids) = read_announced(&said.bytes) {
-            let word = if tag == FRAME_ANNOUNCE { "news of" } else { "holds something else of" };
-            return Some(format!("{word} {}", briefly(world, &ids)));
+        if let Some(ids) = read_announced(&message.bytes) {
+            let word =
+                if tag == FRAME_ANNOUNCE { "announces updates for" } else { "has different records for" };
+            return Some(format!("{word} {}", letters_for_prefixes(world, &ids)));
         }
-        if let Some(ids) = read_wanted(&said.bytes) {
-            return Some(format!("asks for {}", briefly(world, &ids)));
+        if let Some(ids) = read_wanted(&message.bytes) {
+            return Some(format!("requests {}", letters_for_prefixes(world, &ids)));
         }
-        if let Some(ids) = read_no_news(&said.bytes) {
-            return Some(format!("nothing newer of {}", briefly(world, &ids)));
+        if let Some(ids) = read_no_news(&message.bytes) {
+            return Some(format!("no updates for {}", letters_for_prefixes(world, &ids)));
         }
         match tag {
-            FRAME_WALK_ASK => Some("walk: where do we differ?".into()),
-            FRAME_WALK_TELL => Some("walk: these are my hashes".into()),
-            FRAME_HOLDS => Some("which revocation list it holds".into()),
-            FRAME_REVOCATIONS => Some("the revocation list".into()),
+            FRAME_WALK_ASK => Some("walk request".into()),
+            FRAME_WALK_TELL => Some("walk response with hashes".into()),
+            FRAME_HOLDS => Some("revocation list version".into()),
+            FRAME_REVOCATIONS => Some("revocation list".into()),
             _ => None,
         }
     }
 
-    fn datagram(&mut self, world: &World, said: &SentMessage, tag: u8) -> Option<String> {
+    fn datagram(&mut self, world: &World, message: &SentMessage, tag: u8) -> Option<String> {
         match tag {
             DATAGRAM_PING | DATAGRAM_QUIET_PING => {
-                // Pings follow each other so fast only if the first was missed.
+                // Pings are only this close together if the previous ping went unanswered.
                 let soon = world.params().ping_timeout * 2;
-                let pair = (said.from, said.to);
-                let before = self.pings.get(&pair).filter(|(at, _)| said.at.since(*at) < soon);
+                let pair = (message.from, message.to);
+                let before = self.pings.get(&pair).filter(|(at, _)| message.at.since(*at) < soon);
                 let missed = before.map_or(0, |(_, missed)| missed + 1);
-                self.pings.insert(pair, (said.at, missed));
+                self.pings.insert(pair, (message.at, missed));
                 Some(match missed {
                     0 => "ping".into(),
                     missed => format!("ping, after {missed} missed"),
@@ -74,15 +75,16 @@ impl Transcript {
             words.push(self.note(&bundle.id, note.epoch()));
         }
         let own = if words.is_empty() { None } else { Some(format!("{} of {name}", words.join(" and "))) };
-        let charges = bundle.accusations.iter().filter_map(|bytes| Accusation::parse(bytes, network).ok());
-        let charges: Vec<Accusation> = charges.collect();
-        let charges = charges.iter().map(|accusation| self.charge(world, accusation));
-        own.into_iter().chain(charges).collect::<Vec<_>>().join(" with ")
+        let accusations =
+            bundle.accusations.iter().filter_map(|bytes| Accusation::parse(bytes, network).ok());
+        let accusations: Vec<Accusation> = accusations.collect();
+        let accusations = accusations.iter().map(|accusation| self.describe_accusation(world, accusation));
+        own.into_iter().chain(accusations).collect::<Vec<_>>().join(" with ")
     }
 }
 
-/// The letters of the members whose ids begin with these bytes.
-fn briefly(world: &World, ids: &[[u8; 8]]) -> String {
+/// Returns the letters of the members whose ids start with the given prefixes.
+fn letters_for_prefixes(world: &World, ids: &[[u8; 8]]) -> String {
     let members = (0..world.len()).filter(|member| ids.iter().any(|id| world.id(*member).0[..8] == id[..]));
     super::letters(members)
 }

@@ -1,9 +1,6 @@
-//! Transcripts: what the members of a run observed, one line each, in the words of the protocol. Golden tests
-//! compare them.
+//! Transcripts list what the members of a run observed, one line per event, in protocol terms. They are used by golden tests.
 //!
-//! Members are A, B, C and so on. Notes are numbered in the order of their epochs. If several members observe
-//! the same, that is one line with the time of the first and of the last, in seconds since the transcript
-//! began. With [`include_messages`](Transcript::include_messages) it has the messages between members too.
+//! Members are named A, B, C and so on, and notes are numbered in epoch order. Identical observations by several members are merged into one line, with the times of the first and last in seconds since the transcript began. Use [`include_messages`](Transcript::include_messages) to also list the messages between members.
 
 mod messages;
 
@@ -14,49 +11,49 @@ use std::{
     fmt::Write as _,
 };
 
-/// A transcript in the making.
+/// A transcript under construction.
 #[derive(Debug)]
 pub struct Transcript {
     text: String,
     begin: Mono,
-    told: Mono,
-    /// By member: the epochs seen so far.
+    reported: Mono,
+    /// Per member, the epochs seen so far.
     epochs: BTreeMap<MemberId, BTreeSet<u64>>,
-    /// By member: the certificates seen so far.
+    /// Per member, the certificates seen so far.
     certificates: BTreeMap<MemberId, Vec<Vec<u8>>>,
-    /// By pinger and pinged: the last ping, and how many before it were missed.
+    /// Per (sender, receiver) pair, the time of the last ping and the number of missed pings before it.
     pings: BTreeMap<(usize, usize), (Mono, u32)>,
-    /// Chooses the messages to include.
-    tells: fn(&SentMessage, &str) -> bool,
+    /// Selects the messages to include.
+    message_filter: fn(&SentMessage, &str) -> bool,
 }
 
-/// A line, and who observed it when.
+/// A transcript line, with its observers and time range.
 struct Line {
     what: String,
     observers: BTreeSet<usize>,
-    /// Who received it, if it is a message.
-    hearers: BTreeSet<usize>,
+    /// The recipients, if the line describes a message.
+    recipients: BTreeSet<usize>,
     first: Mono,
     last: Mono,
 }
 
-/// Adds to the line with the same words, or starts one.
-fn note_down(lines: &mut Vec<Line>, what: String, at: Mono, by: usize, to: Option<usize>) {
-    let same = |line: &Line| line.what == what && line.hearers.is_empty() == to.is_none();
+/// Merges an observation into the line with the same text, or starts a new line.
+fn add_line(lines: &mut Vec<Line>, what: String, at: Mono, by: usize, to: Option<usize>) {
+    let same = |line: &Line| line.what == what && line.recipients.is_empty() == to.is_none();
     let place = lines.iter().position(same).unwrap_or_else(|| {
-        let (observers, hearers) = (BTreeSet::new(), BTreeSet::new());
-        lines.push(Line { what, observers, hearers, first: at, last: at });
+        let (observers, recipients) = (BTreeSet::new(), BTreeSet::new());
+        lines.push(Line { what, observers, recipients, first: at, last: at });
         lines.len() - 1
     });
     let line = &mut lines[place];
     line.observers.insert(by);
-    line.hearers.extend(to);
+    line.recipients.extend(to);
     line.last = at;
 }
 
-/// The letter of a member.
+/// Returns the letter that names a member.
 pub fn letter(index: usize) -> char {
-    char::from(b'A' + u8::try_from(index).expect("a story has few members"))
+    char::from(b'A' + u8::try_from(index).expect("member index fits in u8"))
 }
 
 fn letters(members: impl IntoIterator<Item = usize>) -> String {
@@ -64,27 +61,30 @@ fn letters(members: impl IntoIterator<Item = usize>) -> String {
 }
 
 impl Transcript {
-    /// Starts with a title, a sentence about it, and the rings.
+    /// Creates a transcript that starts with a title, a description and the ring orders.
     pub fn new(world: &World, title: &str, about: &str) -> Self {
         let params = world.params();
         let mut text = format!("# {title}\n");
-        about.lines().for_each(|line| text += &format!("# {}\n", line.trim()));
+        for line in about.lines() {
+            text += &format!("# {}\n", line.trim());
+        }
         let names = letters(0..world.len());
         let rings = if params.rings == 1 { "ring" } else { "rings" };
-        write!(text, "\nmembers {names}; {} {rings}, {} may lie", params.rings, params.tolerance)
-            .expect("a string");
-        writeln!(text, "; Δ = {:.2} s", params.delta.as_secs_f64()).expect("a string");
+        write!(text, "\nmembers {names}; {} {rings}, {} may be Byzantine", params.rings, params.tolerance)
+            .expect("writing to a String cannot fail");
+        writeln!(text, "; Δ = {:.2} s", params.delta.as_secs_f64()).expect("writing to a String cannot fail");
         for ring in 0..params.rings {
-            writeln!(text, "ring {ring}: {}", letters(world.ring(ring))).expect("a string");
+            writeln!(text, "ring {ring}: {}", letters(world.ring(ring)))
+                .expect("writing to a String cannot fail");
         }
         let mut transcript = Self {
             text,
             begin: world.now(),
-            told: world.now(),
+            reported: world.now(),
             epochs: BTreeMap::new(),
             certificates: BTreeMap::new(),
             pings: BTreeMap::new(),
-            tells: |_, _| false,
+            message_filter: |_, _| false,
         };
         for node in world.running() {
             let view = world.member(node).view();
@@ -96,65 +96,72 @@ impl Transcript {
         transcript
     }
 
-    /// From now on includes messages between members: those that `tells` chooses.
-    pub fn include_messages(&mut self, world: &mut World, tells: fn(&SentMessage, &str) -> bool) {
+    /// Includes subsequent messages between members if `message_filter` accepts them.
+    pub fn include_messages(&mut self, world: &mut World, message_filter: fn(&SentMessage, &str) -> bool) {
         self.update(world);
         world.record_messages();
-        self.tells = tells;
+        self.message_filter = message_filter;
     }
 
-    /// Adds a line about what the test does next.
-    pub fn say(&mut self, world: &World, what: &str) {
+    /// Adds a line that describes the test's next step.
+    pub fn annotate(&mut self, world: &World, what: &str) {
         self.update(world);
-        writeln!(self.text, "\n{:>6.1} s  == {what}", self.seconds(world.now())).expect("a string");
+        writeln!(self.text, "\n{:>6.1} s  == {what}", self.seconds(world.now()))
+            .expect("writing to a String cannot fail");
     }
 
-    /// Adds what members observed since the last call.
+    /// Adds the observations made since the last call.
     pub fn update(&mut self, world: &World) {
         let mut lines: Vec<Line> = Vec::new();
-        for seen in world.observations_since(self.told) {
-            if let Some(what) = self.words(world, seen) {
-                note_down(&mut lines, what, seen.at, seen.observer, None);
+        for seen in world.observations_since(self.reported) {
+            if let Some(what) = self.describe(world, seen) {
+                add_line(&mut lines, what, seen.at, seen.observer, None);
             }
         }
-        for said in world.messages_since(self.told) {
-            if let Some(what) = self.said(world, said).filter(|what| (self.tells)(said, what)) {
-                note_down(&mut lines, what, said.at, said.from, Some(said.to));
+        for message in world.messages_since(self.reported) {
+            if let Some(what) =
+                self.message(world, message).filter(|what| (self.message_filter)(message, what))
+            {
+                add_line(&mut lines, what, message.at, message.from, Some(message.to));
             }
         }
         lines.sort_by_key(|line| line.first);
-        lines.into_iter().for_each(|line| self.write(&line));
-        // What happened at this moment is included; the next call starts after it.
-        self.told = Mono(world.now().0 + 1);
+        for line in lines {
+            self.write(&line);
+        }
+        // Events at the current instant have been included, so the next call starts just after it.
+        self.reported = Mono(world.now().0 + 1);
     }
 
-    /// Adds how each running member sees the others, and returns the text.
+    /// Adds the view of each running member and returns the text.
     pub fn finish(mut self, world: &World) -> String {
-        self.add_views(world, "in the end");
+        self.add_views(world, "final views");
         self.text
     }
 
-    /// Adds how each running member sees the others.
+    /// Adds the view of each running member.
     pub fn add_views(&mut self, world: &World, when: &str) {
-        self.say(world, when);
+        self.annotate(world, when);
         let mut views: BTreeMap<String, Vec<usize>> = BTreeMap::new();
         for node in world.running() {
             views.entry(self.view(world, node)).or_default().push(node);
         }
         for (view, nodes) in views {
-            writeln!(self.text, "          {}: {view}", letters(nodes)).expect("a string");
+            writeln!(self.text, "          {}: {view}", letters(nodes))
+                .expect("writing to a String cannot fail");
         }
     }
 
-    /// Adds which accusations of `subject` each member has.
+    /// Adds the accusations against `subject` that each member stores.
     pub fn add_accusations(&mut self, world: &World, subject: usize) {
         self.update(world);
         let mut cases: BTreeMap<String, Vec<usize>> = BTreeMap::new();
         for node in world.running().into_iter().filter(|node| *node != subject) {
-            cases.entry(case(world, node, subject)).or_default().push(node);
+            cases.entry(describe_suspicion(world, node, subject)).or_default().push(node);
         }
         for (case, nodes) in cases {
-            writeln!(self.text, "          {}: {case}", letters(nodes)).expect("a string");
+            writeln!(self.text, "          {}: {case}", letters(nodes))
+                .expect("writing to a String cannot fail");
         }
     }
 
@@ -166,7 +173,7 @@ impl Transcript {
             .map(|member| {
                 let name = letter(world.index(&member.id));
                 let disabled = u32::from(world.params().rings) - member.mask.count();
-                let mask = if disabled > 0 { format!(", rings off: {disabled}") } else { String::new() };
+                let mask = if disabled > 0 { format!(", rings disabled: {disabled}") } else { String::new() };
                 let state = format!("{:?}", member.state).to_lowercase();
                 let number = view.certificate(&member.id).map_or(1, |der| self.certificate(&member.id, der));
                 let renewed = if number > 1 { format!(", certificate {number}") } else { String::new() };
@@ -189,70 +196,75 @@ impl Transcript {
         } else {
             String::new()
         };
-        let to = if line.hearers.is_empty() { String::new() } else { " to ".into() };
-        let whom = letters(line.hearers.iter().copied());
-        writeln!(self.text, "{first:>6.1} s  {who}{to}{whom}: {}{until}", line.what).expect("a string");
+        let to = if line.recipients.is_empty() { String::new() } else { " to ".into() };
+        let whom = letters(line.recipients.iter().copied());
+        writeln!(self.text, "{first:>6.1} s  {who}{to}{whom}: {}{until}", line.what)
+            .expect("writing to a String cannot fail");
     }
 
-    /// The number of a certificate among those of its member.
+    /// Returns the ordinal of a certificate among its member's certificates.
     fn certificate(&mut self, member: &MemberId, der: &[u8]) -> usize {
         let seen = self.certificates.entry(*member).or_default();
-        let at = seen.iter().position(|held| held == der).unwrap_or_else(|| {
+        let at = seen.iter().position(|known| known == der).unwrap_or_else(|| {
             seen.push(der.to_vec());
             seen.len() - 1
         });
         at + 1
     }
 
-    /// The number of a note among those of its member.
+    /// Returns a label with the ordinal of a note among its member's notes.
     fn note(&mut self, member: &MemberId, epoch: u64) -> String {
         let epochs = self.epochs.entry(*member).or_default();
         epochs.insert(epoch);
         format!("note {}", epochs.range(..=epoch).count())
     }
 
-    fn words(&mut self, world: &World, seen: &Observation) -> Option<String> {
+    fn describe(&mut self, world: &World, seen: &Observation) -> Option<String> {
         let name = |id: &MemberId| letter(world.index(id));
         Some(match &seen.notice {
             Notification::Joined { unconfirmed: false } => "joined".into(),
-            Notification::Joined { unconfirmed: true } => "joined, with fewer contacts than promised".into(),
+            Notification::Joined { unconfirmed: true } => "joined with too few contacts (unconfirmed)".into(),
             Notification::Up { member, epoch } => {
                 format!("{} is live ({})", name(member), self.note(member, *epoch))
             }
             Notification::Accused { accusation } => {
-                format!("accusation held: {}", self.charge(world, accusation))
+                format!("accusation stored: {}", self.describe_accusation(world, accusation))
             }
             Notification::AccusedMyself { accusation } => {
-                format!("accusation of itself: {}", self.charge(world, accusation))
+                format!("accusation against self: {}", self.describe_accusation(world, accusation))
             }
             Notification::Rebutted { member, epoch } => {
-                format!("{} answers ({})", name(member), self.note(member, *epoch))
+                format!("{} rebuts ({})", name(member), self.note(member, *epoch))
             }
             Notification::Down { accusation } => {
-                format!("{} is down, for {}", name(&accusation.accused), self.charge(world, accusation))
+                format!(
+                    "{} is down because {}",
+                    name(&accusation.accused),
+                    self.describe_accusation(world, accusation)
+                )
             }
             Notification::Cleared { member } => format!("{} is no longer accused", name(member)),
             Notification::Degraded { member } => format!("{} is degraded", name(member)),
             Notification::Died { member, cause } => format!("{} is down: {cause}", name(member)),
             Notification::Left { member } => format!("{} has left", name(member)),
-            Notification::Expired { member } => format!("{}'s lease has ended", name(member)),
+            Notification::Expired { member } => format!("{}'s lease has expired", name(member)),
             Notification::Revoked { member } => format!("{} is revoked", name(member)),
             Notification::RootRotated { until } => {
-                format!("another root follows the network's, which is believed until {}", until.0)
+                format!("root rotated; the previous root is trusted until {}", until.0)
             }
             Notification::Updated { member, epoch } => {
                 format!("{} has changed ({})", name(member), self.note(member, *epoch))
             }
             Notification::Equivocation { member, epoch } => {
-                format!("{} says two things in one epoch ({})", name(member), self.note(member, *epoch))
+                format!("{} equivocates ({})", name(member), self.note(member, *epoch))
             }
-            Notification::IdentityInUse { .. } => "somebody else uses its key".into(),
+            Notification::IdentityInUse { .. } => "its key is in use elsewhere".into(),
             Notification::Misbehaviour { peer, kind } => format!("{} misbehaves: {kind:?}", name(peer)),
             _ => return None,
         })
     }
 
-    fn charge(&mut self, world: &World, accusation: &Accusation) -> String {
+    fn describe_accusation(&mut self, world: &World, accusation: &Accusation) -> String {
         let name = |id: &MemberId| letter(world.index(id));
         let note = self.note(&accusation.accused, accusation.epoch);
         format!(
@@ -264,19 +276,20 @@ impl Transcript {
     }
 }
 
-/// The state, lease and accusations of `subject` in the view of `node`.
-fn case(world: &World, node: usize, subject: usize) -> String {
+/// Describes the state, quarantine and accusations of `subject` in the view of `node`.
+fn describe_suspicion(world: &World, node: usize, subject: usize) -> String {
     let name = letter(subject);
     let Some(explained) = world.member(node).view().explain(&world.id(subject)) else {
-        return format!("{name} is nobody");
+        return format!("{name} is unknown");
     };
     let state = format!("{:?}", explained.suspicion.member.state).to_lowercase();
-    let hold = if explained.suspicion.quarantined_until.is_some() { ", held" } else { "" };
+    let hold = if explained.suspicion.quarantined_until.is_some() { ", quarantined" } else { "" };
     let mut text = format!("{name} is {state}{hold}");
     for charge in &explained.suspicion.accusations {
         let accuser = letter(world.index(&charge.accusation.accuser));
         let valid = if charge.valid { "valid" } else { "parked" };
-        write!(text, " · {accuser} on ring {}, {valid}", charge.accusation.ring).expect("a string");
+        write!(text, " · {accuser} on ring {}, {valid}", charge.accusation.ring)
+            .expect("writing to a String cannot fail");
     }
     text
 }

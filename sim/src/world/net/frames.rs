@@ -1,9 +1,9 @@
-//! Frames: reliable, and in order within their lane.
+//! Reliable frame delivery, ordered within each lane.
 
 use super::{
-    FRAME_OVERHEAD, Net, PACKET_OVERHEAD, PACKET_ROOM,
+    FRAME_OVERHEAD, Net, PACKET_CAPACITY, PACKET_OVERHEAD,
     link::{LaneEnd, LinkEnd, LostFrame},
-    other_end, plan,
+    other_end, schedule_link_event,
 };
 use crate::world::{
     cpu,
@@ -14,20 +14,20 @@ use core::time::Duration;
 use ifrit_core::{event::Lane, limits::LANE_QUEUE_MAX, time::Mono};
 use std::rc::Rc;
 
-/// A refused frame is offered again after this time.
+/// Delay before a refused frame is redelivered.
 const REDELIVERY: Duration = Duration::from_millis(5);
-/// Doublings of the wait before a retransmission; the idle timeout comes before more of them.
+/// Maximum number of times that the retransmission timeout doubles. The idle timeout expires before any more.
 const DOUBLINGS: u32 = 9;
-/// After so many losses a frame waits for the next acknowledgement.
+/// Number of losses after which a frame waits for the next acknowledgement.
 const OUTAGE_ATTEMPTS: u32 = 3;
 
 impl Net {
-    /// Whether the queue to a peer has room on this lane. The core checks that itself.
-    pub(in crate::world) fn has_room(&self, node: usize, peer: usize, lane: Lane) -> bool {
-        self.endpoints[node].links.get(peer).is_some_and(|end| end.under_way(lane) < LANE_QUEUE_MAX)
+    /// Returns `true` if the send queue to `peer` has capacity on `lane`. The core also checks this itself.
+    pub(in crate::world) fn has_capacity(&self, node: usize, peer: usize, lane: Lane) -> bool {
+        self.endpoints[node].links.get(peer).is_some_and(|end| end.in_flight(lane) < LANE_QUEUE_MAX)
     }
 
-    /// Sends a frame; nothing happens without a link.
+    /// Sends a frame. Does nothing if there is no link.
     pub(in crate::world) fn send_frame(
         &mut self,
         schedule: &mut Schedule,
@@ -42,25 +42,25 @@ impl Net {
         let lane_end = end.lane(lane);
         let sequence = lane_end.next_out;
         lane_end.next_out += 1;
-        lane_end.under_way += bytes.len() as u32;
+        lane_end.in_flight += bytes.len() as u32;
         let frame = LostFrame { sent: schedule.now(), bytes: bytes.into(), packets, attempt: 0 };
         self.transmit_frame(schedule, node, link, lane, sequence, frame);
     }
 
-    /// Counts the bytes of a frame, and the packets that it takes.
+    /// Accounts for the bytes of a frame, and returns the number of packets that it needs.
     fn pack(&mut self, schedule: &mut Schedule, node: usize, link: Link, bytes: u64) -> u32 {
         let now = schedule.now();
         let Some(end) = self.end(node, link) else { return 1 };
-        let room = if end.burst.0 == now { end.burst.1 } else { 0 };
-        let rest = bytes.saturating_sub(room);
-        let packets = rest.div_ceil(PACKET_ROOM);
-        end.burst = (now, room + packets * PACKET_ROOM - bytes);
+        let spare = if end.burst.0 == now { end.burst.1 } else { 0 };
+        let rest = bytes.saturating_sub(spare);
+        let packets = rest.div_ceil(PACKET_CAPACITY);
+        end.burst = (now, spare + packets * PACKET_CAPACITY - bytes);
         self.endpoints[node].sent += bytes + packets * PACKET_OVERHEAD;
         schedule.charge(packets * cpu::PACKET_OUT);
         u32::try_from(packets).unwrap_or(u32::MAX).max(1)
     }
 
-    /// Sends those packets of a frame that have not arrived.
+    /// Sends the packets of a frame that have not yet arrived.
     fn transmit_frame(
         &mut self,
         schedule: &mut Schedule,
@@ -78,33 +78,33 @@ impl Net {
             // While nothing is acknowledged, QUIC sends two packets at a time (RFC 9002, 6.2.4).
             let sent = if attempt > OUTAGE_ATTEMPTS { packets.min(2) } else { packets };
             let share =
-                bytes.len() as u64 * u64::from(sent) / (bytes.len() as u64).div_ceil(PACKET_ROOM).max(1);
+                bytes.len() as u64 * u64::from(sent) / (bytes.len() as u64).div_ceil(PACKET_CAPACITY).max(1);
             self.endpoints[node].sent += u64::from(sent) * (PACKET_OVERHEAD + FRAME_OVERHEAD) + share;
         }
         let now = schedule.now();
         let lost = (1..packets).filter(|_| self.loses_full_packet(node, link, now)).count() as u32;
-        // The last packet carries the frame, once no other is missing.
+        // The last packet delivers the frame, but only once all other packets have arrived.
         let payload = Payload::Frame { lane, sequence, bytes: Rc::clone(&bytes) };
         let lost = match lost == 0 && self.transmit(schedule, node, link, payload) {
             true => return,
             false => lost.max(1),
         };
         let Some(end) = self.end(node, link) else { return };
-        // While another frame of the link is lost again and again, this one waits for an acknowledgement too.
+        // If another frame on this link is being lost repeatedly, this frame also waits for an acknowledgement.
         let is_outage = attempt == 0 && end.lost.iter().any(|(.., lost)| lost.attempt > 1);
         let attempt = if is_outage { OUTAGE_ATTEMPTS } else { attempt } + 1;
         end.lost.insert(lane, sequence, LostFrame { sent: now, bytes, packets: lost, attempt });
-        let at = now + self.conditions.probe_wait() * (1 << (attempt - 1).min(DOUBLINGS));
-        plan(schedule, node, at, LinkEvent::Retransmit { link, lane, sequence, attempt });
+        let at = now + self.conditions.probe_timeout() * (1 << (attempt - 1).min(DOUBLINGS));
+        schedule_link_event(schedule, node, at, LinkEvent::Retransmit { link, lane, sequence, attempt });
     }
 
     fn loses_full_packet(&mut self, node: usize, link: Link, now: Mono) -> bool {
         let Some(count) = self.end(node, link).map(LinkEnd::count) else { return true };
-        let uplink = self.conditions.uplink(node, PACKET_ROOM + PACKET_OVERHEAD, now);
+        let uplink = self.conditions.uplink(node, PACKET_CAPACITY + PACKET_OVERHEAD, now);
         uplink.is_none() || self.conditions.loses(node, link.peer, count)
     }
 
-    /// Sends a lost frame again, unless that was done already.
+    /// Retransmits a lost frame, unless this attempt has already been made.
     pub(in crate::world) fn retransmit(
         &mut self,
         schedule: &mut Schedule,
@@ -122,7 +122,7 @@ impl Net {
         }
     }
 
-    /// The peer has acknowledged what was sent at `acks`: frames that an outage lost before are sent at once.
+    /// Handles an acknowledgement of data sent at `acks` by immediately retransmitting earlier frames lost in an outage.
     pub(in crate::world) fn end_outage(
         &mut self,
         schedule: &mut Schedule,
@@ -138,8 +138,7 @@ impl Net {
         }
     }
 
-    /// A frame has arrived. Returns it if it is the next one of its lane; otherwise [`Self::next_frame`] returns it
-    /// later. Its sender learns `read_delay` later that it was read.
+    /// Handles an incoming frame. Returns it if it is the next in its lane, and otherwise buffers it for [`Self::next_frame`]. The sender is notified of the read after `read_delay`.
     pub(in crate::world) fn receive_frame(
         &mut self,
         schedule: &mut Schedule,
@@ -148,7 +147,7 @@ impl Net {
         (lane, sequence, bytes): (Lane, u32, Rc<[u8]>),
         read_delay: Duration,
     ) -> Option<Rc<[u8]>> {
-        self.plan_written(schedule, node, link, lane, bytes.len(), read_delay);
+        self.schedule_written(schedule, node, link, lane, bytes.len(), read_delay);
         let end = self.end(node, link)?;
         let LaneEnd { next_in, is_blocked, .. } = *end.lane(lane);
         if sequence == next_in && !is_blocked {
@@ -160,15 +159,14 @@ impl Net {
         None
     }
 
-    /// The next frame of a lane, if it has arrived and the lane is not blocked. [`Self::frame_handled`] must
-    /// follow.
+    /// Returns the next frame of a lane if it has arrived and the lane is not blocked. Must be followed by a call to [`Self::frame_handled`].
     pub(in crate::world) fn next_frame(&mut self, node: usize, link: Link, lane: Lane) -> Option<Rc<[u8]>> {
         let end = self.end(node, link)?;
         let LaneEnd { next_in, is_blocked, .. } = *end.lane(lane);
         if is_blocked { None } else { end.early.remove(lane, next_in) }
     }
 
-    /// The state machine has taken a frame, or `refused` it: then the lane is blocked for a while.
+    /// Records that the state machine accepted or `refused` a frame. A refusal blocks the lane temporarily.
     pub(in crate::world) fn frame_handled(
         &mut self,
         schedule: &mut Schedule,
@@ -183,7 +181,7 @@ impl Net {
             end.early.insert(lane, next_in, bytes);
             end.lane(lane).is_blocked = true;
             let at = schedule.now() + REDELIVERY;
-            return plan(schedule, node, at, LinkEvent::Redeliver { link, lane });
+            return schedule_link_event(schedule, node, at, LinkEvent::Redeliver { link, lane });
         }
         end.lane(lane).next_in += 1;
     }
@@ -194,8 +192,8 @@ impl Net {
         }
     }
 
-    /// The sender learns that a frame was read; several frames share one event.
-    fn plan_written(
+    /// Schedules the event that notifies the sender of a read frame. Several frames can share one event.
+    fn schedule_written(
         &mut self,
         schedule: &mut Schedule,
         node: usize,
@@ -208,15 +206,15 @@ impl Net {
         let at = schedule.now() + self.conditions.latency.mean() + read_delay;
         let Some(sender) = self.end(link.peer, back) else { return };
         let sent = sender.lane(lane);
-        sent.under_way = sent.under_way.saturating_sub(bytes as u32);
+        sent.in_flight = sent.in_flight.saturating_sub(bytes as u32);
         let is_first = sent.written == 0;
         sent.written += bytes as u32;
         if is_first {
-            plan(schedule, link.peer, at, LinkEvent::Written { link: back, lane });
+            schedule_link_event(schedule, link.peer, at, LinkEvent::Written { link: back, lane });
         }
     }
 
-    /// Takes the number of bytes that the peer has read since the last call.
+    /// Returns and resets the number of bytes that the peer has read since the last call.
     pub(in crate::world) fn take_written(&mut self, node: usize, link: Link, lane: Lane) -> Option<u32> {
         Some(core::mem::take(&mut self.end(node, link)?.lane(lane).written))
     }

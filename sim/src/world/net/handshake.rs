@@ -1,6 +1,6 @@
-//! Dials: how two members get a link.
+//! Simulated dials and handshakes, which establish links between members.
 
-use super::{Net, other_end, plan};
+use super::{Net, other_end, schedule_link_event};
 use crate::world::{
     cpu,
     event::{Dial, EventKind, Link, LinkEvent},
@@ -10,46 +10,45 @@ use core::time::Duration;
 use ifrit_core::{id::MemberId, time::Mono};
 use ifrit_node::limits::{KNOCK_WAIT, KNOCKS};
 
-/// Flights of a handshake: the dialer's hello, the acceptor's, the dialer's certificate.
+/// Number of handshake flights: the dialer's hello, the acceptor's hello and the dialer's certificate.
 const FLIGHTS: u8 = 3;
-/// A handshake that takes longer has failed.
+/// Time after which an incomplete handshake fails.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// The first wait for an answer: three times QUIC's initial round trip of 100 ms. Each later one is twice as
-/// long.
-const FIRST_WAIT: Duration = Duration::from_millis(300);
+/// Initial retransmission timeout: three times QUIC's initial RTT of 100 ms. Doubles with each attempt.
+const INITIAL_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// A knock and its answer (`node/src/transport/knock.rs`).
-const KNOCK: u64 = 52;
-const KNOCK_ANSWER: u64 = 44;
+/// Sizes of a dial probe and its response, in bytes (see `node/src/transport/knock.rs`).
+const PROBE_BYTES: u64 = 52;
+const PROBE_RESPONSE_BYTES: u64 = 44;
 
-/// A client's first packet, which is padded: what each attempt to reach nobody costs.
+/// Size of a client's padded Initial packet, which is the cost of each unanswered attempt.
 const INITIAL: u64 = 1228;
-/// The dialer's bytes of a handshake.
+/// Bytes sent by the dialer during a handshake.
 const DIALER_BYTES: u64 = 2736;
-/// The acceptor's bytes of a handshake.
+/// Bytes sent by the acceptor during a handshake.
 const ACCEPTOR_BYTES: u64 = 1541;
 
 impl Dial {
-    /// What stands for the address: the member that listens there, or the dialer itself if there is none.
-    fn place(&self, node: usize) -> usize {
+    /// Returns the key for the dialled address: the member listening there, or the dialer itself if there is none.
+    fn address_key(&self, node: usize) -> usize {
         self.target.unwrap_or(node)
     }
 
-    /// A dial that has not begun.
+    /// Creates a dial that has not started yet.
     pub(in crate::world) fn new(target: Option<usize>, expect: Option<MemberId>, is_expected: bool) -> Self {
         let started = Mono(0);
-        Self { target, expect, is_expected, seed: None, started, knocks: 0, flights: 0, attempt: 0, count: 0 }
+        Self { target, expect, is_expected, seed: None, started, probes: 0, flights: 0, attempt: 0, count: 0 }
     }
 }
 
 impl Net {
-    /// The state machine waits for a link to this member from now on.
+    /// Records that the state machine is waiting for a link to `member`.
     pub(in crate::world) fn expect_link(&mut self, node: usize, member: MemberId) {
         self.endpoints[node].dialing.insert(member);
     }
 
-    /// The state machine no longer waits for a link to this member. Returns whether it did.
-    pub(in crate::world) fn forget_dial(&mut self, node: usize, member: &MemberId) -> bool {
+    /// Cancels a pending dial to `member`. Returns `true` if a dial was pending.
+    pub(in crate::world) fn cancel_dial(&mut self, node: usize, member: &MemberId) -> bool {
         self.endpoints[node].dialing.remove(member)
     }
 
@@ -62,17 +61,17 @@ impl Net {
         *dials += 1;
         // Each dial has sixteen fault decisions, separate from those of the links.
         dial.count = 1 << 62 | *dials << 4;
-        dial.started = schedule.now() + self.conditions.dial_wait;
-        plan(schedule, node, dial.started, LinkEvent::Dial(dial.into()));
+        dial.started = schedule.now() + self.conditions.dial_delay;
+        schedule_link_event(schedule, node, dial.started, LinkEvent::Dial(dial.into()));
     }
 
-    /// A dial to a seed that does not exist.
+    /// Schedules the failure of a dial to a nonexistent seed.
     pub(in crate::world) fn fail_dial(schedule: &mut Schedule, node: usize, dial: Dial) {
-        let at = schedule.now() + FIRST_WAIT;
-        plan(schedule, node, at, LinkEvent::DialFailed(dial.into()));
+        let at = schedule.now() + INITIAL_TIMEOUT;
+        schedule_link_event(schedule, node, at, LinkEvent::DialFailed(dial.into()));
     }
 
-    /// Sends the flights that have not arrived. If a link to the target is up already, returns the target.
+    /// Sends the outstanding handshake flights. Returns the target if a link to it is already up.
     pub(in crate::world) fn continue_dial(
         &mut self,
         schedule: &mut Schedule,
@@ -85,12 +84,12 @@ impl Net {
             && self.is_alive(node, target)
         {
             let Some((_, at)) = self.endpoints[node].connecting.get(&target) else { return Some(target) };
-            // The target has dialled too, and that link will be up in a moment.
-            plan(schedule, node, (*at).max(now), LinkEvent::Dial(dial.into()));
+            // The target has dialled simultaneously, and that link is about to come up.
+            schedule_link_event(schedule, node, (*at).max(now), LinkEvent::Dial(dial.into()));
             return None;
         }
-        if dial.flights == 0 && self.endpoints[node].doubtful.contains(&dial.place(node)) {
-            self.knock(schedule, node, dial);
+        if dial.flights == 0 && self.endpoints[node].unreachable.contains(&dial.address_key(node)) {
+            self.send_dial_probe(schedule, node, dial);
             return None;
         }
         if dial.flights == 0 {
@@ -98,9 +97,9 @@ impl Net {
         }
         if let Some(target) = dial.target.filter(|target| schedule.is_running(*target)) {
             if !dial.is_expected {
-                // TLS reports at once that another member is there.
+                // TLS immediately reveals that a different member is at this address.
                 let at = now + self.conditions.latency.mean() * 2;
-                plan(schedule, node, at, LinkEvent::DialFailed(dial.into()));
+                schedule_link_event(schedule, node, at, LinkEvent::DialFailed(dial.into()));
                 return None;
             }
             self.send_flights(node, target, &mut dial);
@@ -109,50 +108,55 @@ impl Net {
                 return None;
             }
         }
-        let again = now + FIRST_WAIT * (1 << dial.attempt.min(8));
+        let retry_at = now + INITIAL_TIMEOUT * (1 << dial.attempt.min(8));
         dial.attempt += 1;
-        match again < dial.started + DEADLINE {
-            true => plan(schedule, node, again, LinkEvent::Dial(dial.into())),
-            false => plan(schedule, node, dial.started + DEADLINE, LinkEvent::DialFailed(dial.into())),
+        match retry_at < dial.started + DEADLINE {
+            true => schedule_link_event(schedule, node, retry_at, LinkEvent::Dial(dial.into())),
+            false => schedule_link_event(
+                schedule,
+                node,
+                dial.started + DEADLINE,
+                LinkEvent::DialFailed(dial.into()),
+            ),
         }
         None
     }
 
-    /// Dials to this place are probably in vain: they begin with a knock.
-    pub(in crate::world) fn doubt(&mut self, node: usize, dial: &Dial) {
-        self.endpoints[node].doubtful.insert(dial.place(node));
+    /// Marks the dialled address as probably unreachable, so that future dials start with a dial probe.
+    pub(in crate::world) fn mark_unreachable(&mut self, node: usize, dial: &Dial) {
+        self.endpoints[node].unreachable.insert(dial.address_key(node));
     }
 
-    /// Sends a knock. The handshake follows when it is answered.
-    fn knock(&mut self, schedule: &mut Schedule, node: usize, mut dial: Dial) {
+    /// Sends a dial probe. The handshake starts once the probe gets a response.
+    fn send_dial_probe(&mut self, schedule: &mut Schedule, node: usize, mut dial: Dial) {
         let now = schedule.now();
-        if dial.knocks == KNOCKS {
-            return plan(schedule, node, now, LinkEvent::DialFailed(dial.into()));
+        if dial.probes == KNOCKS {
+            return schedule_link_event(schedule, node, now, LinkEvent::DialFailed(dial.into()));
         }
-        self.endpoints[node].sent += KNOCK;
-        let count = dial.count << 8 | u64::from(dial.knocks) << 4 | 8;
-        let wait = KNOCK_WAIT * (1 << dial.knocks);
-        dial.knocks += 1;
-        let there = dial.target.filter(|target| dial.is_expected && schedule.is_running(*target));
-        let mut at = now + wait;
-        if let Some(target) = there.filter(|target| !self.conditions.loses(node, *target, count)) {
-            self.endpoints[target].sent += KNOCK_ANSWER;
+        self.endpoints[node].sent += PROBE_BYTES;
+        let count = dial.count << 8 | u64::from(dial.probes) << 4 | 8;
+        let timeout = KNOCK_WAIT * (1 << dial.probes);
+        dial.probes += 1;
+        let listener = dial.target.filter(|target| dial.is_expected && schedule.is_running(*target));
+        let mut at = now + timeout;
+        if let Some(target) = listener.filter(|target| !self.conditions.loses(node, *target, count)) {
+            self.endpoints[target].sent += PROBE_RESPONSE_BYTES;
             if !self.conditions.loses(target, node, count) {
-                self.endpoints[node].doubtful.remove(&target);
-                let takes = |from, to| self.conditions.takes(from, to, count);
+                self.endpoints[node].unreachable.remove(&target);
+                let takes = |from, to| self.conditions.transit_time(from, to, count);
                 at = now + takes(node, target) + takes(target, node);
             }
         }
-        plan(schedule, node, at, LinkEvent::Dial(dial.into()));
+        schedule_link_event(schedule, node, at, LinkEvent::Dial(dial.into()));
     }
 
-    /// Whether both ends know the same link.
+    /// Returns `true` if both ends agree on the same link.
     fn is_alive(&self, one: usize, other: usize) -> bool {
         let generation = self.endpoints[one].generation(other);
         generation.is_some() && generation == self.endpoints[other].generation(one)
     }
 
-    /// Flights arrive until one is lost. Repeated ones are sent twice, as QUIC's probes are.
+    /// Delivers flights until one is lost. Retransmitted flights are sent twice, like QUIC probes.
     fn send_flights(&self, node: usize, target: usize, dial: &mut Dial) {
         let copies = if dial.attempt == 0 { 1 } else { 2 };
         while dial.flights < FLIGHTS {
@@ -167,15 +171,14 @@ impl Net {
 
     fn finish_handshake(&mut self, schedule: &mut Schedule, node: usize, target: usize, dial: Dial) {
         self.endpoints[node].sent += DIALER_BYTES - INITIAL;
-        let takes = |from, to, flight| self.conditions.takes(from, to, dial.count << 8 | flight);
+        let takes = |from, to, flight| self.conditions.transit_time(from, to, dial.count << 8 | flight);
         let flights = takes(node, target, 1) + takes(target, node, 2) + takes(node, target, 3);
         let at = schedule.now() + flights + schedule.spent();
         let event = EventKind::Link(LinkEvent::Accept { from: node, dial: dial.into() });
-        schedule.plan_for_any_life(target, at, event);
+        schedule.enqueue_for_any_incarnation(target, at, event);
     }
 
-    /// The last flight has reached the acceptor `node`. If there is to be a new link, returns when the dialer
-    /// will see it up.
+    /// Handles the final flight at the acceptor `node`. If a new link should be created, returns the time at which it comes up at the dialer.
     pub(in crate::world) fn accept(
         &mut self,
         schedule: &mut Schedule,
@@ -188,21 +191,22 @@ impl Net {
         if schedule.is_stopped(from) || !self.is_wanted(from, &dial) {
             return None;
         }
-        let at = schedule.now() + schedule.spent() + self.conditions.takes(node, from, dial.count << 8 | 5);
+        let at =
+            schedule.now() + schedule.spent() + self.conditions.transit_time(node, from, dial.count << 8 | 5);
         if self.is_alive(node, from) {
             let generation = self.endpoints[from].generation(node).expect("the link is alive");
             let link = Link { peer: node, generation };
-            plan(schedule, from, at, LinkEvent::Connected { link, dial: dial.into() });
+            schedule_link_event(schedule, from, at, LinkEvent::Connected { link, dial: dial.into() });
             return None;
         }
         if !self.conditions.passes(node, from) {
-            plan(schedule, from, dial.started + DEADLINE, LinkEvent::DialFailed(dial.into()));
+            schedule_link_event(schedule, from, dial.started + DEADLINE, LinkEvent::DialFailed(dial.into()));
             return None;
         }
         Some(at)
     }
 
-    /// Makes the link between acceptor and dialer, as the acceptor names it. The dialer sees it up at `at`.
+    /// Creates the link between acceptor and dialer, and returns it from the acceptor's perspective. It comes up at the dialer at `at`.
     pub(in crate::world) fn connect(
         &mut self,
         schedule: &mut Schedule,
@@ -215,11 +219,16 @@ impl Net {
         *generation += 1;
         let link = Link { peer: from, generation: *generation };
         self.endpoints[from].connecting.insert(node, (link.generation, at));
-        plan(schedule, from, at, LinkEvent::Connected { link: other_end(node, link), dial: dial.into() });
+        schedule_link_event(
+            schedule,
+            from,
+            at,
+            LinkEvent::Connected { link: other_end(node, link), dial: dial.into() },
+        );
         link
     }
 
-    /// The dialer learns that a link is up. Returns `false` if it knew that, or if the link is gone.
+    /// Marks a link as up at the dialer. Returns `false` if it was already up or no longer exists.
     pub(in crate::world) fn finish_connecting(&mut self, node: usize, link: Link) -> bool {
         let connecting = &mut self.endpoints[node].connecting;
         let is_new = connecting.get(&link.peer).is_some_and(|(pending, _)| *pending == link.generation);

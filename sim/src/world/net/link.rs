@@ -11,33 +11,32 @@ use std::{
 #[derive(Debug, Default)]
 pub(super) struct Endpoint {
     pub(super) links: LinkEnds,
-    /// Links that are up at the acceptor, by peer: their generation, and when this dialer sees them up.
+    /// Links that are already up at the acceptor, by peer, with their generation and the time at which they come up locally.
     pub(super) connecting: BTreeMap<usize, (u32, Mono)>,
-    /// The members for which the state machine waits.
+    /// The members to which the state machine is waiting for a link.
     pub(super) dialing: BTreeSet<MemberId>,
-    /// Members that dials will probably not reach.
-    pub(super) doubtful: BTreeSet<usize>,
-    /// Whether a look for silent links is planned.
-    pub(super) is_checked: bool,
+    /// Members that are probably unreachable.
+    pub(super) unreachable: BTreeSet<usize>,
+    /// Whether an idle check is scheduled.
+    pub(super) is_check_scheduled: bool,
     /// Bytes sent, headers included.
     pub(super) sent: u64,
 }
 
 impl Endpoint {
-    /// The generation of the link to `peer` that is up here, or soon will be.
+    /// Returns the generation of the link to `peer` that is up or about to come up.
     pub(super) fn generation(&self, peer: usize) -> Option<u32> {
         let up = self.links.get(peer).map(|end| end.generation);
         up.or_else(|| self.connecting.get(&peer).map(|(generation, _)| *generation))
     }
 
-    /// Whether the state machine still wants this dial.
+    /// Returns `true` if the state machine is still waiting for this dial.
     pub(super) fn wants(&self, dial: &Dial) -> bool {
         dial.expect.is_none_or(|member| self.dialing.contains(&member))
     }
 }
 
-/// The ends of links at one member, by peer. They are searched several times for each packet, so the numbers of the
-/// peers are close together.
+/// A member's link ends, by peer. They are searched several times per packet, so the peer indices are stored contiguously.
 #[derive(Debug, Default)]
 pub(super) struct LinkEnds {
     peers: Vec<u32>,
@@ -53,9 +52,9 @@ impl LinkEnds {
         self.peers.iter().map(|peer| *peer as usize)
     }
 
-    /// The link that has been silent for longest: since when, and its peer.
-    pub(super) fn most_silent(&self) -> Option<(Mono, usize)> {
-        self.ends.iter().map(|end| end.heard).zip(self.peers()).min()
+    /// Returns the last receive time and the peer of the link that has been idle the longest.
+    pub(super) fn longest_idle(&self) -> Option<(Mono, usize)> {
+        self.ends.iter().map(|end| end.last_received).zip(self.peers()).min()
     }
 
     pub(super) fn get(&self, peer: usize) -> Option<&LinkEnd> {
@@ -79,7 +78,7 @@ impl LinkEnds {
         }
     }
 
-    /// Returns whether there was one.
+    /// Removes the link to `peer`. Returns `true` if it existed.
     pub(super) fn remove(&mut self, peer: usize) -> bool {
         let found = self.find(peer);
         if let Ok(at) = found {
@@ -93,42 +92,41 @@ impl LinkEnds {
 #[derive(Debug)]
 pub(super) struct LinkEnd {
     pub(super) generation: u32,
-    /// Packets sent: the counter of fault decisions.
+    /// Number of packets sent, used as the counter for fault decisions.
     pub(super) packets: u32,
-    /// When the last packet arrived.
-    pub(super) heard: Mono,
-    /// When the latest packet that arrived had been sent. Own packets acknowledge it.
+    /// Time at which the last packet arrived.
+    pub(super) last_received: Mono,
+    /// Send time of the latest packet received. Outgoing packets acknowledge it.
     pub(super) acks: Mono,
-    /// When the last ping was sent, until something sent since is acknowledged.
+    /// Send time of the last ping. Cleared when anything sent since then is acknowledged.
     pub(super) pinged: Option<Mono>,
-    /// The ping for which QUIC sends probes.
+    /// The ping for which QUIC is sending probes.
     pub(super) probing: Option<Mono>,
-    /// The moment of the last frames, and the room left in their last packet: frames of one moment share
-    /// packets.
+    /// Send time of the last frames, and the space left in their last packet. Frames sent at the same instant share packets.
     pub(super) burst: (Mono, u64),
     lanes: [LaneEnd; Lane::ALL.len()],
-    /// Frames that arrived too early, or were refused.
+    /// Frames that arrived out of order or were refused.
     pub(super) early: Frames<Rc<[u8]>>,
-    /// Frames out of which packets were lost.
+    /// Frames with lost packets.
     pub(super) lost: Frames<LostFrame>,
 }
 
 /// One end of a lane.
 #[derive(Debug, Default)]
 pub(super) struct LaneEnd {
-    /// The sequence number of the next frame out.
+    /// Sequence number of the next outgoing frame.
     pub(super) next_out: u32,
-    /// Bytes sent that the peer has not read.
-    pub(super) under_way: u32,
-    /// Bytes that the peer has read, and that the state machine does not know about yet.
+    /// Bytes sent that the peer has not yet read.
+    pub(super) in_flight: u32,
+    /// Bytes that the peer has read but that have not yet been reported to the state machine.
     pub(super) written: u32,
-    /// The sequence number of the next frame in.
+    /// Sequence number of the next incoming frame.
     pub(super) next_in: u32,
-    /// The state machine has refused the next frame.
+    /// Whether the state machine has refused the next frame.
     pub(super) is_blocked: bool,
 }
 
-/// Some frames of a link, by lane and sequence number. Most links have none, and then this takes no memory.
+/// A map of frames by lane and sequence number. It does not allocate when empty, which is the common case.
 #[derive(Debug)]
 pub(super) struct Frames<T>(Vec<((Lane, u32), T)>);
 
@@ -167,15 +165,15 @@ impl<T> Frames<T> {
     }
 }
 
-/// A frame that must be sent again.
+/// A frame awaiting retransmission.
 #[derive(Debug)]
 pub(super) struct LostFrame {
-    /// When it was last sent.
+    /// Time at which the frame was last sent.
     pub(super) sent: Mono,
     pub(super) bytes: Rc<[u8]>,
-    /// Packets that have not arrived.
+    /// Number of packets that have not arrived.
     pub(super) packets: u32,
-    /// How often it was sent.
+    /// Number of transmissions so far.
     pub(super) attempt: u32,
 }
 
@@ -184,7 +182,7 @@ impl LinkEnd {
         Self {
             generation,
             packets: 0,
-            heard: now,
+            last_received: now,
             acks: Mono(0),
             pinged: None,
             probing: None,
@@ -195,7 +193,7 @@ impl LinkEnd {
         }
     }
 
-    /// The number of the next fault decision on this link.
+    /// Returns the index of the next fault decision on this link.
     pub(super) fn count(&mut self) -> u64 {
         self.packets += 1;
         u64::from(self.generation) << 32 | u64::from(self.packets)
@@ -205,8 +203,8 @@ impl LinkEnd {
         &mut self.lanes[lane as usize]
     }
 
-    /// Bytes of a lane that the peer has not read.
-    pub(super) fn under_way(&self, lane: Lane) -> usize {
-        self.lanes[lane as usize].under_way as usize
+    /// Returns the number of bytes on `lane` that the peer has not yet read.
+    pub(super) fn in_flight(&self, lane: Lane) -> usize {
+        self.lanes[lane as usize].in_flight as usize
     }
 }

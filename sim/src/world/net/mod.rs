@@ -1,33 +1,15 @@
-//! The links between members: QUIC as measured, reduced to what the core can observe.
+//! The link model: measured QUIC behaviour, reduced to what the core can observe.
 //!
-//! - **Packets.** Each takes its own time and is lost on its own, so datagrams and frames overtake each
-//!   other.
-//! - **Datagrams** are sent once. Every packet carries acknowledgements; a member that has nothing to send
-//!   acknowledges alone after 25 ms. [`Event::PeerAlive`](ifrit_core::event::Event::PeerAlive) comes once for each
-//!   ping, when something is acknowledged that was sent with that ping or later. If a ping or its
-//!   acknowledgement is lost, QUIC sends two probes after 1.5 round trips + 25 ms, doubling, six times.
-//! - **Frames** of one moment to one peer share packets. A frame arrives when all of its packets have. Lost
-//!   ones are sent again after 1.5 round trips + 25 ms, doubling, or as soon as something sent later is
-//!   acknowledged: an answered ping ends the waits of an outage. While a frame of a link was lost twice,
-//!   other lost frames wait for such an acknowledgement, or eight times as long. Frames of a lane keep their
-//!   order; lanes do not wait for each other. A frame that the core refuses blocks its lane and is offered
-//!   again every 5 ms.
-//! - **A link** ends when one end closes it (one packet tells the other end, and may be lost), when an end
-//!   has heard nothing for 60 s, or when a packet reaches a process that does not know the link, such as a
-//!   restarted one: that answers with a reset.
-//! - **Dials** take three flights with retries after 300 ms, doubling, and fail after 10 s; a wrong identity
-//!   fails at once. After that, dials to the same member knock first. The acceptor sees the link up half a
-//!   round trip before the dialer. If both dial at once, the first to be accepted makes the link. A dial from a process that has lost its old link replaces that
-//!   link: `LinkDown`, then `LinkUp`.
-//! - **Bandwidth**, if limited, is the sender's. Packets queue for its uplink, and are lost if they would
-//!   wait longer than 200 ms. Acknowledgements alone, probes and handshakes are exempt.
+//! - **Packets** are delayed and lost independently, so datagrams and frames can be reordered.
+//! - **Datagrams** are sent once. Every packet carries acknowledgements; a member with nothing to send emits an ACK-only packet after 25 ms. [`Event::PeerAlive`](ifrit_core::event::Event::PeerAlive) fires once per ping, when the ping or any later packet is acknowledged. If a ping or its acknowledgement is lost, QUIC sends two probes after 1.5 RTT + 25 ms, up to six times with exponential backoff.
+//! - **Frames** sent to the same peer at the same instant share packets. A frame arrives once all of its packets have arrived. Lost packets are retransmitted after 1.5 RTT + 25 ms with exponential backoff, or as soon as a later packet is acknowledged, so an acknowledged ping ends the backoff after an outage. While a frame that was lost twice is outstanding, other lost frames on that link wait for such an acknowledgement, or eight times as long. Frames are ordered within a lane, and lanes do not block each other. A frame that the core rejects blocks its lane and is redelivered every 5 ms.
+//! - **A link** goes down when one end closes it (with a single packet, which may be lost), when one end has received nothing for 60 s, or when a packet reaches a process that does not know the link, such as a restarted process, which responds with a reset.
+//! - **Dials** take three flights, are retried after 300 ms with exponential backoff, and time out after 10 s; an identity mismatch fails immediately. After a failure, dials to the same member start with a dial probe. The link comes up at the acceptor half a round trip before the dialer. If both ends dial simultaneously, the first dial to be accepted establishes the link. A dial from a process that has lost its old link replaces that link: `LinkDown`, then `LinkUp`.
+//! - **Bandwidth** limits apply to the sender. Packets queue for its uplink and are dropped if they would wait longer than 200 ms. ACK-only packets, probes and handshakes are exempt.
 //!
-//! `tests/full.rs` compares this model with [real nodes](crate::world): idle members send 3 % fewer bytes
-//! without loss, 22 % fewer with 10 % loss. Not modelled: congestion, flow control across lanes, and
-//! duplicate packets, which QUIC drops.
+//! `tests/full.rs` compares this model with [real nodes](crate::world): idle members send 3 % fewer bytes without loss, and 22 % fewer at 10 % loss. Congestion, flow control across lanes and duplicate packets (which QUIC drops) are not modelled.
 //!
-//! `Net` owns the state of all links. It plans events and never calls a member: the world does that with what
-//! `Net` returns.
+//! `Net` owns the state of all links. It schedules events but never calls into a member; the world does so, based on the values that `Net` returns.
 
 mod conditions;
 mod frames;
@@ -54,40 +36,40 @@ use ifrit_core::{
 };
 use std::collections::BTreeMap;
 
-// Bytes on the wire, measured on quinn-proto with 4-byte connection ids, UDP and IPv4 headers included.
+// Sizes on the wire, measured on quinn-proto with 4-byte connection ids, including UDP and IPv4 headers.
 
-/// Headers around a UDP payload.
+/// Size of the UDP and IPv4 headers.
 const UDP_OVERHEAD: u64 = 28;
-/// A packet with one datagram, without the datagram's bytes: a 32-byte ping takes 93 bytes.
+/// Overhead of a packet that carries one datagram: a 32-byte ping takes 93 bytes.
 const DATAGRAM_OVERHEAD: u64 = 61;
-/// A packet that only acknowledges.
+/// Size of an ACK-only packet.
 const ACK_ONLY: u64 = 57;
-/// A probe of QUIC's loss detection.
+/// Size of a QUIC loss detection probe.
 const PROBE: u64 = 57;
-/// What surrounds the frames of a packet.
+/// Overhead of a packet that carries frames.
 const PACKET_OVERHEAD: u64 = 54;
-/// What surrounds a frame within a packet: the header of a STREAM frame, and our length.
+/// Overhead per frame: the STREAM frame header and our length prefix.
 const FRAME_OVERHEAD: u64 = 8;
-/// The payload of a full packet.
-const PACKET_ROOM: u64 = 1200 + UDP_OVERHEAD - PACKET_OVERHEAD;
-/// A packet that closes or resets a link.
+/// Payload size of a full packet.
+const PACKET_CAPACITY: u64 = 1200 + UDP_OVERHEAD - PACKET_OVERHEAD;
+/// Size of a packet that closes or resets a link.
 const CLOSE: u64 = 80;
 
-/// After this time without a packet, a link is gone.
+/// Time without a received packet after which a link times out.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often QUIC probes for a ping.
+/// Maximum number of probe attempts per ping.
 const PROBES: u32 = 6;
 
-/// The links of all members, and the conditions under which packets travel.
+/// The links of all members, and the network conditions.
 #[derive(Debug)]
 pub struct Net {
-    /// Latency, loss, partitions. They may change at any moment.
+    /// Latency, loss and partitions. May be changed at any time.
     pub conditions: Conditions,
     pub(super) tamperer: tamper::Tamperer,
     endpoints: Vec<Endpoint>,
-    /// How many links each pair has had.
+    /// Number of links that each pair of members has had.
     generations: BTreeMap<(usize, usize), u32>,
-    /// How many dials and closing packets went from one member to another: counters of fault decisions.
+    /// Number of dials and close packets per (sender, receiver), used as the counter for fault decisions.
     dials: BTreeMap<(usize, usize), u64>,
 }
 
@@ -103,7 +85,7 @@ impl Net {
         }
     }
 
-    /// The members to which `node` has a link.
+    /// Returns the members to which `node` has a link.
     pub(super) fn peers(&self, node: usize) -> impl Iterator<Item = usize> {
         self.endpoints[node].links.peers()
     }
@@ -112,18 +94,18 @@ impl Net {
         self.endpoints[node].links.get(peer).is_some()
     }
 
-    /// Bytes that a member has sent, headers included.
+    /// Returns the number of bytes that `node` has sent, including headers.
     pub(super) fn sent(&self, node: usize) -> u64 {
         self.endpoints[node].sent
     }
 
-    /// A process has ended without a goodbye: its links and dials are gone.
-    pub(super) fn forget(&mut self, node: usize) {
+    /// Drops all links and dials of a terminated process without notifying its peers.
+    pub(super) fn reset_endpoint(&mut self, node: usize) {
         let sent = self.endpoints[node].sent;
         self.endpoints[node] = Endpoint { sent, ..Endpoint::default() };
     }
 
-    /// The end of `link` at `node`, if it is still that link.
+    /// Returns `node`'s end of `link`, unless the link has been closed or replaced.
     fn end(&mut self, node: usize, link: Link) -> Option<&mut LinkEnd> {
         self.endpoints[node].links.get_mut(link.peer).filter(|end| end.generation == link.generation)
     }
@@ -133,23 +115,23 @@ impl Net {
         Some(Link { peer, generation: end.generation })
     }
 
-    /// A link is up at `node` from now on.
+    /// Brings up `node`'s end of `link`.
     pub(super) fn open(&mut self, schedule: &mut Schedule, node: usize, link: Link, peer_id: &MemberId) {
         let now = schedule.now();
         self.endpoints[node].links.insert(link.peer, LinkEnd::new(link.generation, now));
-        if !core::mem::replace(&mut self.endpoints[node].is_checked, true) {
-            plan(schedule, node, now + IDLE_TIMEOUT, LinkEvent::IdleCheck);
+        if !core::mem::replace(&mut self.endpoints[node].is_check_scheduled, true) {
+            schedule_link_event(schedule, node, now + IDLE_TIMEOUT, LinkEvent::IdleCheck);
         }
         self.endpoints[node].dialing.remove(peer_id);
-        self.endpoints[node].doubtful.remove(&link.peer);
+        self.endpoints[node].unreachable.remove(&link.peer);
     }
 
-    /// Removes the end of a link without a message to the peer. Returns whether there was one.
+    /// Removes one end of a link without notifying the peer. Returns `true` if the link existed.
     pub(super) fn drop_end(&mut self, node: usize, peer: usize) -> bool {
         self.endpoints[node].links.remove(peer)
     }
 
-    /// Closes a link, up or about to be, and tells the peer.
+    /// Closes an established or connecting link and notifies the peer.
     pub(super) fn close(&mut self, schedule: &mut Schedule, node: usize, peer: usize) {
         let endpoint = &mut self.endpoints[node];
         let Some(generation) = endpoint.generation(peer) else { return };
@@ -160,29 +142,29 @@ impl Net {
 
     fn send_close(&mut self, schedule: &mut Schedule, node: usize, link: Link) {
         self.endpoints[node].sent += CLOSE;
-        // This end of the link is gone, and its packet counter too, so another counter decides.
+        // The link's packet counter was dropped with this end, so use a separate counter for the fault decision.
         let count = self.dials.entry((node, link.peer)).or_default();
         *count += 1;
         let count = 1 << 63 | *count;
         if self.conditions.loses(node, link.peer, count) {
             return;
         }
-        let at = schedule.now() + self.conditions.takes(node, link.peer, count);
+        let at = schedule.now() + self.conditions.transit_time(node, link.peer, count);
         let packet = Packet { sent: schedule.now(), acks: Mono(0), payload: Payload::Close };
         deliver(schedule, link.peer, at, other_end(node, link), packet);
     }
 
-    /// A peer whose link has been silent for so long that it is gone. Plans the next check, while there are links.
+    /// Returns a peer whose link has hit the idle timeout, if any. Schedules the next check as long as `node` has links.
     pub(super) fn timed_out(&mut self, schedule: &mut Schedule, node: usize) -> Option<usize> {
-        let most_silent = self.endpoints[node].links.most_silent();
-        self.endpoints[node].is_checked = most_silent.is_some();
-        let (heard, peer) = most_silent?;
-        let (ends_at, now) = (heard + IDLE_TIMEOUT, schedule.now());
-        plan(schedule, node, ends_at.max(now), LinkEvent::IdleCheck);
+        let longest_idle = self.endpoints[node].links.longest_idle();
+        self.endpoints[node].is_check_scheduled = longest_idle.is_some();
+        let (last_received, peer) = longest_idle?;
+        let (ends_at, now) = (last_received + IDLE_TIMEOUT, schedule.now());
+        schedule_link_event(schedule, node, ends_at.max(now), LinkEvent::IdleCheck);
         (ends_at <= now).then_some(peer)
     }
 
-    /// Sends a datagram. `false`: there is no link.
+    /// Sends a datagram. Returns `false` if there is no link.
     pub(super) fn send_datagram(
         &mut self,
         schedule: &mut Schedule,
@@ -198,21 +180,20 @@ impl Net {
             end.pinged = Some(schedule.now());
         }
         match self.transmit(schedule, node, link, Payload::Datagram(bytes.into())) {
-            false if is_ping => self.plan_probe(schedule, node, link),
+            false if is_ping => self.schedule_probe(schedule, node, link),
             false => self.count_probe(node, peer),
             true => {}
         }
         true
     }
 
-    /// QUIC probes for every packet that is not acknowledged. Where nobody waits for the answer, only its
-    /// bytes count.
+    /// Accounts for the probes that QUIC sends for any unacknowledged packet. If nothing is waiting for the acknowledgement, only the bytes are counted.
     fn count_probe(&mut self, node: usize, peer: usize) {
         self.endpoints[node].sent += 2 * PROBE;
         self.endpoints[peer].sent += ACK_ONLY;
     }
 
-    /// Puts one packet on the wire. Returns whether it arrives.
+    /// Transmits one packet. Returns `true` if it will arrive.
     fn transmit(&mut self, schedule: &mut Schedule, node: usize, link: Link, payload: Payload) -> bool {
         let sent = schedule.now();
         let Some(end) = self.end(node, link) else { return false };
@@ -220,16 +201,15 @@ impl Net {
         let uplink = self.conditions.uplink(node, wire_size(&payload), sent);
         let Some(uplink) = uplink.filter(|_| !self.conditions.loses(node, link.peer, count)) else {
             // The lost packet would have acknowledged the peer's ping.
-            self.plan_probe(schedule, link.peer, other_end(node, link));
+            self.schedule_probe(schedule, link.peer, other_end(node, link));
             return false;
         };
-        let at = sent + uplink + self.conditions.takes(node, link.peer, count);
+        let at = sent + uplink + self.conditions.transit_time(node, link.peer, count);
         deliver(schedule, link.peer, at, other_end(node, link), Packet { sent, acks, payload });
         true
     }
 
-    /// A packet arrives. `None`: it belongs to no link that is up here, or it arrives later. If it acknowledges
-    /// a ping, also gives the time there and back.
+    /// Handles an incoming packet. Returns `None` if its link is not up at `node` or if delivery is deferred. Also returns the round-trip time if the packet acknowledges a ping.
     pub(super) fn receive(
         &mut self,
         schedule: &mut Schedule,
@@ -241,13 +221,13 @@ impl Net {
         if let Some((generation, at)) = self.endpoints[node].connecting.get(&link.peer).copied()
             && generation == link.generation
         {
-            // The packet has overtaken the news that the link is up.
+            // The packet overtook the link-up event.
             deliver(schedule, node, at.max(now), link, packet);
             return None;
         }
         // Small frames share packets.
         schedule.charge(match &packet.payload {
-            Payload::Frame { bytes, .. } => cpu::PACKET_IN * bytes.len() as u64 / PACKET_ROOM,
+            Payload::Frame { bytes, .. } => cpu::PACKET_IN * bytes.len() as u64 / PACKET_CAPACITY,
             _ => cpu::PACKET_IN,
         });
         let Some(end) = self.end(node, link) else {
@@ -256,23 +236,24 @@ impl Net {
             }
             return None;
         };
-        end.heard = now;
+        end.last_received = now;
         end.acks = end.acks.max(packet.sent);
-        let is_ping_answered = end.pinged.take_if(|pinged| packet.acks >= *pinged).is_some();
-        let held_back =
-            if let Payload::Ack { held_back } = packet.payload { held_back } else { Duration::ZERO };
+        let is_ping_acked = end.pinged.take_if(|pinged| packet.acks >= *pinged).is_some();
+        let held_back = if let Payload::Ack { ack_delay: held_back } = packet.payload {
+            held_back
+        } else {
+            Duration::ZERO
+        };
         let round_trip = now.since(packet.acks + held_back);
-        Some((packet, is_ping_answered.then_some(round_trip)))
+        Some((packet, is_ping_acked.then_some(round_trip)))
     }
 
-    /// How many packets `node` has sent on this link. If an event adds none, `node` sends an acknowledgement
-    /// alone.
+    /// Returns the number of packets that `node` has sent on `link`. If handling an event adds none, `node` sends an ACK-only packet.
     pub(super) fn packets_sent(&mut self, node: usize, link: Link) -> Option<u32> {
         self.end(node, link).map(|end| end.packets)
     }
 
-    /// Acknowledges alone what the peer sent at `sent`. All of this costs bytes, but only an acknowledgement
-    /// for which the peer waits becomes a packet.
+    /// Sends an ACK-only packet for the packet that the peer sent at `sent`. The bytes are always counted, but the packet is simulated only if the peer is waiting for it.
     pub(super) fn acknowledge(&mut self, schedule: &mut Schedule, node: usize, link: Link, sent: Mono) {
         if self.end(node, link).is_none() {
             return;
@@ -284,7 +265,7 @@ impl Net {
         let Some(peer) = self.end(link.peer, back) else { return };
         if peer.pinged.is_none_or(|pinged| pinged > sent) {
             if passes {
-                peer.heard = now;
+                peer.last_received = now;
             }
             if self.conditions.is_lossy(node, link.peer)
                 && let Some(count) = self.end(node, link).map(LinkEnd::count)
@@ -296,30 +277,30 @@ impl Net {
         }
         let Some(count) = self.end(node, link).map(LinkEnd::count) else { return };
         if self.conditions.loses(node, link.peer, count) {
-            return self.plan_probe(schedule, link.peer, back);
+            return self.schedule_probe(schedule, link.peer, back);
         }
-        let at = now + ACK_DELAY + self.conditions.takes(node, link.peer, count);
-        let payload = Payload::Ack { held_back: ACK_DELAY };
+        let at = now + ACK_DELAY + self.conditions.transit_time(node, link.peer, count);
+        let payload = Payload::Ack { ack_delay: ACK_DELAY };
         deliver(schedule, link.peer, at, back, Packet { sent: now, acks: sent, payload });
     }
 
-    /// A packet found no room in the socket of `node`. QUIC probes for the pings that it would have answered.
+    /// Handles a packet dropped because `node`'s socket buffer was full. QUIC probes for any pings that it would have acknowledged.
     pub(super) fn drop_at_socket(&mut self, schedule: &mut Schedule, node: usize, link: Link) {
-        self.plan_probe(schedule, node, link);
-        self.plan_probe(schedule, link.peer, other_end(node, link));
+        self.schedule_probe(schedule, node, link);
+        self.schedule_probe(schedule, link.peer, other_end(node, link));
     }
 
-    /// Plans a probe for the last ping of `node`, if that is still unanswered.
-    fn plan_probe(&mut self, schedule: &mut Schedule, node: usize, link: Link) {
-        let wait = self.conditions.probe_wait();
+    /// Schedules a probe for `node`'s latest ping if it is still unacknowledged.
+    fn schedule_probe(&mut self, schedule: &mut Schedule, node: usize, link: Link) {
+        let wait = self.conditions.probe_timeout();
         let Some(end) = self.end(node, link) else { return };
         let Some(ping) = end.pinged.filter(|_| end.probing != end.pinged) else { return };
         end.probing = end.pinged;
         let at = (ping + wait).max(schedule.now());
-        plan(schedule, node, at, LinkEvent::Probe { link, ping, attempt: 0 });
+        schedule_link_event(schedule, node, at, LinkEvent::Probe { link, ping, attempt: 0 });
     }
 
-    /// Sends two packets that only ask for an acknowledgement.
+    /// Sends two ack-eliciting probe packets.
     pub(super) fn probe(
         &mut self,
         schedule: &mut Schedule,
@@ -334,28 +315,28 @@ impl Net {
         let back = other_end(node, link);
         let now = schedule.now();
         for count in counts {
-            let answers = schedule.is_running(link.peer) && !schedule.is_behind(link.peer);
-            let is_alive = answers && self.end(link.peer, back).is_some();
+            let is_responsive = schedule.is_running(link.peer) && !schedule.is_behind(link.peer);
+            let is_alive = is_responsive && self.end(link.peer, back).is_some();
             if !is_alive || self.conditions.loses(node, link.peer, count) {
                 continue;
             }
-            let Some(answer) = self.end(link.peer, back).map(LinkEnd::count) else { continue };
+            let Some(ack_count) = self.end(link.peer, back).map(LinkEnd::count) else { continue };
             self.endpoints[link.peer].sent += ACK_ONLY;
-            if !self.conditions.loses(link.peer, node, answer) {
-                let there = self.conditions.takes(node, link.peer, count);
-                let at = now + there + self.conditions.takes(link.peer, node, answer);
-                let payload = Payload::Ack { held_back: Duration::ZERO };
+            if !self.conditions.loses(link.peer, node, ack_count) {
+                let outbound_delay = self.conditions.transit_time(node, link.peer, count);
+                let at = now + outbound_delay + self.conditions.transit_time(link.peer, node, ack_count);
+                let payload = Payload::Ack { ack_delay: Duration::ZERO };
                 let ack = Packet { sent: now, acks: now, payload };
                 return deliver(schedule, node, at, link, ack);
             }
         }
         if attempt + 1 < PROBES {
-            let at = now + self.conditions.probe_wait() * (1 << (attempt + 1));
-            plan(schedule, node, at, LinkEvent::Probe { link, ping, attempt: attempt + 1 });
+            let at = now + self.conditions.probe_timeout() * (1 << (attempt + 1));
+            schedule_link_event(schedule, node, at, LinkEvent::Probe { link, ping, attempt: attempt + 1 });
         }
     }
 
-    /// Puts a UDP packet of a real node on the wire. `count` is the number of its fault decisions.
+    /// Transmits a real node's UDP packet. `count` is the counter for its fault decisions.
     pub(super) fn send_udp(
         &mut self,
         schedule: &mut Schedule,
@@ -367,8 +348,8 @@ impl Net {
         self.endpoints[node].sent += bytes.len() as u64 + UDP_OVERHEAD;
         let Some(peer) = to.filter(|peer| !self.conditions.loses(node, *peer, count)) else { return };
         let mut arrive = |count| {
-            let at = schedule.now() + self.conditions.takes(node, peer, count) + schedule.spent();
-            schedule.plan_for_any_life(peer, at, EventKind::Udp { from, ecn, bytes: bytes.into() });
+            let at = schedule.now() + self.conditions.transit_time(node, peer, count) + schedule.spent();
+            schedule.enqueue_for_any_incarnation(peer, at, EventKind::Udp { from, ecn, bytes: bytes.into() });
         };
         arrive(count);
         if self.conditions.duplicates(node, peer, count) {
@@ -377,35 +358,37 @@ impl Net {
     }
 }
 
-/// A UDP packet on its way.
+/// A UDP packet in flight.
 pub(super) struct UdpPacket<'a> {
     pub(super) from: SocketAddr,
-    /// The member that listens at the packet's address, if any.
+    /// The member listening on the destination address, if any.
     pub(super) to: Option<usize>,
     pub(super) ecn: Option<u8>,
     pub(super) bytes: &'a [u8],
 }
 
-fn plan(schedule: &mut Schedule, node: usize, at: Mono, event: LinkEvent) {
-    schedule.plan(node, at, EventKind::Link(event));
+fn schedule_link_event(schedule: &mut Schedule, node: usize, at: Mono, event: LinkEvent) {
+    schedule.enqueue(node, at, EventKind::Link(event));
 }
 
-/// Lets a packet arrive at `node`, in the life that `node` has at that time.
+/// Schedules delivery of a packet to whichever incarnation of `node` is running at that time.
 fn deliver(schedule: &mut Schedule, node: usize, at: Mono, link: Link, packet: Packet) {
     let at = at + schedule.spent();
-    schedule.plan_for_any_life(node, at, EventKind::Link(LinkEvent::Packet { link, packet }));
+    schedule.enqueue_for_any_incarnation(node, at, EventKind::Link(LinkEvent::Packet { link, packet }));
 }
 
-/// The link of `node`, as its peer names it.
+/// Returns `node`'s link as seen from the peer.
 fn other_end(node: usize, link: Link) -> Link {
     Link { peer: node, generation: link.generation }
 }
 
-/// About the bytes of a packet on the wire; of a frame of many packets, the last.
+/// Returns the approximate wire size of a packet, or of the last packet of a multi-packet frame.
 fn wire_size(payload: &Payload) -> u64 {
     match payload {
         Payload::Datagram(bytes) => bytes.len() as u64 + DATAGRAM_OVERHEAD,
-        Payload::Frame { bytes, .. } => bytes.len() as u64 % PACKET_ROOM + FRAME_OVERHEAD + PACKET_OVERHEAD,
+        Payload::Frame { bytes, .. } => {
+            bytes.len() as u64 % PACKET_CAPACITY + FRAME_OVERHEAD + PACKET_OVERHEAD
+        }
         Payload::Ack { .. } => ACK_ONLY,
         Payload::Close => CLOSE,
     }

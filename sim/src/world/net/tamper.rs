@@ -1,7 +1,6 @@
-//! An attacker without a key on the network path of some members. It needs real packets, so `stack = "node"`.
+//! An on-path attacker without a key that targets some members. Operates on real packets, so it requires `stack = "node"`.
 //!
-//! It holds back one in four of a member's packets, and after its crash releases one for each packet that is sent to it. It
-//! replays packets from and to the member, sends corrupted copies ahead of them, and repeats handshake packets many times.
+//! The attacker withholds one in four of a victim's packets and, after the victim crashes, releases one for each packet sent to the victim. It also replays packets in both directions, races them with corrupted copies, and duplicates handshake packets many times.
 
 use crate::rng::{below, mix};
 use core::time::Duration;
@@ -10,32 +9,32 @@ use std::{
     rc::Rc,
 };
 
-/// Held packets per link. QUIC accepts packets that are up to 128 numbers behind, and a quarter of them is held.
-const HELD_MAX: usize = 32;
-/// How long after the original a replay may come.
+/// Maximum number of withheld packets per link. QUIC accepts packets up to 128 packet numbers old, and one in four is withheld.
+const WITHHELD_MAX: usize = 32;
+/// Maximum delay between a packet and its replay.
 const REPLAY_WITHIN_MS: u64 = 10_000;
-/// Copies of a handshake packet.
+/// Number of copies injected per handshake packet.
 const HANDSHAKE_COPIES: usize = 32;
-/// The first bit of a packet with a long header (RFC 9000, section 17.2).
+/// The header form bit, set in long header packets (RFC 9000, section 17.2).
 const LONG_HEADER: u8 = 0x80;
 
 #[derive(Debug, Default)]
 pub(in crate::world) struct Tamperer {
     victims: BTreeSet<usize>,
-    /// By victim and peer.
-    links: BTreeMap<(usize, usize), Stock>,
+    /// Withheld packets, keyed by (victim, peer).
+    links: BTreeMap<(usize, usize), Stash>,
 }
 
 #[derive(Debug, Default)]
-struct Stock {
+struct Stash {
     seen: u64,
-    held: VecDeque<Rc<[u8]>>,
+    withheld: VecDeque<Rc<[u8]>>,
 }
 
-/// A packet that the attacker lets pass, or sends.
+/// A packet released or injected by the attacker.
 #[derive(Debug)]
 pub(in crate::world) struct Injected {
-    /// The member whose address is its source.
+    /// The member whose address is used as the source address.
     pub(in crate::world) from: usize,
     pub(in crate::world) to: usize,
     pub(in crate::world) delay: Duration,
@@ -47,7 +46,7 @@ impl Tamperer {
         self.victims.insert(member);
     }
 
-    /// Sees a packet. Returns whether it passes, and what the attacker sends. `bits` are random.
+    /// Inspects a packet. Returns whether to forward it, and the packets to inject. `bits` supplies the randomness.
     pub(in crate::world) fn on_packet(
         &mut self,
         (from, to): (usize, usize),
@@ -61,9 +60,9 @@ impl Tamperer {
         let copy = |delay, bytes: &[u8]| Injected { from, to, delay, bytes: bytes.into() };
         let later = |n: u64| Duration::from_millis(20 + below(mix(bits ^ n), REPLAY_WITHIN_MS));
         if !is_receiver_running {
-            let held = self.links.get_mut(&(to, from)).and_then(|stock| stock.held.pop_front());
-            let answer = |bytes| Injected { from: to, to: from, delay: Duration::from_millis(1), bytes };
-            return (true, held.map(answer).into_iter().collect());
+            let withheld = self.links.get_mut(&(to, from)).and_then(|stash| stash.withheld.pop_front());
+            let response = |bytes| Injected { from: to, to: from, delay: Duration::from_millis(1), bytes };
+            return (true, withheld.map(response).into_iter().collect());
         }
         let forged = || {
             let mut forged = bytes.to_vec();
@@ -71,11 +70,11 @@ impl Tamperer {
             copy(Duration::ZERO, &forged)
         };
         if bytes[0] & LONG_HEADER != 0 {
-            // Anybody who sees a handshake can break it (RFC 9000, section 21.2), so most are left intact.
+            // Any observer can disrupt a handshake (RFC 9000, section 21.2), so leave most of them intact.
             let copies = (1..=HANDSHAKE_COPIES as u64).map(|n| copy(later(n), bytes));
             return (true, copies.chain((below(bits, 8) == 0).then(forged)).collect());
         }
-        if self.victims.contains(&from) && self.links.entry((from, to)).or_default().holds(bytes) {
+        if self.victims.contains(&from) && self.links.entry((from, to)).or_default().try_withhold(bytes) {
             return (false, Vec::new());
         }
         let injected = match below(bits, 8) {
@@ -87,14 +86,14 @@ impl Tamperer {
     }
 }
 
-impl Stock {
-    fn holds(&mut self, bytes: &[u8]) -> bool {
+impl Stash {
+    fn try_withhold(&mut self, bytes: &[u8]) -> bool {
         self.seen += 1;
-        let holds = self.seen.is_multiple_of(4);
-        if holds {
-            self.held.push_back(bytes.into());
-            self.held.drain(..self.held.len().saturating_sub(HELD_MAX));
+        let should_withhold = self.seen.is_multiple_of(4);
+        if should_withhold {
+            self.withheld.push_back(bytes.into());
+            self.withheld.drain(..self.withheld.len().saturating_sub(WITHHELD_MAX));
         }
-        holds
+        should_withhold
     }
 }

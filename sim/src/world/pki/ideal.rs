@@ -1,4 +1,4 @@
-//! Ideal signatures: nobody can forge one, and signing and checking cost one hash each.
+//! An ideal signature scheme: unforgeable, and signing and verifying cost one hash each.
 
 use ifrit_core::crypto::{Hash, PublicKey, Signature, Signer, Verifier};
 use ifrit_node::pki::RingVerifier;
@@ -9,25 +9,23 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// The signature scheme of one world. A signature is a hash with a secret that only the signers of this world
-/// have, so a member can sign only with keys that it owns. The signatures of the CA stay real; each is
-/// checked once.
+/// The signature scheme of a simulated world. A signature is a hash keyed with a secret known only to this world's signers, so a member can only sign with keys that it owns. CA signatures remain real, and each is verified only once.
 #[derive(Clone)]
 pub struct Ideal {
     secret: [u8; 32],
-    /// The present key of the CA, and its next one.
+    /// The CA's current and next public keys.
     ca: [PublicKey; 2],
-    /// Never iterated, so its order cannot change a run.
+    /// Cached results of verifying CA signatures. Never iterated, so the order cannot affect a run.
     checked: Arc<Mutex<HashMap<Hash, bool>>>,
 }
 
 impl Ideal {
-    /// The scheme for the network of the CA with these keys.
+    /// Creates the scheme for a network whose CA has the keys `ca`.
     pub fn new(secret: [u8; 32], ca: [PublicKey; 2]) -> Self {
         Self { secret, ca, checked: Arc::default() }
     }
 
-    /// The signer for `key`.
+    /// Returns the signer for `key`.
     pub fn signer(&self, key: PublicKey) -> IdealSigner {
         IdealSigner { scheme: self.clone(), key }
     }
@@ -44,7 +42,7 @@ impl Ideal {
         };
         let mut bytes = [0; 64];
         bytes[..32].copy_from_slice(&half(b"r"));
-        // Repeating the half makes it no easier to forge. The first bit is cleared so that s is low.
+        // Duplicating the first half does not make forgery easier. The top bits of s are cleared so that s is low.
         bytes.copy_within(..32, 32);
         bytes[32] &= 0x3f;
         Signature(bytes)
@@ -52,7 +50,7 @@ impl Ideal {
 
     fn check_ca(&self, ca: &PublicKey, message: &[u8], signature: &Signature) -> bool {
         let check = Sha256::new().chain_update(ca.0).chain_update(signature.0).chain_update(message);
-        let mut checked = self.checked.lock().expect("no check panics");
+        let mut checked = self.checked.lock().expect("mutex is not poisoned");
         let key = check.finalize().into();
         *checked.entry(key).or_insert_with(|| RingVerifier.verify(ca, message, signature))
     }
@@ -73,7 +71,7 @@ impl fmt::Debug for Ideal {
     }
 }
 
-/// Signs for one key of an [`Ideal`] scheme.
+/// A signer for one key of an [`Ideal`] scheme.
 #[derive(Clone, Debug)]
 pub struct IdealSigner {
     scheme: Ideal,
@@ -96,8 +94,8 @@ mod tests {
     use ifrit_core::crypto::P256Signer;
 
     #[test]
-    fn ideal_signatures_hold_for_their_key_and_message_only() {
-        let mut ca = P256Signer::from_scalar(&[9; 32]).expect("in range");
+    fn ideal_signature_is_bound_to_key_and_message() {
+        let mut ca = P256Signer::from_scalar(&[9; 32]).expect("scalar is in range");
         let scheme = Ideal::new([1; 32], [ca.public_key(); 2]);
         let (alice, bob) = (PublicKey([2; 65]), PublicKey([3; 65]));
         let signature = scheme.signer(alice).sign(b"hello");
@@ -110,11 +108,11 @@ mod tests {
         assert!(!scheme.verify(&alice, b"hello", &flipped));
         assert!(
             !Ideal::new([4; 32], [ca.public_key(); 2]).verify(&alice, b"hello", &signature),
-            "another world"
+            "signature from a different world is rejected"
         );
         let real = ca.sign(b"certificate");
         assert!(scheme.verify(&ca.public_key(), b"certificate", &real));
-        assert!(scheme.verify(&ca.public_key(), b"certificate", &real), "from memory");
+        assert!(scheme.verify(&ca.public_key(), b"certificate", &real), "cached result");
         assert!(!scheme.verify(&ca.public_key(), b"Certificate", &real));
     }
 }

@@ -1,4 +1,4 @@
-//! The CA of a world, and the keys and certificates of its members.
+//! The CA of a simulated world, and its members' keys and certificates.
 
 mod ideal;
 
@@ -11,8 +11,8 @@ use ifrit_core::{
     crypto::{P256Signer, P256Verifier, PublicKey, Signer, Verifier},
     id::{MemberId, NetworkId},
     note::{self, Note},
-    params::{NetworkParams, Wish},
-    revocation::{self, Entry, Revocations},
+    params::{NetworkParams, NetworkSpec},
+    revocation::{self, RevocationEntry, Revocations},
     time::Wall,
 };
 use ifrit_node::pki::Authority;
@@ -22,7 +22,7 @@ use std::{
     time::Duration,
 };
 
-/// How members sign.
+/// The signature scheme used by members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crypto {
     /// [`Ideal`] signatures.
@@ -31,52 +31,52 @@ pub enum Crypto {
     Real,
 }
 
-/// The wall clock when a world starts: 2026-01-01.
+/// Wall-clock time at which a world starts: 2026-01-01.
 pub(crate) const WALL_START: Wall = Wall(1_767_225_600_000);
 
-/// How long the root and certificates are valid.
+/// Validity period of the root and of member certificates.
 const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
-/// The number of the CA in random decisions. Members have small numbers.
+/// Index that identifies the CA in random decisions. Members have small indices.
 const CA: usize = usize::MAX;
 
-/// The CA of one network, and the way in which its members sign.
+/// The CA of a network, and the signature scheme used by its members.
 #[derive(Debug)]
 pub struct Pki {
     authority: Authority,
-    /// The key of the root that may follow.
+    /// Key of the next root, used if the root is rotated.
     next: P256Signer,
     successor: OnceLock<Authority>,
     ideal: Option<Ideal>,
     rng: CounterRng,
     /// Public keys by secret scalar. Never iterated.
     keys: Mutex<HashMap<[u8; 32], PublicKey>>,
-    /// The members enrolled so far, if several worlds share this network. Never iterated.
+    /// Members enrolled so far, if this network is shared by several worlds. Never iterated.
     enrolled: Option<Mutex<HashMap<usize, Credentials>>>,
 }
 
-/// What a member gets from the CA, and its key.
+/// A member's CA-issued identity and its private key.
 #[derive(Clone, Debug)]
 pub struct Credentials {
-    /// Its id.
+    /// The member's id.
     pub id: MemberId,
-    /// Its certificate in DER.
+    /// The member's DER-encoded certificate.
     pub certificate: Vec<u8>,
-    /// The secret scalar of its key.
+    /// The secret scalar of the member's key.
     pub scalar: [u8; 32],
 }
 
 impl Pki {
-    /// The network that `wish` asks for. Everything random in it follows from `rng`.
+    /// Creates the network that the spec describes. All randomness is derived from `rng`.
     ///
     /// # Panics
-    /// No network can be as `wish` asks.
-    pub fn new(wish: &Wish, crypto: Crypto, rng: CounterRng) -> Self {
-        let key = P256Signer::from_scalar(&scalar(rng, CA)).expect("cleared to be below the order");
+    /// Panics if the network spec is invalid.
+    pub fn new(spec: &NetworkSpec, crypto: Crypto, rng: CounterRng) -> Self {
+        let key = P256Signer::from_scalar(&scalar(rng, CA)).expect("scalar is below the group order");
         let network = NetworkId(rng.bytes(Decision::Identity, CA, 1));
         let before = Wall(WALL_START.0 - 24 * 3600 * 1000);
-        let authority = Authority::create(key, network, wish, before, WALL_START + VALIDITY);
-        let authority = authority.expect("a possible network");
-        let next = P256Signer::from_scalar(&scalar(rng, CA - 1)).expect("cleared to be below the order");
+        let authority = Authority::create(key, network, spec, before, WALL_START + VALIDITY);
+        let authority = authority.expect("network spec is valid");
+        let next = P256Signer::from_scalar(&scalar(rng, CA - 1)).expect("scalar is below the group order");
         let cas = [authority.root().key, next.public_key()];
         let ideal = (crypto == Crypto::Ideal).then(|| Ideal::new(rng.bytes(Decision::Identity, CA, 2), cas));
         Self {
@@ -90,18 +90,18 @@ impl Pki {
         }
     }
 
-    /// Lets several worlds use this network. Each member is enrolled once.
+    /// Makes this network shareable between worlds. Each member is enrolled only once.
     pub fn shared(self) -> Arc<Self> {
         Arc::new(Self { enrolled: Some(Mutex::default()), ..self })
     }
 
-    /// Enrols the member with this number.
+    /// Enrols the member with the given index.
     ///
     /// # Panics
-    /// Never: every scalar drawn is valid.
+    /// Never panics: every generated scalar is valid.
     pub fn enrol(&self, index: usize) -> Credentials {
         let Some(enrolled) = &self.enrolled else { return self.issue_first(index) };
-        let mut enrolled = enrolled.lock().expect("no enrolment panics");
+        let mut enrolled = enrolled.lock().expect("mutex is not poisoned");
         enrolled.entry(index).or_insert_with(|| self.issue_first(index)).clone()
     }
 
@@ -113,10 +113,10 @@ impl Pki {
         Credentials { id, certificate, scalar }
     }
 
-    /// The public key of a scalar. It is computed once, because that takes longer than an event of a member.
+    /// Returns the public key for a scalar. Cached, because deriving it is slower than handling a member event.
     fn key(&self, scalar: &[u8; 32]) -> PublicKey {
-        let compute = || P256Signer::from_scalar(scalar).expect("a key's scalar").public_key();
-        *self.keys.lock().expect("no computation panics").entry(*scalar).or_insert_with(compute)
+        let compute = || P256Signer::from_scalar(scalar).expect("scalar is valid").public_key();
+        *self.keys.lock().expect("mutex is not poisoned").entry(*scalar).or_insert_with(compute)
     }
 
     /// Issues a certificate for `key` and `id` that is valid until `until`.
@@ -127,23 +127,23 @@ impl Pki {
     /// Issues a certificate for the same key and id that is valid from `from` until `until`.
     ///
     /// # Panics
-    /// The scalar is not valid.
+    /// Panics if the scalar is invalid.
     pub fn renew(&self, scalar: &[u8; 32], id: MemberId, from: Wall, until: Wall) -> Vec<u8> {
         let key = self.key(scalar);
         self.authority.issue(&key, id, from, until, from.0)
     }
 
-    /// The present root.
+    /// Returns the current root.
     pub fn root(&self) -> &Root {
         self.authority.root()
     }
 
-    /// The network's parameters.
+    /// Returns the network parameters.
     pub fn params(&self) -> &NetworkParams {
         &self.authority.root().params
     }
 
-    /// The verifier that members use.
+    /// Returns the verifier used by members.
     pub fn verifier(&self) -> Arc<dyn Verifier> {
         match &self.ideal {
             Some(ideal) => Arc::new(ideal.clone()),
@@ -151,87 +151,88 @@ impl Pki {
         }
     }
 
-    /// The root that follows the present one, which stays valid until `until`.
+    /// Creates the successor of the current root. The current root stays valid until `until`.
     ///
     /// # Panics
-    /// `until` is before the start of the world.
+    /// Panics if `until` is before the start of the world.
     pub fn succeed(&self, until: Wall) -> Authority {
         self.succeed_by(self.next.clone(), until)
     }
 
-    /// The CA after a scenario has replaced the root. The present one stays valid for longer than any run.
+    /// Returns the CA that takes over when a scenario rotates the root. The current root stays valid for longer than any run.
     pub(crate) fn successor(&self) -> &Authority {
         self.successor.get_or_init(|| self.succeed(WALL_START + VALIDITY / 2))
     }
 
-    /// Issues a certificate of the [successor](Self::successor) for the same key and id.
+    /// Issues a certificate for the same key and id, signed by the [successor](Self::successor).
     pub(crate) fn renew_by_successor(&self, scalar: &[u8; 32], id: MemberId, from: Wall) -> Vec<u8> {
         self.successor().issue(&self.key(scalar), id, from, from + VALIDITY, from.0)
     }
 
-    /// [`succeed`](Self::succeed) with another patience for the network.
+    /// Like [`succeed`](Self::succeed), but also changes the network's patience.
     ///
     /// # Panics
-    /// The patience is not possible, or `until` is before the start of the world.
+    /// Panics if the patience is invalid or `until` is before the start of the world.
     pub fn succeed_with_patience(&self, patience: Duration, until: Wall) -> Authority {
-        let patience_ms = u32::try_from(patience.as_millis()).expect("a few seconds");
+        let patience_ms = u32::try_from(patience.as_millis()).expect("patience fits in u32 milliseconds");
         let params = NetworkParams { patience_ms, ..*self.params() };
         let (from, to) = (self.root().not_before, WALL_START + VALIDITY * 2);
         let next = self.authority.succeed_with(&params, self.next.clone(), from, to, until);
-        next.expect("the world's dates are in order")
+        next.expect("validity dates are consistent")
     }
 
-    /// The same with this key, as somebody would do who stole the key of the network.
+    /// Like [`succeed`](Self::succeed), but with the given key, as an attacker who stole the CA key would do.
     ///
     /// # Panics
-    /// `until` is before the start of the world.
+    /// Panics if `until` is before the start of the world.
     pub fn succeed_by(&self, key: P256Signer, until: Wall) -> Authority {
         let (from, to) = (self.root().not_before, WALL_START + VALIDITY * 2);
-        self.authority.succeed(key, from, to, until).expect("the world's dates are in order")
+        self.authority.succeed(key, from, to, until).expect("validity dates are consistent")
     }
 
-    /// The revocation list with this number. Each member on it stays revoked until the last certificate ends.
+    /// Signs a revocation list with the given sequence number. Listed members stay revoked until the last certificate expires.
     ///
     /// # Panics
-    /// `sequence` is 0, or there are too many members.
-    pub fn revoke(&self, sequence: u64, who: &[MemberId]) -> Revocations {
-        sign_list(&self.authority, sequence, who, Vec::new())
+    /// Panics if `sequence` is 0 or there are too many members.
+    pub fn revoke(&self, sequence: u64, revoked: &[MemberId]) -> Revocations {
+        sign_list(&self.authority, sequence, revoked, Vec::new())
     }
 
-    /// The same from the [successor](Self::successor). It announces the new root too.
-    pub(crate) fn revoke_by_successor(&self, sequence: u64, who: &[MemberId]) -> Revocations {
-        sign_list(self.successor(), sequence, who, self.successor().root().bundle())
+    /// Like [`revoke`](Self::revoke), but signed by the [successor](Self::successor). The list also announces the new root.
+    pub(crate) fn revoke_by_successor(&self, sequence: u64, revoked: &[MemberId]) -> Revocations {
+        sign_list(self.successor(), sequence, revoked, self.successor().root().bundle())
     }
 
-    /// The signer with the key of this scalar.
+    /// Returns a signer for the key with the given scalar.
     ///
     /// # Panics
-    /// The scalar is not valid.
+    /// Panics if the scalar is invalid.
     pub fn signer(&self, scalar: &[u8; 32]) -> Box<dyn Signer> {
         match &self.ideal {
             Some(ideal) => Box::new(ideal.signer(self.key(scalar))),
-            None => Box::new(P256Signer::from_scalar(scalar).expect("a key's scalar")),
+            None => Box::new(P256Signer::from_scalar(scalar).expect("scalar is valid")),
         }
     }
 
-    /// An accusation signed with the key of this scalar.
-    pub fn accuse(&self, scalar: &[u8; 32], fields: accusation::Fields) -> Accusation {
+    /// Signs an accusation with the given secret scalar.
+    pub fn accuse(&self, scalar: &[u8; 32], fields: accusation::AccusationFields) -> Accusation {
         fields.sign(self.params(), &mut *self.signer(scalar))
     }
 
-    /// A note signed with the key of this scalar.
-    pub fn note(&self, scalar: &[u8; 32], fields: note::Fields) -> Note {
+    /// Signs a note with the given secret scalar.
+    pub fn note(&self, scalar: &[u8; 32], fields: note::NoteFields) -> Note {
         fields.sign(self.params(), &mut *self.signer(scalar))
     }
 }
 
-/// A secret scalar. Its first bit is cleared, which puts it below the order of the group.
-fn sign_list(authority: &Authority, sequence: u64, who: &[MemberId], succession: Vec<u8>) -> Revocations {
-    let entries = who.iter().map(|id| Entry { id: *id, until: WALL_START + VALIDITY }).collect();
-    let fields = revocation::Fields { sequence, entries, succession };
-    fields.sign(&authority.root().params, &mut authority.key().clone()).expect("a list that can be")
+fn sign_list(authority: &Authority, sequence: u64, revoked: &[MemberId], succession: Vec<u8>) -> Revocations {
+    let entries =
+        revoked.iter().map(|id| RevocationEntry { id: *id, until: WALL_START + VALIDITY }).collect();
+    let fields = revocation::RevocationFields { sequence, entries, succession };
+    fields.sign(&authority.root().params, &mut authority.key().clone()).expect("revocation list is valid")
 }
 
+/// Generates a secret scalar. The top bit is cleared, which keeps it below the group order.
 fn scalar(rng: CounterRng, index: usize) -> [u8; 32] {
     let mut scalar = rng.bytes(Decision::Identity, index, 0);
     scalar[0] &= 0x7f;

@@ -1,9 +1,6 @@
 //! Real nodes, `stack = "node"`: QUIC, TLS and the core as in production, over virtual UDP.
 //!
-//! Each UDP packet takes its own time and is lost on its own. The [link model](crate::world) is not used, and
-//! so can be compared with these nodes. Good for about 100 members: a handshake costs four signatures, and
-//! one end of a link 20 kB. Signatures are real. The [`Interceptor`](crate::world::Interceptor) of an
-//! adversary can send, but not filter: what its node sends is encrypted.
+//! UDP packets are delayed and lost independently. These nodes bypass the [link model](crate::world), so they can be used to validate it. This scales to about 100 members: a handshake costs four signatures, and each link end takes 20 kB. Signatures are real. An adversary's [`Interceptor`](crate::world::Interceptor) can send but not filter, because the node's output is encrypted.
 
 pub(crate) mod tls;
 
@@ -18,14 +15,14 @@ use ifrit_core::{
     config::ConfigError,
     event::{Lane, Refused},
     id::MemberId,
-    member::Member,
+    member::Protocol,
     time::{Mono, Now},
 };
 use ifrit_node::{Input, Node, NodeConfig, NodeError, NodeEvent, Output, Save};
 use serde::Serialize;
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
-/// What runs in the processes of a world.
+/// The protocol stack that the simulated processes run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Stack {
@@ -36,7 +33,7 @@ pub enum Stack {
     Node,
 }
 
-/// Strategies that only send: the others need to filter, which real nodes do not allow.
+/// Strategies that only send. All other strategies need to filter, which real nodes do not support.
 pub const SENDING_STRATEGIES: &[&str] = &[
     "false-accuser",
     "chain-accuser",
@@ -47,20 +44,20 @@ pub const SENDING_STRATEGIES: &[&str] = &[
     "patience-trainer",
 ];
 
-/// A real node that runs in the world.
+/// A real node running in the simulation.
 #[derive(Debug)]
 pub(super) struct QuicNode {
     node: Node,
     tls_rng: TlsRng,
-    /// Packets sent to each address: counters of fault decisions.
+    /// Number of packets sent to each address, used as the counter for fault decisions.
     sent: BTreeMap<SocketAddr, u64>,
-    /// What its application has not taken yet, without news of members.
+    /// Events not yet consumed by the application, excluding membership notifications.
     events: Vec<NodeEvent>,
 }
 
-/// What a node wants the world to do.
+/// An action that a node requests from the world.
 pub(super) enum Step {
-    /// Send `bytes` in packets of `segment` bytes, numbered from `first` on.
+    /// Send `bytes` in packets of `segment` bytes, numbered starting at `first`.
     Send {
         to: SocketAddr,
         ecn: Option<u8>,
@@ -78,36 +75,36 @@ pub(super) enum Step {
     },
 }
 
-/// Where virtual time begins. Nothing else of the real clock is used.
-#[expect(clippy::disallowed_methods, reason = "quinn wants a std Instant, which cannot be made otherwise")]
+/// Returns the origin of virtual time. This is the only use of the real clock.
+#[expect(clippy::disallowed_methods, reason = "quinn requires a std Instant, which has no other constructor")]
 pub(super) fn origin() -> Instant {
     Instant::now()
 }
 
 impl QuicNode {
-    /// Starts a node. `None` if its disk says that the CA has revoked it (R14).
+    /// Starts a node. Returns `None` if its persisted state shows that the CA has revoked it (R14).
     pub(super) fn start(config: NodeConfig, origin: Instant, now: Now, mut tls_rng: TlsRng) -> Option<Self> {
         let provider = Arc::new(tls::provider());
-        match tls_rng.during(|| Node::with_provider(config, origin, now, provider)) {
+        match tls_rng.scope(|| Node::with_provider(config, origin, now, provider)) {
             Err(NodeError::Config(ConfigError::Revoked(_))) => None,
             node => {
-                let node = node.expect("the world's identities and clocks are right");
+                let node = node.expect("simulated identities and clocks are valid");
                 Some(Self { node, tls_rng, sent: BTreeMap::new(), events: Vec::new() })
             }
         }
     }
 
-    /// Lets somebody use the node; its TLS draws from its own random numbers meanwhile.
+    /// Calls `act` on the node, with the node's RNG installed for TLS.
     pub(super) fn with<T>(&mut self, act: impl FnOnce(&mut Node) -> T) -> T {
         let node = &mut self.node;
-        self.tls_rng.during(|| act(node))
+        self.tls_rng.scope(|| act(node))
     }
 
-    pub(super) fn member(&self) -> &Member {
-        self.node.member()
+    pub(super) fn member(&self) -> &Protocol {
+        self.node.protocol()
     }
 
-    /// All that it has done so far, in ns of CPU time.
+    /// Returns the total CPU time used so far, in ns.
     pub(super) fn work(&self) -> u64 {
         core_work(&self.node.core_counters()) + link_work(&self.node.counters().transport)
     }
@@ -120,15 +117,15 @@ impl QuicNode {
         self.with(|node| node.handle(now, input))
     }
 
-    /// Sends a frame as if its core had.
+    /// Sends a frame as if it came from the node's core.
     pub(super) fn send_frame(&mut self, now: Now, to: MemberId, lane: Lane, frame: &[u8]) {
         self.with(|node| node.send_as_is(now, to, lane, frame));
     }
 
-    /// What it wants next.
+    /// Returns the node's next action.
     pub(super) fn poll(&mut self, now: Now) -> Step {
         let mut tls_rng = self.tls_rng;
-        let step = tls_rng.during(|| self.next_step(now));
+        let step = tls_rng.scope(|| self.next_step(now));
         self.tls_rng = tls_rng;
         step
     }
@@ -150,7 +147,7 @@ impl QuicNode {
                 Output::Persist { seq: Some(seq), what: Save::Records(records) } => {
                     return Step::Persist { seq, write: DiskWrite::Records(Records::Bytes(records)) };
                 }
-                // The world gives each life the certificate that it has renewed last.
+                // The world supplies each incarnation with the most recently renewed certificate.
                 Output::Persist { .. } => continue,
                 Output::Notify(NodeEvent::Member(notice)) => return Step::Notify(notice),
                 Output::Notify(event) => {

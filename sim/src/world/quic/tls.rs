@@ -1,7 +1,6 @@
-//! Deterministic TLS: random numbers from a seed, signatures by RFC 6979, key exchange on P-256.
+//! Deterministic TLS: a seeded RNG, RFC 6979 signatures, and P-256 key exchange.
 //!
-//! Everything else is ring's, as in production. Never use it in a real network: anybody who knows the seed
-//! can decrypt everything.
+//! Everything else comes from ring, as in production. Never use this on a real network: anyone who knows the seed can decrypt all traffic.
 
 use crate::rng::mix;
 use p256::{
@@ -22,24 +21,25 @@ use rustls_pki_types::PrivateKeyDer;
 use std::{cell::Cell, sync::Arc};
 
 thread_local! {
-    /// The random numbers of the node that runs now: rustls wants a `'static` source, and a run has one
-    /// thread.
+    /// RNG of the currently running node. rustls requires a `'static` source, and each run is single-threaded.
     static CURRENT: Cell<TlsRng> = const { Cell::new(TlsRng(0)) };
 }
 
-/// The random numbers of one node: a hashed counter.
+/// A per-node RNG based on a hashed counter.
 #[derive(Clone, Copy, Debug)]
 pub struct TlsRng(u64);
 
 impl TlsRng {
-    /// From a seed.
+    /// Creates an RNG from a seed.
     pub fn new(seed: [u8; 32]) -> Self {
-        let words = seed.chunks_exact(8).map(|word| u64::from_le_bytes(word.try_into().expect("8 bytes")));
+        let words = seed
+            .chunks_exact(8)
+            .map(|word| u64::from_le_bytes(word.try_into().expect("chunk is 8 bytes long")));
         Self(words.fold(0, |state, word| mix(state ^ word)))
     }
 
-    /// TLS on this thread draws from here while `act` runs.
-    pub fn during<T>(&mut self, act: impl FnOnce() -> T) -> T {
+    /// Installs this RNG as the current thread's TLS randomness source while `act` runs.
+    pub fn scope<T>(&mut self, act: impl FnOnce() -> T) -> T {
         let before = CURRENT.replace(*self);
         let result = act();
         *self = CURRENT.replace(before);
@@ -47,17 +47,17 @@ impl TlsRng {
     }
 }
 
-fn draw(bytes: &mut [u8]) {
+fn fill_random(bytes: &mut [u8]) {
     let TlsRng(mut state) = CURRENT.get();
     for chunk in bytes.chunks_mut(8) {
         state = mix(state);
         chunk.copy_from_slice(&state.to_le_bytes()[..chunk.len()]);
     }
-    // One more step, so that published numbers do not reveal the next ones.
+    // Advance once more so that published output does not reveal future output.
     CURRENT.set(TlsRng(mix(!state)));
 }
 
-/// The provider: the same cipher suite and checks as in production.
+/// Returns a provider with the same cipher suite and verification as in production.
 pub fn provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![suites::cipher_suite::TLS13_AES_128_GCM_SHA256],
@@ -73,7 +73,7 @@ struct Deterministic;
 
 impl SecureRandom for Deterministic {
     fn fill(&self, bytes: &mut [u8]) -> Result<(), GetRandomFailed> {
-        draw(bytes);
+        fill_random(bytes);
         Ok(())
     }
 }
@@ -81,10 +81,12 @@ impl SecureRandom for Deterministic {
 impl SupportedKxGroup for Deterministic {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
         let mut scalar = [0; 32];
-        draw(&mut scalar);
-        // Below the group's order, and not zero.
-        (scalar[0], scalar[31]) = (scalar[0] & 0x7f, scalar[31] | 1);
-        let secret = NonZeroScalar::try_from(&scalar[..]).map_err(|_| Error::General("scalar".into()))?;
+        fill_random(&mut scalar);
+        // Keep the scalar non-zero and below the group order.
+        scalar[0] &= 0x7f;
+        scalar[31] |= 1;
+        let secret =
+            NonZeroScalar::try_from(&scalar[..]).map_err(|_| Error::General("invalid scalar".into()))?;
         let public = PublicKey::from_secret_scalar(&secret).to_sec1_point(false).as_bytes().to_vec();
         Ok(Box::new(Exchange { secret, public }))
     }
@@ -94,7 +96,7 @@ impl SupportedKxGroup for Deterministic {
     }
 }
 
-/// One key exchange under way.
+/// An in-progress key exchange.
 struct Exchange {
     secret: NonZeroScalar,
     public: Vec<u8>,
@@ -124,7 +126,7 @@ impl KeyProvider for Deterministic {
     }
 }
 
-/// A member's key, signing by RFC 6979.
+/// A member's key, which produces RFC 6979 signatures.
 #[derive(Clone, Debug)]
 struct Key(P256Key);
 

@@ -1,5 +1,4 @@
-//! The state that invariants, figures and reports look at: the world, the truth about its members, and their
-//! views.
+//! The state that invariants, statistics and reports inspect: the world, the ground truth about its members, and their views.
 
 mod truth;
 mod views;
@@ -10,21 +9,21 @@ pub use views::Views;
 use super::World;
 use ifrit_core::{params::Params, time::Mono};
 
-/// The state of a run at one moment.
+/// The state of a run at a point in time.
 #[derive(Debug)]
 pub struct Snapshot<'a> {
     /// The world.
     pub world: &'a World,
-    /// The truth about the members.
+    /// The ground truth about the members.
     pub truth: &'a GroundTruth,
-    /// Which members see each other as live, as applications know it.
+    /// The members that each member sees as live, as reported to its application.
     pub views: &'a Views,
-    /// The protocol's periods and bounds in this network.
+    /// The protocol's timing parameters and limits for this network.
     pub params: &'a Params,
 }
 
 impl Snapshot<'_> {
-    /// The time of the world.
+    /// Returns the current world time.
     pub fn now(&self) -> Mono {
         self.world.now()
     }

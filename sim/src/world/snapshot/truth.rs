@@ -1,72 +1,66 @@
-//! The truth about the members, whatever their views say: who is correct, runs, is reachable, or is
-//! disturbed.
+//! The ground truth about members, independent of any view: which are correct, running, reachable or disturbed.
 
 use core::time::Duration;
 use ifrit_core::{params::Params, time::Mono};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
-/// The truth about one member.
+/// The ground truth about one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberFacts {
-    /// It keeps to the protocol during the whole run.
+    /// Whether the member follows the protocol for the whole run.
     pub correct: bool,
-    /// When its process last started.
+    /// Time at which the member's process last started.
     pub started: Option<Mono>,
-    /// The first epoch since its last start; 0 before any restart.
-    pub born: u64,
-    /// The epoch of its last note when its process last crashed.
+    /// The member's first epoch since its last start, or 0 if it has never restarted.
+    pub first_epoch: u64,
+    /// Epoch of the member's latest note at the time of its last crash.
     pub last_epoch: u64,
-    /// When its process crashed; `None` while it runs.
+    /// Time at which the member's process crashed, or `None` while it is running.
     pub crashed: Option<Mono>,
-    /// When it left, or when all had forgotten it after its certificate ended.
+    /// Time at which the member left, or by which all views had dropped it after its certificate expired.
     pub left: Option<Mono>,
-    /// When its last disturbance ends: loss, a pause or latency of its own, a clock farther from others than
-    /// the network allows, or an expired certificate. [`Mono::NEVER`] while no end is planned; `Mono(0)` if
-    /// there was none.
-    pub trouble: Mono,
-    /// When its last pause ends that the network's patience forgives. That is no disturbance, but until then it cannot notice
-    /// anything.
-    pub paused: Mono,
-    /// When that pause began.
+    /// End time of the member's last disturbance: its own packet loss, pause or latency, excessive clock skew, or an expired certificate. [`Mono::NEVER`] if no end is scheduled, and `Mono(0)` if there was no disturbance.
+    pub disturbed_until: Mono,
+    /// End time of the member's last pause within the network's patience. Such a pause is not a disturbance, but the member cannot detect anything until it ends.
+    pub paused_until: Mono,
+    /// Start time of the member's last pause within the patience.
     pub paused_from: Mono,
-    /// When the last partition that names it ends. Partitions excuse nothing between members on the same side.
-    pub cut: Mono,
-    /// Its side of the present partition; all are on side 0 without one.
+    /// End time of the last partition that names the member. A partition excuses nothing between members on the same side.
+    pub partitioned_until: Mono,
+    /// The member's side of the current partition, or 0 if there is no partition.
     pub group: u32,
-    /// The first list of the CA that revokes it, if one does. It counts as a member that left then.
+    /// Sequence number of the first list that revokes the member, if any. From then on, the member counts as having left.
     pub revoked: Option<u64>,
-    /// The latest list of the CA that it should have or soon get, because a member on its side got it. 0
-    /// without one.
+    /// Sequence number of the latest revocation list that the member should have, or soon receive from a member on its side. 0 if there is none.
     pub list: u64,
 }
 
 impl MemberFacts {
-    /// Whether its process runs; a paused one does.
-    pub fn runs(&self) -> bool {
+    /// Returns `true` if the member's process is running, even if paused.
+    pub fn is_running(&self) -> bool {
         self.started.is_some() && self.crashed.is_none()
     }
 
-    /// Whether it is correct, runs and has not left, disturbed or not.
+    /// Returns `true` if the member is correct, running and has not left, whether or not it is disturbed.
     pub fn is_present(&self) -> bool {
-        self.correct && self.runs() && self.left.is_none()
+        self.correct && self.is_running() && self.left.is_none()
     }
 }
 
-/// Why nothing is promised to a correct running member that another one declares down.
+/// The reason why no guarantee applies when a correct, running member is declared down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Excuse {
-    /// A partition is between the two.
+    /// A partition separates the observer from the member.
     Partition,
-    /// The member is disturbed: see [`MemberFacts::trouble`].
+    /// The member is disturbed. See [`MemberFacts::disturbed_until`].
     SubjectDisturbed,
     /// The observer is disturbed.
     ObserverDisturbed,
-    /// One of those ended less than the answer time + Δ ago.
+    /// A partition or disturbance ended less than the rebuttal timeout + Δ ago.
     Grace,
-    /// A partition began or ended during a recent pause of the member. It may have cut all links over which the rebuttal
-    /// would travel, also within a side, and the pause has used up the time to make new ones.
+    /// A partition began or ended while the member was recently paused. This may have broken every link that could carry the rebuttal, even within one side, and the pause used up the time needed to reconnect.
     PauseAtPartition,
     /// Messages may take longer than Δ.
     SlowNetwork,
@@ -79,47 +73,46 @@ impl fmt::Display for Excuse {
             Self::SubjectDisturbed => "member disturbed",
             Self::ObserverDisturbed => "observer disturbed",
             Self::Grace => "just after a disturbance",
-            Self::PauseAtPartition => "pause at a partition",
+            Self::PauseAtPartition => "pause during partition change",
             Self::SlowNetwork => "slow network",
         })
     }
 }
 
-/// What it means that one member declares another down.
+/// Classification of one member declaring another down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
-    /// One of them is Byzantine or gone, or the note is from an earlier life.
+    /// The observer or the subject is Byzantine or gone, or the note is from an earlier incarnation.
     Legitimate,
-    /// Both are correct and running, but an assumption of the guarantee does not hold.
+    /// Both members are correct and running, but an assumption of the guarantee does not hold.
     Excused(Excuse),
-    /// It violates the guarantee (R17).
+    /// The removal violates the guarantee (R17).
     False,
 }
 
-/// The truth about all members. The runner keeps it up to date.
+/// The ground truth about all members, kept up to date by the runner.
 #[derive(Clone, Debug)]
 pub struct GroundTruth {
-    /// By member.
+    /// Facts about each member, by index.
     pub facts: Vec<MemberFacts>,
-    /// The detection bound: for this long after the end of a disturbance, views may still be wrong.
+    /// The detection bound. Views may remain wrong for this long after a disturbance ends.
     pub grace: Duration,
-    /// The answer time + Δ: for this long after its end, a disturbance still excuses a removal.
+    /// The rebuttal timeout + Δ. A disturbance still excuses a removal for this long after it ends.
     pub removal_grace: Duration,
-    /// When the last disturbance ends: of the timeline, or of an adversary that stops. `Mono(0)` if there is
-    /// none.
+    /// Time at which the last timeline disturbance or time-limited adversary ends, or `Mono(0)` if there is none.
     pub last_disturbance: Mono,
-    /// When the run began, if all views were complete then.
+    /// Start time of the run, if all views were complete at that point.
     pub converged_start: Option<Mono>,
-    /// In the present partition packets still pass from earlier groups to later ones.
+    /// Whether the current partition still lets packets pass from earlier groups to later groups.
     pub oneway: bool,
-    /// Former partitions: when each ended, and the side of each member.
-    pub former: Vec<(Mono, Vec<u32>)>,
-    /// Until then messages may take longer than Δ, so nothing is promised to healthy members either.
-    pub slow: Mono,
+    /// Past partitions, each with its end time and the side of every member.
+    pub past_partitions: Vec<(Mono, Vec<u32>)>,
+    /// Time until which messages may take longer than Δ, so that no guarantee applies even to healthy members.
+    pub slow_until: Mono,
 }
 
 impl GroundTruth {
-    /// The truth at `now`, when `running` of `members` have just started.
+    /// Creates the ground truth at `now`, when the first `running` of `members` have just started.
     pub(crate) fn new(
         members: usize,
         running: usize,
@@ -130,20 +123,20 @@ impl GroundTruth {
         let fact = |member| MemberFacts {
             correct: true,
             started: (member < running).then_some(now),
-            born: 0,
+            first_epoch: 0,
             last_epoch: 0,
             crashed: None,
             left: None,
-            trouble: Mono(0),
-            paused: Mono(0),
+            disturbed_until: Mono(0),
+            paused_until: Mono(0),
             paused_from: Mono(0),
-            cut: Mono(0),
+            partitioned_until: Mono(0),
             group: 0,
             revoked: None,
             list: 0,
         };
         let facts = (0..members).map(fact).collect();
-        let (grace, removal_grace) = (params.detection, params.answer_time + params.delta);
+        let (grace, removal_grace) = (params.detection, params.rebuttal_timeout + params.delta);
         Self {
             facts,
             grace,
@@ -151,48 +144,58 @@ impl GroundTruth {
             last_disturbance,
             converged_start: None,
             oneway: false,
-            former: Vec::new(),
-            slow: Mono(0),
+            past_partitions: Vec::new(),
+            slow_until: Mono(0),
         }
     }
 
-    /// Whether a disturbance of `member` lasts, or ended less than the detection bound ago.
+    /// Returns `true` if `member` is disturbed, or was disturbed less than the detection bound ago.
     pub fn is_disturbed(&self, member: usize, now: Mono) -> bool {
         let fact = &self.facts[member];
-        self.lasts(fact.trouble, now) || self.lasts(fact.cut, now)
+        self.is_in_effect(fact.disturbed_until, now) || self.is_in_effect(fact.partitioned_until, now)
     }
 
-    /// Whether messages may take longer than Δ, or could less than the detection bound ago.
+    /// Returns `true` if messages may take longer than Δ, or could have less than the detection bound ago.
     pub fn is_slow(&self, now: Mono) -> bool {
-        self.lasts(self.slow, now)
+        self.is_in_effect(self.slow_until, now)
     }
 
-    fn lasts(&self, until: Mono, now: Mono) -> bool {
+    fn is_in_effect(&self, until: Mono, now: Mono) -> bool {
         until == Mono::NEVER || until != Mono(0) && now < until + self.grace
     }
 
-    /// Correct, running, and not disturbed.
+    /// Returns `true` if `member` is correct, running and not disturbed.
     pub fn is_healthy(&self, member: usize, now: Mono) -> bool {
         self.facts[member].is_present() && !self.is_disturbed(member, now)
     }
 
-    /// Judges that `observer` declares `subject` down because of a note of this epoch.
+    /// Classifies the removal of `subject` by `observer`, based on a note with the given epoch.
     pub fn removal(&self, observer: usize, subject: usize, epoch: u64, now: Mono) -> Removal {
-        let (judge, judged) = (&self.facts[observer], &self.facts[subject]);
-        if epoch < judged.born || !judge.is_present() || !judged.is_present() {
+        let (observer_facts, subject_facts) = (&self.facts[observer], &self.facts[subject]);
+        if epoch < subject_facts.first_epoch || !observer_facts.is_present() || !subject_facts.is_present() {
             return Removal::Legitimate;
         }
         let is_recent = |until: Mono| until != Mono(0) && now.since(until) < self.removal_grace;
-        let former = self.former.iter().rev().take_while(|(ended, _)| is_recent(*ended));
+        let former = self.past_partitions.iter().rev().take_while(|(ended, _)| is_recent(*ended));
         let were_apart = former.clone().any(|(_, sides)| sides[observer] != sides[subject]);
-        let in_pause = |(changed, _): &(Mono, _)| (judged.paused_from..=judged.paused).contains(changed);
+        let in_pause = |(changed, _): &(Mono, _)| {
+            (subject_facts.paused_from..=subject_facts.paused_until).contains(changed)
+        };
         let excuses = [
             (Excuse::Partition, !self.connected(observer, subject)),
-            (Excuse::SubjectDisturbed, judged.trouble > now),
-            (Excuse::ObserverDisturbed, judge.trouble > now),
-            (Excuse::Grace, were_apart || is_recent(judged.trouble) || is_recent(judge.trouble)),
-            (Excuse::PauseAtPartition, is_recent(judged.paused) && self.former.iter().any(in_pause)),
-            (Excuse::SlowNetwork, is_recent(self.slow)),
+            (Excuse::SubjectDisturbed, subject_facts.disturbed_until > now),
+            (Excuse::ObserverDisturbed, observer_facts.disturbed_until > now),
+            (
+                Excuse::Grace,
+                were_apart
+                    || is_recent(subject_facts.disturbed_until)
+                    || is_recent(observer_facts.disturbed_until),
+            ),
+            (
+                Excuse::PauseAtPartition,
+                is_recent(subject_facts.paused_until) && self.past_partitions.iter().any(in_pause),
+            ),
+            (Excuse::SlowNetwork, is_recent(self.slow_until)),
         ];
         excuses
             .into_iter()
@@ -200,32 +203,34 @@ impl GroundTruth {
             .map_or(Removal::False, |(excuse, _)| Removal::Excused(excuse))
     }
 
-    /// Correct, running, and without a disturbance of its own. A partition does not count: on its side all is
-    /// promised.
+    /// Returns `true` if `member` is correct, running and has no disturbance of its own. Partitions do not count, because all guarantees hold within a side.
     pub fn is_well(&self, member: usize, now: Mono) -> bool {
         let fact = &self.facts[member];
-        fact.is_present() && !self.lasts(fact.trouble, now)
+        fact.is_present() && !self.is_in_effect(fact.disturbed_until, now)
     }
 
-    /// Whether `observer` can know that `subject` is gone: a revocation is known only through a list.
-    pub fn hears_of(&self, observer: usize, subject: usize) -> bool {
+    /// Returns `true` if `observer` can know that `subject` is gone. A revocation is only known through a revocation list.
+    pub fn can_detect_departure(&self, observer: usize, subject: usize) -> bool {
         let fact = &self.facts[subject];
         fact.crashed.is_some() || fact.revoked.is_none_or(|named| named <= self.facts[observer].list)
     }
 
-    /// On each side, all members will get the latest list that a correct running member there has.
+    /// Records that all members on each side will receive the latest list that any correct, running member on that side has.
     pub(crate) fn spread_lists(&mut self) {
         let mut latest: BTreeMap<u32, u64> = BTreeMap::new();
-        for fact in self.facts.iter().filter(|fact| fact.list > 0 && fact.correct && fact.runs()) {
+        for fact in self.facts.iter().filter(|fact| fact.list > 0 && fact.correct && fact.is_running()) {
             let list = latest.entry(fact.group).or_default();
             *list = fact.list.max(*list);
         }
-        for fact in self.facts.iter_mut().filter(|_| !latest.is_empty()) {
+        if latest.is_empty() {
+            return;
+        }
+        for fact in &mut self.facts {
             fact.list = fact.list.max(latest.get(&fact.group).copied().unwrap_or(0));
         }
     }
 
-    /// Whether no partition is between the two, in either direction.
+    /// Returns `true` if no partition separates `a` and `b` in either direction.
     pub fn connected(&self, a: usize, b: usize) -> bool {
         self.facts[a].group == self.facts[b].group
     }

@@ -1,5 +1,4 @@
-//! Which members see each other as live: one bit per pair, kept up to date from the notifications of
-//! applications.
+//! Tracks which members see each other as live, using one bit per pair, updated from application notifications.
 
 use ifrit_core::time::Mono;
 
@@ -9,53 +8,52 @@ pub struct Views {
     members: usize,
     /// One row of bits per observer.
     bits: Vec<u64>,
-    /// Live members per observer.
+    /// Number of live members per observer.
     live: Vec<u32>,
-    /// By observer: when its row last changed.
+    /// Per observer, the time at which its row last changed.
     changed: Vec<Mono>,
 }
 
 impl Views {
-    /// Nobody sees anybody as live.
+    /// Creates empty views, in which no member is live.
     pub fn new(members: usize) -> Self {
         let words = members * members.div_ceil(64);
         Self { members, bits: vec![0; words], live: vec![0; members], changed: vec![Mono(0); members] }
     }
 
-    /// All members see each other as live, as in a [converged](crate::world::World::converged) world, which
-    /// sends no notifications about that.
+    /// Creates views in which all members see each other as live, as in a [converged](crate::world::World::converged) world, which emits no notifications for its initial members.
     pub fn full(members: usize, now: Mono) -> Self {
         let mut views = Self::new(members);
         for observer in 0..members {
-            (0..members).for_each(|subject| {
+            for subject in 0..members {
                 views.set(observer, subject, true, now);
-            });
+            }
         }
         views
     }
 
-    /// Whether `observer` sees `subject` as live.
+    /// Returns `true` if `observer` sees `subject` as live.
     pub fn live(&self, observer: usize, subject: usize) -> bool {
         self.bits[observer * self.members.div_ceil(64) + subject / 64] >> (subject % 64) & 1 == 1
     }
 
-    /// How many members `observer` sees as live, itself included.
+    /// Returns the number of members that `observer` sees as live, including itself.
     pub fn count(&self, observer: usize) -> usize {
         self.live[observer] as usize
     }
 
-    /// The members that `observer` sees as live: one bit each, 64 to a word.
+    /// Returns the members that `observer` sees as live, as a bitset of 64-bit words.
     pub fn row(&self, observer: usize) -> &[u64] {
         let words = self.members.div_ceil(64);
         &self.bits[observer * words..][..words]
     }
 
-    /// When the view of `observer` last changed.
+    /// Returns the time at which the view of `observer` last changed.
     pub fn changed(&self, observer: usize) -> Mono {
         self.changed[observer]
     }
 
-    /// Sets whether `observer` sees `subject` as live. Returns whether that is a change.
+    /// Sets whether `observer` sees `subject` as live. Returns `true` if the view changed.
     pub fn set(&mut self, observer: usize, subject: usize, live: bool, now: Mono) -> bool {
         if self.live(observer, subject) == live {
             return false;
@@ -66,7 +64,7 @@ impl Views {
         true
     }
 
-    /// Forgets the view of `observer`, because its process ended.
+    /// Clears the view of `observer` after its process has exited.
     pub fn clear(&mut self, observer: usize, now: Mono) {
         let words = self.members.div_ceil(64);
         self.bits[observer * words..][..words].fill(0);
@@ -80,13 +78,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn full_views_hold_all() {
+    fn full_views_contain_all_members() {
         let views = Views::full(65, Mono(3));
         assert!((0..65).all(|observer| views.count(observer) == 65 && views.live(observer, 64)));
     }
 
     #[test]
-    fn a_row_counts_what_it_holds() {
+    fn row_count_tracks_live_members() {
         let mut views = Views::new(70);
         assert!(views.set(1, 65, true, Mono(5)) && !views.set(1, 65, true, Mono(6)));
         assert!(views.set(1, 2, true, Mono(7)) && views.set(1, 65, false, Mono(8)));

@@ -1,7 +1,6 @@
-//! chitchat as Quickwit uses it. The liar gossips that the others' heartbeats are far ahead, so that the real
-//! ones are no news.
+//! chitchat, configured as in Quickwit. The attacker gossips inflated heartbeats for the other members, so that their real heartbeats look stale.
 
-use crate::member::{Orders, TOLD, addr, has, sees};
+use crate::member::{Commands, FANOUT, addr, report_value, report_view};
 use anyhow::Result;
 use chitchat::{
     ChitchatConfig, ChitchatId, FailureDetectorConfig, ProtocolVersion, Serializable, spawn_chitchat,
@@ -13,7 +12,7 @@ use tokio::select;
 
 const CLUSTER: &str = "beside";
 
-pub async fn run(me: usize, mut orders: Orders) -> Result<()> {
+pub async fn run(me: usize, mut commands: Commands) -> Result<()> {
     let config = ChitchatConfig {
         chitchat_id: ChitchatId::new(me.to_string(), 0, addr(me)),
         cluster_id: CLUSTER.into(),
@@ -30,16 +29,16 @@ pub async fn run(me: usize, mut orders: Orders) -> Result<()> {
     let chitchat = handle.chitchat();
     let mut live = {
         let chitchat = chitchat.lock().await;
-        chitchat.subscribe_event("", |change| has(change.value)).forever();
+        chitchat.subscribe_event("", |change| report_value(change.value)).forever();
         chitchat.live_nodes_watcher()
     };
     loop {
         select! {
             changed = live.changed() => {
                 changed?;
-                sees(live.borrow_and_update().keys().map(|id| &id.node_id));
+                report_view(live.borrow_and_update().keys().map(|id| &id.node_id));
             }
-            Some(order) = orders.recv() => match order.split_once(' ') {
+            Some(command) = commands.recv() => match command.split_once(' ') {
                 Some((key, value)) => chitchat.lock().await.self_node_state().set(key, value),
                 None => lie(live.borrow().keys().filter(|id| id.gossip_advertise_addr != addr(me)))?,
             }
@@ -49,17 +48,19 @@ pub async fn run(me: usize, mut orders: Orders) -> Result<()> {
 
 fn lie<'a>(others: impl Iterator<Item = &'a ChitchatId>) -> Result<()> {
     let others: Vec<&ChitchatId> = others.collect();
-    // A SYN of version 0: a heartbeat and two versions for each member.
+    // A version 0 SYN message, with a heartbeat and two versions per member.
     let mut packet = 45_139_u16.to_le_bytes().to_vec();
     packet.extend([0, 0]);
     (others.len() as u16).serialize(&mut packet);
     for id in &others {
         id.serialize(&mut packet);
-        [u64::MAX, 0, u64::MAX].iter().for_each(|number| number.serialize(&mut packet));
+        for number in [u64::MAX, 0, u64::MAX] {
+        number.serialize(&mut packet);
+        }
     }
     CLUSTER.serialize(&mut packet);
     let socket = UdpSocket::bind(("127.0.0.1", 0))?;
-    for to in others.sample(&mut rand::rng(), TOLD) {
+    for to in others.sample(&mut rand::rng(), FANOUT) {
         socket.send_to(&packet, to.gossip_advertise_addr)?;
     }
     Ok(())

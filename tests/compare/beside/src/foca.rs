@@ -1,7 +1,6 @@
-//! foca with its settings for a LAN. Members that are declared down rejoin at once, as in foca's example. The
-//! liar gossips that all others are down.
+//! foca with its LAN settings. Members that are declared down rejoin immediately, as in foca's example. The attacker gossips that all other members are down.
 
-use crate::member::{Orders, TOLD, addr, sees};
+use crate::member::{Commands, FANOUT, addr, report_view};
 use anyhow::{Context, Result};
 use foca::{
     Codec, Config, Foca, Header, Identity, Member, Message, NoCustomBroadcast, Notification, PostcardCodec,
@@ -16,7 +15,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
 
-/// More than foca sends in a LAN.
+/// Receive buffer size; larger than any packet that foca sends with its LAN settings.
 const PACKET_MAX: usize = 2048;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,21 +40,21 @@ impl Identity for Id {
     }
 }
 
-/// What surrounds a foca.
-struct Surroundings {
+/// Socket and timers that back foca's `Runtime`.
+struct UdpRuntime {
     socket: UdpSocket,
     timers: BTreeMap<(Instant, u64), Timer<Id>>,
     count: u64,
-    is_new: bool,
+    has_changed: bool,
 }
 
-impl Runtime<Id> for Surroundings {
+impl Runtime<Id> for UdpRuntime {
     fn notify(&mut self, _: Notification<'_, Id>) {
-        self.is_new = true;
+        self.has_changed = true;
     }
 
     fn send_to(&mut self, to: Id, data: &[u8]) {
-        // If the socket is full, the packet is lost, like others on their way.
+        // A full socket buffer drops the packet, which is equivalent to packet loss.
         _ = self.socket.try_send_to(data, addr(to.member));
     }
 
@@ -67,46 +66,46 @@ impl Runtime<Id> for Surroundings {
 
 type Node = Foca<Id, PostcardCodec, SmallRng, NoCustomBroadcast>;
 
-pub async fn run(me: usize, count: usize, mut orders: Orders) -> Result<()> {
+pub async fn run(me: usize, count: usize, mut commands: Commands) -> Result<()> {
     let config = Config::new_lan(NonZeroU32::new(count as u32).context("no members")?);
     let id = |member| Id { member, renewals: 0 };
     let mut foca = Foca::new(id(me), config, rand::make_rng(), PostcardCodec);
     let socket = UdpSocket::bind(addr(me)).await?;
-    let mut around = Surroundings { socket, timers: BTreeMap::new(), count: 0, is_new: false };
+    let mut runtime = UdpRuntime { socket, timers: BTreeMap::new(), count: 0, has_changed: false };
     let (mut packet, mut join) = ([0; PACKET_MAX], interval(Duration::from_secs(1)));
     join.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let next = around.timers.first_key_value().map(|((at, _), _)| *at);
+        let next = runtime.timers.first_key_value().map(|((at, _), _)| *at);
         select! {
-            received = around.socket.recv_from(&mut packet) => {
-                // Packets that come late or too often are errors, too.
-                _ = foca.handle_data(&packet[..received?.0], &mut around);
+            received = runtime.socket.recv_from(&mut packet) => {
+                // Ignore errors: foca also returns them for late or duplicate packets.
+                _ = foca.handle_data(&packet[..received?.0], &mut runtime);
             }
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {
-                if let Some((_, timer)) = around.timers.pop_first() {
-                    foca.handle_timer(timer, &mut around)?;
+                if let Some((_, timer)) = runtime.timers.pop_first() {
+                    foca.handle_timer(timer, &mut runtime)?;
                 }
             }
-            _ = join.tick(), if me > 0 && foca.num_members() == 0 => foca.announce(id(0), &mut around)?,
-            Some(_) = orders.recv() => lie(&foca, &mut around)?,
+            _ = join.tick(), if me > 0 && foca.num_members() == 0 => foca.announce(id(0), &mut runtime)?,
+            Some(_) = commands.recv() => lie(&foca, &mut runtime)?,
         }
-        if mem::take(&mut around.is_new) {
-            sees(foca.iter_members().map(|member| member.id().member));
+        if mem::take(&mut runtime.has_changed) {
+            report_view(foca.iter_members().map(|member| member.id().member));
         }
     }
 }
 
-fn lie(liar: &Node, around: &mut Surroundings) -> Result<()> {
-    let others: Vec<Id> = liar.iter_members().map(|member| *member.id()).collect();
-    for to in others.sample(&mut rand::rng(), TOLD) {
-        let header = Header { src: *liar.identity(), src_incarnation: 0, dst: *to, message: Message::Gossip };
+fn lie(attacker: &Node, runtime: &mut UdpRuntime) -> Result<()> {
+    let others: Vec<Id> = attacker.iter_members().map(|member| *member.id()).collect();
+    for to in others.sample(&mut rand::rng(), FANOUT) {
+        let header = Header { src: *attacker.identity(), src_incarnation: 0, dst: *to, message: Message::Gossip };
         let mut packet = Vec::new();
         PostcardCodec.encode_header(&header, &mut packet)?;
         packet.extend((others.len() as u16 - 1).to_be_bytes());
         for victim in others.iter().filter(|id| *id != to) {
             PostcardCodec.encode_member(&Member::down(*victim), &mut packet)?;
         }
-        around.send_to(*to, &packet);
+        runtime.send_to(*to, &packet);
     }
     Ok(())
 }

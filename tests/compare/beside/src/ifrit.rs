@@ -1,6 +1,6 @@
-//! Ifrit with the settings of `ifrit ca init`. The liar accuses every member that it may accuse.
+//! Ifrit with the default settings of `ifrit ca init`. The attacker accuses every member it is entitled to accuse.
 
-use crate::member::{Orders, addr, has, sees};
+use crate::member::{Commands, addr, report_value, report_view};
 use anyhow::{Context, Result};
 use ifrit_tokio::{Client, Identity, MemberId, ValueChange, builder, ifrit_node::{pki::{Authority, generate_key}, ifrit_core::{accusation::Fields, crypto::Signer, id::NetworkId, params::Wish, time::Wall}}};
 use std::{path::Path, time::{Duration, SystemTime}};
@@ -8,7 +8,7 @@ use tokio::select;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// Writes the identities of all members.
+/// Creates an identity for each member and saves it under `dir`.
 pub fn enrol(count: usize, dir: &Path) -> Result<()> {
     let now = Wall(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64);
     let network = NetworkId(generate_key().scalar());
@@ -21,7 +21,7 @@ pub fn enrol(count: usize, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-pub async fn run(me: usize, dir: &Path, mut orders: Orders) -> Result<()> {
+pub async fn run(me: usize, dir: &Path, mut commands: Commands) -> Result<()> {
     let dir = dir.join(me.to_string());
     let mut builder = builder().data_dir(&dir).bind(addr(me)).name(me.to_string());
     if me > 0 {
@@ -33,14 +33,14 @@ pub async fn run(me: usize, dir: &Path, mut orders: Orders) -> Result<()> {
         select! {
             live = members.next() => {
                 let live = live.context("the member has stopped")?;
-                sees(live.members.values().filter_map(|member| member.name.as_ref()));
+                report_view(live.members.values().filter_map(|member| member.name.as_ref()));
             }
             Some(change) = values.next() => {
                 if let ValueChange::Set(new) = change {
-                    has(str::from_utf8(&new.value)?);
+                    report_value(str::from_utf8(&new.value)?);
                 }
             }
-            Some(order) = orders.recv() => match order.split_once(' ') {
+            Some(command) = commands.recv() => match command.split_once(' ') {
                 Some((key, value)) => client.values().set(key, value).await?,
                 None => lie(&client, &dir).await?,
             }

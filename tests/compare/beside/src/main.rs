@@ -1,5 +1,4 @@
-//! Runs networks of Ifrit, foca, chitchat and serf side by side, each with one process per member, and prints
-//! a table. Needs Linux. `cargo run --release --manifest-path tests/compare/Cargo.toml --bin beside -- 32`
+//! Runs Ifrit, foca, chitchat and serf networks side by side, with one process per member, and prints a comparison table. Requires Linux. `cargo run --release --manifest-path tests/compare/Cargo.toml --bin beside -- 32`
 
 mod chitchat;
 mod foca;
@@ -18,9 +17,9 @@ use std::{
 };
 
 const CONTENDERS: [&str; 4] = ["ifrit", "foca", "chitchat", "serf"];
-/// The networks start one after another, because that takes most of the CPU time.
+/// Delay between network starts. Starts are staggered because they use most of the CPU time.
 const STAGGER: Duration = Duration::from_secs(15);
-/// Runs a program with a loopback interface of its own, so that other traffic does not count.
+/// Command prefix that gives a program a private loopback interface, so that unrelated traffic is not counted.
 const OWN_LOOPBACK: [&str; 5] = ["unshare", "-rn", "sh", "-c", r#"ip link set lo up && exec "$0" "$@""#];
 
 fn main() -> Result<()> {
@@ -29,7 +28,7 @@ fn main() -> Result<()> {
         [count] if count.parse().is_ok_and(|count| (9..=250).contains(&count)) => compare(count),
         ["network", kind, count] => network::measure(kind, count.parse()?),
         ["member", kind, me, count, dir] => member::run(kind, me.parse()?, count.parse()?, dir.as_ref()),
-        _ => bail!("usage: beside MEMBERS, from 9 to 250"),
+        _ => bail!("usage: beside MEMBERS (9 to 250)"),
     }
 }
 
@@ -39,19 +38,19 @@ fn command(words: &[&str]) -> Command {
     command
 }
 
-fn works(words: &[&str]) -> bool {
+fn succeeds(words: &[&str]) -> bool {
     command(words).output().is_ok_and(|output| output.status.success())
 }
 
 fn compare(count: &str) -> Result<()> {
-    let side_by_side = works(&[&OWN_LOOPBACK[..], &["true"]].concat());
+    let side_by_side = succeeds(&[&OWN_LOOPBACK[..], &["true"]].concat());
     if !side_by_side {
-        eprintln!("`unshare -rn` or `ip` fails: one network runs after the other, and other traffic counts");
+        eprintln!("`unshare -rn` or `ip` failed: running the networks sequentially; results include unrelated traffic");
     }
     let mut networks = Vec::new();
     for kind in CONTENDERS {
-        if kind == "serf" && !works(&["serf", "version"]) {
-            eprintln!("serf is left out: install Debian's package `serf`");
+        if kind == "serf" && !succeeds(&["serf", "version"]) {
+            eprintln!("skipping serf: install Debian's `serf` package");
             continue;
         }
         let mut network = command(if side_by_side { &OWN_LOOPBACK } else { &["env"] });
@@ -64,11 +63,11 @@ fn compare(count: &str) -> Result<()> {
         }
         networks.push((kind, network));
     }
-    // All that each network has printed: a label and a figure on each line.
-    let (mut columns, mut have_ended_well) = (Vec::new(), true);
+    // Collect each network's output, which has one label and value per line.
+    let (mut columns, mut all_succeeded) = (Vec::new(), true);
     for (kind, network) in networks {
         let output = network.wait_with_output()?;
-        have_ended_well &= output.status.success();
+        all_succeeded &= output.status.success();
         columns.push((kind, String::from_utf8(output.stdout)?));
     }
     let mut table = Table::new();
@@ -77,13 +76,13 @@ fn compare(count: &str) -> Result<()> {
         [format!("{count} members")].into_iter().chain(columns.iter().map(|(kind, _)| kind.to_string())),
     );
     for (label, _) in columns[0].1.lines().filter_map(|line| line.split_once('\t')) {
-        let figure = |(_, column): &(&str, String)| {
+        let cell = |(_, column): &(&str, String)| {
             let found = column.lines().find_map(|line| line.strip_prefix(label)?.strip_prefix('\t'));
             found.unwrap_or("-").to_owned()
         };
-        table.add_row([label.to_owned()].into_iter().chain(columns.iter().map(figure)));
+        table.add_row([label.to_owned()].into_iter().chain(columns.iter().map(cell)));
     }
     println!("{table}");
-    ensure!(have_ended_well, "figures are missing: a network has failed");
+    ensure!(all_succeeded, "incomplete results: a network failed");
     Ok(())
 }

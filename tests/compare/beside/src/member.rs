@@ -1,5 +1,4 @@
-//! One member, in a process of its own. It prints which others it sees whenever that changes, and which values
-//! it receives. It obeys its standard input, and ends with it.
+//! A single member in its own process. Prints its view on every change, and each value that it receives. Reads commands from stdin and exits when stdin is closed.
 
 use crate::{chitchat, foca, ifrit};
 use anyhow::{Result, bail};
@@ -15,18 +14,18 @@ use tokio::{
     sync::mpsc::{self, UnboundedReceiver},
 };
 
-/// Lines from the standard input: `lie`, or a key and a value to publish.
-pub type Orders = UnboundedReceiver<String>;
+/// Commands read from stdin: either `lie`, or a key and a value to publish.
+pub type Commands = UnboundedReceiver<String>;
 
-/// How many others a liar tells at once, as foca and serf do when they gossip.
-pub const TOLD: usize = 3;
+/// Number of peers that the attacker contacts per round. Matches the gossip fanout of foca and serf.
+pub const FANOUT: usize = 3;
 
 pub fn addr(member: usize) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, 10_000 + member as u16).into()
 }
 
 pub fn run(kind: &str, me: usize, count: usize, dir: &Path) -> Result<()> {
-    let (sender, orders) = mpsc::unbounded_channel();
+    let (sender, commands) = mpsc::unbounded_channel();
     thread::spawn(move || {
         for line in io::stdin().lines().map_while(Result::ok) {
             if sender.send(line).is_err() {
@@ -37,20 +36,20 @@ pub fn run(kind: &str, me: usize, count: usize, dir: &Path) -> Result<()> {
     });
     Runtime::new()?.block_on(async {
         match kind {
-            "ifrit" => ifrit::run(me, dir, orders).await,
-            "foca" => foca::run(me, count, orders).await,
-            "chitchat" => chitchat::run(me, orders).await,
-            _ => bail!("there is no member of {kind}"),
+            "ifrit" => ifrit::run(me, dir, commands).await,
+            "foca" => foca::run(me, count, commands).await,
+            "chitchat" => chitchat::run(me, commands).await,
+            _ => bail!("unknown member kind: {kind}"),
         }
     })
 }
 
-pub fn sees(others: impl IntoIterator<Item = impl Display>) {
+pub fn report_view(others: impl IntoIterator<Item = impl Display>) {
     let others: Vec<String> = others.into_iter().map(|other| other.to_string()).collect();
     println!("sees {}", others.join(" "));
 }
 
-/// A value begins with its number.
-pub fn has(value: &str) {
+/// Prints the sequence number that prefixes `value`.
+pub fn report_value(value: &str) {
     println!("has {}", value.split(':').next().unwrap_or_default());
 }

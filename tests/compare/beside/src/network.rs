@@ -1,4 +1,4 @@
-//! A network of one contender, measured from outside.
+//! Runs a network of one implementation and measures it externally.
 
 use crate::{ifrit, serf};
 use anyhow::{Context, Result};
@@ -16,27 +16,27 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// Longer than anything takes here.
-const LIMIT: Duration = Duration::from_secs(60);
-/// From a full view until figures count as idle.
+/// Timeout for each step; longer than any step should take.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Delay between convergence and the start of the idle measurement.
 const SETTLE: Duration = Duration::from_secs(20);
 const SPAN: Duration = Duration::from_secs(30);
 const KILLS: usize = 5;
-/// From one crash to the next, so that they do not fall on the same moment of a period.
+/// Delay between crashes, chosen so that they fall at different phases of the protocol period.
 const GAP: Duration = Duration::from_millis(1370);
-/// Between two lies, and how many there are.
+/// Interval between attack rounds. [`LIES`] is the number of rounds.
 const LIE: Duration = Duration::from_millis(200);
 const LIES: u32 = 300;
-/// How often each member changes a value.
+/// Interval at which each member updates a value.
 const CHANGE: Duration = Duration::from_secs(10);
 
 struct Network {
     kind: String,
     count: usize,
     processes: Vec<Child>,
-    /// Those that have not been killed.
+    /// Members that have not been killed.
     alive: Vec<usize>,
-    /// Which others each member sees.
+    /// Peers in each member's view.
     views: Vec<BTreeSet<usize>>,
     values: Vec<Value>,
     lines: Receiver<(usize, Instant, String)>,
@@ -47,13 +47,13 @@ struct Network {
 struct Value {
     from: usize,
     published: Instant,
-    /// The others that have received it.
+    /// Peers that have received the value.
     at: BTreeSet<usize>,
-    /// When the last of them did.
+    /// Time at which the value was most recently received by a peer.
     last: Instant,
 }
 
-/// CPU time of all members, and bytes over this loopback interface.
+/// Total CPU time of all members, and bytes sent over the loopback interface.
 struct Usage {
     at: Instant,
     cpu: Duration,
@@ -63,16 +63,16 @@ struct Usage {
 pub fn measure(kind: &str, count: usize) -> Result<()> {
     let mut network = Network::new(kind, count)?;
     network.start()?;
-    network.pass(SETTLE);
+    network.run_for(SETTLE);
     let idle = network.usage()?;
-    network.pass(SPAN);
+    network.run_for(SPAN);
     let rate = network.load("idle", &idle)?;
-    network.figure("idle: memory, kB", network.memory()?);
+    network.report("idle: memory, kB", network.memory()?);
     if ["ifrit", "chitchat"].contains(&kind) {
         network.share(rate)?;
     }
     network.kill()?;
-    network.deceive()
+    network.attack()
 }
 
 impl Network {
@@ -87,26 +87,26 @@ impl Network {
         Ok(Self { kind, count, processes, alive, views, values: Vec::new(), lines, sender, dir })
     }
 
-    fn figure(&self, label: &str, figure: impl Display) {
-        eprintln!("{}: {label}: {figure}", self.kind);
-        println!("{label}\t{figure}");
+    fn report(&self, label: &str, value: impl Display) {
+        eprintln!("{}: {label}: {value}", self.kind);
+        println!("{label}\t{value}");
     }
 
-    /// Starts all members. The others join through the first one.
+    /// Starts all members, using the first member as the seed.
     fn start(&mut self) -> Result<()> {
         self.spawn(0)?;
-        self.pass(Duration::from_secs(1));
+        self.run_for(Duration::from_secs(1));
         let before = self.usage()?;
         (1..self.count).try_for_each(|me| self.spawn(me))?;
-        let at = self.until("all see all", Self::is_complete)?;
+        let at = self.until("convergence", Self::is_complete)?;
         let after = self.usage()?;
         let members = self.count as f64;
-        self.figure("start: all see all after, s", format!("{:.1}", (at - before.at).as_secs_f64()));
-        self.figure(
+        self.report("start: time to converge, s", format!("{:.1}", (at - before.at).as_secs_f64()));
+        self.report(
             "start: CPU, ms",
             format!("{:.0}", (after.cpu - before.cpu).as_secs_f64() * 1e3 / members),
         );
-        self.figure("start: sent, kB", format!("{:.0}", (after.bytes - before.bytes) as f64 / 1e3 / members));
+        self.report("start: sent, kB", format!("{:.0}", (after.bytes - before.bytes) as f64 / 1e3 / members));
         Ok(())
     }
 
@@ -121,7 +121,7 @@ impl Network {
             command
         };
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let output = BufReader::new(process.stdout.take().context("it has an output")?);
+        let output = BufReader::new(process.stdout.take().context("stdout is not piped")?);
         let sender = self.sender.clone();
         thread::spawn(move || {
             let lines = output.lines().map_while(Result::ok);
@@ -132,7 +132,7 @@ impl Network {
         Ok(())
     }
 
-    fn hear(&mut self, member: usize, at: Instant, line: &str) {
+    fn handle_line(&mut self, member: usize, at: Instant, line: &str) {
         let view = &mut self.views[member];
         let number = |word: &str| word.parse::<usize>().ok();
         match line.split_whitespace().collect::<Vec<_>>()[..] {
@@ -154,7 +154,7 @@ impl Network {
         view.remove(&member);
     }
 
-    /// Listens until `is_done` is true. Returns when that was, or `None` after `limit`.
+    /// Processes output until `is_done` returns `true`, and returns the time at which it did, or `None` if `limit` elapses first.
     fn listen(&mut self, limit: Duration, is_done: impl Fn(&Self) -> bool) -> Option<Instant> {
         if is_done(self) {
             return Some(Instant::now());
@@ -163,7 +163,7 @@ impl Network {
         while let Ok((member, at, line)) =
             self.lines.recv_timeout(end.saturating_duration_since(Instant::now()))
         {
-            self.hear(member, at, &line);
+            self.handle_line(member, at, &line);
             if is_done(self) {
                 return Some(at);
             }
@@ -172,10 +172,10 @@ impl Network {
     }
 
     fn until(&mut self, what: &str, is_done: impl Fn(&Self) -> bool) -> Result<Instant> {
-        self.listen(LIMIT, is_done).with_context(|| format!("{}: {what}: not within {LIMIT:?}", self.kind))
+        self.listen(TIMEOUT, is_done).with_context(|| format!("{}: {what}: timed out after {TIMEOUT:?}", self.kind))
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn run_for(&mut self, time: Duration) {
         self.listen(time, |_| false);
     }
 
@@ -187,84 +187,84 @@ impl Network {
         let mut ticks = 0;
         for member in &self.alive {
             let stat = fs::read_to_string(format!("/proc/{}/stat", self.processes[*member].id()))?;
-            let fields = stat.rsplit(')').next().context("fields")?.split_whitespace();
+            let fields = stat.rsplit(')').next().context("malformed stat file")?.split_whitespace();
             ticks += fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?;
         }
         let interfaces = fs::read_to_string("/proc/net/dev")?;
         let loopback = interfaces.lines().find_map(|line| line.trim().strip_prefix("lo:"));
         let bytes =
-            loopback.and_then(|fields| fields.split_whitespace().nth(8)).context("a loopback interface")?;
+            loopback.and_then(|fields| fields.split_whitespace().nth(8)).context("loopback interface not found")?;
         Ok(Usage { at: Instant::now(), cpu: Duration::from_millis(ticks * 10), bytes: bytes.parse()? })
     }
 
-    /// Prints what members have used since `before`. Returns how many bytes each sends per second.
+    /// Prints the resource usage since `before`, and returns the bytes sent per member per second.
     fn load(&self, when: &str, before: &Usage) -> Result<f64> {
         let (now, members) = (self.usage()?, self.alive.len() as f64);
         let seconds = (now.at - before.at).as_secs_f64();
         let rate = (now.bytes - before.bytes) as f64 / seconds / members;
         let cpu = (now.cpu - before.cpu).as_secs_f64() * 1e3 / members * 60.0 / seconds;
-        self.figure(&format!("{when}: CPU, ms a minute"), format!("{cpu:.0}"));
-        self.figure(&format!("{when}: sent, B/s"), format!("{rate:.0}"));
+        self.report(&format!("{when}: CPU, ms/min"), format!("{cpu:.0}"));
+        self.report(&format!("{when}: sent, B/s"), format!("{rate:.0}"));
         Ok(rate)
     }
 
-    /// Each process's share of the memory that it uses together with others, and all of its own.
+    /// Returns the mean proportional set size (PSS) per process.
     fn memory(&self) -> Result<u64> {
         let mut total = 0;
         for process in &self.processes {
             let maps = fs::read_to_string(format!("/proc/{}/smaps_rollup", process.id()))?;
             let share = maps.lines().find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next());
-            total += share.context("a share")?.parse::<u64>()?;
+            total += share.context("missing Pss field")?.parse::<u64>()?;
         }
         Ok(total / self.count as u64)
     }
 
-    fn order(&mut self, member: usize, order: &str) -> Result<()> {
-        let input = self.processes[member].stdin.as_mut().context("it has an input")?;
-        Ok(writeln!(input, "{order}")?)
+    fn send_line(&mut self, member: usize, line: &str) -> Result<()> {
+        let input = self.processes[member].stdin.as_mut().context("stdin is not piped")?;
+        Ok(writeln!(input, "{line}")?)
     }
 
-    /// Sets a value that cannot be compressed.
+    /// Publishes a random, incompressible value.
     fn publish(&mut self, from: usize, key: &str, size: usize) -> Result<()> {
         let mut value = format!("{}:", self.values.len());
         let rest = size - value.len();
         Alphanumeric.append_string(&mut rand::rng(), &mut value, rest);
         let published = Instant::now();
         self.values.push(Value { from, published, at: BTreeSet::new(), last: published });
-        self.order(from, &format!("{key} {value}"))
+        self.send_line(from, &format!("{key} {value}"))
     }
 
-    /// Waits until all have all values. Returns how long each took, in seconds, from number `first` on.
+    /// Waits until every member has every value, and returns the propagation times in seconds, starting at index `first`.
     fn delays(&mut self, first: usize) -> Result<Vec<f64>> {
-        self.until("all have all values", |now| {
+        self.until("value propagation", |now| {
             now.values.iter().all(|value| value.at.len() + 1 == now.count)
         })?;
         Ok(self.values[first..].iter().map(|value| (value.last - value.published).as_secs_f64()).collect())
     }
 
-    /// All members publish values. Without them, each sends `idle` bytes per second.
+    /// Measures value publishing by all members. `idle` is the baseline traffic per member in bytes per second.
     fn share(&mut self, idle: f64) -> Result<()> {
         let before = self.usage()?;
         (0..self.count).try_for_each(|member| self.publish(member, "state", 1024))?;
         let delays = self.delays(0)?;
-        self.pass(SPAN);
+        self.run_for(SPAN);
         let after = self.usage()?;
         let sent = (after.bytes - before.bytes) as f64 / self.count as f64;
         let sent = sent - idle * (after.at - before.at).as_secs_f64();
-        self.figure("all publish 1 KiB: all have it after, s", spread(delays));
-        self.figure("all publish 1 KiB: sent for it, kB", format!("{:.0}", sent / 1e3));
-        self.figure("all publish 1 KiB: memory, kB", self.memory()?);
+        self.report("all publish 1 KiB: propagation time, s", spread(delays));
+        self.report("all publish 1 KiB: extra traffic, kB", format!("{:.0}", sent / 1e3));
+        self.report("all publish 1 KiB: memory, kB", self.memory()?);
 
         let (before, mut turn) = (self.usage()?, 0);
         while before.at.elapsed() < SPAN {
             self.publish(turn % self.count, "load", 50)?;
             turn += 1;
             let next = before.at + CHANGE * turn as u32 / self.count as u32;
-            self.pass(next.saturating_duration_since(Instant::now()));
+            self.run_for(next.saturating_duration_since(Instant::now()));
         }
-        self.load("each changes 50 B every 10 s", &before)?;
+        self.load("50 B update every 10 s", &before)?;
         let delays = self.delays(self.count)?;
-        self.figure("each changes 50 B every 10 s: all have it after, s", spread(delays));
+        self.report("50 B update every 10 s: propagation time, s", spread(delays));
         Ok(())
     }
 
@@ -275,43 +275,43 @@ impl Network {
             let began = Instant::now();
             self.processes[victim].kill()?;
             let is_seen = |now: &Self| now.alive.iter().all(|member| !now.views[*member].contains(&victim));
-            delays.push((self.until("all see a crash", is_seen)? - began).as_secs_f64());
-            self.pass(GAP);
+            delays.push((self.until("crash detection", is_seen)? - began).as_secs_f64());
+            self.run_for(GAP);
         }
-        self.figure("kill -9: all know it after, s", spread(delays));
+        self.report("kill -9: detection time, s", spread(delays));
         Ok(())
     }
 
-    fn deceive(&mut self) -> Result<()> {
-        let (liar, others) = self.alive.split_last().context("some are alive")?;
-        let (liar, others, before, mut views) = (*liar, others.to_vec(), self.usage()?, Vec::new());
+    fn attack(&mut self) -> Result<()> {
+        let (attacker, others) = self.alive.split_last().context("no members are alive")?;
+        let (attacker, others, before, mut views) = (*attacker, others.to_vec(), self.usage()?, Vec::new());
         for round in 1..=LIES {
             if self.kind == "serf" {
-                serf::lie(liar, &others, round * 1000)?;
+                serf::lie(attacker, &others, round * 1000)?;
             } else {
-                self.order(liar, "lie")?;
+                self.send_line(attacker, "lie")?;
             }
-            self.pass(LIE);
+            self.run_for(LIE);
             views.extend(others.iter().map(|member| self.views[*member].len() as f64 + 1.0));
         }
-        let label = format!("one lies for a minute: the others see, of {}", self.alive.len());
-        self.figure(&label, spread(views));
-        self.load("one lies for a minute", &before)?;
+        let label = format!("one-minute attack: view size, out of {}", self.alive.len());
+        self.report(&label, spread(views));
+        self.load("one-minute attack", &before)?;
         Ok(())
     }
 }
 
-/// The median, and the smallest and the largest figure.
-fn spread(mut figures: Vec<f64>) -> String {
-    figures.sort_by(f64::total_cmp);
-    let [median, least, most] = [figures.len() / 2, 0, figures.len() - 1].map(|at| figures[at]);
-    format!("{median:.1} ({least:.1} to {most:.1})")
+/// Formats the median, minimum and maximum of the samples.
+fn spread(mut samples: Vec<f64>) -> String {
+    samples.sort_by(f64::total_cmp);
+    let [median, min, max] = [samples.len() / 2, 0, samples.len() - 1].map(|at| samples[at]);
+    format!("{median:.1} ({min:.1} to {max:.1})")
 }
 
 impl Drop for Network {
     fn drop(&mut self) {
         for process in &mut self.processes {
-            // It may have ended before.
+            // The process may already have exited.
             _ = process.kill();
             _ = process.wait();
         }

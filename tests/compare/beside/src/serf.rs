@@ -1,12 +1,11 @@
-//! serf with its settings for a LAN, without encryption, which is its default. The liar gossips that all others
-//! are dead.
+//! serf with its LAN settings and without encryption (the default). The attacker gossips that all other members are dead.
 
-use crate::member::{TOLD, addr};
+use crate::member::{FANOUT, addr};
 use anyhow::Result;
 use rand::seq::IndexedRandom;
 use std::{net::UdpSocket, process::Command};
 
-/// Types of packets of memberlist.
+/// memberlist packet types.
 const DEAD: u8 = 5;
 const COMPOUND: u8 = 7;
 
@@ -21,21 +20,23 @@ pub fn agent(me: usize) -> Command {
     agent
 }
 
-/// `incarnation` must be higher in each lie, since the victims answer with the next one.
-pub fn lie(liar: usize, others: &[usize], incarnation: u32) -> Result<()> {
+/// Sends one round of false reports. `incarnation` must increase with each call, because victims refute a report with the next incarnation.
+pub fn lie(attacker: usize, others: &[usize], incarnation: u32) -> Result<()> {
     let socket = UdpSocket::bind(("127.0.0.1", 0))?;
-    for to in others.sample(&mut rand::rng(), TOLD) {
+    for to in others.sample(&mut rand::rng(), FANOUT) {
         let victims: Vec<&usize> = others.iter().filter(|other| *other != to).collect();
-        let lies: Vec<Vec<u8>> = victims.iter().map(|victim| dead(**victim, liar, incarnation)).collect();
+        let lies: Vec<Vec<u8>> = victims.iter().map(|victim| dead(**victim, attacker, incarnation)).collect();
         let mut packet = vec![COMPOUND, lies.len() as u8];
-        lies.iter().for_each(|lie| packet.extend((lie.len() as u16).to_be_bytes()));
+        for lie in &lies {
+        packet.extend((lie.len() as u16).to_be_bytes());
+        }
         socket.send_to(&[packet, lies.concat()].concat(), addr(*to))?;
     }
     Ok(())
 }
 
-/// A map of three entries in MessagePack.
-fn dead(victim: usize, liar: usize, incarnation: u32) -> Vec<u8> {
+/// Encodes a `dead` message as a three-entry MessagePack map.
+fn dead(victim: usize, attacker: usize, incarnation: u32) -> Vec<u8> {
     let text = |text: &str| [&[0xa0 | text.len() as u8], text.as_bytes()].concat();
     [
         vec![DEAD, 0x83],
@@ -44,7 +45,7 @@ fn dead(victim: usize, liar: usize, incarnation: u32) -> Vec<u8> {
         text("Node"),
         text(&victim.to_string()),
         text("From"),
-        text(&liar.to_string()),
+        text(&attacker.to_string()),
     ]
     .concat()
 }

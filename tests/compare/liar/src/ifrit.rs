@@ -1,4 +1,4 @@
-//! Ifrit in its simulator: the liar accuses all members that it may accuse, and others, ten times a second.
+//! Ifrit in the simulator. Ten times per second, the attacker accuses every member it is entitled to accuse, plus some others.
 
 use crate::{END, Views};
 use anyhow::Result;
@@ -19,14 +19,14 @@ until = "90s"
 
 #[derive(Default)]
 struct Record {
-    liars: Vec<usize>,
+    attackers: Vec<usize>,
     views: Views,
     accused: usize,
 }
 
 impl Listener for Record {
-    fn on_adversary(&mut self, _: &Adversary, liars: &[usize]) {
-        self.liars = liars.to_vec();
+    fn on_adversary(&mut self, _: &Adversary, attackers: &[usize]) {
+        self.attackers = attackers.to_vec();
     }
 
     fn on_notice(&mut self, _: &Snapshot<'_>, what: &Observation) {
@@ -34,12 +34,12 @@ impl Listener for Record {
     }
 
     fn on_second(&mut self, snapshot: &Snapshot<'_>, _: &Expected) {
-        let correct = (0..snapshot.world.len()).filter(|member| !self.liars.contains(member));
+        let correct = (0..snapshot.world.len()).filter(|member| !self.attackers.contains(member));
         self.views.push(correct.map(|member| snapshot.views.count(member)).collect());
     }
 }
 
-/// The views, and how many accusations members saw.
+/// Runs the scenario, and returns the views and the number of accusations observed.
 pub fn run(seed: u64) -> Result<(Views, usize)> {
     let scenario = Scenario::parse("one-liar.toml", SCENARIO, None)?;
     let mut record = Record::default();

@@ -1,6 +1,4 @@
-//! Counts how many of 100 members the others see alive while one of them lies for a minute, in a SWIM network
-//! and in Ifrit. Writes the picture of the README, and prints the figures of five seeds:
-//! `cargo run --release --manifest-path tests/compare/Cargo.toml --bin liar`
+//! Counts how many of 100 members are seen as live during a one-minute attack by one member, in both SWIM and Ifrit. Writes the README chart and prints the results for five seeds: `cargo run --release --manifest-path tests/compare/Cargo.toml --bin liar`
 
 mod ifrit;
 mod picture;
@@ -10,21 +8,21 @@ use anyhow::Result;
 use std::{fs, ops::Range};
 
 const MEMBERS: usize = 100;
-/// When the liar lies, in seconds.
+/// Time range of the attack, in seconds.
 const LIE: Range<usize> = 30..90;
-/// How long a run takes, in seconds.
+/// Duration of a run, in seconds.
 const END: usize = 390;
 const PICTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../.github/liar.svg");
 
-/// For each second, how many live members each correct member sees, itself included.
+/// Number of live members in each correct member's view (including itself), for each second.
 type Views = Vec<Vec<usize>>;
 
 fn main() -> Result<()> {
     for seed in 1..=5 {
         let (swim, (ifrit, accused)) = (swim::run(seed, true)?, ifrit::run(seed)?);
         if seed == 1 {
-            println!("SWIM, nobody lies: {}", summary(&swim::run(seed, false)?));
-            println!("SWIM, nobody lies: each member sends {} B/s", swim::idle_traffic(seed)?);
+            println!("SWIM, no attacker: {}", summary(&swim::run(seed, false)?));
+            println!("SWIM, no attacker: each member sends {} B/s", swim::idle_traffic(seed)?);
             fs::write(PICTURE, picture::draw(&swim, &ifrit))?;
         }
         println!("SWIM, seed {seed}: {}", summary(&swim));
@@ -34,14 +32,14 @@ fn main() -> Result<()> {
 }
 
 fn summary(views: &Views) -> String {
-    let lied: Vec<usize> = views[LIE].concat();
-    let mean = lied.iter().sum::<usize>() as f64 / lied.len() as f64;
-    let smallest = views.iter().flatten().min().expect("there are members");
+    let during_attack: Vec<usize> = views[LIE].concat();
+    let mean = during_attack.iter().sum::<usize>() as f64 / during_attack.len() as f64;
+    let smallest = views.iter().flatten().min().expect("views are not empty");
     let incomplete = |sizes: &Vec<usize>| sizes.iter().any(|size| *size < MEMBERS);
     let healed = match views.iter().rposition(incomplete) {
         None => "always complete".into(),
         Some(last) if last + 1 == END => "incomplete at the end".into(),
-        Some(last) => format!("all complete again {} s after the lie", (last + 1).saturating_sub(LIE.end)),
+        Some(last) => format!("recovered {} s after the attack", (last + 1).saturating_sub(LIE.end)),
     };
-    format!("mean view during the lie {mean:.1}, smallest view {smallest}, {healed}")
+    format!("mean view size during the attack {mean:.1}, minimum {smallest}, {healed}")
 }

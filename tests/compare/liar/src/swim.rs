@@ -1,6 +1,4 @@
-//! SWIM in virtual time: the crate `foca` with its own settings for a LAN. Members that are declared down
-//! rejoin at once under a new identity, as in foca's example. The liar is an ordinary member that sends
-//! gossip as often as the others do. Its gossip says that all others are down.
+//! SWIM in virtual time, using the `foca` crate with its LAN settings. Members that are declared down rejoin immediately under a new identity, as in foca's example. The attacker is an ordinary member that gossips at the normal rate, claiming that all other members are down.
 
 use crate::{END, LIE, MEMBERS, Views};
 use anyhow::{Result, ensure};
@@ -12,10 +10,10 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, num::NonZeroU32, time::Duration};
 
-const LIAR: usize = MEMBERS - 1;
-/// How long the network runs before the first second that counts.
+const ATTACKER: usize = MEMBERS - 1;
+/// Time that the network runs before measurement starts.
 const WARM_UP: Duration = Duration::from_secs(60);
-/// How often, and to how many members, foca gossips in a LAN.
+/// foca's gossip interval and fanout for a LAN.
 const GOSSIP: (Duration, usize) = (Duration::from_millis(200), 3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,15 +45,15 @@ enum Event {
     Lie,
 }
 
-/// All events to come, in order of time, each with its member.
+/// Pending events in time order, each with its target member.
 struct Queue {
     now: Duration,
     events: BTreeMap<(Duration, u64), (usize, Event)>,
     count: u64,
-    /// Bytes that all members have sent, with UDP and IPv4 headers.
+    /// Total bytes sent by all members, including UDP and IPv4 headers.
     bytes: usize,
     random: SmallRng,
-    /// The member that handles an event now.
+    /// Member that is currently handling an event.
     member: usize,
 }
 
@@ -88,7 +86,7 @@ struct Network {
 impl Network {
     fn new(seed: u64) -> Self {
         let mut seeds = SmallRng::seed_from_u64(seed);
-        let config = Config::new_lan(NonZeroU32::new(MEMBERS as u32).expect("not 0"));
+        let config = Config::new_lan(NonZeroU32::new(MEMBERS as u32).expect("MEMBERS is non-zero"));
         let start = |member| {
             Foca::new(
                 Id { member, renewals: 0 },
@@ -128,13 +126,13 @@ impl Network {
         Ok(())
     }
 
-    /// Tells some members that all others are down.
+    /// Gossips to a few members that all other members are down.
     fn lie(&mut self) -> Result<()> {
-        let liar = &self.members[LIAR];
-        let others: Vec<Id> = liar.iter_members().map(|member| *member.id()).collect();
+        let attacker = &self.members[ATTACKER];
+        let others: Vec<Id> = attacker.iter_members().map(|member| *member.id()).collect();
         for to in others.sample(&mut self.queue.random, GOSSIP.1) {
             let header =
-                Header { src: *liar.identity(), src_incarnation: 0, dst: *to, message: Message::Gossip };
+                Header { src: *attacker.identity(), src_incarnation: 0, dst: *to, message: Message::Gossip };
             let mut packet = Vec::new();
             PostcardCodec.encode_header(&header, &mut packet)?;
             packet.extend((others.len() as u16 - 1).to_be_bytes());
@@ -147,11 +145,11 @@ impl Network {
     }
 
     fn views(&self) -> Vec<usize> {
-        self.members[..LIAR].iter().map(|foca| foca.num_members() + 1).collect()
+        self.members[..ATTACKER].iter().map(|foca| foca.num_members() + 1).collect()
     }
 }
 
-/// Bytes that a member sends per second while nothing happens.
+/// Returns the number of bytes that an idle member sends per second.
 pub fn idle_traffic(seed: u64) -> Result<usize> {
     let mut network = Network::new(seed);
     network.run_until(WARM_UP)?;
@@ -163,12 +161,12 @@ pub fn idle_traffic(seed: u64) -> Result<usize> {
 pub fn run(seed: u64, lies: bool) -> Result<Views> {
     let mut network = Network::new(seed);
     network.run_until(WARM_UP)?;
-    ensure!(network.views().iter().all(|size| *size == MEMBERS), "the network is not complete");
+    ensure!(network.views().iter().all(|size| *size == MEMBERS), "network did not converge during warm-up");
     if lies {
         let second = |second: usize| Duration::from_secs(second as u64);
         let mut at = second(LIE.start);
         while at < second(LIE.end) {
-            network.queue.add(at, LIAR, Event::Lie);
+            network.queue.add(at, ATTACKER, Event::Lie);
             at += GOSSIP.0;
         }
     }

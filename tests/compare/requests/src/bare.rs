@@ -1,5 +1,4 @@
-//! quinn alone, with a bidirectional stream per request. Its windows are those of Ifrit's links, and there is
-//! no MTU discovery either.
+//! Plain quinn, with one bidirectional stream per request. Like Ifrit's links, it has MTU discovery disabled, and it uses the same flow control windows.
 
 use crate::{Contender, MESSAGE, certs};
 use anyhow::Result;
@@ -19,9 +18,9 @@ use std::{
 };
 use tokio::sync::OnceCell;
 
-/// Much more than a request needs here.
+/// Maximum request size; far larger than any request in this benchmark.
 const REQUEST_LIMIT: usize = 1024 * 1024;
-/// The first byte of a bulk stream. A request begins with another byte.
+/// First byte of a bulk stream. Requests start with a different byte.
 const BULK: u8 = 1;
 
 #[derive(Clone)]
@@ -35,7 +34,7 @@ fn transport() -> Arc<TransportConfig> {
     let mut config = TransportConfig::default();
     config
         .stream_receive_window(STREAM_WINDOW.into())
-        // The window of an Ifrit link while the application reads one stream.
+        // Matches the window of an Ifrit link while the application is reading one stream.
         .receive_window((LINK_WINDOW + STREAM_WINDOW).into())
         .send_window(SEND_WINDOW + STREAM_WIDE)
         .mtu_discovery_config(None);
@@ -82,11 +81,11 @@ pub fn start() -> Result<Bare> {
 
 async fn serve(link: Connection) {
     while let Ok((out, into)) = link.accept_bi().await {
-        tokio::spawn(answer(out, into));
+        tokio::spawn(respond(out, into));
     }
 }
 
-async fn answer(mut out: SendStream, mut into: RecvStream) -> Result<()> {
+async fn respond(mut out: SendStream, mut into: RecvStream) -> Result<()> {
     let mut kind = [0];
     into.read_exact(&mut kind).await?;
     if kind[0] == BULK {
@@ -111,7 +110,7 @@ impl Bare {
 }
 
 impl Contender for Bare {
-    async fn ask(&self, body: &[u8]) -> Result<usize> {
+    async fn request(&self, body: &[u8]) -> Result<usize> {
         let (mut out, mut into) = self.link().await?.open_bi().await?;
         out.write_all(&[0]).await?;
         out.write_all(body).await?;
@@ -128,7 +127,7 @@ impl Contender for Bare {
         }
         out.finish()?;
         let got = into.read_to_end(8).await?;
-        anyhow::ensure!(got == (total as u64).to_be_bytes(), "bytes are missing");
+        anyhow::ensure!(got == (total as u64).to_be_bytes(), "byte count mismatch");
         Ok(())
     }
 }

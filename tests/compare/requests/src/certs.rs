@@ -1,12 +1,12 @@
-//! A CA and a certificate for both ends, for the stacks that have none of their own.
+//! A CA and a certificate shared by both endpoints, for the stacks that do not provide their own.
 
 use anyhow::Result;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
-/// The host name of both ends.
+/// Host name of both endpoints.
 pub const NAME: &str = "localhost";
 
-/// PEM.
+/// PEM-encoded certificates and key.
 pub struct Certs {
     pub root: String,
     pub certificate: String,

@@ -1,4 +1,4 @@
-//! tonic: gRPC over HTTP/2 over TLS 1.3, both ends with certificates.
+//! tonic: gRPC over HTTP/2 with mutual TLS 1.3.
 
 use crate::{Contender, MESSAGE, certs};
 use anyhow::Result;
@@ -14,7 +14,7 @@ use tonic::{
 
 include!(concat!(env!("OUT_DIR"), "/compare.Peer.rs"));
 
-/// Passes bytes through unchanged.
+/// Codec that passes bytes through unchanged.
 #[derive(Debug, Default)]
 pub struct Raw;
 
@@ -95,7 +95,7 @@ pub async fn start() -> Result<Grpc> {
 }
 
 impl Contender for Grpc {
-    async fn ask(&self, body: &[u8]) -> Result<usize> {
+    async fn request(&self, body: &[u8]) -> Result<usize> {
         let reply = self.0.clone().ask(Request::new(Bytes::copy_from_slice(body))).await?;
         Ok(reply.into_inner().len())
     }
@@ -103,7 +103,7 @@ impl Contender for Grpc {
     async fn send(&self, total: usize) -> Result<()> {
         let messages = (0..total / MESSAGE).map(|_| Bytes::from(vec![7; MESSAGE]));
         let got = self.0.clone().send(Request::new(tokio_stream::iter(messages))).await?.into_inner();
-        anyhow::ensure!(got[..] == (total as u64).to_be_bytes(), "bytes are missing");
+        anyhow::ensure!(got[..] == (total as u64).to_be_bytes(), "byte count mismatch");
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Two members, as an application starts them.
+//! Two Ifrit members, started as an application would start them.
 
 use crate::{Contender, MESSAGE};
 use anyhow::Result;
@@ -27,7 +27,7 @@ pub async fn start() -> Result<Ours> {
             ca.issue(&key.public_key(), MemberId(generate_key().scalar()), begin, begin + HOUR, serial);
         Identity::new(ca.root().der(), &certificate, key)
     };
-    let server = builder().identity(identity(2)?).on_request(|_, body| async { Ok(body) }).on_stream(swallow);
+    let server = builder().identity(identity(2)?).on_request(|_, body| async { Ok(body) }).on_stream(count_bytes);
     let server = server.start().await?;
     let client = builder().identity(identity(3)?).seed_addr(server.local_addr()).start().await?;
     client.wait_for(|view| view.joined() && view.live() == 2).await?;
@@ -36,19 +36,19 @@ pub async fn start() -> Result<Ours> {
     Ok(Ours { client, _server: server, to })
 }
 
-/// Reads to the end, and replies with the number of bytes.
-async fn swallow(_: Context, mut stream: MessageStream) {
+/// Reads the stream to the end and replies with the byte count.
+async fn count_bytes(_: Context, mut stream: MessageStream) {
     let mut total = 0;
     while let Ok(Some(message)) = stream.recv().await {
         total += message.len() as u64;
     }
-    // If this fails, the sender notices.
+    // Errors are ignored because the sender detects them.
     let _ = stream.send(total.to_be_bytes().to_vec()).await;
     let _ = stream.finish().await;
 }
 
 impl Contender for Ours {
-    async fn ask(&self, body: &[u8]) -> Result<usize> {
+    async fn request(&self, body: &[u8]) -> Result<usize> {
         Ok(self.client.request(self.to, Bytes::copy_from_slice(body)).await?.len())
     }
 
@@ -60,7 +60,7 @@ impl Contender for Ours {
         }
         stream.finish().await?;
         let got = stream.recv().await?.unwrap_or_default();
-        anyhow::ensure!(got == (total as u64).to_be_bytes()[..], "bytes are missing");
+        anyhow::ensure!(got == (total as u64).to_be_bytes()[..], "byte count mismatch");
         Ok(())
     }
 }

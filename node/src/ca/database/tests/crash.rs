@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{ca::invites::secret_hash, pki::invite::Invite};
-use ifrit_core::seed::{Rng, Seed};
+use ifrit_core::seed::{Rng, RngSeed};
 use std::{
     io,
     sync::{Mutex, MutexGuard},
@@ -93,12 +93,12 @@ fn open(disk: &Disk, dir: &Path) -> Result<Ca, CaError> {
 }
 
 #[test]
-#[ignore = "long: .ci/run runs it"]
+#[ignore = "slow; run by .ci/run"]
 fn what_the_ca_has_answered_survives_a_crash_and_another_one_during_the_recovery() {
     let dir = tempfile::tempdir().expect("a directory");
-    drop(Ca::init(dir.path(), &Wish::default(), NOW).expect("it is made"));
+    drop(Ca::init(dir.path(), &NetworkSpec::default(), NOW).expect("it is made"));
     let made = fs::read(dir.path().join(DATABASE_FILE)).expect("it is there");
-    let (mut rng, mut during_recovery) = (Seed([8; 32]).rng(), 0);
+    let (mut rng, mut during_recovery) = (RngSeed([8; 32]).rng(), 0);
     for round in 0..300 {
         let image = Image { synced: made.clone(), now: made.clone(), unsynced: vec![], left: usize::MAX };
         let disk = Disk(Arc::new(Mutex::new(image)));

@@ -1,7 +1,7 @@
 //! The missing broadcasts of one run: who offers them, who was asked, and what waits for earlier ones.
 
 use super::peer::PeerState;
-use ifrit_core::{broadcast::Message, id::MemberId, time::Mono};
+use ifrit_core::{broadcast::BroadcastMessage, id::MemberId, time::Mono};
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 /// What a neighbour offers of the run.
@@ -26,7 +26,7 @@ pub(super) struct Fetch {
     pub(super) offers: BTreeMap<MemberId, Offer>,
     pub(super) asks: BTreeMap<u64, Vec<BodyRequest>>,
     /// Verified broadcasts that arrived before earlier ones.
-    pub(super) waiting: BTreeMap<u64, Message>,
+    pub(super) waiting: BTreeMap<u64, BroadcastMessage>,
     /// Since when later broadcasts wait only because of a gap.
     pub(super) blocked: Option<Mono>,
     /// How often a part of that gap was skipped, because a neighbour offered a later part.

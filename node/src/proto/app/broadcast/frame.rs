@@ -5,7 +5,7 @@
 //! may use them.
 
 use ifrit_core::{
-    broadcast::{Message, RunId},
+    broadcast::{BroadcastMessage, RunId},
     id::MemberId,
 };
 
@@ -106,7 +106,7 @@ impl FrameReader {
             let Some((head, rest)) = waiting.split_first_chunk::<HEAD>() else { return Ok(None) };
             let [tag, len @ ..] = *head;
             let len = u32::from_be_bytes(len) as usize;
-            if len > Message::MAX {
+            if len > BroadcastMessage::MAX {
                 return Err(Malformed);
             }
             let Some(content) = rest.get(..len) else { return Ok(None) };
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn what_is_no_frame_is_seen_before_it_is_waited_for() {
-        let too_long = [&[TAG_BODY][..], &(Message::MAX as u32 + 1).to_be_bytes()].concat();
+        let too_long = [&[TAG_BODY][..], &(BroadcastMessage::MAX as u32 + 1).to_be_bytes()].concat();
         let of = RunId { author: MemberId([7; 32]), run: 9 };
         let backwards = RelayFrame::Range { of, first: 5, next: 4, tip: [0; 8] }.encode();
         let mut short = RelayFrame::Pull { of, from: 4, count: 32 }.encode();

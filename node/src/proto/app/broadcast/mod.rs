@@ -50,7 +50,7 @@ pub(super) use self::{
 };
 use crate::limits::*;
 use ifrit_core::{
-    broadcast::{Message, MessageError, RunId},
+    broadcast::{BroadcastMessage, BroadcastMessageError, RunId},
     crypto::{Signature, Signed},
     id::MemberId,
     params::NetworkParams,
@@ -84,16 +84,16 @@ pub(crate) trait Validator {
     /// Whether the author's certificate is known and its note has not expired.
     fn knows(&self, author: &MemberId) -> bool;
     /// Whether the author has signed the message.
-    fn verifies(&self, message: &Message) -> bool;
+    fn verifies(&self, message: &BroadcastMessage) -> bool;
     /// Whether the message is too old to be delivered, or its time is in the future.
-    fn is_untimely(&self, message: &Message) -> bool;
+    fn is_untimely(&self, message: &BroadcastMessage) -> bool;
     /// The next member on a ring that is live or degraded.
     fn successor(&self, ring: u8) -> Option<MemberId>;
 }
 
 /// Whether a message is older than the retention time, or its author's clock is too far ahead.
-pub(crate) fn untimely(network: &NetworkParams, now: Wall, message: &Message) -> bool {
-    let allowance = Duration::from_secs(network.allowance_s.into());
+pub(crate) fn untimely(network: &NetworkParams, now: Wall, message: &BroadcastMessage) -> bool {
+    let allowance = Duration::from_secs(network.max_clock_skew_s.into());
     message.at() > now + allowance || message.at() + BROADCAST_KEPT_TIME + allowance < now
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn untimely(network: &NetworkParams, now: Wall, message: &Message) ->
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum BroadcastEvent {
     /// The next broadcast of a run.
-    Delivered(Message),
+    Delivered(BroadcastMessage),
     /// Broadcasts of a run that nobody has any more.
     Missed { of: RunId, numbers: Range<u64> },
     /// The author has signed two bodies with the same number. Reported once per run.
@@ -188,7 +188,7 @@ impl BroadcastState {
         // If this ends an earlier run of this member, nothing is lost.
         self.open(now, of);
         let sequence = self.store.range(of).0.end;
-        self.store.append(now, Message::new(&self.network, of, sequence, wall, bytes, sign));
+        self.store.append(now, BroadcastMessage::new(&self.network, of, sequence, wall, bytes, sign));
         self.announce(of, &Fetch::default(), validator);
         Ok(sequence)
     }
@@ -289,7 +289,7 @@ impl BroadcastState {
         }
         if self.tidy_at <= now {
             self.tidy_at = now + TIDY_PERIOD;
-            let memory = BROADCAST_KEPT_TIME + 2 * Duration::from_secs(self.network.allowance_s.into());
+            let memory = BROADCAST_KEPT_TIME + 2 * Duration::from_secs(self.network.max_clock_skew_s.into());
             self.store.tidy(now, memory, validator);
             self.spent.retain(|_, uploaded| !uploaded.is_full(now));
         }
@@ -423,12 +423,12 @@ impl BroadcastState {
     }
 
     fn on_body(&mut self, now: Mono, from: MemberId, bytes: &[u8], validator: &impl Validator) {
-        let message = match Message::parse(bytes, &self.network) {
+        let message = match BroadcastMessage::parse(bytes, &self.network) {
             Ok(message) => message,
-            Err(MessageError::NewerVersion | MessageError::OtherNetwork) => return,
-            Err(MessageError::Malformed) => return self.garbage(now, from, validator),
+            Err(BroadcastMessageError::NewerVersion | BroadcastMessageError::OtherNetwork) => return,
+            Err(BroadcastMessageError::Malformed) => return self.garbage(now, from, validator),
         };
-        let (of, sequence) = (message.of(), message.sequence());
+        let (of, sequence) = (message.run_id(), message.sequence());
         let ask = self.fetches.get_mut(&of).and_then(|fetch| fetch.unask(sequence, &from));
         let Some(ask) = ask else { return self.compare(now, from, &message, validator) };
         self.release([ask]);
@@ -463,11 +463,11 @@ impl BroadcastState {
 
     /// Checks a broadcast that was not requested, or no longer. It may be late, or differ from the delivered
     /// one.
-    fn compare(&mut self, now: Mono, from: MemberId, message: &Message, validator: &impl Validator) {
-        let (of, sequence) = (message.of(), message.sequence());
+    fn compare(&mut self, now: Mono, from: MemberId, message: &BroadcastMessage, validator: &impl Validator) {
+        let (of, sequence) = (message.run_id(), message.sequence());
         let fetch = self.fetches.get(&of);
         let waits = fetch.and_then(|fetch| fetch.waiting.get(&sequence));
-        let Some(ours) = self.store.get(of, sequence).or(waits).map(Message::signed) else { return };
+        let Some(ours) = self.store.get(of, sequence).or(waits).map(BroadcastMessage::signed) else { return };
         if ours.body() == message.signed().body()
             || self.store.is_equivocated(of)
             || !validator.knows(&of.author)

@@ -23,7 +23,7 @@ use crate::{
 };
 use bytes::Bytes;
 use ifrit_core::{
-    broadcast::Message,
+    broadcast::BroadcastMessage,
     id::MemberId,
     limits::BROADCAST_MAX,
     params::NetworkParams,
@@ -96,11 +96,13 @@ impl Validator for ViewValidator<'_> {
         self.view.key(author).is_some()
     }
 
-    fn verifies(&self, message: &Message) -> bool {
-        self.view.key(&message.of().author).is_some_and(|key| message.signed().verify(&RingVerifier, &key))
+    fn verifies(&self, message: &BroadcastMessage) -> bool {
+        self.view
+            .key(&message.run_id().author)
+            .is_some_and(|key| message.signed().verify(&RingVerifier, &key))
     }
 
-    fn is_untimely(&self, message: &Message) -> bool {
+    fn is_untimely(&self, message: &BroadcastMessage) -> bool {
         untimely(&self.network, self.now.wall, message)
     }
 
@@ -303,7 +305,7 @@ fn tell(event: BroadcastEvent, io: &mut Io<'_>) {
     let event = match event {
         BroadcastEvent::Delivered(message) => {
             io.counters.broadcasts_in += 1;
-            let (of, sequence) = (message.of(), message.sequence());
+            let (of, sequence) = (message.run_id(), message.sequence());
             tracing::trace!(author = %of.author, sequence, "delivering broadcast");
             let body = Bytes::copy_from_slice(message.bytes());
             NodeEvent::Broadcast(Broadcast::Message { author: of.author, run: of.run, sequence, body })

@@ -3,7 +3,7 @@
 use super::{Validator, frame::Tip};
 use crate::limits::*;
 use ifrit_core::{
-    broadcast::{Message, RunId},
+    broadcast::{BroadcastMessage, RunId},
     id::MemberId,
     rate_limit::TokenBucket,
     time::Mono,
@@ -20,7 +20,7 @@ struct Run {
     /// All numbers below this were delivered, or reported as missed.
     next: u64,
     /// The last of them, without gaps, each with the time of its arrival.
-    kept: VecDeque<(Mono, Message)>,
+    kept: VecDeque<(Mono, BroadcastMessage)>,
     /// Whether two bodies with one number were reported.
     equivocated: bool,
 }
@@ -56,7 +56,7 @@ pub(super) struct MessageStore {
 }
 
 /// The cost of keeping a message.
-fn size(message: &Message) -> usize {
+fn size(message: &BroadcastMessage) -> usize {
     message.signed().bytes().len() + BROADCAST_OVERHEAD
 }
 
@@ -101,7 +101,7 @@ impl MessageStore {
         (run.first()..run.next, tip)
     }
 
-    pub(super) fn get(&self, of: RunId, sequence: u64) -> Option<&Message> {
+    pub(super) fn get(&self, of: RunId, sequence: u64) -> Option<&BroadcastMessage> {
         let run = self.run(of)?;
         let at = usize::try_from(sequence.checked_sub(run.first())?).ok()?;
         run.kept.get(at).map(|(_, message)| message)
@@ -143,8 +143,8 @@ impl MessageStore {
     }
 
     /// Adds the next message of a run.
-    pub(super) fn append(&mut self, now: Mono, message: Message) {
-        let of = message.of();
+    pub(super) fn append(&mut self, now: Mono, message: BroadcastMessage) {
+        let of = message.run_id();
         let size = size(&message);
         let author = self.author(now, of.author);
         author.heard = now;
@@ -178,7 +178,7 @@ impl MessageStore {
     /// Drops messages that were kept long enough. Also drops authors that are unknown and silent for
     /// `memory`: their earlier messages are too old to be delivered again if they return.
     pub(super) fn tidy(&mut self, now: Mono, memory: Duration, validator: &impl Validator) {
-        let is_old = |since: Mono, message: &Message| {
+        let is_old = |since: Mono, message: &BroadcastMessage| {
             now.since(since) >= BROADCAST_KEPT_TIME || validator.is_untimely(message)
         };
         let old = |run: &Run| run.kept.iter().take_while(|(since, message)| is_old(*since, message)).count();
@@ -234,7 +234,7 @@ impl MessageStore {
 }
 
 /// The first bytes of the message's hash.
-pub(super) fn tip(message: &Message) -> Tip {
+pub(super) fn tip(message: &BroadcastMessage) -> Tip {
     let hash = message.signed().hash();
     let [a, b, c, d, e, f, g, h, ..] = hash;
     [a, b, c, d, e, f, g, h]

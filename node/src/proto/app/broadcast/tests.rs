@@ -6,7 +6,7 @@ mod net;
 
 use self::net::*;
 use super::*;
-use ifrit_core::{id::NetworkId, params::Wish, time::Wall};
+use ifrit_core::{id::NetworkId, params::NetworkSpec, time::Wall};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -173,7 +173,7 @@ fn a_flooding_author_is_held_to_its_quota_and_hurts_nobody() {
     let limit = BROADCAST_BURST + 3 * BROADCAST_RATE;
     assert!(got as u64 <= limit, "{got} of {said} messages' bytes in 2 s");
     let (_, bytes) = net.ends[&1].casts.load();
-    assert!(bytes <= BROADCAST_KEPT_PER_AUTHOR + BROADCAST_WINDOW * Message::MAX + 100_000);
+    assert!(bytes <= BROADCAST_KEPT_PER_AUTHOR + BROADCAST_WINDOW * BroadcastMessage::MAX + 100_000);
     net.run(LONG * 2);
     assert_eq!(net.bodies(2, 1).len(), 40);
     net.check();
@@ -197,7 +197,8 @@ fn an_author_of_whom_nobody_knows_is_asked_for_once_it_is_known() {
 fn two_bodies_for_one_number_are_told_once_by_whoever_sees_both() {
     let mut net = Net::new(3);
     let of = RunId { author: id(7), run: 1 };
-    let made = |text: &[u8]| Message::new(&network(), of, 0, Wall(0), text, |body| sign(id(7), body));
+    let made =
+        |text: &[u8]| BroadcastMessage::new(&network(), of, 0, Wall(0), text, |body| sign(id(7), body));
     // The author sends different bodies to the two ends of the line.
     for (n, text) in [(0, b"one"), (2, b"two")] {
         let end = net.ends.get_mut(&n).expect("there");
@@ -229,7 +230,9 @@ fn no_more_is_kept_than_the_member_allows() {
             casts.open(Mono(0), of);
             for n in 0..4 {
                 let body = |body: &[u8]| sign(id(author), body);
-                casts.store.append(Mono(0), Message::new(&network(), of, n, Wall(0), &[7; 1000], body));
+                casts
+                    .store
+                    .append(Mono(0), BroadcastMessage::new(&network(), of, n, Wall(0), &[7; 1000], body));
             }
         }
         let store = casts.store.bytes();
@@ -246,7 +249,8 @@ fn a_neighbour_that_offers_more_than_there_is_room_for_is_asked_again() {
         for run in 1..=BROADCAST_RUNS_MAX as u64 {
             let of = RunId { author: id(author), run };
             casts.open(net.now, of);
-            let message = Message::new(&network(), of, 0, Wall(0), b"x", |body| sign(id(author), body));
+            let message =
+                BroadcastMessage::new(&network(), of, 0, Wall(0), b"x", |body| sign(id(author), body));
             casts.store.append(net.now, message);
         }
     }
@@ -271,7 +275,7 @@ fn hostile() -> impl Strategy<Value = RelayFrame> {
         count,
     });
     let body = (of, 0..100u64, any::<bool>()).prop_map(|(of, sequence, honest)| {
-        let message = Message::new(&network(), of, sequence, Wall(0), b"text", |body| {
+        let message = BroadcastMessage::new(&network(), of, sequence, Wall(0), b"text", |body| {
             if honest { sign(of.author, body) } else { Signature([0; 64]) }
         });
         RelayFrame::Body(message.signed().bytes().to_vec())
@@ -353,7 +357,7 @@ proptest! {
             let run = net.ends[&author].life;
             for (n, end) in net.ends.iter().filter(|(n, _)| **n != author && **n < 100) {
                 let got = end.told.iter().filter(|told| {
-                    matches!(told, BroadcastEvent::Delivered(m) if m.of() == RunId { author: id(author), run })
+                    matches!(told, BroadcastEvent::Delivered(m) if m.run_id() == RunId { author: id(author), run })
                 });
                 prop_assert_eq!(got.count() as u64, count, "of {} at {}", author, n);
             }

@@ -8,7 +8,7 @@ use crate::{
     },
     proto::transport::LinkEvent,
 };
-use ifrit_core::{event::Lane, seed::Seed, time::Wall};
+use ifrit_core::{event::Lane, seed::RngSeed, time::Wall};
 use std::time::Duration;
 
 #[test]
@@ -50,7 +50,7 @@ fn a_dialer_that_is_refused_was_never_up() {
 
 #[test]
 fn an_expired_certificate_is_refused_and_the_allowance_is_honoured() {
-    let allowance = authority(0).root().params.allowance_s;
+    let allowance = authority(0).root().params.max_clock_skew_s;
     for (past, good) in [(allowance - 1, true), (allowance + 1, false)] {
         let mut world = World::new(1);
         let short = identity_until(&world.authority, 2, Wall(START.0 + DAY));
@@ -65,7 +65,7 @@ fn an_expired_certificate_is_refused_and_the_allowance_is_honoured() {
 #[test]
 fn garbage_is_counted_and_harmless() {
     let mut world = World::pair();
-    let mut rng = Seed([7; 32]).rng();
+    let mut rng = RngSeed([7; 32]).rng();
     for round in 0..2000_usize {
         let bytes = (0..round % 1500).map(|_| rng.next_u64() as u8).collect();
         world.inject(9, 1, bytes);
@@ -285,7 +285,7 @@ fn packets_with_a_forged_address_keep_its_host_connected() {
 
 /// Members can dial again and again, too. Each handshake costs much more CPU than bytes.
 #[test]
-#[ignore = "long: .ci/run runs it"]
+#[ignore = "slow; run by .ci/run"]
 fn a_host_that_dials_without_end_is_cut_and_costs_others_no_link() {
     let mut world = World::new(2);
     let before = world.now;

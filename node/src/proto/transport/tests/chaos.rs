@@ -7,7 +7,7 @@ use crate::proto::transport::LinkEvent;
 use ifrit_core::{
     action::DisconnectReason,
     event::Lane,
-    seed::{Rng, Seed},
+    seed::{Rng, RngSeed},
 };
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ fn assert_books(world: &mut World, what: &str) {
 #[test]
 fn the_books_balance_after_chaos() {
     for round in 0..30 {
-        let mut rng = Seed([round; 32]).rng();
+        let mut rng = RngSeed([round; 32]).rng();
         let mut world = World::new(MEMBERS);
         world.loss = [0, 10, 30][usize::from(round % 3)];
         for _ in 0..150 {

@@ -1,4 +1,4 @@
-//! Runs several simulations at once, each in its own process, and reports them in order.
+//! Runs simulations concurrently, each in its own process, and reports the results in order.
 
 use super::progress;
 use ifrit_sim::Outcome;
@@ -22,13 +22,13 @@ pub(super) struct Job {
 }
 
 impl Job {
-    /// Runs it, and returns its outcome.
+    /// Runs the job and returns its outcome.
     pub(super) fn outcome(&self) -> Result<Outcome, String> {
         let output = self.output(&["--json"])?;
         serde_json::from_slice(&output.stdout).map_err(|_| self.error(&output))
     }
 
-    /// Runs it, and returns the summary that it printed, and whether it passed.
+    /// Runs the job and returns its printed summary and whether it passed.
     pub(super) fn summary(&self) -> Result<(String, bool), String> {
         let output = self.output(&[])?;
         match output.status.code() {
@@ -44,7 +44,7 @@ impl Job {
         if let Some(members) = self.members {
             command.args(["--members", &members.to_string()]);
         }
-        // With colours: they are removed when the summary is printed to a file.
+        // Force colours. They are stripped later if the summary is written to a file.
         command.env("CLICOLOR_FORCE", "1").output().map_err(|error| error.to_string())
     }
 
@@ -53,43 +53,43 @@ impl Job {
         let text = text.trim_start_matches("error: ").trim_end();
         match output.status.code() {
             Some(2) => text.into(),
-            _ => format!("{} with seed {} broke down: {text}", self.file.display(), self.seed),
+            _ => format!("{} with seed {} terminated abnormally: {text}", self.file.display(), self.seed),
         }
     }
 }
 
-/// Runs all jobs with `run`, `at_once` of them at a time, and calls `report` for each in order.
+/// Executes all jobs with `run`, at most `concurrency` at a time, and calls `report` for each result in order.
 ///
 /// # Errors
-/// The first error of a job.
+/// Returns the error of the first job that fails.
 pub(super) fn run<T: Send>(
     jobs: &[Job],
-    at_once: usize,
+    concurrency: usize,
     run: impl Fn(&Job) -> Result<T, String> + Sync,
     mut report: impl FnMut(&Job, T),
 ) -> Result<(), String> {
     let bar = if jobs.len() < 2 { ProgressBar::hidden() } else { progress::bar(Some(jobs.len())) };
     let next = AtomicUsize::new(0);
-    let at_once = at_once.clamp(1, jobs.len().max(1));
+    let concurrency = concurrency.clamp(1, jobs.len().max(1));
     thread::scope(|scope| {
-        let (to, from) = mpsc::sync_channel(at_once);
-        for _ in 0..at_once {
-            let (to, next, run) = (to.clone(), &next, &run);
+        let (tx, rx) = mpsc::sync_channel(concurrency);
+        for _ in 0..concurrency {
+            let (tx, next, run) = (tx.clone(), &next, &run);
             scope.spawn(move || {
                 while let Some((i, job)) = take(next, jobs) {
-                    if to.send((i, run(job))).is_err() {
+                    if tx.send((i, run(job))).is_err() {
                         return;
                     }
                 }
             });
         }
-        drop(to);
-        let mut early = BTreeMap::new();
+        drop(tx);
+        let mut finished = BTreeMap::new();
         let mut next_in_order = 0;
-        for (i, outcome) in from {
+        for (i, outcome) in rx {
             bar.inc(1);
-            early.insert(i, outcome);
-            while let Some(outcome) = early.remove(&next_in_order) {
+            finished.insert(i, outcome);
+            while let Some(outcome) = finished.remove(&next_in_order) {
                 let outcome = outcome.inspect_err(|_| bar.finish_and_clear())?;
                 bar.suspend(|| report(&jobs[next_in_order], outcome));
                 next_in_order += 1;

@@ -1,4 +1,4 @@
-//! The subcommands, one file each.
+//! Subcommands, one per file.
 
 pub(crate) mod compare;
 mod jobs;
@@ -10,5 +10,5 @@ pub(crate) mod search;
 pub(crate) mod shrink;
 pub(crate) mod sweep;
 
-/// Whether all checks passed. An error is a sentence about the input.
+/// Whether all checks passed, or a message describing the invalid input.
 pub(crate) type CommandResult = Result<bool, String>;

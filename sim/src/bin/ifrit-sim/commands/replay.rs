@@ -1,14 +1,14 @@
-//! `replay TRACE`: repeats a recorded run, and compares.
+//! `replay TRACE`: replays a recorded run and compares the result with the recording.
 
 use super::CommandResult;
 use ifrit_core::recorder::{self, Ended, ReplayError, Replayed};
 use ifrit_node::pki::RingVerifier;
-use ifrit_sim::trace::{self, Repetition, Trace};
+use ifrit_sim::trace::{self, ReplayResult, Trace};
 use std::{path::PathBuf, sync::Arc};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A file from `ifrit agent --record` or `ifrit-sim run --trace`
+    /// Trace file written by `ifrit agent --record` or `ifrit-sim run --trace`
     trace: PathBuf,
     /// Print the result as one JSON line
     #[arg(long)]
@@ -20,25 +20,25 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     let bytes = std::fs::read(&args.trace).map_err(|error| format!("{file}: {error}"))?;
     if ifrit_sim::is_member_trace(&bytes) {
         let replayed = recorder::replay(&bytes, Arc::new(RingVerifier));
-        return member(args, replayed).map_err(|error| format!("{file}: {error}"));
+        return print_member_result(args, replayed).map_err(|error| format!("{file}: {error}"));
     }
     let text = std::str::from_utf8(&bytes).map_err(|_| {
-        format!("{file} is neither a trace of a member (`ifrit agent --record`) nor of a simulation (`ifrit-sim run --trace`)")
+        format!("{file} is neither a member trace (`ifrit agent --record`) nor a simulation trace (`ifrit-sim run --trace`)")
     })?;
     let trace = Trace::read(text).map_err(|error| format!("{file}: {error}"))?;
-    let repeated = trace::repeat(&trace).map_err(|error| error.to_string())?;
-    Ok(simulated(args, &trace, &repeated))
+    let repeated = trace::rerun(&trace).map_err(|error| error.to_string())?;
+    Ok(print_simulation_result(args, &trace, &repeated))
 }
 
-/// Prints the result for the trace of a real member. It is an error only if the file is no such trace.
-fn member(args: &Args, replayed: Result<Replayed, ReplayError>) -> Result<bool, String> {
-    let (equal, words) = match &replayed {
-        Ok(replayed) => (true, in_words(replayed)),
+/// Prints the result of replaying a real member's trace. Fails only if the file is not a valid member trace.
+fn print_member_result(args: &Args, replayed: Result<Replayed, ReplayError>) -> Result<bool, String> {
+    let (equal, message) = match &replayed {
+        Ok(replayed) => (true, describe(replayed)),
         Err(differs @ ReplayError::Differs(_)) => (false, format!("differs: {differs}")),
         Err(error) => return Err(error.to_string()),
     };
     if !args.json {
-        anstream::println!("{words}");
+        anstream::println!("{message}");
         return Ok(equal);
     }
     let line = match &replayed {
@@ -47,38 +47,38 @@ fn member(args: &Args, replayed: Result<Replayed, ReplayError>) -> Result<bool, 
             "records": replayed.records, "events": replayed.events, "actions": replayed.actions,
             "ended": ended(replayed.ended),
         }),
-        Err(_) => serde_json::json!({ "format": 1, "equal": false, "detail": words }),
+        Err(_) => serde_json::json!({ "format": 1, "equal": false, "detail": message }),
     };
     anstream::println!("{line}");
     Ok(equal)
 }
 
-fn in_words(replayed: &Replayed) -> String {
+fn describe(replayed: &Replayed) -> String {
     format!(
-        "equal: {} records of {}, made by version {}\n  {} events, {} actions, each as it was recorded\n  {}",
+        "equal: {} records from {}, recorded by version {}\n  {} events, {} actions, all matching the recording\n  {}",
         replayed.records,
         replayed.member,
         replayed.version,
         replayed.events,
         replayed.actions,
         match replayed.ended {
-            Ended::Whole => "the run ended normally",
-            Ended::Gap => "the recorder ran out of room there, and lost what followed",
-            Ended::Cut { half: false } => "the trace ends there, between two records",
-            Ended::Cut { half: true } => "the trace ends there, within a record",
+            Ended::Complete => "the run ended normally",
+            Ended::Gap => "the recorder ran out of space at that point and dropped the rest",
+            Ended::Truncated { mid_record: false } => "the trace is truncated at a record boundary",
+            Ended::Truncated { mid_record: true } => "the trace is truncated in the middle of a record",
         }
     )
 }
 
 fn ended(ended: Ended) -> &'static str {
     match ended {
-        Ended::Whole => "whole",
+        Ended::Complete => "whole",
         Ended::Gap => "gap",
-        Ended::Cut { .. } => "cut",
+        Ended::Truncated { .. } => "cut",
     }
 }
 
-fn simulated(args: &Args, trace: &Trace, repeated: &Repetition) -> bool {
+fn print_simulation_result(args: &Args, trace: &Trace, repeated: &ReplayResult) -> bool {
     let equal = repeated.differs.is_none();
     if args.json {
         let detail = repeated.differs.as_ref().map(ToString::to_string);
@@ -90,7 +90,7 @@ fn simulated(args: &Args, trace: &Trace, repeated: &Repetition) -> bool {
     let header = &trace.header;
     match &repeated.differs {
         None => anstream::println!(
-            "equal: {} with seed {} did the same again at all {} moments of the trace",
+            "equal: {} with seed {} matched the trace at all {} checkpoints",
             header.name,
             header.seed,
             repeated.equal

@@ -15,19 +15,19 @@ pub(crate) struct Args {
     /// Run only this seed
     #[arg(long)]
     seed: Option<u64>,
-    /// Number of members, instead of that in the scenario
+    /// Override the number of members in the scenario
     #[arg(long)]
     members: Option<usize>,
     /// Print one JSON line per seed, in order
     #[arg(long)]
     json: bool,
-    /// Seeds to run at the same time, each in its own process
+    /// Number of seeds to run in parallel, each in its own process
     #[arg(long, default_value_t = 1)]
     jobs: usize,
     /// Write a trace for `report` and `replay` (one seed only)
     #[arg(long, value_name = "OUT")]
     trace: Option<PathBuf>,
-    /// Write an HTML page about the run (one seed only)
+    /// Write an HTML report for the run (one seed only)
     #[arg(long, value_name = "OUT.html")]
     report: Option<PathBuf>,
 }
@@ -35,15 +35,15 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> CommandResult {
     let scenario = Scenario::read(&args.file, args.members).map_err(|error| error.to_string())?;
     match (args.seed, &scenario.seeds[..]) {
-        (Some(seed), _) | (None, &[seed]) => run_here(args, &scenario, seed),
+        (Some(seed), _) | (None, &[seed]) => run_in_process(args, &scenario, seed),
         (None, _) if args.trace.is_some() || args.report.is_some() => {
-            Err("the scenario has several seeds, but a trace or a report is about one run: add --seed".into())
+            Err("the scenario has several seeds, but a trace or report covers a single run: select one with --seed".into())
         }
         (None, seeds) => run_each(args, seeds),
     }
 }
 
-fn run_here(args: &Args, scenario: &Scenario, seed: u64) -> CommandResult {
+fn run_in_process(args: &Args, scenario: &Scenario, seed: u64) -> CommandResult {
     if args.json && args.trace.is_none() && args.report.is_none() {
         let outcome =
             ifrit_sim::run(scenario, seed, Options::default()).map_err(|error| error.to_string())?;

@@ -1,4 +1,4 @@
-//! `search`: looks for attacks that remove a correct member. `search --show PLAN` shows one that was found.
+//! `search`: searches for attacks that remove a correct member. `search --show PLAN` replays a counterexample.
 
 use super::{CommandResult, progress};
 use anstream::println;
@@ -14,54 +14,54 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often the progress bar is updated.
+/// Interval between progress bar updates.
 const TICK: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The first seed; each job takes the next one
+    /// First seed; jobs use consecutive seeds
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// How long to search: 30s, 5m, 1h
     #[arg(long = "for", value_name = "DURATION", default_value = "1m", value_parser = humantime::parse_duration)]
     span: Duration,
-    /// Searches at the same time [default: one per processor]
+    /// Number of searches to run in parallel [default: one per CPU]
     #[arg(long)]
     jobs: Option<usize>,
-    /// Stop after this many finds
+    /// Stop after this many counterexamples
     #[arg(long, default_value_t = 1)]
     finds: usize,
-    /// Leave out `clocks` (different clocks, wrong dates) or `faults` (loss, crashes, joins, cut links)
+    /// Exclude `clocks` (clock skew, false timestamps) or `faults` (packet loss, crashes, joins, severed links)
     #[arg(long, value_delimiter = ',')]
-    without: Vec<What>,
-    /// Run a plan that a search has found, and print what each member observes
+    without: Vec<Exclusion>,
+    /// Run a plan found by an earlier search and print each member's observations
     #[arg(long, value_name = "PLAN", conflicts_with_all = ["span", "jobs", "finds", "without"])]
     show: Option<Plan>,
-    /// Print one JSON line per find, and one at the end
+    /// Print one JSON line per counterexample, followed by a summary line
     #[arg(long)]
     json: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum What {
+enum Exclusion {
     Clocks,
     Faults,
 }
 
-/// The JSON line of a find.
+/// JSON output for a counterexample.
 #[derive(Debug, Serialize)]
-struct Find {
+struct Counterexample {
     seed: u64,
-    /// The runs and seconds until it was found, without those that shrank it.
+    /// Number of runs and seconds needed to find the counterexample, excluding shrinking.
     runs: u64,
     seconds: f64,
     plan: String,
     story: String,
 }
 
-/// The JSON line at the end.
+/// Final summary line of the JSON output.
 #[derive(Debug, Serialize)]
-struct End {
+struct Summary {
     runs: u64,
     seconds: f64,
     finds: usize,
@@ -75,76 +75,83 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     }
     let jobs = args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get)).max(1);
     let without = Exclude {
-        clocks: args.without.contains(&What::Clocks),
-        faults: args.without.contains(&What::Faults),
+        clocks: args.without.contains(&Exclusion::Clocks),
+        faults: args.without.contains(&Exclusion::Faults),
     };
-    let (began, bar) = (now(), progress::bar(None));
-    let (runs, over) = (AtomicU64::new(0), AtomicBool::new(false));
+    let (started, bar) = (now(), progress::bar(None));
+    let (runs, stop) = (AtomicU64::new(0), AtomicBool::new(false));
     let mut finds = 0;
     thread::scope(|scope| {
-        let (to, from) = mpsc::sync_channel(jobs);
+        let (tx, rx) = mpsc::sync_channel(jobs);
         for seed in (args.seed..).take(jobs) {
-            let (to, runs, over) = (to.clone(), &runs, &over);
+            let (tx, runs, stop) = (tx.clone(), &runs, &stop);
             scope.spawn(move || {
                 let mut search = Search::new(seed, without);
-                while !over.load(Relaxed) {
+                while !stop.load(Relaxed) {
                     let found = search.step();
                     runs.fetch_add(1, Relaxed);
                     let Some(plan) = found else { continue };
-                    let seconds = now().duration_since(began).as_secs_f64();
+                    let seconds = now().duration_since(started).as_secs_f64();
                     let plan = search.shrink(plan);
                     let story = search::show(&plan, false).0;
-                    let find = Find { seed, runs: search.runs(), seconds, plan: plan.to_string(), story };
-                    if to.send(find).is_err() {
+                    let counterexample =
+                        Counterexample { seed, runs: search.runs(), seconds, plan: plan.to_string(), story };
+                    if tx.send(counterexample).is_err() {
                         return;
                     }
                 }
             });
         }
-        drop(to);
-        while finds < args.finds && began.elapsed() < args.span {
-            match from.recv_timeout(TICK) {
-                Ok(find) => {
+        drop(tx);
+        while finds < args.finds && started.elapsed() < args.span {
+            match rx.recv_timeout(TICK) {
+                Ok(counterexample) => {
                     finds += 1;
-                    bar.suspend(|| print(args, &find));
+                    bar.suspend(|| print(args, &counterexample));
                 }
                 Err(RecvTimeoutError::Timeout) => bar.set_position(runs.load(Relaxed)),
                 Err(RecvTimeoutError::Disconnected) => break,
             }
         }
-        over.store(true, Relaxed);
-        // Plans that were found in the last moment are shrunk and printed too.
-        for find in from.iter().take(args.finds - finds) {
+        stop.store(true, Relaxed);
+        // Also shrink and print plans that were found just before the deadline.
+        for counterexample in rx.iter().take(args.finds - finds) {
             finds += 1;
-            bar.suspend(|| print(args, &find));
+            bar.suspend(|| print(args, &counterexample));
         }
-        // A thread with more finds must not wait for a receiver for ever.
-        drop(from);
+        // Drop the receiver so that threads with further counterexamples do not block forever.
+        drop(rx);
     });
     bar.finish_and_clear();
-    let end = End { runs: runs.load(Relaxed), seconds: began.elapsed().as_secs_f64(), finds };
+    let summary = Summary { runs: runs.load(Relaxed), seconds: started.elapsed().as_secs_f64(), finds };
     match args.json {
-        true => println!("{}", line(&end)),
-        false => println!("{} runs in {:.0} s: {} attacks found", end.runs, end.seconds, end.finds),
+        true => println!("{}", line(&summary)),
+        false => {
+            println!("{} runs in {:.0} s: {} attacks found", summary.runs, summary.seconds, summary.finds)
+        }
     }
     Ok(finds == 0)
 }
 
-fn print(args: &Args, find: &Find) {
+fn print(args: &Args, counterexample: &Counterexample) {
     if args.json {
-        return println!("{}", line(find));
+        return println!("{}", line(counterexample));
     }
     println!(
-        "A correct member is removed (seed {}, after {} runs and {:.1} s):\n{}\n  show it: ifrit-sim search --show {}\n",
-        find.seed, find.runs, find.seconds, find.story, find.plan
+        "A correct member was removed (seed {}, after {} runs and {:.1} s):\n{}\n  show it: ifrit-sim search --show {}\n",
+        counterexample.seed,
+        counterexample.runs,
+        counterexample.seconds,
+        counterexample.story,
+        counterexample.plan
     );
 }
 
-fn line(of: &impl Serialize) -> String {
-    serde_json::to_string(of).expect("plain data always serialises")
+fn line(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("plain data always serialises")
 }
 
-#[expect(clippy::disallowed_methods, reason = "the time limit is real time")]
+#[expect(clippy::disallowed_methods, reason = "the time limit is measured in real time")]
 fn now() -> Instant {
     Instant::now()
 }

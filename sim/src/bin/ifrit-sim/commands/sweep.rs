@@ -1,4 +1,4 @@
-//! `sweep FILE…`: runs many seeds, on one machine or on several, and prints the worst.
+//! `sweep FILE…`: runs many seeds, on one or more machines, and prints the worst results.
 
 use super::{
     CommandResult,
@@ -17,50 +17,51 @@ pub(crate) struct Args {
     /// The scenario files
     #[arg(required_unless_present = "generated")]
     files: Vec<PathBuf>,
-    /// Run a random scenario for each seed. Other commands take it as `generated:SEED`
+    /// Generate a random scenario for each seed. Other commands accept it as `generated:SEED`
     #[arg(long, requires = "seeds")]
     generated: bool,
-    /// A number of seeds, or a range like `100..200` [default: those of each scenario]
+    /// Number of seeds, or a range such as `100..200` [default: each scenario's own seeds]
     #[arg(long, value_parser = seeds)]
     seeds: Option<Seeds>,
-    /// Number of members, instead of those in the scenarios
+    /// Override the number of members in the scenarios
     #[arg(long)]
     members: Option<usize>,
-    /// Runs at the same time [default: one per processor]
+    /// Number of runs to execute in parallel [default: one per CPU]
     #[arg(long)]
     jobs: Option<usize>,
     /// Print one JSON line per run, in order
     #[arg(long)]
     json: bool,
-    /// Run one of N parts, each on its own machine: 0/N, 1/N and so on
+    /// Run only one of N shards (0/N, 1/N and so on), to split a sweep across machines
     #[arg(long, value_name = "I/N", value_parser = shard)]
     shard: Option<Shard>,
-    /// Files with the JSON lines of all parts. Makes only the runs that are missing there
+    /// Files with the JSON output of all shards. Only runs missing from these files are executed
     #[arg(long, value_name = "FILE", num_args = 1..)]
     results: Vec<PathBuf>,
 }
 
-/// One part of a sweep.
+/// One shard of a sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Shard {
-    number: usize,
+    index: usize,
     of: usize,
 }
 
 fn shard(text: &str) -> Result<Shard, String> {
-    let parts = text.split_once('/').and_then(|(number, of)| Some((number.parse().ok()?, of.parse().ok()?)));
-    let shard = parts.map(|(number, of)| Shard { number, of }).filter(|shard| shard.number < shard.of);
-    shard.ok_or_else(|| format!("`{text}` is no part: of 4 parts, the first is 0/4 and the last 3/4"))
+    let parts = text.split_once('/').and_then(|(index, of)| Some((index.parse().ok()?, of.parse().ok()?)));
+    let shard = parts.map(|(index, of)| Shard { index, of }).filter(|shard| shard.index < shard.of);
+    shard.ok_or_else(|| format!("invalid shard `{text}`: expected I/N, such as 0/4 to 3/4 for 4 shards"))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Seeds(std::ops::Range<u64>);
 
 fn seeds(text: &str) -> Result<Seeds, String> {
-    let number = |text: &str| text.parse::<u64>().map_err(|_| format!("`{text}` is not a whole number"));
+    let parse =
+        |text: &str| text.parse::<u64>().map_err(|_| format!("`{text}` is not a non-negative integer"));
     let seeds = match text.split_once("..") {
-        Some((from, to)) => number(from)?..number(to)?,
-        None => 0..number(text)?,
+        Some((from, to)) => parse(from)?..parse(to)?,
+        None => 0..parse(text)?,
     };
     if seeds.is_empty() { Err("the range is empty".into()) } else { Ok(Seeds(seeds)) }
 }
@@ -72,21 +73,23 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         let seeds = args.seeds.as_ref().map_or(scenario.seeds, |seeds| seeds.0.clone().collect());
         all.extend(seeds.into_iter().map(|seed| Job { file: file.clone(), seed, members: args.members }));
     }
-    if let Some(Seeds(seeds)) = args.seeds.as_ref().filter(|_| args.generated) {
+    if args.generated
+        && let Some(Seeds(seeds)) = &args.seeds
+    {
         let job = |seed| Job { file: scenario::generated_name(seed).into(), seed, members: args.members };
         all.extend(seeds.clone().map(job));
     }
-    if let Some(Shard { number, of }) = args.shard {
-        all = all.into_iter().skip(number).step_by(of).collect();
+    if let Some(Shard { index, of }) = args.shard {
+        all = all.into_iter().skip(index).step_by(of).collect();
     }
     let mut known = BTreeMap::new();
     for file in &args.results {
         known.extend(compare::read(file)?);
     }
     let outcome = |job: &Job| known.get(&key(job)?).cloned().map_or_else(|| job.outcome(), Ok);
-    let at_once = args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get));
+    let concurrency = args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get));
     let mut runs = Vec::new();
-    jobs::run(&all, at_once, outcome, |job, outcome| {
+    jobs::run(&all, concurrency, outcome, |job, outcome| {
         if args.json {
             println!("{}", outcome.line());
         }
@@ -106,12 +109,12 @@ fn key(job: &Job) -> Result<Key, String> {
     Ok((scenario.name, scenario.members, job.seed))
 }
 
-/// A figure whose worst run is printed: name, value (higher is worse), unit.
-type Figure = (&'static str, fn(&Outcome) -> Option<f64>, &'static str);
+/// A metric for which the worst run is printed: name, value (higher is worse) and unit.
+type Metric = (&'static str, fn(&Outcome) -> Option<f64>, &'static str);
 
-const FIGURES: &[Figure] = &[
-    ("latest convergence", |outcome| outcome.converged_at_s, "s"),
-    ("latest detection", |outcome| outcome.detection.all_s, "s"),
+const METRICS: &[Metric] = &[
+    ("slowest convergence", |outcome| outcome.converged_at_s, "s"),
+    ("slowest detection", |outcome| outcome.detection.all_s, "s"),
     ("most false removals, in pairs", |outcome| Some(outcome.false_removals.pairs as f64), ""),
     ("most state changes among healthy members", |outcome| Some(outcome.transitions.healthy as f64), ""),
     (
@@ -119,10 +122,10 @@ const FIGURES: &[Figure] = &[
         |outcome| Some(outcome.transitions.disturbed_max as f64),
         "",
     ),
-    ("most traffic", |outcome| Some(outcome.traffic.bytes_per_member_per_s.max), "B/s"),
+    ("highest traffic", |outcome| Some(outcome.traffic.bytes_per_member_per_s.max), "B/s"),
 ];
 
-/// Prints how many runs had each feature.
+/// Prints the number of runs that used each feature.
 fn distribution(runs: &[(Job, Outcome)]) -> Result<(), String> {
     let read =
         |(job, _): &(Job, _)| Scenario::read(&job.file, job.members).map_err(|error| error.to_string());
@@ -138,8 +141,8 @@ fn distribution(runs: &[(Job, Outcome)]) -> Result<(), String> {
 fn summary(runs: &[(Job, Outcome)]) {
     let failed: Vec<_> = runs.iter().filter(|(_, outcome)| !outcome.passed()).collect();
     println!("{} of {} runs passed", runs.len() - failed.len(), runs.len());
-    for (name, figure, unit) in FIGURES {
-        let worst = runs.iter().filter_map(|run| figure(&run.1).map(|value| (value, run)));
+    for (name, metric, unit) in METRICS {
+        let worst = runs.iter().filter_map(|run| metric(&run.1).map(|value| (value, run)));
         if let Some((value, (job, outcome))) =
             worst.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|(value, _)| *value > 0.0)
         {
@@ -154,11 +157,11 @@ fn summary(runs: &[(Job, Outcome)]) {
         println!("  {line}");
     }
     for (job, outcome) in failed {
-        let why = outcome
+        let reason = outcome
             .violations
             .first()
             .map_or(String::new(), |violation| format!("{}: {}", violation.invariant, violation.detail));
-        println!("failed: {}   # {why}", run_command(&job.file.to_string_lossy(), job.seed, job.members));
+        println!("failed: {}   # {reason}", run_command(&job.file.to_string_lossy(), job.seed, job.members));
     }
 }
 
@@ -167,15 +170,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seeds_are_a_count_or_a_range() {
+    fn seeds_parse_as_count_or_range() {
         assert_eq!(seeds("3"), Ok(Seeds(0..3)));
         assert_eq!(seeds("100..200"), Ok(Seeds(100..200)));
         assert!(seeds("0").is_err() && seeds("5..5").is_err() && seeds("x").is_err());
     }
 
     #[test]
-    fn parts_are_numbered_from_zero() {
-        assert_eq!(shard("3/4"), Ok(Shard { number: 3, of: 4 }));
+    fn shards_are_numbered_from_zero() {
+        assert_eq!(shard("3/4"), Ok(Shard { index: 3, of: 4 }));
         assert!(["4/4", "0/0", "1", "a/b"].into_iter().all(|text| shard(text).is_err()));
     }
 }

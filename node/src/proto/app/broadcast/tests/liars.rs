@@ -11,11 +11,11 @@ fn range(of: RunId, numbers: Range<u64>) -> RelayFrame {
     RelayFrame::Range { of, first: numbers.start, next: numbers.end, tip: Default::default() }
 }
 
-fn made(of: RunId, sequence: u64, text: &[u8]) -> Message {
-    Message::new(&network(), of, sequence, Wall(0), text, |body| sign(of.author, body))
+fn made(of: RunId, sequence: u64, text: &[u8]) -> BroadcastMessage {
+    BroadcastMessage::new(&network(), of, sequence, Wall(0), text, |body| sign(of.author, body))
 }
 
-fn body(message: &Message) -> RelayFrame {
+fn body(message: &BroadcastMessage) -> RelayFrame {
     RelayFrame::Body(message.signed().bytes().to_vec())
 }
 
@@ -115,7 +115,7 @@ fn what_a_neighbour_is_given_is_bounded_however_often_it_comes_anew() {
         let content = std::iter::from_fn(|| casts.next_content(Mono(MS), &id(1)));
         uploaded += content.map(|frame| frame.encode().len() as u64).sum::<u64>();
     }
-    assert!(uploaded <= BROADCAST_GIVEN_BURST + 2 * Message::MAX as u64, "{uploaded} bytes");
+    assert!(uploaded <= BROADCAST_GIVEN_BURST + 2 * BroadcastMessage::MAX as u64, "{uploaded} bytes");
     assert!(uploaded >= BROADCAST_GIVEN_BURST, "{uploaded} bytes");
 }
 
@@ -127,12 +127,12 @@ impl Validator for Counting {
         true
     }
 
-    fn verifies(&self, message: &Message) -> bool {
+    fn verifies(&self, message: &BroadcastMessage) -> bool {
         self.0.set(self.0.get() + 1);
         Known(u8::MAX).verifies(message)
     }
 
-    fn is_untimely(&self, _: &Message) -> bool {
+    fn is_untimely(&self, _: &BroadcastMessage) -> bool {
         false
     }
 
@@ -177,11 +177,11 @@ impl Validator for Later {
         self.known.knows(author)
     }
 
-    fn verifies(&self, message: &Message) -> bool {
+    fn verifies(&self, message: &BroadcastMessage) -> bool {
         self.known.verifies(message)
     }
 
-    fn is_untimely(&self, message: &Message) -> bool {
+    fn is_untimely(&self, message: &BroadcastMessage) -> bool {
         untimely(&network(), clocks(self.now).wall, message)
     }
 
@@ -229,13 +229,13 @@ fn an_author_that_nobody_knows_for_a_moment_is_not_forgotten() {
 
 /// A tenth of the members sends nothing, sends no bodies, or sends wrong ones.
 #[test]
-#[ignore = "long: .ci/run runs it"]
+#[ignore = "slow; run by .ci/run"]
 fn all_correct_members_get_each_broadcast_among_a_tenth_of_liars() {
     let mut net = Net::on_rings(120, 17);
     net.shared.ping_turns = 100;
     let habits = [Habit::Mute, Habit::Silent, Habit::Garbler];
     for (n, habit) in (0..12).zip(habits.into_iter().cycle()) {
-        net.set_habit((n * 10 + 1), habit);
+        net.set_habit(n * 10 + 1, habit);
     }
     let is_correct = |n: u8| n % 10 != 1;
     let (mut took, mut late) = (Duration::ZERO, 0);

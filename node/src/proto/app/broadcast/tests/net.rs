@@ -9,7 +9,8 @@ pub(super) const MS: u64 = 1_000_000;
 
 pub(super) fn network() -> NetworkParams {
     let patience = Some(Duration::from_millis(1470)); // Δ = 0.8 s
-    NetworkParams::new(NetworkId([9; 32]), &Wish { patience, ..Wish::default() }).expect("valid")
+    NetworkParams::new(NetworkId([9; 32]), &NetworkSpec { patience, ..NetworkSpec::default() })
+        .expect("valid")
 }
 
 /// A fake signature: the first byte of the author's id, and the last byte of the body.
@@ -34,12 +35,13 @@ impl Validator for Known {
         author.0[0] < self.0
     }
 
-    fn verifies(&self, message: &Message) -> bool {
+    fn verifies(&self, message: &BroadcastMessage) -> bool {
         let signed = message.signed();
-        self.knows(&message.of().author) && signed.signature() == sign(message.of().author, signed.body())
+        self.knows(&message.run_id().author)
+            && signed.signature() == sign(message.run_id().author, signed.body())
     }
 
-    fn is_untimely(&self, _: &Message) -> bool {
+    fn is_untimely(&self, _: &BroadcastMessage) -> bool {
         false
     }
 
@@ -59,11 +61,11 @@ impl Validator for Near {
         self.known.knows(author)
     }
 
-    fn verifies(&self, message: &Message) -> bool {
+    fn verifies(&self, message: &BroadcastMessage) -> bool {
         self.known.verifies(message)
     }
 
-    fn is_untimely(&self, message: &Message) -> bool {
+    fn is_untimely(&self, message: &BroadcastMessage) -> bool {
         self.known.is_untimely(message)
     }
 
@@ -313,7 +315,7 @@ impl Net {
     /// The bodies and missed numbers that `n` has received from an author.
     pub(super) fn heard(&self, n: u8, author: u8) -> Vec<Result<Vec<u8>, Range<u64>>> {
         let of = |told: &BroadcastEvent| match told {
-            BroadcastEvent::Delivered(message) if message.of().author == id(author) => {
+            BroadcastEvent::Delivered(message) if message.run_id().author == id(author) => {
                 Some(Ok(message.bytes().to_vec()))
             }
             BroadcastEvent::Missed { of, numbers } if of.author == id(author) => Some(Err(numbers.clone())),
@@ -333,8 +335,8 @@ impl Net {
             for told in &end.told {
                 match told {
                     BroadcastEvent::Delivered(message) => {
-                        let expected = next.entry(message.of()).or_default();
-                        assert_eq!(message.sequence(), *expected, "at {n}: {:?}", message.of());
+                        let expected = next.entry(message.run_id()).or_default();
+                        assert_eq!(message.sequence(), *expected, "at {n}: {:?}", message.run_id());
                         *expected += 1;
                     }
                     BroadcastEvent::Missed { of, numbers } => {

@@ -118,9 +118,9 @@ fn released_memory_skips_stopped_and_unread_streams() {
     for id in &queued[..10] {
         stop(&mut world, *id);
     }
-    reader.ignored.extend(&queued[10..]);
     start_messages(&mut world, 2, 20, 1000);
     reader.until(&mut world, |_, framing| waiting(framing).len() == 30);
+    reader.ignored.extend(&queued[10..]);
     let first = reserving(&world)[0];
     stop(&mut world, first);
     reader.until(&mut world, |reader, _| reader.count(2) == 20);
