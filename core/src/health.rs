@@ -79,6 +79,11 @@ impl Health {
         self.is_degraded
     }
 
+    /// Returns `false` while the local member is degraded: its missed pings say nothing about its peers (R8).
+    pub(crate) fn may_accuse(&self) -> bool {
+        !self.is_degraded
+    }
+
     /// Records a connected peer's report on the health of its links.
     pub(crate) fn on_report(&mut self, from: MemberId, percent: u8, now: Mono) {
         self.reports.insert(from, (if percent <= 100 { percent } else { 0 }, now));
@@ -154,7 +159,8 @@ impl Health {
         self.is_degraded = false;
         self.recovered = Some(now);
         self.strike = Some(Strike { at: now, is_repeat: false, is_own_fault: false });
-        self.recovers = planted!(Restless => self.recovers, else None);
+        planted!(Restless => return true);
+        self.recovers = None;
         true
     }
 

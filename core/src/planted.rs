@@ -2,13 +2,13 @@
 //!
 //! Both are compiled in only with `--cfg ifrit_bug`. Such a build contains every bug, and `plant` selects the one that is active in the process. `sim/tests/bugs` lists which test detects each bug.
 
-/// `planted!(Bug => wrong)` runs `wrong` if the bug is active. `planted!(Bug => wrong, else right)` evaluates to `wrong` if the bug is active and to `right` otherwise.
+/// Plants a bug, as a one-line statement before or after the correct code. It expands to nothing in normal builds.
+///
+/// - `planted!(Bug => wrong)` runs `wrong` if the bug is active, and `planted!(Bug if condition => wrong)` only if the condition holds too.
+/// - `planted!(Bug => let name = wrong)` replaces the value of the variable `name` if the bug is active.
 #[cfg(not(ifrit_bug))]
 macro_rules! planted {
-    ($bug:ident => $wrong:expr) => {};
-    ($bug:ident => $wrong:expr, else $right:expr) => {
-        $right
-    };
+    ($bug:ident $($wrong:tt)*) => {};
 }
 
 /// Counts how often this point is reached. A no-op in normal builds.
@@ -21,13 +21,13 @@ macro_rules! mark {
 
 #[cfg(ifrit_bug)]
 macro_rules! planted {
-    ($bug:ident => $wrong:expr) => {
-        if $crate::planted::is_on($crate::planted::Bug::$bug) {
+    ($bug:ident => let $name:ident = $wrong:expr) => {
+        let $name = if $crate::planted::is_on($crate::planted::Bug::$bug) { $wrong } else { $name };
+    };
+    ($bug:ident $(if $condition:expr)? => $wrong:expr) => {
+        if $crate::planted::is_on($crate::planted::Bug::$bug) $(&& $condition)? {
             $wrong;
         }
-    };
-    ($bug:ident => $wrong:expr, else $right:expr) => {
-        if $crate::planted::is_on($crate::planted::Bug::$bug) { $wrong } else { $right }
     };
 }
 

@@ -173,7 +173,8 @@ impl Bootstrap {
             return None;
         }
         let is_useless = exchange.links.useless_for(contact, now) > delta * 2;
-        if planted!(StallerKept => false, else is_useless) {
+        planted!(StallerKept => let is_useless = false);
+        if is_useless {
             return Some(ContactStep::Disconnect);
         }
         let is_other_running = now.since(self.sync_started) < delta / 4

@@ -143,10 +143,8 @@ impl Detector {
     ) {
         mark!(R5DialMiss);
         let timeout = members.params().ping_timeout;
-        planted!(NoLinkNoMiss => {
-            dialer.dial(member, members, out, now);
-            return self.on_withheld(&member, now + timeout);
-        });
+        planted!(NoLinkNoMiss => dialer.dial(member, members, out, now));
+        planted!(NoLinkNoMiss => return self.on_withheld(&member, now + timeout));
         if let Some(started) = dialer.running_since(&member) {
             let remaining = (started + timeout * DIAL_PINGS).since(now);
             self.on_sent(&member, true, now, remaining.max(timeout));

@@ -400,9 +400,7 @@ impl Detector {
 
     /// R5: returns the number of consecutive misses required for an accusation. It is derived from the median loss to all *other* monitored members, never from the loss to the accused.
     fn misses_needed(&self, accused: &MemberId, params: &Params) -> u32 {
-        planted!(OwnLoss => {
-            return params.misses(self.targets.get(accused).and_then(|target| target.loss).unwrap_or(params.loss_ppm));
-        });
+        planted!(OwnLoss => return params.misses(self.loss_of(accused).unwrap_or(params.loss_ppm)));
         let others = self.targets.iter().filter(|(id, _)| *id != accused);
         let others: Vec<u32> = others.filter_map(|(_, target)| target.loss).collect();
         if others.len() < MEDIAN_OTHERS_MIN {
@@ -644,6 +642,13 @@ impl Target {
     /// Returns the target's next deadline: the timeout of the outstanding ping, or the time of the next ping.
     fn deadline(&self) -> Mono {
         self.pending.map_or(self.next, |pending| pending.missed_at)
+    }
+}
+
+#[cfg(ifrit_bug)]
+impl Detector {
+    fn loss_of(&self, member: &MemberId) -> Option<u32> {
+        self.targets.get(member)?.loss
     }
 }
 

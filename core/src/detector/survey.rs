@@ -108,7 +108,7 @@ fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
     planted!(NoDuty => return false);
     let Some(suspicion) = members.suspicion(ix) else { return false };
     let mask = members.peer(ix).note.mask();
-    if suspicion.rank.is_none() || !mask.enabled(ring) {
+    if !suspicion.is_down() || !mask.enabled(ring) {
         return false;
     }
     let is_valid = |ring: u8| suspicion.slot(ring).is_some_and(|slot| slot.valid);

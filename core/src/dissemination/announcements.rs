@@ -51,6 +51,17 @@ impl Announcements {
         }
     }
 
+    /// Schedules the announcement of a received accusation, before it is stored.
+    ///
+    /// R7: the first accusation is pushed. Later ones were already delayed by their accusers. Delaying them by Δ at every hop would leave views inconsistent for seconds, and syncs would deliver them at several times the cost.
+    pub(crate) fn on_accusation(&mut self, accused: MemberId, members: &Membership, now: Mono) {
+        if members.ix(&accused).is_some_and(|ix| members.is_suspected(ix)) {
+            self.add_to_batch(accused);
+        } else {
+            self.add_later(accused, members.delta(), now);
+        }
+    }
+
     /// Queues the deferred announcements that are due, unless a newer note has invalidated the accusations.
     pub(crate) fn poll(&mut self, members: &Membership, now: Mono) {
         while let Some((at, id)) = self.later.first().copied().filter(|(at, _)| *at <= now) {

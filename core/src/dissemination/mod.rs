@@ -11,6 +11,7 @@ mod referrals;
 mod requests;
 mod revocations;
 mod sync;
+mod uploads;
 
 pub(crate) use announcements::Announcements;
 pub(crate) use inquiries::Inquiries;
@@ -19,3 +20,4 @@ pub(crate) use referrals::Referrals;
 pub(crate) use requests::{Requester, Requests};
 pub(crate) use revocations::ListExchange;
 pub(crate) use sync::{Sync, SyncStep};
+pub(crate) use uploads::{Busy, Uploads};

@@ -2,7 +2,7 @@
 //!
 //! **How the accused learns of an accusation (R7, R13).** A correct accuser sends its accusation to the accused, but a Byzantine accuser may not. Members that push the accusation reach the accused only by chance, and only once, and the accused's own syncs may take longer than the rebuttal timeout. During that timeout, however, each of its ring neighbours requests a newer note from it three times ([`inquiries`](super::inquiries)). When a peer requests a note above the current epoch, the accused requests the accusations from that peer. It does so every time and for every peer, because the first requesters may be Byzantine.
 
-use super::frames;
+use super::{announcements::Announcements, frames};
 use crate::{
     api::event::Lane,
     crypto::Hash,
@@ -13,7 +13,7 @@ use crate::{
     membership::{Ix, Membership},
     records::accusation::Accusation,
     seed::Rng,
-    time::Mono,
+    time::{Mono, Now},
 };
 use alloc::vec::Vec;
 
@@ -25,11 +25,39 @@ pub(crate) struct Push<'a> {
     pub(crate) detector: &'a Detector,
     pub(crate) out: &'a mut Outbox,
     pub(crate) rng: &'a mut Rng,
+    pub(crate) announcements: &'a mut Announcements,
 }
 
 impl Push<'_> {
+    /// Disseminates a member's stored note. Urgent notes are pushed in full. Others are announced, except for the old notes that a joining member receives.
+    pub(crate) fn spread_note(
+        &mut self,
+        ix: Ix,
+        is_urgent: bool,
+        from: Option<MemberId>,
+        has_joined: bool,
+        now: Now,
+    ) {
+        let note = &self.members.peer(ix).note;
+        if is_urgent {
+            self.note(ix, from, now.mono);
+        } else if has_joined || frames::is_recent(note, now.wall) {
+            self.announcements.add(note.id(), from);
+        }
+    }
+
+    /// Disseminates an accusation. It is only announced if the accused signs notes frequently: otherwise a few Byzantine members that constantly sign notes could make every member push.
+    pub(crate) fn spread_accusation(&mut self, accusation: &Accusation, is_frequent: bool, now: Mono) {
+        if is_frequent {
+            self.announcements.add(accusation.accused, None);
+        } else {
+            self.accusation(accusation, now);
+        }
+        self.announcements.add_later(accusation.accused, self.members.delta(), now);
+    }
+
     /// Pushes a note. The local member's final note goes to all connected peers, because no later note will follow.
-    pub(crate) fn note(&mut self, ix: Ix, from: Option<MemberId>, now: Mono) {
+    fn note(&mut self, ix: Ix, from: Option<MemberId>, now: Mono) {
         let frame = frames::note(self.members, ix, now);
         let note = &self.members.peer(ix).note;
         let to = if note.leaving() && note.id() == self.me {
@@ -43,7 +71,7 @@ impl Push<'_> {
     }
 
     /// Pushes an accusation together with the records it depends on.
-    pub(crate) fn accusation(&mut self, accusation: &Accusation, now: Mono) {
+    fn accusation(&mut self, accusation: &Accusation, now: Mono) {
         let frame = frames::accusation(self.members, accusation, false, now);
         let to = self.targets(accusation.hash(), None);
         // R3: the accuser may not be connected to the accused, so some connected members also send it to the accused.

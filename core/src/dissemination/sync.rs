@@ -135,8 +135,8 @@ impl Sync {
             return false;
         }
         // A sync counts as useless only if no peer has delivered a new record since it started.
-        let brought_nothing =
-            planted!(NewsCharged => true, else peer.new_records_before == Some(new_records));
+        let brought_nothing = peer.new_records_before == Some(new_records);
+        planted!(NewsCharged => let brought_nothing = true);
         peer.useless = if brought_nothing { peer.useless.saturating_add(1) } else { 0 };
         peer.new_records_before = Some(new_records);
         if peer.useless > WALKS_FREE {

@@ -59,8 +59,33 @@ pub(crate) fn is_too_large(bundles: &[Bundle<'_>], rings: u8) -> bool {
     bundles.iter().any(|bundle| bundle.accusations.len() > usize::from(rings) || is_long(bundle))
 }
 
+/// The peer from which records have arrived.
+pub(crate) struct Sender {
+    pub(crate) id: MemberId,
+    pub(crate) is_neighbour: bool,
+    /// Whether a request to the peer, or a sync with it, is in progress.
+    pub(crate) is_solicited: bool,
+}
+
+impl Sender {
+    /// Drops the records that this peer may not send (R11). Ring neighbours and peers that were queried may send any record, and so may every peer while the local member is joining.
+    pub(crate) fn retain_acceptable(
+        &self,
+        bundles: &mut Vec<Bundle<'_>>,
+        me: MemberId,
+        has_joined: bool,
+        members: &Membership,
+        network: &NetworkParams,
+    ) {
+        if has_joined && !self.is_neighbour && !self.is_solicited {
+            let filter = unsolicited_filter(bundles, (self.id, me), members, network);
+            bundles.retain(filter);
+        }
+    }
+}
+
 /// Returns a filter for unsolicited records from a peer that is not a ring neighbour. It accepts the peer's own records, accusations against `me` and, if the accusation is for the current epoch, the records of the accuser and of the members that the accusation skips.
-pub(crate) fn unsolicited_filter<'a>(
+fn unsolicited_filter<'a>(
     bundles: &[Bundle<'_>],
     (from, me): (MemberId, MemberId),
     members: &'a Membership,

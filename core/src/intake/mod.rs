@@ -8,10 +8,14 @@ mod inbox;
 mod note_floods;
 mod note_limiter;
 
-pub(crate) use inbox::{Inboxes, PendingBundle, is_too_large, unsolicited_filter};
+pub(crate) use inbox::{Inboxes, PendingBundle, Sender, is_too_large};
 pub(crate) use note_floods::NoteFloods;
 pub(crate) use note_limiter::NoteLimiter;
 
+use crate::records::{
+    certificate::Root,
+    revocation::{Revocations, RevocationsError},
+};
 use crate::{
     api::{action::Misbehaviour, counters::AccusationCounts},
     crypto::PublicKey,
@@ -90,7 +94,8 @@ impl Intake<'_> {
         if let Some(stored) = stored {
             // R14: a renewed certificate keeps the key.
             let has_other_key = stored.key() != certificate.key();
-            if planted!(AnyKey => false, else has_other_key) {
+            planted!(AnyKey => let has_other_key = false);
+            if has_other_key {
                 return Err(Rejection::Unacceptable);
             }
             // The later certificate wins, even if a link uses the earlier one. An expired certificate never replaces the stored one.
@@ -151,9 +156,7 @@ impl Intake<'_> {
     pub(crate) fn screen_note(&self, from: &MemberId, bundle: &PendingBundle) -> Result<Note, Rejection> {
         let note = self.parse_note(bundle)?;
         let Some(stored) = self.members.by_id(&bundle.id).map(|peer| &peer.note) else { return Ok(note) };
-        planted!(FirstOfEpoch => if note.epoch() == stored.epoch() && note.hash() < stored.hash() {
-            return Err(Rejection::Duplicate);
-        });
+        planted!(FirstOfEpoch if is_lower_twin(&note, stored) => return Err(Rejection::Duplicate));
         match note.epoch().cmp(&stored.epoch()) {
             core::cmp::Ordering::Less if *from == bundle.id => Err(Rejection::OwnerIsBehind),
             core::cmp::Ordering::Less => Err(Rejection::Duplicate),
@@ -204,7 +207,7 @@ impl Intake<'_> {
         if !self.trust.verify(&certificate.key(), note.signed()) {
             return Err(Rejection::Misbehaviour(Misbehaviour::BadSignature));
         }
-        let is_flagged = note.is_rebuttal() || note.leaving() || note.degraded();
+        let is_flagged = note.is_urgent();
         let is_pushed = is_exempt
             || is_flagged
                 && !self.notes.is_frequent(&id, now)
@@ -263,9 +266,7 @@ impl Intake<'_> {
             }
             AccusationCheck::UnknownAccuser => return Err(needs_accuser(&accusation)),
             AccusationCheck::RingDisabled | AccusationCheck::NotAccusable | AccusationCheck::Blocked => {
-                planted!(RefusalBlamed => if check == AccusationCheck::Blocked {
-                    return Err(Rejection::Misbehaviour(Misbehaviour::Malformed));
-                });
+                planted!(RefusalBlamed if check == AccusationCheck::Blocked => return Err(BLAME));
                 return Err(Rejection::Unacceptable);
             }
         }
@@ -340,4 +341,33 @@ fn count(counts: &mut AccusationCounts, check: AccusationCheck) {
 
 fn needs_accuser(accusation: &Accusation) -> Rejection {
     Rejection::Needs(Want::unknown_member(accusation.accuser.prefix(), false))
+}
+
+/// Validates a revocation list from a peer (R14). Returns the list if it is new, with the root that signed it.
+pub(crate) fn revocations(
+    bytes: &[u8],
+    members: &Membership,
+    trust: &mut Trust,
+) -> Result<(Revocations, Root), Rejection> {
+    let list = Revocations::parse(bytes, trust.network()).map_err(|error| match error {
+        RevocationsError::NewerVersion | RevocationsError::OtherNetwork => Rejection::Unacceptable,
+        RevocationsError::Malformed => Rejection::Misbehaviour(Misbehaviour::Malformed),
+    })?;
+    if !members.is_newer_list(&list) {
+        return Err(Rejection::Duplicate);
+    }
+    match trust.verify_list(&list) {
+        Ok(Some(root)) => Ok((list, root)),
+        // Not misbehaviour: the peer cannot know that the list does not apply here.
+        Ok(None) => Err(Rejection::Unacceptable),
+        Err(_) => Err(Rejection::Misbehaviour(Misbehaviour::BadSignature)),
+    }
+}
+
+#[cfg(ifrit_bug)]
+const BLAME: Rejection = Rejection::Misbehaviour(Misbehaviour::Malformed);
+
+#[cfg(ifrit_bug)]
+fn is_lower_twin(note: &Note, stored: &Note) -> bool {
+    note.epoch() == stored.epoch() && note.hash() < stored.hash()
 }

@@ -132,7 +132,8 @@ impl NoteLimiter {
         precedence: Precedence,
         is_neighbour: bool,
     ) -> Result<(), NotQueued> {
-        let (owner, link) = (bundle.id, planted!(GarbageSpends => bundle.id, else from));
+        let (owner, link) = (bundle.id, from);
+        planted!(GarbageSpends => let link = owner);
         match self.notes.get(&(owner, link)) {
             Some((queued, _)) if *queued >= precedence => return Err(NotQueued::Superseded),
             None if !is_neighbour && self.notes.len() >= WAITING_NOTES_SHARED => return Err(NotQueued::Full),

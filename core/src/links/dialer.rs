@@ -177,10 +177,12 @@ impl Dialer {
     /// Handles a completed handshake, inbound or outbound, and returns `true` if this member had dialled. Resets the backoff but still allows at most one dial per 5 s (R12), so that a peer that closes every link immediately is not redialled in a tight loop.
     pub(crate) fn completed(&mut self, member: &MemberId) -> bool {
         let Some(dial) = self.members.get_mut(member) else { return false };
-        planted!(WaitsStay => (), else dial.reset_backoff());
         dial.has_failed = false;
         dial.has_restarted = false;
-        core::mem::replace(&mut dial.stage, Stage::Idle) != Stage::Idle
+        let was_dialing = core::mem::replace(&mut dial.stage, Stage::Idle) != Stage::Idle;
+        planted!(WaitsStay => return was_dialing);
+        dial.reset_backoff();
+        was_dialing
     }
 
     /// Applies the maximum backoff to a member that misbehaved.

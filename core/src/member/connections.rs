@@ -82,7 +82,7 @@ impl Protocol {
                 self.trust.intern_certificate(certificate)
             }
         };
-        if self.is_revoked(member) {
+        if self.membership.ignores(member) {
             self.lists.send_last(*member, &self.membership, &mut self.out, now.mono);
             return Err(None);
         }

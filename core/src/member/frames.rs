@@ -7,17 +7,18 @@ use crate::{
         event::Lane,
     },
     dissemination::{
-        Requester, SyncStep, answers,
+        Busy, Requester, SyncStep, Uploads, answers,
         frames::{summaries, summary, want_newer},
     },
     id::{IdPrefix, MemberId},
-    limits::{ANNOUNCE_MAX, RING_STEP_WORK},
+    intake,
+    limits::ANNOUNCE_MAX,
     links::{Out, Purpose, frame_cost},
     merkle::{
         Prefix,
         walk::{WalkRequest, WalkResponse},
     },
-    records::revocation::{Revocations, RevocationsError},
+    records::{certificate::Root, revocation::Revocations},
     time::{Mono, Now},
     wire::{Datagram, Frame, FrameError, Hello, Kind, Summary, Want, pack::unpack},
 };
@@ -38,8 +39,8 @@ impl Protocol {
             Ok(Frame::Announce(summaries)) => self.on_announce(from, &summaries, now.mono),
             Ok(Frame::Redirect(summaries)) => self.on_referral(from, lane, &summaries),
             Ok(Frame::Want(wants)) => self.on_want(from, lane, &wants, now.mono),
-            Ok(Frame::Ask(ask)) => self.on_ask(from, &ask, now.mono),
-            Ok(Frame::Tell(tell)) => self.on_tell(from, &tell, now.mono),
+            Ok(Frame::Ask(ask)) => self.on_sync_request(from, &ask, now.mono),
+            Ok(Frame::Tell(tell)) => self.on_sync_response(from, &tell, now.mono),
             Ok(Frame::Clock(wall)) => self.on_clock(from, wall, now),
             Ok(Frame::ClockAsk) => {
                 self.handshakes.reply_with_clock(from, self.membership.delta(), &mut self.out, now);
@@ -285,49 +286,30 @@ impl Protocol {
         }
     }
 
-    fn on_ask(&mut self, from: MemberId, ask: &WalkRequest, now: Mono) {
-        let root = ask.nodes.first().filter(|(prefix, _)| *prefix == Prefix::ROOT);
-        if root.is_some() {
+    fn on_sync_request(&mut self, from: MemberId, request: &WalkRequest, now: Mono) {
+        if request.nodes.first().is_some_and(|(prefix, _)| *prefix == Prefix::ROOT) {
             // R14: the difference may be in the revocation list.
             self.lists.advertise(from, &self.membership, &mut self.out);
         }
-        let differs = root.is_some_and(|(_, theirs)| *theirs != self.membership.tree_root());
-        if root.is_some() && !differs && ask.nodes.len() == 1 {
-            // A "no difference" response is shorter than the request, so it needs no quota.
-            return self.out.send(from, Lane::Sync, Frame::Tell(self.membership.answer(ask)).encode());
-        }
-        let delta = self.membership.delta();
-        self.grant_supply(from, now);
-        // R16: established ring neighbours are served even when this member is busy.
         let is_settled = self.is_settled(&from, now);
-        let purpose = if differs { Purpose::NewComparison } else { Purpose::Other };
-        let quota = self.out.quota();
-        if quota.remaining(&from, purpose, now) == 0 || differs && !is_settled && quota.is_busy(delta, now) {
-            return self.reply_busy(from, now);
-        }
-        let frame = Frame::Tell(self.membership.answer(ask)).encode();
-        self.out.upload(from, Lane::Sync, frame, now);
-    }
-
-    /// Grants a peer quota for the whole view if it is a newcomer or this member is one of its suppliers (R13).
-    pub(super) fn grant_supply(&mut self, peer: MemberId, now: Mono) {
-        if self.out.quota().is_supplied(&peer, now) {
-            return;
-        }
-        // R11: the search visits every ring and skips members that are not live.
-        let skipped = self.membership.len().div_ceil(self.membership.live().max(1));
-        let steps = u64::from(self.membership.params().rings) * skipped as u64;
-        self.work.charge(peer, steps * RING_STEP_WORK, self.links.len(), now);
-        planted!(SupplyAll => return self.out.quota().supply(peer, now));
-        let is_newcomer = |joined| self.membership.is_newcomer(&peer, joined, self.now);
-        if self.bootstrap.joined().is_some_and(is_newcomer)
-            || self.membership.suppliers(&peer).contains(&self.my_ix)
-        {
-            self.out.quota().supply(peer, now);
+        if self.uploads().respond_to_sync(from, request, is_settled) == Err(Busy) {
+            self.reply_busy(from, now);
         }
     }
 
-    fn on_tell(&mut self, from: MemberId, tell: &WalkResponse, now: Mono) {
+    pub(super) fn uploads(&mut self) -> Uploads<'_> {
+        Uploads {
+            my_ix: self.my_ix,
+            joined: self.bootstrap.joined(),
+            members: &mut self.membership,
+            links: &self.links,
+            work: &mut self.work,
+            out: &mut self.out,
+            now: self.now,
+        }
+    }
+
+    fn on_sync_response(&mut self, from: MemberId, tell: &WalkResponse, now: Mono) {
         let delta = self.membership.delta();
         if tell.nodes.is_empty() {
             self.requests.give_up_on(&from);
@@ -376,48 +358,22 @@ impl Protocol {
 
     /// Handles a revocation list received from a peer.
     fn on_list(&mut self, from: MemberId, bytes: &[u8], now: Now) {
-        let list = match Revocations::parse(bytes, self.trust.network()) {
-            Ok(list) => list,
-            Err(RevocationsError::NewerVersion | RevocationsError::OtherNetwork) => {
-                self.counters.refusals += 1;
+        let (list, root) = match intake::revocations(bytes, &self.membership, &mut self.trust) {
+            Ok(verified) => verified,
+            Err(rejection) => {
+                self.count_rejection(&rejection);
+                self.on_rejection(from, rejection, now.mono);
                 return;
             }
-            Err(RevocationsError::Malformed) => {
-                return self.on_misbehaviour(from, Misbehaviour::Malformed, now.mono);
-            }
-        };
-        if !self.is_newer_list(&list) {
-            self.counters.duplicates += 1;
-            return;
-        }
-        let root = match self.trust.verify_list(&list) {
-            Ok(Some(root)) => root,
-            // Not misbehaviour: the peer cannot know that the list does not apply here.
-            Ok(None) => {
-                self.counters.refusals += 1;
-                return;
-            }
-            Err(_) => return self.on_misbehaviour(from, Misbehaviour::BadSignature, now.mono),
         };
         self.lists.on_known(&from, list.version());
         self.links.on_useful(&from, now.mono);
         self.apply_list(list, root, Some(from), now);
     }
 
-    fn is_newer_list(&self, list: &Revocations) -> bool {
-        planted!(OlderList => return true);
-        list.version() > self.membership.list_version()
-    }
-
     /// Applies a verified revocation list if it is newer: removes the listed members immediately and forwards the list.
-    pub(super) fn apply_list(
-        &mut self,
-        list: Revocations,
-        root: crate::records::certificate::Root,
-        from: Option<MemberId>,
-        now: Now,
-    ) {
-        if !self.is_newer_list(&list) {
+    pub(super) fn apply_list(&mut self, list: Revocations, root: Root, from: Option<MemberId>, now: Now) {
+        if !self.membership.is_newer_list(&list) {
             return;
         }
         if root != *self.trust.root() {
@@ -447,7 +403,7 @@ impl Protocol {
     }
 
     /// Switches to a new trusted root, and attributes all stored certificates to the former root. `root` may also be the current root with updated information about its predecessor.
-    pub(super) fn rotate_root(&mut self, root: crate::records::certificate::Root, now: Now) {
+    pub(super) fn rotate_root(&mut self, root: Root, now: Now) {
         let Some(until) = root.former().map(|former| former.until) else { return };
         // If the root is unchanged, only the former root's expiry can differ.
         let is_next = root.der() != self.trust.root().der();

@@ -97,7 +97,7 @@ impl Protocol {
         if !self.bootstrap.has_joined() {
             return;
         }
-        self.grant_supply(from, now);
+        self.uploads().grant_supply(from);
         if self.out.quota().remaining(&from, Purpose::Other, now) == 0 {
             return self.reply_busy(from, now);
         }

@@ -23,9 +23,7 @@ use crate::{
     clock_check::ClockCheck,
     crypto::{Hash, Signature, Signer},
     detector::{Detector, Step},
-    dissemination::{
-        Announcements, Inquiries, ListExchange, Push, Referrals, Requests, Sync, frames as framed,
-    },
+    dissemination::{Announcements, Inquiries, ListExchange, Push, Referrals, Requests, Sync},
     handshake::Handshakes,
     health::{self, Health},
     id::MemberId,
@@ -39,7 +37,7 @@ use crate::{
     },
     persistence::Persistence,
     rebuttal::{LocalNote, Reservation},
-    records::{accusation, note::Note},
+    records::accusation,
     seed::{Rng, RngSeed},
     stalls::Stalls,
     time::{Mono, Now},
@@ -394,9 +392,7 @@ impl Protocol {
             self.detector.on_lag(stall, self.membership.params(), now.mono);
         }
         if ClockCheck::has_jumped(self.now, now, self.membership.params().max_clock_skew) {
-            planted!(ClockExpires => {
-                self.membership.expire(self.my_ix, now.mono + now.wall.since(self.now.wall));
-            });
+            planted!(ClockExpires => self.expire_by_wall_clock(now));
             self.clock_check.on_jump();
             self.query_clocks(now.mono);
             self.is_waiting = false;
@@ -458,13 +454,8 @@ impl Protocol {
         for accusation in pushes {
             let accused = accusation.accused;
             self.detector.on_accused(&accused, &self.membership, self.now);
-            // R7: otherwise a few Byzantine members that constantly sign notes could make every member push.
-            if self.notes.is_frequent(&accused, now) {
-                self.announcements.add(accused, None);
-            } else {
-                self.push().accusation(&accusation, now);
-            }
-            self.announcements.add_later(accused, self.membership.delta(), now);
+            let is_frequent = self.notes.is_frequent(&accused, now);
+            self.push().spread_accusation(&accusation, is_frequent, now);
         }
         if self.announcements.is_due(now) {
             let to = self.push().random_neighbours(None);
@@ -607,9 +598,9 @@ impl Protocol {
         }
     }
 
-    /// Signs an accusation, unless this member is degraded (R8) or has already signed it.
+    /// Signs an accusation, unless this member may not accuse or has already signed it.
     fn accuse(&mut self, accused: Ix, ring: u8, now: Now) {
-        if self.health.is_degraded() || self.membership.is_accused_by(&self.me, accused, ring) {
+        if !self.health.may_accuse() || self.membership.is_accused_by(&self.me, accused, ring) {
             return;
         }
         if self.signs_left == 0 {
@@ -650,13 +641,8 @@ impl Protocol {
         let certificate = Arc::clone(&self.membership.peer(self.my_ix).certificate);
         self.membership.apply_note(certificate, Arc::clone(&note), now);
         self.reserve(draft.reservation);
-        self.spread_note(
-            self.my_ix,
-            &note,
-            note.is_rebuttal() || note.leaving() || note.degraded(),
-            None,
-            now,
-        );
+        let (ix, has_joined) = (self.my_ix, self.bootstrap.has_joined());
+        self.push().spread_note(ix, note.is_urgent(), None, has_joined, now);
         let Self { handshakes, membership, out, .. } = self;
         handshakes.send_note_to_all(draft.previous, self.my_ix, membership, out, now.mono);
         if note.leaving() {
@@ -675,15 +661,6 @@ impl Protocol {
         }
     }
 
-    /// Disseminates a note: urgent notes are pushed in full, and all other notes are announced (R7).
-    fn spread_note(&mut self, ix: Ix, note: &Note, is_urgent: bool, from: Option<MemberId>, now: Now) {
-        if is_urgent {
-            self.push().note(ix, from, now.mono);
-        } else if self.bootstrap.has_joined() || framed::is_recent(note, now.wall) {
-            self.announcements.add(note.id(), from);
-        }
-    }
-
     fn push(&mut self) -> Push<'_> {
         Push {
             me: self.me,
@@ -691,6 +668,7 @@ impl Protocol {
             detector: &self.detector,
             out: &mut self.out,
             rng: &mut self.rng,
+            announcements: &mut self.announcements,
         }
     }
 
@@ -731,5 +709,17 @@ impl Protocol {
             self.down_reports.close();
         }
         self.report_values();
+    }
+}
+
+#[cfg(ifrit_bug)]
+impl Protocol {
+    fn discount_delta(&mut self, now: Mono) {
+        let lag = self.stalls.count(self.membership.delta(), now);
+        self.membership.reduce_ages(lag, now);
+    }
+
+    fn expire_by_wall_clock(&mut self, now: Now) {
+        self.membership.expire(self.my_ix, now.mono + now.wall.since(self.now.wall));
     }
 }

@@ -8,7 +8,7 @@ use crate::{
     },
     dissemination::frames::{self, want_newer},
     id::MemberId,
-    intake::{Intake, NewNote, PendingBundle, Rejection, is_too_large, unsolicited_filter},
+    intake::{Intake, NewNote, PendingBundle, Rejection, Sender, is_too_large},
     limits::RECORD_MAX,
     membership::Adopted,
     rebuttal::Reaction,
@@ -38,16 +38,20 @@ impl Protocol {
         if is_too_large(&bundles, self.trust.network().rings) {
             return self.on_misbehaviour(from, Misbehaviour::TooLarge, now);
         }
-        let is_expected = self.detector.is_neighbour(&from)
-            || !self.bootstrap.has_joined()
-            || self.requests.has_in_flight(&from)
-            || self.sync.is_running(&from);
+        let sender = Sender {
+            id: from,
+            is_neighbour: self.detector.is_neighbour(&from),
+            is_solicited: self.requests.has_in_flight(&from) || self.sync.is_running(&from),
+        };
         let received = bundles.len();
-        if !is_expected {
-            let filter =
-                unsolicited_filter(&bundles, (from, self.me), &self.membership, self.trust.network());
-            bundles.retain(filter);
-        }
+        let network = self.trust.network();
+        sender.retain_acceptable(
+            &mut bundles,
+            self.me,
+            self.bootstrap.has_joined(),
+            &self.membership,
+            network,
+        );
         self.inboxes.put(from, &bundles, &self.me, &self.membership, now);
         if bundles.len() < received {
             self.referrals.refer(from, &self.membership, &mut self.out, now);
@@ -94,7 +98,7 @@ impl Protocol {
         self.on_queue_delay(&from, bundle.at, now.mono);
         let mut new_records = 0;
         let mut is_disconnected = false;
-        let first = if self.is_revoked(&bundle.id) {
+        let first = if self.membership.ignores(&bundle.id) {
             Some(Err(Rejection::Unacceptable))
         } else if bundle.id == self.me {
             Some(self.on_own_records(from, bundle, now))
@@ -131,17 +135,11 @@ impl Protocol {
         }
     }
 
-    /// Returns `true` if the member is revoked, in which case all its records are ignored (R14).
-    pub(super) fn is_revoked(&self, id: &MemberId) -> bool {
-        planted!(RevokedHeard => return false);
-        self.membership.is_revoked(id)
-    }
-
     /// Discounts the time that input spent queued from accusation ages, unless its sender is over its work budget (R4).
     fn on_queue_delay(&mut self, from: &MemberId, since: Mono, now: Mono) {
         let delta = self.membership.delta();
         if self.work.is_exhausted(from, self.links.len(), now) {
-            planted!(FloodSetsBack => self.membership.reduce_ages(self.stalls.count(delta, now), now));
+            planted!(FloodSetsBack => self.discount_delta(now));
             return;
         }
         if let Some(delay) = Stalls::queue_delay(since, delta, now) {
@@ -151,7 +149,7 @@ impl Protocol {
         }
     }
 
-    fn count_rejection(&mut self, rejection: &Rejection) {
+    pub(super) fn count_rejection(&mut self, rejection: &Rejection) {
         match rejection {
             Rejection::Duplicate | Rejection::OwnerIsBehind => self.counters.duplicates += 1,
             Rejection::Unacceptable | Rejection::Needs(_) | Rejection::NeedsNewer(_) => {
@@ -162,7 +160,7 @@ impl Protocol {
     }
 
     /// Handles a rejected record. Returns `true` if the link was closed.
-    fn on_rejection(&mut self, from: MemberId, rejection: Rejection, now: Mono) -> bool {
+    pub(super) fn on_rejection(&mut self, from: MemberId, rejection: Rejection, now: Mono) -> bool {
         match rejection {
             Rejection::Duplicate | Rejection::Unacceptable | Rejection::Deferred => {}
             Rejection::OwnerIsBehind => {
@@ -225,16 +223,11 @@ impl Protocol {
     fn apply_note(&mut self, from: MemberId, new: NewNote, now: Now) -> Result<(), Rejection> {
         let NewNote { certificate, note, is_pushed } = new;
         self.count_note(&note, now.mono);
-        let (member, epoch) = (note.id(), note.epoch());
-        let stored = self.membership.by_id(&member).map(|peer| Arc::clone(&peer.note));
-        if let Some(stored) = stored.as_ref().filter(|stored| stored.epoch() == epoch) {
-            // R12: two different notes with the same epoch are reported, but do not prove malice. All members keep the lower hash.
-            mark!(R12Equivocation);
-            self.membership.notify(Notification::Equivocation { member, epoch });
-            if note.hash() > stored.hash() {
-                return Err(Rejection::Duplicate);
-            }
+        let member = note.id();
+        if !self.membership.resolve_equivocation(&note) {
+            return Err(Rejection::Duplicate);
         }
+        let is_new_member = self.membership.ix(&member).is_none();
         self.dialer.renewed(&member);
         // R6: this note may arrive before any pong, and it starts the quarantine of other members.
         if note.is_rebuttal() && self.membership.is_cut_off(&member) && self.links.contains(&member) {
@@ -244,14 +237,15 @@ impl Protocol {
         let note = self.trust.intern_note(note);
         let (ix, adopted) = self.membership.apply_note(certificate, Arc::clone(&note), now);
         self.remembered.on_change(member);
-        if stored.is_none() {
+        if is_new_member {
             self.burst.on_new_member(now.mono, self.membership.delta());
         }
         if adopted == Adopted::Rebutted && note.is_rebuttal() {
             self.detector.on_rebuttal(self.membership.params(), now.mono);
         }
         let is_urgent = adopted == Adopted::Rebutted || is_pushed;
-        self.spread_note(ix, &note, is_urgent, Some(from), now);
+        let has_joined = self.bootstrap.has_joined();
+        self.push().spread_note(ix, is_urgent, Some(from), has_joined, now);
         if is_last_will {
             // R25: if the owner is still alive, it must receive the will in order to rebut it.
             let frame = frames::note(&self.membership, ix, now.mono);
@@ -267,12 +261,7 @@ impl Protocol {
             return self.on_accusation_against_self(accusation, now);
         }
         let accusation = intake!(self, now).accusation(accusation)?;
-        // R7: the first accusation is pushed. Later ones were already delayed by their accusers. Delaying them by Δ at every hop would leave views inconsistent for seconds, and syncs would deliver them at several times the cost.
-        if self.membership.ix(&accused).is_some_and(|ix| self.membership.is_suspected(ix)) {
-            self.announcements.add_to_batch(accused);
-        } else {
-            self.announcements.add_later(accused, self.membership.delta(), now.mono);
-        }
+        self.announcements.on_accusation(accused, &self.membership, now.mono);
         self.membership.accuse(accusation, now.mono);
         Ok(())
     }

@@ -357,7 +357,7 @@ impl View<'_> {
         Suspicion {
             member: self.member_view(ix),
             quarantined_until: case.and_then(|case| case.quarantined_until),
-            deadline: case.filter(|case| case.rank.is_none()).and_then(|case| case.timer),
+            deadline: case.filter(|case| !case.is_down()).and_then(|case| case.timer),
             accusations: case.map(|case| case.slots.iter().map(stored).collect()).unwrap_or_default(),
         }
     }

@@ -74,7 +74,7 @@ impl Membership {
         if suspicion.timer.is_none_or(|at| at > now) {
             return;
         }
-        if suspicion.rank.is_some() {
+        if suspicion.is_down() {
             mark!(R6HoldEnds);
             suspicion.rank = None;
             suspicion.quarantined_until = None;
@@ -156,7 +156,7 @@ impl Membership {
     }
 
     fn reduce_each_age(&mut self, now: Mono, mut by: impl FnMut(&mut Duration) -> Duration) {
-        for suspicion in self.suspicions.values_mut().filter(|suspicion| suspicion.rank.is_none()) {
+        for suspicion in self.suspicions.values_mut().filter(|suspicion| !suspicion.is_down()) {
             for slot in &mut suspicion.slots {
                 let by = by(&mut slot.waited);
                 slot.since = slot.since.map(|since| (since + by).min(now.max(since)));

@@ -83,8 +83,7 @@ impl Membership {
 
     /// Drops the parked accusations against a live member, which a contact may have fabricated.
     pub(crate) fn drop_parked(&mut self, ix: Ix) {
-        let Some(suspicion) = self.suspicions.get_mut(&ix).filter(|suspicion| suspicion.rank.is_none())
-        else {
+        let Some(suspicion) = self.suspicions.get_mut(&ix).filter(|suspicion| !suspicion.is_down()) else {
             return;
         };
         suspicion.slots.retain(|slot| slot.valid);

@@ -478,7 +478,9 @@ impl Membership {
         let accused = newer && rebutted.as_ref().is_some_and(Suspicion::is_valid);
         let is_reported = newer && rebutted.as_ref().is_some_and(|suspicion| suspicion.is_reported);
         // R4: a new note restarts the age of every accusation that skips its owner. To achieve this, treat the member as live for a moment, which invalidates those accusations. If the new note declares it not live, they become valid again below.
-        self.set_standing(ix, planted!(AgesStand => standing, else Standing::Live), now);
+        let interim = Standing::Live;
+        planted!(AgesStand => let interim = standing);
+        self.set_standing(ix, interim, now);
         self.judge_pending(now);
         self.set_standing(ix, standing, now);
         if was == standing {
@@ -554,9 +556,31 @@ impl Membership {
 
     // ---- leases and revocation ----
 
+    /// Reports a note that has the same epoch as the stored one but different content (R12). That does not prove malice, and all members keep the note with the lower hash. Returns `false` if `note` loses.
+    pub(crate) fn resolve_equivocation(&mut self, note: &Note) -> bool {
+        let (member, epoch) = (note.id(), note.epoch());
+        let stored = self.by_id(&member).map(|peer| &peer.note).filter(|stored| stored.epoch() == epoch);
+        let Some(stored_hash) = stored.map(|stored| *stored.hash()) else { return true };
+        mark!(R12Equivocation);
+        self.notify(Notification::Equivocation { member, epoch });
+        *note.hash() <= stored_hash
+    }
+
+    /// Returns `true` if the member is revoked, in which case all its records are ignored (R14).
+    pub(crate) fn ignores(&self, id: &MemberId) -> bool {
+        planted!(RevokedHeard => return false);
+        self.is_revoked(id)
+    }
+
+    /// Returns `true` if a revocation list supersedes the stored one (R14).
+    pub(crate) fn is_newer_list(&self, list: &Revocations) -> bool {
+        planted!(OlderList => return true);
+        list.version() > self.list_version()
+    }
+
     /// Returns `true` if a note's lease has expired (R9). A newer note never expires sooner, so a member is never rejected while one of its older notes is valid elsewhere. Future-dated notes are accepted; otherwise the owner could use the date to choose which members reject the note (see [`verdict`]).
     pub(crate) fn is_lease_expired(&self, note: &Note, wall: Wall) -> bool {
-        planted!(DatesDecide => if note.issued() > wall + self.params.max_clock_skew { return true });
+        planted!(DatesDecide if note.issued() > wall + self.params.max_clock_skew => return true);
         let is_expired = self.lease_end(note) < wall;
         if is_expired {
             mark!(R9OutOfLease);

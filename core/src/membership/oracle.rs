@@ -43,17 +43,15 @@ impl Membership {
                 );
             }
             assert_eq!(case.timer, self.timer_of(case), "R4: the timer is a function of the accusations");
-            assert_eq!(case.rank.is_some(), self.standing(*ix) == super::Standing::Down);
+            assert_eq!(case.is_down(), self.standing(*ix) == super::Standing::Down);
             assert!(
-                case.rank.is_some() || case.quarantined_until.is_none(),
+                case.is_down() || case.quarantined_until.is_none(),
                 "only down members may be quarantined"
             );
         }
         let listed = |ix: &&Ix| self.suspicions[*ix].is_valid() && self.is_live(**ix);
         assert!(self.suspicions.keys().filter(listed).eq(self.suspects.iter()), "`suspects` is out of date");
-        assert!(
-            self.suspicions.keys().filter(|ix| self.suspicions[*ix].rank.is_some()).eq(self.downs.keys())
-        );
+        assert!(self.suspicions.keys().filter(|ix| self.suspicions[*ix].is_down()).eq(self.downs.keys()));
         assert_eq!(self.timers.len(), self.suspicions.values().filter(|case| case.timer.is_some()).count());
         let supported: BTreeSet<_> = self.down().filter(|ix| !self.is_quarantined(*ix)).collect();
         assert_eq!(supported, self.least_fixpoint(), "R2: no circular support");

@@ -220,6 +220,11 @@ impl Slot {
 }
 
 impl Suspicion {
+    /// Returns `true` if the member is down, and not merely suspected.
+    pub(crate) fn is_down(&self) -> bool {
+        self.rank.is_some()
+    }
+
     pub(crate) fn slot(&self, ring: u8) -> Option<&Slot> {
         self.slots.iter().find(|slot| slot.ring == ring)
     }
@@ -240,7 +245,7 @@ impl Suspicion {
     /// Resets the accusations so that they are re-evaluated from scratch.
     pub(super) fn restarted(self) -> Self {
         let restarted = |slot: Slot| Slot::new(slot.accuser, slot.accusation, slot.received);
-        let is_reported = self.is_reported && self.rank.is_none();
+        let is_reported = self.is_reported && !self.is_down();
         let slots = self.slots.into_iter().map(restarted).collect();
         Self { slots, is_reported, ..Self::default() }
     }

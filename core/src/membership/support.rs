@@ -76,7 +76,8 @@ impl Membership {
             suspicion.rank = Some(UNSUPPORTED);
             if suspicion.quarantined_until.is_none() {
                 mark!(R6Hold);
-                suspicion.quarantined_until = Some(planted!(NoHold => now, else now + duration));
+                suspicion.quarantined_until = Some(now + duration);
+                planted!(NoHold => suspicion.quarantined_until = Some(now));
                 suspicion.may_have_returned = may_have_returned;
                 self.invalidate_dependents(ix);
                 self.mark_changed(ix);

@@ -105,15 +105,19 @@ impl Membership {
     pub(crate) fn between(&self, accusation: &Accusation) -> impl Iterator<Item = Ix> {
         let between =
             self.rings.between(&self.roster, accusation.ring, &accusation.accuser, &accusation.accused);
-        between.take(planted!(NonPredecessor => 0, else usize::MAX))
+        #[cfg(ifrit_bug)]
+        let between = between.take_while(|_| !crate::planted::is_on(crate::planted::Bug::NonPredecessor));
+        between
     }
 
     /// Like `between`, for two members that are on the rings. Walks back from the accused, which takes one search instead of two.
     fn between_members(&self, ring: u8, accuser: Ix, accused: Ix) -> impl Iterator<Item = Ix> {
         debug_assert!(self.newcomers.is_empty(), "newcomers must be added to the rings first");
         let before = self.predecessors(ring, &self.roster[accused].certificate.id);
-        let between = before.take_while(move |ix| *ix != accuser);
-        between.take(planted!(NonPredecessor => 0, else usize::MAX))
+        before.take_while(move |ix| {
+            planted!(NonPredecessor => return false);
+            *ix != accuser
+        })
     }
 
     /// Like `between`, for a stored accusation.
@@ -135,11 +139,8 @@ impl Membership {
     /// Returns `true` if a stored accusation is valid (R1). The accuser and accused must be known, and the epoch must be current.
     fn is_valid(&self, accused: Ix, slot: &Slot) -> bool {
         debug_assert_eq!(slot.accusation.epoch, self.roster[accused].note.epoch());
-        planted!(AccuserMatters => if !self.is_live(slot.accuser) || self.is_suspected(slot.accuser) {
-            return false;
-        });
-        planted!(SkipAccused => return self.is_ring_enabled(accused, slot.ring)
-            && self.between_slot(accused, slot).all(|ix| !self.is_live(ix) || self.is_suspected(ix)));
+        planted!(AccuserMatters if !self.is_unsuspected(slot.accuser) => return false);
+        planted!(SkipAccused => return self.is_valid_skipping_suspected(accused, slot));
         self.is_ring_enabled(accused, slot.ring)
             && self.between_slot(accused, slot).all(|ix| !self.is_live(ix))
     }
@@ -312,7 +313,7 @@ impl Membership {
             mark!(R1OverOut);
         }
         self.pushes.push(Arc::clone(&accusation));
-        if suspicion.rank.is_none() {
+        if !suspicion.is_down() {
             suspicion.is_reported = true;
             self.notifications.push(Notification::Accused { accusation });
         }
@@ -323,7 +324,7 @@ impl Membership {
         for ix in core::mem::take(&mut self.rejudged) {
             let is_suspected = self.suspects.contains(&ix);
             let Some(suspicion) = self.suspicions.get_mut(&ix) else { continue };
-            if suspicion.rank.is_some() || suspicion.is_reported == is_suspected {
+            if suspicion.is_down() || suspicion.is_reported == is_suspected {
                 continue;
             }
             suspicion.is_reported = is_suspected;
@@ -387,5 +388,17 @@ impl Membership {
             || now.since(self.last_doubt(ix))
                 <= (self.params.rebuttal_timeout * 2).max(self.params.note_spread)
             || self.expires_soon(ix, now)
+    }
+}
+
+#[cfg(ifrit_bug)]
+impl Membership {
+    fn is_unsuspected(&self, ix: Ix) -> bool {
+        self.is_live(ix) && !self.is_suspected(ix)
+    }
+
+    fn is_valid_skipping_suspected(&self, accused: Ix, slot: &Slot) -> bool {
+        self.is_ring_enabled(accused, slot.ring)
+            && self.between_slot(accused, slot).all(|ix| !self.is_unsuspected(ix))
     }
 }

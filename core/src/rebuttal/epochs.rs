@@ -35,8 +35,10 @@ pub(crate) struct Reservation {
 impl Epochs {
     /// Resumes from the stored ceiling.
     pub(super) fn new(ceiling: u64, now: Mono) -> Self {
+        let current = ceiling.saturating_sub(1 + Cause::WILLS);
+        planted!(EpochRepeats => let current = 0);
         Self {
-            current: planted!(EpochRepeats => 0, else ceiling.saturating_sub(1 + Cause::WILLS)),
+            current,
             previous: 0,
             foreign: 0,
             has_twin: false,
@@ -126,7 +128,8 @@ impl Epochs {
 
 /// Returns the clock-based candidate for a new epoch. If the clock has stopped or gone backwards, the first epoch above the last wills is used instead.
 fn clock_epoch(wall: Wall) -> u64 {
-    planted!(EpochRepeats => wall.0 & !0xff_ffff, else wall.0)
+    planted!(EpochRepeats => return wall.0 & !0xff_ffff);
+    wall.0
 }
 
 #[cfg(test)]

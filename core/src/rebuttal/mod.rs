@@ -249,7 +249,8 @@ impl LocalNote {
             return;
         }
         self.renewals.retain(|_, (_, until)| *until > now);
-        let peer = if is_neighbour { planted!(RenewalsShared => self.me, else peer) } else { self.me };
+        let peer = if is_neighbour { peer } else { self.me };
+        planted!(RenewalsShared => let peer = self.me);
         let (count, until) = self.renewals.entry(peer).or_insert((0, now + RENEW_FOR_PEER));
         if *count >= RENEWAL_BURST {
             mark!(R3ShownOften);
@@ -266,9 +267,7 @@ impl LocalNote {
 
     /// Returns `true` if an accusation may be valid in another view (R3): it is for the current epoch, its ring is enabled, and all members between accuser and accused may be down in that view.
     fn needs_rebuttal(&self, accusation: &Accusation, members: &Membership, now: Mono) -> bool {
-        planted!(NarrowAnswer => return accusation.epoch >= self.epoch()
-            && self.rings.is_enabled(accusation.ring)
-            && members.is_valid_against_me(accusation));
+        planted!(NarrowAnswer => return self.is_valid_locally(accusation, members));
         accusation.epoch >= self.epoch()
             && self.rings.is_enabled(accusation.ring)
             && members.between(accusation).all(|ix| members.may_be_down_elsewhere(ix, now))
@@ -296,7 +295,8 @@ impl LocalNote {
     /// Returns the time at which the next note is due. Notes are at least Δ/2 apart (R12). Peers accept only a small burst, so its last tokens are reserved for rebuttals.
     fn due(&self, members: &Membership, now: Mono) -> Option<Mono> {
         let limit = members.params().note_limit();
-        let spacing = planted!(SlowAnswer => limit.period * 8, else limit.period);
+        let spacing = limit.period;
+        planted!(SlowAnswer => let spacing = spacing * 8);
         let earliest = self.last_signed.map_or(now, |last| last + spacing);
         if self.must_rebut(members, now) {
             return Some(earliest.max(self.notes.ready_at(1, limit)));
@@ -372,4 +372,13 @@ fn renewal_delay(params: &Params, rng: &mut Rng) -> Duration {
     let half = params.lease / 2;
     let spread = u64::try_from((half / 2).as_nanos()).unwrap_or(u64::MAX);
     half + Duration::from_nanos(rng.below(spread))
+}
+
+#[cfg(ifrit_bug)]
+impl LocalNote {
+    fn is_valid_locally(&self, accusation: &Accusation, members: &Membership) -> bool {
+        accusation.epoch >= self.epoch()
+            && self.rings.is_enabled(accusation.ring)
+            && members.is_valid_against_me(accusation)
+    }
 }

@@ -39,8 +39,8 @@ impl Mask {
 
     /// Returns `true` if the mask is valid for a note in a network with `k` rings: no bit at or above `k` is set, and at most t = (k − 1) / 2 rings are disabled.
     pub fn is_legal(&self, k: u8) -> bool {
-        let tolerance = u32::from(k.saturating_sub(1) / 2);
-        let t = planted!(ExtraRing => tolerance + 1, else tolerance);
+        let t = u32::from(k.saturating_sub(1) / 2);
+        planted!(ExtraRing => let t = t + 1);
         (k..=254).all(|ring| !self.enabled(ring)) && !self.enabled(255) && self.count() + t >= u32::from(k)
     }
 

@@ -202,6 +202,11 @@ impl Note {
         self.flags() & FLAG_DEGRADED != 0
     }
 
+    /// Returns `true` if the note changes whether its member is live, so that it is pushed rather than announced (R7).
+    pub(crate) fn is_urgent(&self) -> bool {
+        self.is_rebuttal() || self.leaving() || self.degraded()
+    }
+
     /// Returns `true` if the note is a rebuttal.
     pub fn is_rebuttal(&self) -> bool {
         self.flags() & FLAG_REBUTTAL != 0

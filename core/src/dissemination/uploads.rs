@@ -1,0 +1,73 @@
+//! Decides which peers may sync with the local member, and which may download its whole view (R13).
+
+use crate::{
+    api::event::Lane,
+    id::MemberId,
+    limits::RING_STEP_WORK,
+    links::{LinkTable, Outbox, Purpose, WorkBudget},
+    membership::{Ix, Membership},
+    merkle::{Prefix, walk::WalkRequest},
+    time::{Mono, Now},
+    wire::Frame,
+};
+
+/// The peer's quota is exhausted, or the local member is uploading too much. The peer should try again later.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Busy;
+
+pub(crate) struct Uploads<'a> {
+    pub(crate) my_ix: Ix,
+    /// Time at which the local member joined.
+    pub(crate) joined: Option<Mono>,
+    pub(crate) members: &'a mut Membership,
+    pub(crate) links: &'a LinkTable,
+    pub(crate) work: &'a mut WorkBudget,
+    pub(crate) out: &'a mut Outbox,
+    pub(crate) now: Now,
+}
+
+impl Uploads<'_> {
+    /// Responds to one step of a peer's sync. An established ring neighbour (`is_settled`) is served even while the local member is busy (R16).
+    pub(crate) fn respond_to_sync(
+        &mut self,
+        from: MemberId,
+        request: &WalkRequest,
+        is_settled: bool,
+    ) -> Result<(), Busy> {
+        let now = self.now.mono;
+        let root = request.nodes.first().filter(|(prefix, _)| *prefix == Prefix::ROOT);
+        let is_new_sync = root.is_some_and(|(_, theirs)| *theirs != self.members.tree_root());
+        if root.is_some() && !is_new_sync && request.nodes.len() == 1 {
+            // A "no difference" response is shorter than the request, so it needs no quota.
+            self.out.send(from, Lane::Sync, Frame::Tell(self.members.answer(request)).encode());
+            return Ok(());
+        }
+        self.grant_supply(from);
+        let purpose = if is_new_sync { Purpose::NewComparison } else { Purpose::Other };
+        let quota = self.out.quota();
+        if quota.remaining(&from, purpose, now) == 0
+            || is_new_sync && !is_settled && quota.is_busy(self.members.delta(), now)
+        {
+            return Err(Busy);
+        }
+        self.out.upload(from, Lane::Sync, Frame::Tell(self.members.answer(request)).encode(), now);
+        Ok(())
+    }
+
+    /// Grants a peer quota for the whole view if it is a newcomer, or if the local member is one of its suppliers.
+    pub(crate) fn grant_supply(&mut self, peer: MemberId) {
+        let (members, now) = (&*self.members, self.now.mono);
+        if self.out.quota().is_supplied(&peer, now) {
+            return;
+        }
+        // R11: the search visits every ring and skips members that are not live.
+        let skipped = members.len().div_ceil(members.live().max(1));
+        let steps = u64::from(members.params().rings) * skipped as u64;
+        self.work.charge(peer, steps * RING_STEP_WORK, self.links.len(), now);
+        planted!(SupplyAll => return self.out.quota().supply(peer, now));
+        let is_newcomer = self.joined.is_some_and(|joined| members.is_newcomer(&peer, joined, self.now));
+        if is_newcomer || members.suppliers(&peer).contains(&self.my_ix) {
+            self.out.quota().supply(peer, now);
+        }
+    }
+}
