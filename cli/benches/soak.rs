@@ -14,7 +14,7 @@ mod site;
 use clap::Parser;
 use common::{Agent, Process, pause, wait_with_context};
 use hosts::{Faults, addr};
-use ifrit_core::seed::{Rng, RngSeed};
+use ifrit_core::{Rng, RngSeed};
 use ifrit_tokio::{Context, builder};
 use serde_json::Value;
 use site::Site;

@@ -1,12 +1,7 @@
 //! Tests that invalid input yields a clear error and the right exit code, and leaves state intact.
 
 use crate::common::{self, Ca, World, free_port, wait_with_context};
-use ifrit_core::{
-    crypto::Signer,
-    id::{MemberId, NetworkId},
-    params::NetworkSpec,
-    time::Wall,
-};
+use ifrit_core::{MemberId, NetworkId, Wall, crypto::Signer, params::NetworkSpec};
 use ifrit_node::pki::{Authority, Identity, generate_key};
 use std::{
     fs,

@@ -4,7 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Ca, World, pause, wait_for};
-use ifrit_core::time::Wall;
+use ifrit_core::Wall;
 use ifrit_node::{
     ca,
     enrol::{self, EnrolError},

@@ -5,11 +5,7 @@
 mod counting;
 
 use counting::{cost, live};
-use ifrit_core::{
-    crypto,
-    id::{MemberId, NetworkId},
-    rings::Rings,
-};
+use ifrit_core::{MemberId, NetworkId, crypto, internals::Rings};
 use std::{hint::black_box, time::Duration};
 
 const N: u32 = 100_000;

@@ -6,13 +6,10 @@ mod counting;
 
 use counting::{cost, live};
 use ifrit_core::{
+    MemberId,
     crypto::{ShortHash, hash},
-    id::MemberId,
+    internals::{Prefix, Trie, WalkRequest, compare, respond},
     limits::WALK_MAX,
-    merkle::{
-        Prefix, Trie,
-        walk::{WalkRequest, compare, respond},
-    },
 };
 use std::hint::black_box;
 

@@ -168,7 +168,7 @@ impl Signed {
 
     /// Returns the hash that identifies the record. It covers the body but not the signature.
     pub fn hash(&self) -> Hash {
-        hash(crate::tags::HASH_RECORD, &[self.body()])
+        hash(crate::codes::HASH_RECORD, &[self.body()])
     }
 
     /// Returns `true` if the signature is valid for `key`.

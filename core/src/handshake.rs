@@ -2,6 +2,7 @@
 
 use crate::{
     api::event::Lane,
+    codes::{FRAME_LATER, HASH_CHARGES},
     crypto::{self, ShortHash},
     dissemination::frames,
     id::MemberId,
@@ -9,7 +10,6 @@ use crate::{
     links::Outbox,
     membership::{Ix, Membership},
     records::accusation::Accusation,
-    tags::{FRAME_LATER, HASH_CHARGES},
     time::{Mono, Now},
     wire::{Frame, Hello},
 };

@@ -508,7 +508,7 @@ impl Params {
         RateLimit::every(NOTE_BUCKET.into(), self.note_refill())
     }
 
-    /// Returns the round-trip time above which [`Notification::Slow`](crate::action::Notification::Slow) is raised. A round trip above Δ/2 suggests that Δ is too short for the network (R4).
+    /// Returns the round-trip time above which [`Notification::Slow`](crate::Notification::Slow) is raised. A round trip above Δ/2 suggests that Δ is too short for the network (R4).
     pub fn slow_rtt(&self) -> Duration {
         self.delta / 2
     }

@@ -1,20 +1,20 @@
 //! Token bucket used for all rate limits in the core and the transport.
-//!
-//! ```
-//! use core::time::Duration;
-//! use ifrit_core::{rate_limit::{RateLimit, TokenBucket}, time::Mono};
-//!
-//! let (limit, start) = (RateLimit::every(2, Duration::from_secs(1)), Mono(0));
-//! let mut bucket = TokenBucket::default();
-//! assert!(bucket.try_take(limit, start) && bucket.try_take(limit, start));
-//! assert!(!bucket.try_take(limit, start));
-//! assert_eq!(bucket.ready_at(1, limit), start + Duration::from_secs(1));
-//! ```
 
 use crate::time::Mono;
 use core::time::Duration;
 
 /// The capacity and refill rate of a [`TokenBucket`]. A token is one unit of the limited resource, such as a byte, a note or a handshake.
+///
+/// ```
+/// use core::time::Duration;
+/// use ifrit_core::{internals::{RateLimit, TokenBucket}, Mono};
+///
+/// let (limit, start) = (RateLimit::every(2, Duration::from_secs(1)), Mono(0));
+/// let mut bucket = TokenBucket::default();
+/// assert!(bucket.try_take(limit, start) && bucket.try_take(limit, start));
+/// assert!(!bucket.try_take(limit, start));
+/// assert_eq!(bucket.ready_at(1, limit), start + Duration::from_secs(1));
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateLimit {
     /// The capacity, in tokens.

@@ -1,6 +1,7 @@
 //! Checks that this version's encodings match the examples in WIRE.md byte for byte. Any change breaks compatibility with the members of a running network.
 
 use crate::{
+    codes::{HASH_BUCKET, HASH_LEAF, HASH_RING},
     crypto::{P256Signer, ShortHash, Signature, Signed, Signer, hash},
     id::{MemberId, NetworkId},
     membership::fixture,
@@ -10,7 +11,7 @@ use crate::{
     },
     params::{NetworkParams, NetworkSpec},
     records::{
-        accusation, application,
+        accusation, application_body,
         broadcast::{BroadcastMessage, RunId},
         cause::Cause,
         mask::Mask,
@@ -19,7 +20,6 @@ use crate::{
         values::ValueSet,
     },
     rings::Rings,
-    tags::{HASH_BUCKET, HASH_LEAF, HASH_RING},
     time::Wall,
     wire::{AdvertisedSet, Bundle, Datagram, Frame, Hello, Kind, Summary, ValuesDigest, Want, pack::pack},
 };
@@ -106,7 +106,7 @@ impl Records {
         let run_id = RunId { author: ME, run: EPOCH + 15 };
         let mut sign = |body: &[u8]| -> Signature { signer.sign(body) };
         let broadcast = BroadcastMessage::new(&network, run_id, 0, Wall(EPOCH), b"hello", &mut sign);
-        let application = Signed::sign(&application::application_body(&network, &ME, b"hello"), &mut signer);
+        let application = Signed::sign(&application_body(&network, &ME, b"hello"), &mut signer);
         vec![
             ("record note", self.note.signed().bytes().to_vec()),
             ("record will", will.bytes().to_vec()),

@@ -1,17 +1,13 @@
 //! The trusted root and signature verification. Each signature is verified only once (R10).
 
 use crate::{
+    certificate::{Certificate, Root},
+    codes::HASH_FAILED,
     crypto::{Hash, PublicKey, Signed, Verifier, hash},
     limits::{FAILED_MEMORY, VERIFIES_PER_EVENT},
     membership::shared::RecordInterner,
     params::NetworkParams,
-    records::{
-        accusation::Accusation,
-        certificate::{Certificate, Root},
-        note::Note,
-        revocation::Revocations,
-    },
-    tags::HASH_FAILED,
+    records::{accusation::Accusation, note::Note, revocation::Revocations},
 };
 use alloc::{
     collections::{BTreeSet, VecDeque},

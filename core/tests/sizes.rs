@@ -1,11 +1,9 @@
 //! Tests rings and the trie with production run sizes. Unit tests use much shorter runs.
 
 use ifrit_core::{
+    MemberId, NetworkId,
     crypto::{Hash, hash},
-    id::{MemberId, NetworkId},
-    merkle::Trie,
-    rings::Rings,
-    tags::{HASH_BUCKET, HASH_NODE},
+    internals::{HASH_BUCKET, HASH_NODE, Rings, Trie},
 };
 use std::collections::BTreeMap;
 

@@ -30,7 +30,7 @@
 //!
 //! Membership alone provides neither locks nor leader election: views differ briefly while updates propagate, and each side of a partition has its own view. Use a consensus system for those purposes.
 //!
-//! See [`ifrit_core`](ifrit_node::ifrit_core#the-promise) for the guarantees in the presence of Byzantine members and the assumptions behind them. Everything except the runtime integration is shared with `ifrit-smol`; see [`ifrit_node::client`].
+//! See [`ifrit_core`](ifrit_node::ifrit_core#guarantees) for the guarantees in the presence of Byzantine members and the assumptions behind them. Everything except the runtime integration is shared with `ifrit-smol`; see [`ifrit_node::client`].
 //!
 //! If you are coming from the Go library, start with the [`migration`] guide.
 #![forbid(unsafe_code)]

@@ -3,22 +3,17 @@
 //! `cargo run -p ifrit-node --example core_only`
 //!
 //! A transport must know which member a link leads to, pass on that peer's certificate, keep each lane in
-//! order, and report when a link ends (`ifrit_core::member` has the contract). Here `Post` does all this. It
+//! order, and report when a link ends (`ifrit_core` has the contract). Here `Post` does all this. It
 //! writes the sender on every letter, so nobody can use another member's name. Over a network, TLS ensures
 //! that.
 #![expect(clippy::disallowed_methods, reason = "this is the edge: here clocks are read, to be handed in")]
 
 use ifrit_node::{
     ifrit_core::{
-        action::{Action, Notification, Persist},
-        config::{Config, PersistedState, RecoveryPolicy, Seeds},
+        Action, Config, Event, Lane, MemberId, Mono, NetworkId, Notification, Now, Persist, PersistedState,
+        Protocol, RecoveryPolicy, Refused, RngSeed, Seeds, Wall,
         crypto::Signer,
-        event::{Event, Lane, Refused},
-        id::{MemberId, NetworkId},
-        member::Protocol,
         params::{NetworkSpec, Preset},
-        seed::RngSeed,
-        time::{Mono, Now, Wall},
     },
     pki::{Authority, Identity, RingVerifier, generate_key},
 };

@@ -4,12 +4,7 @@
 #![expect(clippy::disallowed_methods, reason = "this is the edge: here clocks are read, to be handed in")]
 use ifrit_node::{
     Input, Node, NodeConfig, NodeEvent, Output, StreamEvent,
-    ifrit_core::{
-        action::Notification,
-        config::RecoveryPolicy,
-        seed::RngSeed,
-        time::{Mono, Now, Wall},
-    },
+    ifrit_core::{Mono, Notification, Now, RecoveryPolicy, RngSeed, Wall},
     limits::Limits,
     store::Store,
 };

@@ -6,11 +6,9 @@ mod clock;
 
 use clock::cpu;
 use ifrit_core::{
-    config::{PersistedState, RecoveryPolicy},
+    Mono, Now, PersistedState, RecoveryPolicy, RngSeed, Wall,
     crypto::{P256Signer, Signer, Verifier},
     params::NetworkSpec,
-    seed::RngSeed,
-    time::{Mono, Now, Wall},
 };
 use ifrit_node::{
     Input, Node, NodeConfig, Output,

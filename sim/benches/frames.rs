@@ -27,7 +27,7 @@ use crate::{
     frames::kinds,
     victim::{FIRST_EPOCH, TestPeer, Victim},
 };
-use ifrit_core::event::{Event, Lane};
+use ifrit_core::{Event, Lane};
 use ifrit_sim::wire::{Bundle, records};
 use std::time::Duration;
 

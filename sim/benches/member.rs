@@ -9,12 +9,11 @@ mod known;
 
 use clock::cpu;
 use ifrit_core::{
+    Event, Lane, Protocol,
     certificate::Certificate,
     crypto::{PublicKey, Signature, Verifier},
-    event::{Event, Lane},
-    member::Protocol,
-    note::Note,
     params::NetworkSpec,
+    records::Note,
 };
 use ifrit_node::pki::RingVerifier;
 use ifrit_sim::{

@@ -1,8 +1,7 @@
 //! Broadcasts between QUIC nodes in virtual time, under loss, a partition and a restart.
 
-use ifrit_core::{id::MemberId, view::State};
-use ifrit_node::Broadcast;
-use ifrit_node::NodeEvent;
+use ifrit_core::{MemberId, view::State};
+use ifrit_node::{Broadcast, NodeEvent};
 use ifrit_sim::{Setup, World};
 use std::{collections::BTreeMap, time::Duration};
 

@@ -3,13 +3,10 @@
 
 use crate::recorded::{recorded, take_traces};
 use ifrit_core::{
-    action::Action,
-    config::{Config, LocalIdentity, PersistedState, RecoveryPolicy, Seeds},
+    Action, Command, Config, Event, LocalIdentity, PersistedState, RecoveryPolicy, RngSeed, Seeds,
     crypto::{P256Verifier, PublicKey, Signature, Verifier},
-    event::{Command, Event},
     limits::TAGS_MAX,
     recorder::{Ended, Mismatch, Recorder, ReplayError, replay},
-    seed::RngSeed,
 };
 use ifrit_sim::{Setup, World, world::Crypto};
 use sha2::{Digest, Sha256};

@@ -2,11 +2,8 @@
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 use ifrit_core::{
-    action::{Action, DisconnectReason, Persist, WaitReason},
-    event::{Command, Event, Lane, Refused},
-    id::MemberId,
-    tags::{DATAGRAM_PING, DATAGRAM_PONG},
-    time::{Mono, Now},
+    Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Now, Persist, Refused, WaitReason,
+    internals::{DATAGRAM_PING, DATAGRAM_PONG},
 };
 use ifrit_sim::{
     Setup, World,
@@ -393,7 +390,7 @@ fn disk_survives_crash() {
     let old = world.disk(0);
     world.restart(0);
     assert_eq!(toy(&world, 0).stored, 99);
-    world.restart_with_disk(0, ifrit_core::config::PersistedState::default());
+    world.restart_with_disk(0, ifrit_core::PersistedState::default());
     assert_eq!(toy(&world, 0).stored, 0);
     assert_eq!(old.epoch_ceiling, 99);
 }

@@ -4,10 +4,9 @@
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
 use ifrit_core::{
+    MemberId, NetworkId, Wall,
     crypto::Signer,
-    id::{MemberId, NetworkId},
     params::{NetworkSpec, Preset},
-    time::Wall,
 };
 use ifrit_node::{
     client::{Builder, Client},

@@ -109,11 +109,11 @@ fn every_wire_tag_has_tested_example() {
     }
     // (source file, constant name prefix, example kind, index of the tag byte in the example)
     let tags = [
-        ("core/src/tags.rs", "FRAME_", "frame", 0),
-        ("core/src/tags.rs", "DATAGRAM_", "datagram", 0),
-        ("core/src/tags.rs", "BODY_", "record", 1),
-        ("node/src/app/tags.rs", "REPLY_", "answer", 0),
-        ("node/src/app/tags.rs", "", "stream", 0),
+        ("core/src/codes.rs", "FRAME_", "frame", 0),
+        ("core/src/codes.rs", "DATAGRAM_", "datagram", 0),
+        ("core/src/codes.rs", "BODY_", "record", 1),
+        ("node/src/proto/app/stream_type.rs", "REPLY_", "answer", 0),
+        ("node/src/proto/app/stream_type.rs", "", "stream", 0),
         ("node/src/proto/app/broadcast/frame.rs", "TAG_", "relay", 0),
     ];
     for (file, prefix, kind, at) in tags {
@@ -160,15 +160,12 @@ fn is_heading(line: &str, anchor: &str) -> bool {
 
 #[test]
 fn rule_table_references_existing_modules_and_tests() {
-    let core = read("core/src/lib.rs");
+    let core = read("core/RULES.md");
     let tests = sources(&root().join("core/src"))
         + &sources(&root().join("sim/tests"))
         + &sources(&root().join("tests/tests"));
-    let rows: Vec<Vec<&str>> = core
-        .lines()
-        .filter(|line| line.starts_with("//! | R"))
-        .map(|line| line.split('|').collect())
-        .collect();
+    let rows: Vec<Vec<&str>> =
+        core.lines().filter(|line| line.starts_with("| R")).map(|line| line.split('|').collect()).collect();
     let rules: Vec<&str> = rows.iter().map(|row| row[1].trim()).collect();
     let all: Vec<String> = (1..=25).map(|rule| format!("R{rule}")).collect();
     assert_eq!(rules, all, "one row per rule");

@@ -4,7 +4,7 @@
 //!
 //! `UPDATE=1 cargo test -p ifrit-tests golden::` regenerates the transcripts. Review the diff before committing.
 
-use ifrit_core::{event::Command, id::MemberId, tags::FRAME_ANNOUNCE, time::Mono, view::State};
+use ifrit_core::{Command, MemberId, Mono, internals::FRAME_ANNOUNCE, view::State};
 use ifrit_sim::{
     Setup, Transcript, World, letter,
     wire::Bundle,

@@ -3,11 +3,10 @@
 //! `UPDATE=1 cargo test -p ifrit-tests vectors::` regenerates the vectors. The `no_std` check also uses them.
 
 use ifrit_core::{
+    MemberId, NetworkId, Wall,
     crypto::{P256Signer, Signer},
-    id::{MemberId, NetworkId},
     params::NetworkSpec,
-    revocation::{RevocationEntry, RevocationFields},
-    time::Wall,
+    records::{RevocationEntry, RevocationFields},
 };
 use ifrit_node::pki::Authority;
 use std::{fs, path::Path};

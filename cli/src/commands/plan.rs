@@ -6,7 +6,7 @@ use super::args::{Ppm, Preset, parse_fraction};
 use crate::output::{BOLD, DIM, Out, columns, error::bad_input, format_duration, paint, parameters};
 use clap::Args;
 use ifrit_core::{
-    id::NetworkId,
+    NetworkId,
     params::{NetworkParams, NetworkSpec, Params},
 };
 use serde_json::{Value, json};

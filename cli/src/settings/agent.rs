@@ -7,7 +7,7 @@ use super::{
 };
 use crate::output::error::bad_input;
 use clap::{ArgAction, Args};
-use ifrit_core::config::RecoveryPolicy;
+use ifrit_core::RecoveryPolicy;
 use ifrit_node::{Tags, limits::Limits, pki::Invite};
 use serde::{Deserialize, Serialize};
 use std::{

@@ -1,4 +1,4 @@
-//! Outputs of a [`Protocol`](crate::member::Protocol).
+//! Outputs of a [`Protocol`](crate::Protocol).
 
 use crate::{
     api::event::Lane,
@@ -17,7 +17,7 @@ pub enum Action<'a> {
     Datagram {
         /// The destination, whose link is up.
         to: MemberId,
-        /// Identifies the packet in [`Event::SendFailed`](crate::event::Event::SendFailed).
+        /// Identifies the packet in [`Event::SendFailed`](crate::Event::SendFailed).
         token: u64,
         /// The packet.
         bytes: &'a [u8],
@@ -63,7 +63,7 @@ pub enum Action<'a> {
     Notify(Notification),
     /// There is nothing to do until `until` or the next event.
     Wait {
-        /// Time at which to send [`Event::Wake`](crate::event::Event::Wake), or `None` if no timer is pending.
+        /// Time at which to send [`Event::Wake`](crate::Event::Wake), or `None` if no timer is pending.
         until: Option<Mono>,
         /// The reason for the wait.
         reason: WaitReason,
@@ -75,7 +75,7 @@ pub enum Action<'a> {
 pub enum Persist {
     /// The epoch ceiling. Epochs below it may be used once it has been persisted (R15).
     EpochCeiling(u64),
-    /// The view has changed: save [`View::snapshot`](crate::view::View::snapshot).
+    /// The view has changed: save [`View::snapshot`](crate::protocol::view::View::snapshot).
     Records,
 }
 
@@ -198,7 +198,7 @@ pub enum Notification {
         /// The member.
         member: MemberId,
     },
-    /// The network's root has been rotated ([`View::root`](crate::view::View::root)). Renew this member's certificate before `until`, when certificates issued under the old root become invalid.
+    /// The network's root has been rotated ([`View::root`](crate::protocol::view::View::root)). Renew this member's certificate before `until`, when certificates issued under the old root become invalid.
     RootRotated {
         /// Time at which trust in the old root expires.
         until: Wall,
@@ -260,7 +260,7 @@ pub enum Notification {
     },
     /// No seed is reachable. The member keeps retrying.
     SeedsUnreachable,
-    /// The values of a member, possibly the local one, have changed. See [`View::values`](crate::view::View::values).
+    /// The values of a member, possibly the local one, have changed. See [`View::values`](crate::protocol::view::View::values).
     ValuesChanged {
         /// The member.
         member: MemberId,

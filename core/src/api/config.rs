@@ -1,13 +1,11 @@
 //! Configuration for creating a member.
 
 use crate::{
+    certificate::{Certificate, CertificateError, Root},
     crypto::{Signer, Verifier},
     id::MemberId,
     limits::{ADDRS_MAX, TAGS_MAX},
-    records::{
-        certificate::{Certificate, CertificateError, Root},
-        revocation::Revocations,
-    },
+    records::revocation::Revocations,
     time::{Now, Wall},
     wire::Frame,
 };
@@ -129,7 +127,7 @@ pub struct LocalIdentity {
 pub struct PersistedState {
     /// Exclusive upper bound on the epochs that may have been used (R15); 0 if nothing is stored.
     pub epoch_ceiling: u64,
-    /// The last [`View::snapshot`](crate::view::View::snapshot); empty if there is none.
+    /// The last [`View::snapshot`](crate::protocol::view::View::snapshot); empty if there is none.
     pub records: Vec<u8>,
 }
 
@@ -139,7 +137,7 @@ pub struct PersistedState {
 pub enum ConfigError {
     /// The certificate is invalid or belongs to another network.
     #[error("invalid certificate: {0}")]
-    Certificate(#[from] crate::records::certificate::CertificateError),
+    Certificate(#[from] crate::certificate::CertificateError),
     /// The key does not match the certificate.
     #[error("key does not match the certificate of {0}")]
     WrongKey(MemberId),

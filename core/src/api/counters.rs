@@ -2,7 +2,7 @@
 
 use crate::{
     api::action::{DisconnectReason, Notification},
-    tags,
+    codes,
 };
 use core::time::Duration;
 
@@ -198,21 +198,21 @@ impl Traffic {
     pub(crate) fn frame(&mut self, bytes: &[u8]) {
         let Some(tag) = bytes.first() else { return };
         let sum = match *tag {
-            tags::FRAME_HELLO => &mut self.hello,
-            tags::FRAME_RECORDS | tags::FRAME_PACKED => &mut self.records,
-            tags::FRAME_ANNOUNCE => &mut self.announce,
-            tags::FRAME_WANT | tags::FRAME_NO_NEWS => &mut self.want,
-            tags::FRAME_DOWN_ASK | tags::FRAME_DOWN | tags::FRAME_WALK_ASK | tags::FRAME_WALK_TELL => {
+            codes::FRAME_HELLO => &mut self.hello,
+            codes::FRAME_RECORDS | codes::FRAME_PACKED => &mut self.records,
+            codes::FRAME_ANNOUNCE => &mut self.announce,
+            codes::FRAME_WANT | codes::FRAME_NO_NEWS => &mut self.want,
+            codes::FRAME_DOWN_ASK | codes::FRAME_DOWN | codes::FRAME_WALK_ASK | codes::FRAME_WALK_TELL => {
                 &mut self.sync
             }
-            tags::FRAME_REDIRECT => &mut self.redirect,
-            tags::FRAME_CLOCK | tags::FRAME_CLOCK_ASK => &mut self.clock,
-            tags::FRAME_HOLDS | tags::FRAME_REVOCATIONS => &mut self.revocations,
-            tags::FRAME_VALUES_ANNOUNCE
-            | tags::FRAME_VALUES_WANT
-            | tags::FRAME_VALUES
-            | tags::FRAME_VALUES_ASK
-            | tags::FRAME_VALUES_TELL => &mut self.values,
+            codes::FRAME_REDIRECT => &mut self.redirect,
+            codes::FRAME_CLOCK | codes::FRAME_CLOCK_ASK => &mut self.clock,
+            codes::FRAME_HOLDS | codes::FRAME_REVOCATIONS => &mut self.revocations,
+            codes::FRAME_VALUES_ANNOUNCE
+            | codes::FRAME_VALUES_WANT
+            | codes::FRAME_VALUES
+            | codes::FRAME_VALUES_ASK
+            | codes::FRAME_VALUES_TELL => &mut self.values,
             _ => &mut self.unknown,
         };
         *sum += bytes.len() as u64;
@@ -365,10 +365,10 @@ mod tests {
     fn traffic_is_counted_by_frame_category() {
         let mut traffic = Traffic::default();
         for (tag, bytes) in [
-            (tags::FRAME_PACKED, 3),
-            (tags::FRAME_RECORDS, 4),
-            (tags::FRAME_WALK_ASK, 5),
-            (tags::FRAME_WALK_TELL, 6),
+            (codes::FRAME_PACKED, 3),
+            (codes::FRAME_RECORDS, 4),
+            (codes::FRAME_WALK_ASK, 5),
+            (codes::FRAME_WALK_TELL, 6),
             (250, 7),
         ] {
             traffic.frame(&alloc::vec![tag; bytes]);

@@ -1,4 +1,4 @@
-//! Inputs to a [`Protocol`](crate::member::Protocol).
+//! Inputs to a [`Protocol`](crate::Protocol).
 
 use crate::{api::config::Seeds, id::MemberId};
 use alloc::{string::String, vec::Vec};
@@ -71,10 +71,10 @@ pub enum Event<'a> {
     },
     /// A datagram could not be sent, so it does not count as a missed ping (R5).
     SendFailed {
-        /// The token from [`Action::Datagram`](crate::action::Action::Datagram).
+        /// The token from [`Action::Datagram`](crate::Action::Datagram).
         token: u64,
     },
-    /// The peer acknowledged the last ping or a later packet, which counts as a response to the ping. Report either all acknowledgements or none; without them, every ping requires a pong. Acknowledgements must come from the process that runs the peer's [`Protocol`](crate::member::Protocol), not from its operating system.
+    /// The peer acknowledged the last ping or a later packet, which counts as a response to the ping. Report either all acknowledgements or none; without them, every ping requires a pong. Acknowledgements must come from the process that runs the peer's [`Protocol`](crate::Protocol), not from its operating system.
     PeerAlive {
         /// The peer.
         member: MemberId,
@@ -90,7 +90,7 @@ pub enum Event<'a> {
         /// Total size of the frames in bytes.
         bytes: u32,
     },
-    /// An [`Action::Persist`](crate::action::Action::Persist) has completed, and the data is on disk.
+    /// An [`Action::Persist`](crate::Action::Persist) has completed, and the data is on disk.
     Persisted {
         /// The sequence number from that action.
         seq: u64,
@@ -99,7 +99,7 @@ pub enum Event<'a> {
     Wake,
     /// A command from the application or operator.
     Command(Command),
-    /// A will (R25) from any sender. Use [`Note::begins`](crate::note::Note::begins) to distinguish wills from other packets.
+    /// A will (R25) from any sender. Use [`Note::begins`](crate::records::Note::begins) to distinguish wills from other packets.
     Will {
         /// The signed note.
         bytes: &'a [u8],
@@ -119,7 +119,7 @@ pub enum Command {
     SetCertificate(Vec<u8>),
     /// Replaces the seeds.
     SetSeeds(Seeds),
-    /// Applies a [revocation list](crate::revocation) signed by the network's CA (R14). Ignored unless it is newer than the stored list.
+    /// Applies a [revocation list](crate::records) signed by the network's CA (R14). Ignored unless it is newer than the stored list.
     SetRevocations(Vec<u8>),
     /// Sets the minor version advertised in the next hello, for mixed-version tests. If it is higher than this build's version, the member also sends frames and fields that no current build recognises.
     #[doc(hidden)]

@@ -1,6 +1,6 @@
 //! The interface for drivers and applications: input events, output actions and configuration.
 
-pub mod action;
-pub mod config;
-pub mod counters;
-pub mod event;
+pub(crate) mod action;
+pub(crate) mod config;
+pub(crate) mod counters;
+pub(crate) mod event;

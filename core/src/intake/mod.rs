@@ -12,12 +12,9 @@ pub(crate) use inbox::{Inboxes, PendingBundle, Sender, is_too_large};
 pub(crate) use note_floods::NoteFloods;
 pub(crate) use note_limiter::NoteLimiter;
 
-use crate::records::{
-    certificate::Root,
-    revocation::{Revocations, RevocationsError},
-};
 use crate::{
     api::{action::Misbehaviour, counters::AccusationCounts},
+    certificate::{Certificate, CertificateError, Root},
     crypto::PublicKey,
     id::MemberId,
     limits::CERTIFICATE_MAX,
@@ -26,8 +23,8 @@ use crate::{
     rebuttal::{LocalNote, Reaction},
     records::{
         accusation::{Accusation, AccusationError},
-        certificate::{Certificate, CertificateError},
         note::{Note, NoteError},
+        revocation::{Revocations, RevocationsError},
     },
     time::Now,
     trust::Trust,

@@ -11,12 +11,12 @@ pub(crate) use quota::{Purpose, UploadQuota};
 pub(crate) use work::{WorkBudget, frame_cost};
 
 use crate::{
+    certificate::Certificate,
     id::MemberId,
     id_map::{IdMap, IdSet},
     limits::NON_NEIGHBOUR_LINKS_MAX,
     membership::Membership,
     params::Params,
-    records::certificate::Certificate,
     time::{Mono, Now, Wall},
 };
 use alloc::{sync::Arc, vec::Vec};

@@ -43,7 +43,7 @@ pub(crate) struct Outbox {
     quota: UploadQuota,
 }
 
-/// Totals for [`Counters`](crate::counters::Counters).
+/// Totals for [`Counters`](crate::view::Counters).
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) sent: Traffic,

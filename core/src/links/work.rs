@@ -64,7 +64,7 @@ impl WorkBudget {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{crypto::hash, limits::FRAME_MAX, tags::FRAME_PACKED};
+    use crate::{codes::FRAME_PACKED, crypto::hash, limits::FRAME_MAX};
     use core::time::Duration;
 
     #[test]

@@ -2,12 +2,12 @@
 
 use super::{Ix, Membership};
 use crate::{
+    certificate::Certificate,
     crypto::{PublicKey, Signature, Signer},
     id::{MemberId, NetworkId},
     params::{NetworkParams, NetworkSpec},
     records::{
         accusation::{self, Accusation},
-        certificate::Certificate,
         mask::Mask,
         note::{self, Note},
     },

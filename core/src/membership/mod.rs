@@ -8,7 +8,7 @@ pub(crate) mod fixture;
 mod joining;
 mod oracle;
 mod roster;
-pub mod shared;
+pub(crate) mod shared;
 mod sorted;
 mod support;
 #[cfg(test)]
@@ -24,6 +24,8 @@ pub(crate) use verdict::AccusationCheck;
 use self::shared::{NoInterning, RecordInterner};
 use crate::{
     api::action::Notification,
+    certificate::Certificate,
+    codes::{HASH_LEAF, HASH_VIEW},
     crypto::{self, Hash, ShortHash},
     id::{IdPrefix, MemberId},
     limits::{BULK, NEWCOMER_TIME, OUTAGE_SHARE},
@@ -34,13 +36,11 @@ use crate::{
     params::{NetworkParams, Params},
     records::{
         accusation::Accusation,
-        certificate::Certificate,
         mask::Mask,
         note::Note,
         revocation::{ListVersion, Revocations},
     },
     rings::Rings,
-    tags::{HASH_LEAF, HASH_VIEW},
     time::{Mono, Now, Wall},
 };
 use alloc::{

@@ -2,8 +2,9 @@
 
 use super::Sorted;
 use crate::{
+    certificate::Certificate,
     id::{IdPrefix, MemberId},
-    records::{accusation::Accusation, certificate::Certificate, note::Note},
+    records::{accusation::Accusation, note::Note},
     rings::Ids,
     time::Mono,
 };

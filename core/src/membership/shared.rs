@@ -1,18 +1,14 @@
 //! A view shared by many members in one process.
 
 use crate::{
+    certificate::{Certificate, Root},
+    codes::SAVED_UNCONFIRMED,
     crypto::Verifier,
     id::MemberId,
     membership::{Ix, Membership, Roster},
     merkle::RunStore,
     params::NetworkParams,
-    records::{
-        accusation::Accusation,
-        certificate::{Certificate, Root},
-        note::Note,
-        revocation::Revocations,
-    },
-    tags::SAVED_UNCONFIRMED,
+    records::{accusation::Accusation, note::Note, revocation::Revocations},
     time::{Mono, Now},
     wire::{Bundle, Frame},
 };
@@ -137,7 +133,7 @@ impl Snapshot {
         Self { roster, down: members.down().collect(), revoked, is_confirmed }
     }
 
-    /// Appends the records for [`PersistedState`](crate::config::PersistedState): the revocation list, if there is one,
+    /// Appends the records for [`PersistedState`](crate::PersistedState): the revocation list, if there is one,
     /// and the certificates and notes of all live members except `me`. O(N).
     pub fn snapshot(&self, me: &MemberId, out: &mut Vec<u8>) {
         if !self.is_confirmed {

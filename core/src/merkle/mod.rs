@@ -1,12 +1,10 @@
 //! A Merkle trie over member ids (R13). Views with the same records have the same digest, and [`walk`] finds the differences between views whose digests differ.
-//!
-//! Each node is identified by an id [`Prefix`]. A node with up to 16 members is a bucket, which hashes their ids and leaf hashes in id order. A larger node is an inner node, which hashes the digests of its 16 children. An empty node's digest is 32 zero bytes. A digest therefore depends only on the members and leaves under the prefix, not on the order of updates. Every prefix has a digest, even inside a bucket, so two peers can always compare the same node.
 
 mod node;
 mod prefix;
 #[cfg(test)]
 mod tests;
-pub mod walk;
+pub(crate) mod walk;
 
 pub use node::Run;
 pub use prefix::Prefix;
@@ -18,7 +16,9 @@ use node::{BUCKET, EMPTY, Entry, Node, Subtree};
 
 /// A Merkle trie with one leaf hash per member.
 ///
-/// Pass the same `ids` table to every call, as with [`Rings`](crate::rings::Rings). With 1,000 to 10⁵ members, each member takes 38 to 48 bytes, including nodes (`cargo bench --bench trie`). Clones share all nodes, and an update copies only the path to the modified leaf.
+/// Pass the same `ids` table to every call, as with [`Rings`](crate::internals::Rings). With 1,000 to 10⁵ members, each member takes 38 to 48 bytes, including nodes (`cargo bench --bench trie`). Clones share all nodes, and an update copies only the path to the modified leaf.
+///
+/// Each node is identified by an id [`Prefix`]. A node with up to 16 members is a bucket, which hashes their ids and leaf hashes in id order. A larger node is an inner node, which hashes the digests of its 16 children. An empty node's digest is 32 zero bytes. A digest therefore depends only on the members and leaves under the prefix, not on the order of updates. Every prefix has a digest, even inside a bucket, so two peers can always compare the same node.
 #[derive(Clone, Default)]
 pub struct Trie {
     root: Node,

@@ -4,10 +4,10 @@
 
 use super::{Prefix, RunStore, prefix::nibble};
 use crate::{
+    codes::{HASH_BUCKET, HASH_NODE},
     crypto::{Hash, hash},
     id::MemberId,
     rings::Ids,
-    tags::{HASH_BUCKET, HASH_NODE},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 

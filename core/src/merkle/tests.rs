@@ -3,9 +3,9 @@ use super::{
     *,
 };
 use crate::{
+    codes::{HASH_BUCKET, HASH_NODE},
     crypto::{ShortHash, hash},
     limits::{FRAME_MAX, WALK_MAX},
-    tags::{HASH_BUCKET, HASH_NODE},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},

@@ -6,10 +6,10 @@ use crate::{
         config::{Config, PersistedState, RecoveryPolicy, Seeds},
         event::Event,
     },
+    codes::HASH_TRACE,
     crypto::{Signature, hash},
     read::Reader,
     seed::RngSeed,
-    tags::HASH_TRACE,
     time::Now,
 };
 use alloc::{borrow::Cow, vec::Vec};

@@ -47,7 +47,7 @@ use crate::{
         event::{Event, Refused},
     },
     crypto::{PublicKey, Signature, Signer},
-    member::Protocol,
+    protocol::Protocol,
     seed::RngSeed,
     time::Now,
 };

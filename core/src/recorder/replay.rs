@@ -11,10 +11,10 @@ use crate::{
         config::{Config, ConfigError, LocalIdentity, PersistedState},
         event::{Event, Refused},
     },
+    certificate::{Certificate, CertificateError, Root},
     crypto::{PublicKey, Signature, Signer, Verifier},
     id::MemberId,
-    member::{Protocol, view::View},
-    records::certificate::{Certificate, CertificateError, Root},
+    protocol::{Protocol, view::View},
     time::Now,
 };
 use alloc::{
@@ -22,7 +22,8 @@ use alloc::{
     boxed::Box,
     string::{String, ToString},
     sync::Arc,
-    vec::{self, Vec},
+    vec,
+    vec::Vec,
 };
 use core::{
     fmt,

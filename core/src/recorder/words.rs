@@ -5,7 +5,7 @@ use crate::{
         action::{Action, Persist},
         event::{Command, Event},
     },
-    tags,
+    codes,
 };
 use alloc::{format, string::String};
 use data_encoding::HEXLOWER;
@@ -75,8 +75,8 @@ pub(super) fn action(action: &Action<'_>) -> String {
 
 fn datagram(bytes: &[u8]) -> String {
     let name = match bytes.first() {
-        Some(&(tags::DATAGRAM_PING | tags::DATAGRAM_QUIET_PING)) => "a ping",
-        Some(&tags::DATAGRAM_PONG) => "a pong",
+        Some(&(codes::DATAGRAM_PING | codes::DATAGRAM_QUIET_PING)) => "a ping",
+        Some(&codes::DATAGRAM_PONG) => "a pong",
         _ => "an unknown datagram",
     };
     with_bytes(name, bytes)
@@ -84,23 +84,23 @@ fn datagram(bytes: &[u8]) -> String {
 
 fn frame(bytes: &[u8]) -> String {
     let name = match bytes.first() {
-        Some(&tags::FRAME_HELLO) => "a hello",
-        Some(&tags::FRAME_RECORDS) => "records",
-        Some(&tags::FRAME_ANNOUNCE) => "an announcement",
-        Some(&tags::FRAME_WANT) => "a request for records",
-        Some(&tags::FRAME_WALK_ASK) => "a walk request",
-        Some(&tags::FRAME_WALK_TELL) => "a walk response",
-        Some(&tags::FRAME_REDIRECT) => "a redirect",
-        Some(&tags::FRAME_CLOCK) => "a clock report",
-        Some(&tags::FRAME_HOLDS) => "a revocation list version",
-        Some(&tags::FRAME_REVOCATIONS) => "a revocation list",
-        Some(&tags::FRAME_DOWN_ASK) => "a down report request",
-        Some(&tags::FRAME_DOWN) => "a down report",
-        Some(&tags::FRAME_NO_NEWS) => "a no-updates response",
-        Some(&tags::FRAME_VALUES_ANNOUNCE) => "an announcement of values",
-        Some(&tags::FRAME_VALUES_WANT) => "a request for values",
-        Some(&tags::FRAME_VALUES) => "values",
-        Some(&tags::FRAME_VALUES_ASK | &tags::FRAME_VALUES_TELL) => "a comparison of values",
+        Some(&codes::FRAME_HELLO) => "a hello",
+        Some(&codes::FRAME_RECORDS) => "records",
+        Some(&codes::FRAME_ANNOUNCE) => "an announcement",
+        Some(&codes::FRAME_WANT) => "a request for records",
+        Some(&codes::FRAME_WALK_ASK) => "a walk request",
+        Some(&codes::FRAME_WALK_TELL) => "a walk response",
+        Some(&codes::FRAME_REDIRECT) => "a redirect",
+        Some(&codes::FRAME_CLOCK) => "a clock report",
+        Some(&codes::FRAME_HOLDS) => "a revocation list version",
+        Some(&codes::FRAME_REVOCATIONS) => "a revocation list",
+        Some(&codes::FRAME_DOWN_ASK) => "a down report request",
+        Some(&codes::FRAME_DOWN) => "a down report",
+        Some(&codes::FRAME_NO_NEWS) => "a no-updates response",
+        Some(&codes::FRAME_VALUES_ANNOUNCE) => "an announcement of values",
+        Some(&codes::FRAME_VALUES_WANT) => "a request for values",
+        Some(&codes::FRAME_VALUES) => "values",
+        Some(&codes::FRAME_VALUES_ASK | &codes::FRAME_VALUES_TELL) => "a comparison of values",
         _ => "an unknown frame",
     };
     with_bytes(name, bytes)

@@ -1,13 +1,11 @@
 //! Accusations: signed statements that a member is unresponsive (PROTOCOL.md, "Records").
-//!
-//! Body: version `u8`, domain `u8`, network `[8]`, accused `[32]`, epoch `u64`, ring `u8`, accuser `[32]`.
 
 use crate::{
+    codes::{BODY_ACCUSATION, BODY_VERSION, FRAME_RECORDS},
     crypto::{Hash, Signed, Signer},
     id::MemberId,
     params::NetworkParams,
     read::Reader,
-    tags::{BODY_ACCUSATION, BODY_VERSION, FRAME_RECORDS},
 };
 use alloc::vec::Vec;
 
@@ -45,6 +43,8 @@ impl AccusationFields {
 }
 
 /// A well-formed accusation for this network. The signature is not necessarily valid.
+///
+/// Body: version `u8`, domain `u8`, network `[8]`, accused `[32]`, epoch `u64`, ring `u8`, accuser `[32]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accusation {
     fields: AccusationFields,

@@ -1,17 +1,12 @@
 //! Signed broadcast messages, which the node crate disseminates.
-//!
-//! Body: version `u8`, domain `u8`, network `[8]`, author `[32]`, run `u64`, sequence `u64`, time `u64`, length
-//! `u32`, bytes. Integers are big-endian.
-//!
-//! The time is in milliseconds since the Unix epoch, on the author's clock. Signatures do not expire, so without a timestamp an attacker could replay a broadcast years later to members that have since joined or rejoined.
 
 use crate::{
+    codes::{BODY_BROADCAST, BODY_VERSION},
     crypto::{Signature, Signed},
     id::MemberId,
     limits::BROADCAST_MAX,
     params::NetworkParams,
     read::Reader,
-    tags::{BODY_BROADCAST, BODY_VERSION},
     time::Wall,
 };
 use alloc::vec::Vec;
@@ -26,6 +21,11 @@ pub struct RunId {
 }
 
 /// A well-formed broadcast for this network. The signature is not necessarily valid.
+///
+/// Body: version `u8`, domain `u8`, network `[8]`, author `[32]`, run `u64`, sequence `u64`, time `u64`, length
+/// `u32`, bytes. Integers are big-endian.
+///
+/// The time is in milliseconds since the Unix epoch, on the author's clock. Signatures do not expire, so without a timestamp an attacker could replay a broadcast years later to members that have since joined or rejoined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BroadcastMessage {
     run_id: RunId,

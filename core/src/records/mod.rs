@@ -1,11 +1,20 @@
-//! Signed records and their encodings. This module is stateless.
+//! Signed records: notes, accusations, revocation lists and broadcasts.
 
-pub mod accusation;
-pub mod application;
-pub mod broadcast;
-pub mod cause;
-pub mod certificate;
-pub mod mask;
-pub mod note;
-pub mod revocation;
+pub(crate) mod accusation;
+mod application;
+pub(crate) mod broadcast;
+pub(crate) mod cause;
+pub(crate) mod mask;
+pub(crate) mod note;
+pub(crate) mod revocation;
 pub(crate) mod values;
+
+pub use self::{
+    accusation::{Accusation, AccusationError, AccusationFields},
+    application::application_body,
+    broadcast::{BroadcastMessage, BroadcastMessageError, RunId},
+    cause::Cause,
+    mask::Mask,
+    note::{Note, NoteError, NoteFields},
+    revocation::{RevocationEntry, RevocationFields, Revocations, RevocationsError},
+};

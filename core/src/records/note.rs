@@ -1,15 +1,13 @@
 //! Notes: a member's signed description of itself (PROTOCOL.md, "Records").
-//!
-//! WIRE.md specifies the format. Later versions may add flags, and fields after the tags. This version ignores them but preserves them when forwarding the note.
 
 use crate::{
+    codes::{BODY_NOTE, BODY_VERSION},
     crypto::{Hash, Signed, Signer},
     id::MemberId,
     limits::{ADDRS_MAX, NOTE_FIELDS_MAX, TAGS_MAX},
     params::NetworkParams,
     read::Reader,
     records::{cause::Cause, mask::Mask},
-    tags::{BODY_NOTE, BODY_VERSION},
     time::Wall,
 };
 use alloc::vec::Vec;
@@ -113,6 +111,8 @@ fn read_addr(reader: &mut Reader<'_>) -> Option<SocketAddr> {
 /// A well-formed note for this network. The signature is not necessarily valid.
 ///
 /// Stores little more than the encoded bytes, because a view contains one note per member.
+///
+/// WIRE.md specifies the format. Later versions may add flags, and fields after the tags. This version ignores them but preserves them when forwarding the note.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
     signed: Signed,

@@ -1,19 +1,13 @@
 //! Revocation lists: members that the CA removed before their certificates expire (PROTOCOL.md, "Identity").
-//!
-//! Body: version `u8`, domain `u8`, network `[8]`, sequence `u64`, count `u16`, then the entries sorted by id: id `[32]`, until `u64` (ms). Integers are big-endian. The list is signed by the network's root.
-//!
-//! During a root rotation the version is 2, and the [bundle](Root::bundle) of both roots is appended to the body. All members thus learn about the new root together, and members that trust the former root can still verify the list.
-//!
-//! Each list is complete. The higher sequence number wins. Ties, which a CA restored from backup can cause, are broken by the lower hash. To keep lists short, an entry is dropped once the member's last certificate has expired.
 
 use crate::{
+    certificate::Root,
+    codes::{BODY_REVOCATION, BODY_VERSION, BODY_VERSION_SUCCESSION},
     crypto::{Hash, Signed, Signer, Verifier},
     id::{IdPrefix, MemberId},
     limits::{BUNDLE_MAX, REVOKED_MAX},
     params::NetworkParams,
     read::Reader,
-    records::certificate::Root,
-    tags::{BODY_REVOCATION, BODY_VERSION, BODY_VERSION_SUCCESSION},
     time::Wall,
 };
 use alloc::vec::Vec;
@@ -97,6 +91,12 @@ const ENTRY_LEN: usize = 32 + 8;
 /// A well-formed revocation list for this network. The signature is not necessarily valid.
 ///
 /// Occupies 40 bytes per entry, plus about 1,500 bytes during a root rotation.
+///
+/// Body: version `u8`, domain `u8`, network `[8]`, sequence `u64`, count `u16`, then the entries sorted by id: id `[32]`, until `u64` (ms). Integers are big-endian. The list is signed by the network's root.
+///
+/// During a root rotation the version is 2, and the [bundle](Root::bundle) of both roots is appended to the body. All members thus learn about the new root together, and members that trust the former root can still verify the list.
+///
+/// Each list is complete. The higher sequence number wins. Ties, which a CA restored from backup can cause, are broken by the lower hash. To keep lists short, an entry is dropped once the member's last certificate has expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revocations {
     signed: Signed,

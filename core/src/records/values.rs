@@ -5,12 +5,12 @@
 //! Head: version `u8`, domain `u8`, network `[8]`, member `[32]`, number `u64`, floor `u64`, hash of the pairs `[32]`, then the signature. Pair: key length `u8`, key, number of the set that last changed it `u64`, value length `u16`, value. A length of 0xFFFF marks a tombstone for a removed key. Keys are sorted and unique. Tombstones whose number is at or below the floor are omitted. Integers are big-endian.
 
 use crate::{
+    codes::{BODY_VALUES, BODY_VERSION, HASH_VALUES},
     crypto::{Hash, ShortHash, Signed, Signer, hash},
     id::MemberId,
     limits::{VALUE_KEY_MAX, VALUES_MAX, VALUES_REMOVED_MAX},
     params::NetworkParams,
     read::Reader,
-    tags::{BODY_VALUES, BODY_VERSION, HASH_VALUES},
 };
 use alloc::{borrow::Cow, collections::BTreeMap, vec::Vec};
 use serde::{Deserialize, Serialize};

@@ -1,17 +1,13 @@
 //! Rings: the orderings of members that determine monitoring relationships (PROTOCOL.md, "Rings").
-//!
-//! The position of an id on ring r is the SHA-256 of a domain tag, the network id, r and the id. Members are ordered by position, then by id. [`Rings`] contains all known members, live or not; searches skip members that are not live.
-//!
-//! An entry occupies 8 bytes: the first 4 bytes of the position, and an index into the caller's member table. With 10⁵ members, about one pair per ring collides in those 4 bytes, in which case the full positions are compared. A ring is a list of short sorted runs shared through `Arc`. An update therefore rewrites one run per ring, and a clone, which the simulator makes for each member, copies only k pointers.
 
 mod table;
 #[cfg(test)]
 mod tests;
 
 use crate::{
+    codes::HASH_RING,
     crypto::{Hash, hash},
     id::{MemberId, NetworkId},
-    tags::HASH_RING,
 };
 use alloc::{boxed::Box, vec::Vec};
 use core::{cmp::Ordering, fmt};
@@ -40,6 +36,10 @@ impl Ids for Vec<MemberId> {
 /// The order of all known members on each of k rings.
 ///
 /// Every call must pass the same `ids` table. Methods that take a `ring` panic unless it is less than k, so validate ring numbers received from peers first.
+///
+/// The position of an id on ring r is the SHA-256 of a domain tag, the network id, r and the id. Members are ordered by position, then by id. [`Rings`] contains all known members, live or not; searches skip members that are not live.
+///
+/// An entry occupies 8 bytes: the first 4 bytes of the position, and an index into the caller's member table. With 10⁵ members, about one pair per ring collides in those 4 bytes, in which case the full positions are compared. A ring is a list of short sorted runs shared through `Arc`. An update therefore rewrites one run per ring, and a clone, which the simulator makes for each member, copies only k pointers.
 #[derive(Clone)]
 pub struct Rings {
     hasher: PositionHasher,

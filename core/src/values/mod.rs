@@ -13,6 +13,7 @@ use crate::{
         action::Misbehaviour,
         event::{Lane, Refused, SetValue},
     },
+    codes::HASH_VALUES_DIGEST,
     crypto::{Hash, ShortHash, Signer, hash},
     id::MemberId,
     id_map::IdSet,
@@ -30,7 +31,6 @@ use crate::{
     rate_limit::{RateLimit, TokenBucket},
     records::values::{Change, Head, HeadError, SetVersion, ValueSet},
     seed::Rng,
-    tags::HASH_VALUES_DIGEST,
     time::Mono,
     wire::{AdvertisedSet, Frame, ValuesDigest},
 };

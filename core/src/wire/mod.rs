@@ -5,6 +5,7 @@
 pub(crate) mod pack;
 
 use crate::{
+    codes,
     crypto::{Hash, ShortHash},
     id::{IdPrefix, MemberId},
     limits::{ANNOUNCE_MAX, DATAGRAM_MAX, DOWN_PAGE_MAX, FRAME_MAX, VALUES_ASKED_MAX, WANT_MAX},
@@ -13,7 +14,6 @@ use crate::{
         revocation::ListVersion,
         values::{Change, SetVersion},
     },
-    tags,
 };
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -183,85 +183,85 @@ impl<'a> Frame<'a> {
         }
         let (tag, body) = bytes.split_first().ok_or(FrameError::Malformed)?;
         match *tag {
-            tags::FRAME_HELLO => match postcard::take_from_bytes(body) {
+            codes::FRAME_HELLO => match postcard::take_from_bytes(body) {
                 Ok((hello, _later)) => Ok(Self::Hello(hello)),
                 Err(_) => Err(FrameError::Malformed),
             },
-            tags::FRAME_RECORDS => {
+            codes::FRAME_RECORDS => {
                 let bundles = list(body, FRAME_MAX, |bundle: &Bundle<'_>| bundle.id)?;
                 well_formed(bundles.iter().all(Bundle::is_well_formed))?;
                 Ok(Self::Records(bundles))
             }
-            tags::FRAME_ANNOUNCE => {
+            codes::FRAME_ANNOUNCE => {
                 Ok(Self::Announce(list(body, ANNOUNCE_MAX, |summary: &Summary| summary.id)?))
             }
-            tags::FRAME_WANT => {
+            codes::FRAME_WANT => {
                 let wants = list(body, WANT_MAX, |want: &Want| want.id)?;
                 well_formed(wants.iter().all(Want::is_well_formed))?;
                 Ok(Self::Want(wants))
             }
-            tags::FRAME_WALK_ASK => Ok(Self::Ask(decode_walk_request(body)?)),
-            tags::FRAME_WALK_TELL => Ok(Self::Tell(decode_walk_response(body)?)),
-            tags::FRAME_REDIRECT => {
+            codes::FRAME_WALK_ASK => Ok(Self::Ask(decode_walk_request(body)?)),
+            codes::FRAME_WALK_TELL => Ok(Self::Tell(decode_walk_response(body)?)),
+            codes::FRAME_REDIRECT => {
                 Ok(Self::Redirect(list(body, ANNOUNCE_MAX, |summary: &Summary| summary.id)?))
             }
-            tags::FRAME_CLOCK => Ok(Self::Clock(strict(body)?)),
-            tags::FRAME_CLOCK_ASK => {
+            codes::FRAME_CLOCK => Ok(Self::Clock(strict(body)?)),
+            codes::FRAME_CLOCK_ASK => {
                 let () = strict(body)?;
                 Ok(Self::ClockAsk)
             }
-            tags::FRAME_HOLDS => Ok(Self::Holds(strict(body)?)),
-            tags::FRAME_REVOCATIONS => Ok(Self::Revocations(strict(body)?)),
-            tags::FRAME_NO_NEWS => Ok(Self::NoNews(list(body, WANT_MAX, |id: &IdPrefix| *id)?)),
-            tags::FRAME_VALUES_ANNOUNCE => Ok(Self::ValuesAnnounce(decode_advertised_sets(body)?)),
-            tags::FRAME_VALUES_WANT => Ok(Self::ValuesWant(decode_advertised_sets(body)?)),
-            tags::FRAME_VALUES => Ok(Self::Values(strict(body)?)),
-            tags::FRAME_VALUES_ASK => Ok(Self::ValuesAsk(decode_walk_request(body)?)),
-            tags::FRAME_VALUES_TELL => Ok(Self::ValuesTell(decode_walk_response(body)?)),
-            tags::FRAME_DOWN_ASK => strict(body).map(|()| Self::DownAsk),
-            tags::FRAME_DOWN => Ok(Self::Down(list(body, DOWN_PAGE_MAX, |entry: &DownEntry| entry.id)?)),
+            codes::FRAME_HOLDS => Ok(Self::Holds(strict(body)?)),
+            codes::FRAME_REVOCATIONS => Ok(Self::Revocations(strict(body)?)),
+            codes::FRAME_NO_NEWS => Ok(Self::NoNews(list(body, WANT_MAX, |id: &IdPrefix| *id)?)),
+            codes::FRAME_VALUES_ANNOUNCE => Ok(Self::ValuesAnnounce(decode_advertised_sets(body)?)),
+            codes::FRAME_VALUES_WANT => Ok(Self::ValuesWant(decode_advertised_sets(body)?)),
+            codes::FRAME_VALUES => Ok(Self::Values(strict(body)?)),
+            codes::FRAME_VALUES_ASK => Ok(Self::ValuesAsk(decode_walk_request(body)?)),
+            codes::FRAME_VALUES_TELL => Ok(Self::ValuesTell(decode_walk_response(body)?)),
+            codes::FRAME_DOWN_ASK => strict(body).map(|()| Self::DownAsk),
+            codes::FRAME_DOWN => Ok(Self::Down(list(body, DOWN_PAGE_MAX, |entry: &DownEntry| entry.id)?)),
             _ => Err(FrameError::Unknown),
         }
     }
 
     /// Decodes a local snapshot: an optional "unconfirmed" marker, an optional revocation list, and any number of records.
     pub(crate) fn decode_saved(bytes: &'a [u8]) -> Result<Saved<'a>, FrameError> {
-        let marked = bytes.strip_prefix(&[tags::SAVED_UNCONFIRMED]);
+        let marked = bytes.strip_prefix(&[codes::SAVED_UNCONFIRMED]);
         let (is_confirmed, bytes) = (marked.is_none(), marked.unwrap_or(bytes));
         let (list, records) = match bytes.split_first() {
-            Some((&tags::FRAME_REVOCATIONS, body)) => {
+            Some((&codes::FRAME_REVOCATIONS, body)) => {
                 let (list, rest) = postcard::take_from_bytes(body).map_err(|_| FrameError::Malformed)?;
                 (Some(list), rest)
             }
             _ => (None, bytes),
         };
         match records.split_first() {
-            Some((&tags::FRAME_RECORDS, body)) => Ok(Saved { list, bundles: strict(body)?, is_confirmed }),
+            Some((&codes::FRAME_RECORDS, body)) => Ok(Saved { list, bundles: strict(body)?, is_confirmed }),
             Some(_) | None => Err(FrameError::Malformed),
         }
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         match self {
-            Self::Hello(hello) => framed(tags::FRAME_HELLO, hello),
-            Self::Records(bundles) => framed(tags::FRAME_RECORDS, bundles),
-            Self::Announce(summaries) => framed(tags::FRAME_ANNOUNCE, summaries),
-            Self::Want(wants) => framed(tags::FRAME_WANT, wants),
-            Self::Ask(ask) => framed(tags::FRAME_WALK_ASK, ask),
-            Self::Tell(tell) => framed(tags::FRAME_WALK_TELL, tell),
-            Self::Redirect(summaries) => framed(tags::FRAME_REDIRECT, summaries),
-            Self::Clock(wall) => framed(tags::FRAME_CLOCK, wall),
-            Self::ClockAsk => framed(tags::FRAME_CLOCK_ASK, &()),
-            Self::Holds(version) => framed(tags::FRAME_HOLDS, version),
-            Self::Revocations(list) => framed(tags::FRAME_REVOCATIONS, list),
-            Self::NoNews(ids) => framed(tags::FRAME_NO_NEWS, ids),
-            Self::ValuesAnnounce(sets) => framed(tags::FRAME_VALUES_ANNOUNCE, sets),
-            Self::ValuesWant(sets) => framed(tags::FRAME_VALUES_WANT, sets),
-            Self::Values(change) => framed(tags::FRAME_VALUES, change),
-            Self::ValuesAsk(ask) => framed(tags::FRAME_VALUES_ASK, ask),
-            Self::ValuesTell(tell) => framed(tags::FRAME_VALUES_TELL, tell),
-            Self::DownAsk => framed(tags::FRAME_DOWN_ASK, &()),
-            Self::Down(entries) => framed(tags::FRAME_DOWN, entries),
+            Self::Hello(hello) => framed(codes::FRAME_HELLO, hello),
+            Self::Records(bundles) => framed(codes::FRAME_RECORDS, bundles),
+            Self::Announce(summaries) => framed(codes::FRAME_ANNOUNCE, summaries),
+            Self::Want(wants) => framed(codes::FRAME_WANT, wants),
+            Self::Ask(ask) => framed(codes::FRAME_WALK_ASK, ask),
+            Self::Tell(tell) => framed(codes::FRAME_WALK_TELL, tell),
+            Self::Redirect(summaries) => framed(codes::FRAME_REDIRECT, summaries),
+            Self::Clock(wall) => framed(codes::FRAME_CLOCK, wall),
+            Self::ClockAsk => framed(codes::FRAME_CLOCK_ASK, &()),
+            Self::Holds(version) => framed(codes::FRAME_HOLDS, version),
+            Self::Revocations(list) => framed(codes::FRAME_REVOCATIONS, list),
+            Self::NoNews(ids) => framed(codes::FRAME_NO_NEWS, ids),
+            Self::ValuesAnnounce(sets) => framed(codes::FRAME_VALUES_ANNOUNCE, sets),
+            Self::ValuesWant(sets) => framed(codes::FRAME_VALUES_WANT, sets),
+            Self::Values(change) => framed(codes::FRAME_VALUES, change),
+            Self::ValuesAsk(ask) => framed(codes::FRAME_VALUES_ASK, ask),
+            Self::ValuesTell(tell) => framed(codes::FRAME_VALUES_TELL, tell),
+            Self::DownAsk => framed(codes::FRAME_DOWN_ASK, &()),
+            Self::Down(entries) => framed(codes::FRAME_DOWN, entries),
         }
     }
 }
@@ -356,9 +356,9 @@ impl Datagram {
             return Err(FrameError::TooLarge);
         }
         let kind = match bytes.first() {
-            Some(&tags::DATAGRAM_PING) => Kind::Ping,
-            Some(&tags::DATAGRAM_QUIET_PING) => Kind::QuietPing,
-            Some(&tags::DATAGRAM_PONG) => Kind::Pong,
+            Some(&codes::DATAGRAM_PING) => Kind::Ping,
+            Some(&codes::DATAGRAM_QUIET_PING) => Kind::QuietPing,
+            Some(&codes::DATAGRAM_PONG) => Kind::Pong,
             Some(_) => return Err(FrameError::Unknown),
             None => return Err(FrameError::Malformed),
         };
@@ -373,9 +373,9 @@ impl Datagram {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(DATAGRAM_LEN);
         out.push(match self.kind {
-            Kind::Ping => tags::DATAGRAM_PING,
-            Kind::QuietPing => tags::DATAGRAM_QUIET_PING,
-            Kind::Pong => tags::DATAGRAM_PONG,
+            Kind::Ping => codes::DATAGRAM_PING,
+            Kind::QuietPing => codes::DATAGRAM_QUIET_PING,
+            Kind::Pong => codes::DATAGRAM_PONG,
         });
         out.extend(self.token.to_be_bytes());
         out.extend(self.digest.0);

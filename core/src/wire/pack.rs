@@ -4,7 +4,7 @@
 //!
 //! No library is used, because the output must be identical on all platforms. LZ4 leaves match selection to the encoder, and in the existing encoders it depends on the word size.
 
-use crate::{limits::FRAME_MAX, tags::FRAME_PACKED};
+use crate::{codes::FRAME_PACKED, limits::FRAME_MAX};
 use alloc::{borrow::Cow, vec::Vec};
 
 const _: () = assert!(FRAME_MAX <= 1 << 16, "frame offsets must fit in 16 bits");

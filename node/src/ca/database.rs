@@ -12,7 +12,7 @@ use crate::{
     },
     store::{ROOT_FILE, file},
 };
-use ifrit_core::{certificate::Root, crypto::P256Signer, id::NetworkId, params::NetworkSpec, time::Wall};
+use ifrit_core::{NetworkId, Wall, certificate::Root, crypto::P256Signer, params::NetworkSpec};
 use redb::{
     Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction,
 };

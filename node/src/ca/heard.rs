@@ -14,7 +14,7 @@ use super::{
     rows::{CallRecord, Row},
 };
 use crate::{limits::CONTACTS_MAX, pki::identity::fill_random, proto::Contacts};
-use ifrit_core::{id::MemberId, seed::RngSeed, time::Wall};
+use ifrit_core::{MemberId, RngSeed, Wall};
 use redb::{ReadableTable, WriteTransaction};
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 

@@ -11,10 +11,9 @@ use crate::pki::{
     invite::{INVITE_MEMBERS_MAX, Invite, SECRET_LEN, base32},
 };
 use ifrit_core::{
+    MemberId, Wall,
     crypto::{Hash, hash},
-    id::MemberId,
     params::Params,
-    time::Wall,
 };
 use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, WriteTransaction};
 use serde::{Deserialize, Serialize};

@@ -18,10 +18,9 @@ use crate::{
     proto::Contacts,
 };
 use ifrit_core::{
+    MemberId, Wall,
     certificate::{self, Certificate, CertificateError},
     crypto::{P256Verifier, PublicKey},
-    id::MemberId,
-    time::Wall,
 };
 use redb::{ReadableTable, WriteTransaction};
 use std::{net::SocketAddr, time::Duration};

@@ -6,9 +6,8 @@ use super::{
     rows::{CertificateRecord, Row},
 };
 use ifrit_core::{
+    MemberId, Wall,
     certificate::{self, Certificate, CertificateError},
-    id::MemberId,
-    time::Wall,
 };
 use redb::{ReadableDatabase, ReadableTableMetadata};
 use serde::{Deserialize, Serialize};

@@ -57,10 +57,7 @@ mod tests {
         Transport, provider,
         tests::network::{START, authority, identity, origin},
     };
-    use ifrit_core::{
-        seed::RngSeed,
-        time::{Mono, Now},
-    };
+    use ifrit_core::{Mono, Now, RngSeed};
     use std::{sync::Arc, thread};
 
     #[test]

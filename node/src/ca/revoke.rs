@@ -8,9 +8,8 @@ use super::{
 use crate::pki::{authority::Authority, identity::pem};
 use data_encoding::BASE64;
 use ifrit_core::{
-    id::MemberId,
-    revocation::{RevocationEntry, RevocationFields, Revocations},
-    time::Wall,
+    MemberId, Wall,
+    records::{RevocationEntry, RevocationFields, Revocations},
 };
 use redb::{ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use std::collections::BTreeSet;
@@ -194,7 +193,7 @@ mod tests {
     use super::*;
     use crate::pki::identity::generate_key;
     use ifrit_core::{
-        id::NetworkId,
+        NetworkId,
         params::{NetworkParams, NetworkSpec},
     };
 

@@ -9,7 +9,7 @@ use crate::pki::{
     authority::{ROOT_VALIDITY, backdated},
     identity::generate_key,
 };
-use ifrit_core::{certificate::Root, revocation::Revocations, time::Wall};
+use ifrit_core::{Wall, certificate::Root, records::Revocations};
 use std::{
     sync::{Arc, PoisonError},
     time::Duration,

@@ -3,7 +3,7 @@
 use super::error::CaError;
 use crate::enrol::protocol::FIRST_CALL;
 use data_encoding::BASE64;
-use ifrit_core::{id::MemberId, time::Wall};
+use ifrit_core::{MemberId, Wall};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{net::SocketAddr, time::Duration};
 

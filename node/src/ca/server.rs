@@ -15,11 +15,7 @@ use crate::{
     types::addr::dialable,
 };
 use futures_channel::oneshot;
-use ifrit_core::{
-    id::MemberId,
-    params::NetworkSpec,
-    time::{Mono, Now, Wall},
-};
+use ifrit_core::{MemberId, Mono, Now, Wall, params::NetworkSpec};
 use rustls::{ServerConfig, ServerConnection};
 use std::{
     io::{self, Read, Write},

@@ -10,7 +10,7 @@ use crate::{
     pki::{authority::CsrError, invite::parse_base32},
     types::addr::host_of,
 };
-use ifrit_core::time::Now;
+use ifrit_core::Now;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     net::{IpAddr, SocketAddr},

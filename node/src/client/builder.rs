@@ -26,7 +26,7 @@ use crate::{
     store::{SavedState, Store},
     types::tags::Tags,
 };
-use ifrit_core::{config::RecoveryPolicy, event::Command, seed::RngSeed, time::Wall};
+use ifrit_core::{Command, RecoveryPolicy, RngSeed, Wall};
 use rustls::crypto::CryptoProvider;
 use std::{
     fmt,

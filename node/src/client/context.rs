@@ -3,7 +3,7 @@
 use super::{Client, Shared, Stopped};
 use crate::driver::inbox::Call;
 use async_channel::WeakSender;
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::{
     fmt,
     sync::{Arc, OnceLock, Weak},

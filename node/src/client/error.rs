@@ -7,7 +7,7 @@ use crate::{
     store::StoreError,
     types::tags::TagError,
 };
-use ifrit_core::event::Refused;
+use ifrit_core::Refused;
 use std::{io, net::SocketAddr, path::PathBuf};
 
 /// The member has stopped: [`Client::stop`](super::Client::stop) or `leave` was called, or its runtime has ended.

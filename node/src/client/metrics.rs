@@ -3,7 +3,7 @@
 use super::{Client, Stopped, WeakClient};
 use crate::{driver::inbox::Call, metrics::MetricsSample, proto::Node};
 use futures_channel::oneshot;
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
 use std::{
     fmt,

@@ -43,10 +43,9 @@ pub use crate::{
 };
 pub use bytes::Bytes;
 pub use ifrit_core::{
-    cause::Cause,
-    config::RecoveryPolicy,
+    MemberId, RecoveryPolicy,
     crypto::Signature,
-    id::MemberId,
+    records::Cause,
     view::{Explanation, State, View},
 };
 
@@ -65,11 +64,7 @@ use async_channel::Sender;
 use futures_channel::oneshot;
 use futures_util::stream::{BoxStream, StreamExt};
 use ifrit_core::{
-    crypto::Hash,
-    event::Command as CoreCommand,
-    limits::BROADCAST_MAX,
-    params::NetworkParams,
-    time::{Mono, Now, Wall},
+    Command as CoreCommand, Mono, Now, Wall, crypto::Hash, limits::BROADCAST_MAX, params::NetworkParams,
 };
 use std::{
     fmt,
@@ -209,7 +204,7 @@ impl Client {
     }
 
     /// Returns when `condition` is true. It is evaluated at once, after every
-    /// [`Notification`](ifrit_core::action::Notification), and every 100 ms, inside the loop, so it must be quick. For a
+    /// [`Notification`](ifrit_core::Notification), and every 100 ms, inside the loop, so it must be quick. For a
     /// time limit, use your runtime's timeout.
     pub async fn wait_for(
         &self,
@@ -429,7 +424,7 @@ impl Client {
 
     /// Signs application data with this member's key, in the caller's task (0.1 ms). Any member can
     /// [verify](Client::verify) the signature, now or later. The signature covers a prefix as well as the
-    /// bytes ([`application`](ifrit_core::application)), so it is safe to sign data that a stranger chose.
+    /// bytes ([`application`](ifrit_core::records)), so it is safe to sign data that a stranger chose.
     pub fn sign(&self, bytes: &[u8]) -> Signature {
         self.shared.member.signer.sign(bytes)
     }
@@ -534,7 +529,7 @@ impl Client {
         self.command(CoreCommand::SetCertificate(certificate.into())).await
     }
 
-    /// Installs a [revocation list](ifrit_core::revocation) of the CA, as written by `ifrit ca revoke --out`.
+    /// Installs a [revocation list](ifrit_core::records) of the CA, as written by `ifrit ca revoke --out`.
     /// This member drops the revoked members at once and passes the list on. A list that is not newer than
     /// the current one changes nothing. Not needed where the member asks the CA by itself: see
     /// [`Builder::ca`](self::Builder::ca).

@@ -6,7 +6,7 @@
 
 use super::{Client, Stopped};
 use crate::{proto::Node, types::member::Member};
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use sha2::{Digest, Sha256};
 
 impl Client {

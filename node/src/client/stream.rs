@@ -10,7 +10,7 @@ use crate::{
 use bytes::{Buf, Bytes};
 use futures_channel::oneshot;
 use futures_util::{FutureExt, Sink, stream::Stream};
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::{
     collections::VecDeque,
     fmt,

@@ -8,11 +8,7 @@ use futures_util::{
     future::{BoxFuture, poll_fn},
     stream::Stream,
 };
-use ifrit_core::{
-    event::{Command, SetValue},
-    id::MemberId,
-    view::State,
-};
+use ifrit_core::{Command, MemberId, SetValue, view::State};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     fmt,

@@ -10,7 +10,7 @@ use futures_util::{
     future::{BoxFuture, poll_fn},
     stream::Stream,
 };
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::{
     collections::BTreeMap,
     fmt,

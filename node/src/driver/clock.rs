@@ -1,7 +1,7 @@
 //! The clocks of a member.
 
 use super::runtime::Runtime;
-use ifrit_core::time::{Mono, Now, Wall};
+use ifrit_core::{Mono, Now, Wall};
 use std::{
     fmt,
     sync::Arc,

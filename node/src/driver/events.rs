@@ -189,7 +189,7 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use futures_util::FutureExt;
-    use ifrit_core::id::MemberId;
+    use ifrit_core::MemberId;
 
     const NOTICE: Event = Event::SeedsUnreachable;
 

@@ -12,7 +12,7 @@ use crate::{
 use async_channel::Sender;
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture, pin_mut, select_biased};
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::{
     collections::BTreeMap,
     future::Future,

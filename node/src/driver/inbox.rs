@@ -11,12 +11,7 @@ use crate::{
 use async_channel::Sender;
 use bytes::Bytes;
 use futures_channel::oneshot;
-use ifrit_core::{
-    certificate::Certificate,
-    event::{Command, Refused},
-    id::MemberId,
-    time::Mono,
-};
+use ifrit_core::{Command, MemberId, Mono, Refused, certificate::Certificate};
 use std::{collections::VecDeque, net::SocketAddr, time::Duration};
 
 /// Calls of all clients that wait for the loop. Further callers wait until there is room.

@@ -7,7 +7,7 @@ use crate::{
     limits::log_throttle::LogThrottle,
     types::event::{DownReason, Event},
 };
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::{collections::BTreeMap, num::NonZeroU64, time::Instant};
 use tracing::{debug, field::display, info, warn};
 

@@ -61,12 +61,7 @@ use async_channel::Receiver;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
-use ifrit_core::{
-    action::Notification,
-    event::{Command, Refused},
-    id::MemberId,
-    time::{Mono, Now},
-};
+use ifrit_core::{Command, MemberId, Mono, Notification, Now, Refused};
 use std::{
     pin::Pin,
     sync::{
@@ -498,7 +493,7 @@ impl<R: Runtime> Driver<R> {
             Call::Query(look) => look(&self.node),
             #[cfg(feature = "fault-injection")]
             Call::SendAsIs(to, frame, done) => {
-                _ = done.send(self.node.send_as_is(now, to, ifrit_core::event::Lane::Urgent, &frame));
+                _ = done.send(self.node.send_as_is(now, to, ifrit_core::Lane::Urgent, &frame));
             }
             Call::Broadcast(body, done) => {
                 self.pending_broadcasts.add(body, done);

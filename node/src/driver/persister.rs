@@ -6,7 +6,7 @@ use super::{
     tasks::Tasks,
 };
 use crate::{proto::Save, store::Store};
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 use std::{mem, time::Duration};
 
 /// Wait after a failed save. Epochs are reserved minutes ahead, so a full disk does not stop the member at

@@ -25,11 +25,9 @@ use crate::{
     proto::{Contacts, Input, Node},
 };
 use ifrit_core::{
+    Command, Mono, Now, Rng, RngSeed, Wall,
     certificate::{Certificate, Root},
-    event::Command,
-    revocation::Revocations,
-    seed::{Rng, RngSeed},
-    time::{Mono, Now, Wall},
+    records::Revocations,
 };
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
@@ -405,11 +403,7 @@ mod tests {
         pki::{authority::Authority, identity::generate_key},
     };
     use async_channel::Receiver;
-    use ifrit_core::{
-        crypto::Signer,
-        id::{MemberId, NetworkId},
-        params::NetworkSpec,
-    };
+    use ifrit_core::{MemberId, NetworkId, crypto::Signer, params::NetworkSpec};
 
     const ISSUED: Wall = Wall(1_767_225_600_000);
     const HOUR: Duration = Duration::from_secs(3600);

@@ -12,7 +12,7 @@ use crate::{
 };
 use async_channel::Sender;
 use futures_channel::oneshot;
-use ifrit_core::{id::MemberId, time::Now};
+use ifrit_core::{MemberId, Now};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Maximum size of a batch of received messages. Each hand-over to a task costs two task switches.

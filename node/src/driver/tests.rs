@@ -6,10 +6,7 @@ use crate::proto::{
     NodeConfig,
     tests::network::{START, addr, authority, identity},
 };
-use ifrit_core::{
-    config::{PersistedState, RecoveryPolicy},
-    seed::RngSeed,
-};
+use ifrit_core::{PersistedState, RecoveryPolicy, RngSeed};
 use std::{
     future::Future,
     io,

@@ -128,13 +128,8 @@ mod tests {
     use super::*;
     use crate::{pki::verifier::RingVerifier, proto::tests::network};
     use ifrit_core::{
-        action::Action,
-        config::{Config, PersistedState, RecoveryPolicy, Seeds},
-        event::{Command, Event},
-        member::Protocol,
+        Action, Command, Config, Event, Mono, Now, PersistedState, Protocol, RecoveryPolicy, RngSeed, Seeds,
         recorder::{Ended, replay},
-        seed::RngSeed,
-        time::{Mono, Now},
     };
     use std::sync::{Arc, Mutex, mpsc};
 

@@ -4,10 +4,7 @@ use super::inbox::{BroadcastReply, Condition, RequestReply, Ticket};
 use crate::proto::{BroadcastError, Node, RequestError, RequestId};
 use bytes::Bytes;
 use futures_channel::oneshot;
-use ifrit_core::{
-    id::MemberId,
-    time::{Mono, Now},
-};
+use ifrit_core::{MemberId, Mono, Now};
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,

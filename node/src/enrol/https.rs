@@ -3,8 +3,8 @@
 use super::{DEADLINE, EnrolError};
 use crate::pki::authority::SERVICE_NAME;
 use ifrit_core::{
+    Wall,
     crypto::{Hash, hash},
-    time::Wall,
 };
 use rustls::{
     CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme,

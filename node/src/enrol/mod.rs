@@ -37,8 +37,8 @@ use crate::{
     store::{Store, StoreError, load_key_of, save_key},
 };
 use ifrit_core::{
+    Wall,
     crypto::{Hash, P256Signer},
-    time::Wall,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::{

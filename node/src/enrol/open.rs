@@ -1,10 +1,4 @@
 //! Open networks, which have no CA: everyone who has the root certificate can join.
-//!
-//! One member creates the network ([`create_open_network`]) and gives its root certificate to the others, who [`join_open_network`]
-//! with it. There is no secret and no service. **An open network has no protection against lying members:**
-//! one machine can join as any number of members, and try keys until it has the positions on the rings that
-//! it wants. Use it among members that trust each other, for tests, or to migrate from a library without
-//! admission control. [`ifrit_core::certificate::open_signer`] explains what remains protected.
 
 use super::key_in;
 use crate::{
@@ -16,11 +10,10 @@ use crate::{
     store::{Store, StoreError},
 };
 use ifrit_core::{
+    NetworkId, Wall,
     certificate::{CertificateError, OPEN_SERIAL, Root, open_id, open_signer},
     crypto::{P256Signer, Signer},
-    id::NetworkId,
     params::NetworkSpec,
-    time::Wall,
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 
@@ -44,6 +37,12 @@ pub enum OpenError {
 
 /// Creates an open network for `wish`, valid from ten minutes before `now`. Returns its root, also as PEM.
 /// The network ends when the root expires, after [`ROOT_VALIDITY`].
+///
+/// One member creates the network ([`create_open_network`]) and gives its root certificate to the others, who [`join_open_network`]
+/// with it. There is no secret and no service. **An open network has no protection against lying members:**
+/// one machine can join as any number of members, and try keys until it has the positions on the rings that
+/// it wants. Use it among members that trust each other, for tests, or to migrate from a library without
+/// admission control. [`ifrit_core::certificate::open_signer`] explains what remains protected.
 ///
 /// # Errors
 /// [`AuthorityError::Params`] if `wish` is impossible.

@@ -1,8 +1,8 @@
 //! Rate limits per client, in bounded memory.
 
 use ifrit_core::{
-    rate_limit::{RateLimit, TokenBucket},
-    time::Mono,
+    Mono,
+    internals::{RateLimit, TokenBucket},
 };
 use std::{collections::BTreeMap, time::Duration};
 

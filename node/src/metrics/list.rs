@@ -1,7 +1,7 @@
 //! The list of all metrics. The command's METRICS.md is generated from it, and tests compare both with a running member.
 
 use super::sample::MetricsSample;
-use ifrit_core::{counters::RoundTrips, view::State};
+use ifrit_core::view::{RoundTrips, State};
 use prometheus_client::metrics::MetricType;
 
 /// One metric.

@@ -2,10 +2,8 @@
 
 use crate::proto::{Counters, Node, Offence, Queue};
 use ifrit_core::{
-    counters::Counters as CoreCounters,
-    id::MemberId,
-    time::Mono,
-    view::{Monitored, State},
+    MemberId, Mono,
+    view::{Counters as CoreCounters, Monitored, State},
 };
 use std::time::Duration;
 

@@ -3,11 +3,9 @@
 use super::verifier::RingVerifier;
 use data_encoding::BASE64;
 use ifrit_core::{
+    LocalIdentity, MemberId, Wall,
     certificate::{Certificate, CertificateError, Root},
-    config::LocalIdentity,
     crypto::{P256Signer, Signer},
-    id::MemberId,
-    time::Wall,
 };
 use p256::{SecretKey, pkcs8::EncodePrivateKey};
 use ring::rand::{SecureRandom, SystemRandom};

@@ -1,11 +1,4 @@
 //! Invites: one line of text that lets a new member enrol.
-//!
-//! ```text
-//! ifrit1/192.0.2.1:8300/FINGERPRINT/SECRET[/MEMBER,MEMBER…]/CHECK
-//! ```
-//!
-//! The parts are the CA's address, the SHA-256 of its root certificate (52 characters of base32), the secret (26
-//! characters), addresses of members to contact first, and a checksum of 4 characters that detects copying errors.
 
 use data_encoding::BASE32_NOPAD;
 use ifrit_core::crypto::{Hash, hash};
@@ -24,6 +17,13 @@ const HASH_CHECK: &[u8] = b"ifrit invite check 1";
 const CHECK_LEN: usize = 4;
 
 /// Printed by `ifrit ca invite`, and used by `ifrit agent --join`. Everyone who has it can become a member.
+///
+/// ```text
+/// ifrit1/192.0.2.1:8300/FINGERPRINT/SECRET[/MEMBER,MEMBER…]/CHECK
+/// ```
+///
+/// The parts are the CA's address, the SHA-256 of its root certificate (52 characters of base32), the secret (26
+/// characters), addresses of members to contact first, and a checksum of 4 characters that detects copying errors.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Invite {
     /// Address of the CA: `host:port`.

@@ -1,7 +1,7 @@
 //! What goes into a [`Node`](crate::Node), and what comes out of it.
 
 use super::{app::NodeEvent, wills::Wills};
-use ifrit_core::{action::WaitReason, event::Command, time::Mono};
+use ifrit_core::{Command, Mono, WaitReason};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 
@@ -53,7 +53,7 @@ pub struct Contacts {
 pub enum Save {
     /// The member may use epochs below this one from now on (R15).
     EpochCeiling(u64),
-    /// The view, for [`PersistedState::records`](ifrit_core::config::PersistedState::records).
+    /// The view, for [`PersistedState::records`](ifrit_core::PersistedState::records).
     Records(Vec<u8>),
     /// The member's renewed certificate, DER.
     Certificate(Vec<u8>),

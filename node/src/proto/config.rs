@@ -2,11 +2,7 @@
 
 use super::api::Contacts;
 use crate::{limits::Limits, pki::identity::Identity};
-use ifrit_core::{
-    config::{ConfigError, PersistedState, RecoveryPolicy},
-    limits::SEEDS_MAX,
-    seed::RngSeed,
-};
+use ifrit_core::{ConfigError, PersistedState, RecoveryPolicy, RngSeed, limits::SEEDS_MAX};
 use std::net::SocketAddr;
 
 /// What a node needs to start.

@@ -1,11 +1,7 @@
 //! The latest transitions that this member has seen, with their evidence, for `explain`.
 
 use crate::limits::HISTORY_MAX;
-use ifrit_core::{
-    action::Notification,
-    id::MemberId,
-    time::{Mono, Now, Wall},
-};
+use ifrit_core::{MemberId, Mono, Notification, Now, Wall};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// One transition, with its time. The notice contains the evidence.

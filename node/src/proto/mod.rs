@@ -43,18 +43,8 @@ use crate::{
 };
 use bytes::Bytes;
 use ifrit_core::{
-    action::WaitReason,
-    config::{Config, ConfigError, LocalIdentity, PersistedState},
-    crypto::Signature,
-    event::{Event, Refused},
-    id::MemberId,
-    limits::SEEDS_MAX,
-    member::Protocol,
-    note::Note,
-    recorder::Recorder,
-    seed::RngSeed,
-    time::{Mono, Now},
-    view::View,
+    Config, ConfigError, Event, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol, Refused,
+    RngSeed, WaitReason, crypto::Signature, limits::SEEDS_MAX, recorder::Recorder, records::Note, view::View,
 };
 use rustls::crypto::CryptoProvider;
 use std::{
@@ -291,7 +281,7 @@ impl Node {
     }
 
     /// Returns the counters of the membership protocol.
-    pub fn core_counters(&self) -> ifrit_core::counters::Counters {
+    pub fn core_counters(&self) -> ifrit_core::view::Counters {
         self.protocol.counters()
     }
 
@@ -315,7 +305,7 @@ impl Node {
     /// Returns a handle for sending, cancelling and responding to requests.
     ///
     /// ```
-    /// # use {ifrit_core::{id::MemberId, time::Now}, ifrit_node::{Node, Target}, std::time::Duration};
+    /// # use {ifrit_core::{MemberId, Now}, ifrit_node::{Node, Target}, std::time::Duration};
     /// # fn example(node: &mut Node, now: Now, peer: MemberId) {
     /// let timeout = Duration::from_secs(10);
     /// let hello = node.requests(now).send(peer, "hello".into(), timeout);
@@ -347,7 +337,7 @@ impl Node {
 
     /// Signs bytes of the application with this member's key. The 64 bytes can be checked with
     /// [`Node::verify`] of any member. What is signed is never the bytes alone
-    /// ([`application`](ifrit_core::application)), so they may come from a stranger.
+    /// ([`application`](ifrit_core::records)), so they may come from a stranger.
     pub fn sign(&self, bytes: &[u8]) -> Signature {
         self.app.signer().sign(bytes)
     }
@@ -406,20 +396,14 @@ impl Node {
     /// For demonstrations and tests of lying members. No peer can trigger this, and an attacker with this
     /// member's key could do the same anyway.
     #[cfg(any(test, feature = "fault-injection"))]
-    pub fn send_as_is(
-        &mut self,
-        now: Now,
-        to: MemberId,
-        lane: ifrit_core::event::Lane,
-        frame: &[u8],
-    ) -> bool {
+    pub fn send_as_is(&mut self, now: Now, to: MemberId, lane: ifrit_core::Lane, frame: &[u8]) -> bool {
         let now = self.advance(now);
         self.transport.has_capacity(&to, lane) && self.transport.send_frame(now, to, lane, frame)
     }
 
     /// Call this when datagrams leave from another address: the socket was bound anew, or the machine has
     /// moved. Links that this member dialed go on; links that it accepted end and are dialed anew. To tell
-    /// the others the new address, use [`Command::SetAddrs`](ifrit_core::event::Command::SetAddrs).
+    /// the others the new address, use [`Command::SetAddrs`](ifrit_core::Command::SetAddrs).
     pub fn moved(&mut self, now: Now) {
         let now = self.advance(now);
         self.transport.on_local_address_changed(now);

@@ -1,7 +1,7 @@
 //! Counts protocol violations by peer, so that operators find out which certificate to revoke.
 
 use crate::limits::OFFENDERS_MAX;
-use ifrit_core::{action::Misbehaviour, id::MemberId};
+use ifrit_core::{MemberId, Misbehaviour};
 use std::collections::BTreeMap;
 
 /// A kind of violation.

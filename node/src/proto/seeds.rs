@@ -2,7 +2,7 @@
 
 use super::{api::Contacts, transport::DialToken};
 use crate::limits::SEED_ADDRS_MAX;
-use ifrit_core::{config::Seeds as CoreSeeds, limits::SEEDS_MAX};
+use ifrit_core::{Seeds as CoreSeeds, limits::SEEDS_MAX};
 use std::{collections::VecDeque, net::SocketAddr};
 
 #[derive(Debug)]

@@ -7,14 +7,8 @@ use super::{
 };
 use crate::limits::{REFUSED_RETRY, TURN_WORK, WILL_CONTACTS};
 use ifrit_core::{
-    action::{Action, DisconnectReason, Notification, Persist},
-    event::{Command, Event, Lane, Refused},
-    id::MemberId,
-    limits::FRAME_WORK,
-    member::Protocol,
-    note::Note,
-    recorder::Recorder,
-    time::{Mono, Now},
+    Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Notification, Now, Persist, Protocol,
+    Refused, limits::FRAME_WORK, recorder::Recorder, records::Note,
 };
 use std::net::SocketAddr;
 

@@ -1,7 +1,10 @@
 //! Wills: notes signed in advance that report how this process exited (R25).
 
 use super::app::AppSigner;
-use ifrit_core::{cause::Cause, crypto::Signed, note::Note};
+use ifrit_core::{
+    crypto::Signed,
+    records::{Cause, Note},
+};
 use std::net::SocketAddr;
 
 /// The wills that follow a member's current note. [`Store::save`](crate::store::Store::save) signs and saves them.

@@ -35,7 +35,7 @@ use crate::{
     pki::identity::{Identity, IdentityError},
     proto::{Contacts, Save},
 };
-use ifrit_core::{config::PersistedState, limits::EPOCH_BLOCK, time::Wall};
+use ifrit_core::{PersistedState, Wall, limits::EPOCH_BLOCK};
 use state::{Kind, StateFile, StateRead};
 use std::{
     fs::{self, File, OpenOptions, TryLockError},

@@ -3,7 +3,7 @@
 use super::{StoreError, check_unused, file};
 use crate::proto::Wills;
 use data_encoding::HEXLOWER;
-use ifrit_core::{cause::Cause, note::Note};
+use ifrit_core::records::{Cause, Note};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,

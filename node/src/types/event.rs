@@ -3,11 +3,8 @@
 use super::member::Member;
 use data_encoding::HEXLOWER;
 use ifrit_core::{
-    accusation::Accusation,
-    action::{Misbehaviour, Notification},
-    cause::Cause,
-    id::MemberId,
-    time::Wall,
+    MemberId, Misbehaviour, Notification, Wall,
+    records::{Accusation, Cause},
     view::{State, View},
 };
 use serde::{Deserialize, Serialize};
@@ -199,7 +196,7 @@ pub struct Evidence {
     pub ring: u8,
     /// The accused member's epoch. A newer one answers the accusation.
     pub epoch: u64,
-    /// The signed record (see [`ifrit_core::accusation`]), in hex.
+    /// The signed record (see [`ifrit_core::records`]), in hex.
     pub signed: String,
 }
 

@@ -2,7 +2,7 @@
 
 use super::tags::Tags;
 use ifrit_core::{
-    id::MemberId,
+    MemberId,
     view::{MemberView, State, View},
 };
 use serde::{Deserialize, Serialize};

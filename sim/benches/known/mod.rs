@@ -2,16 +2,10 @@
 
 use super::counting;
 use ifrit_core::{
-    action::Action,
-    config::{Config, LocalIdentity, PersistedState, RecoveryPolicy, Seeds},
+    Action, Config, Event, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol, RecoveryPolicy,
+    RngSeed, Seeds, Wall,
     crypto::{Verifier, hash},
-    event::Event,
-    id::MemberId,
-    mask::Mask,
-    member::Protocol,
-    note::NoteFields,
-    seed::RngSeed,
-    time::{Mono, Now, Wall},
+    records::{Mask, NoteFields},
 };
 use ifrit_sim::{
     wire::{Bundle, records},

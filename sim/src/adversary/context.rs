@@ -5,10 +5,8 @@ use crate::{
     world::interceptor::{AdversaryCtx, Message},
 };
 use ifrit_core::{
-    accusation::{self, Accusation},
-    event::Lane,
-    id::MemberId,
-    note::{self, Note},
+    Lane, MemberId,
+    records::{self, Accusation, Note},
     view::MemberView,
 };
 
@@ -16,8 +14,8 @@ use ifrit_core::{
 pub(crate) const BUNDLES_PER_FRAME: usize = 30;
 
 /// Returns the fields of a member's note, based on its own entry in its view.
-pub(crate) fn note_fields(own: MemberView) -> note::NoteFields {
-    note::NoteFields {
+pub(crate) fn note_fields(own: MemberView) -> records::NoteFields {
+    records::NoteFields {
         id: own.id,
         epoch: own.epoch,
         leaving: false,
@@ -61,7 +59,7 @@ impl AdversaryCtx<'_> {
     /// Signs an accusation against `accused` at its latest known epoch. Returns `None` if `accused` is unknown.
     pub fn accuse(&mut self, accused: MemberId, ring: u8) -> Option<Accusation> {
         let epoch = self.sees(&accused)?.epoch;
-        let fields = accusation::AccusationFields { accused, epoch, ring, accuser: self.id };
+        let fields = records::AccusationFields { accused, epoch, ring, accuser: self.id };
         Some(fields.sign(self.params, self.signer))
     }
 
@@ -75,7 +73,7 @@ impl AdversaryCtx<'_> {
     }
 
     /// Signs a copy of the controlled member's current note after applying `change` to it.
-    pub fn note(&mut self, change: impl FnOnce(&mut note::NoteFields)) -> Option<Note> {
+    pub fn note(&mut self, change: impl FnOnce(&mut records::NoteFields)) -> Option<Note> {
         let mut fields = note_fields(self.sees(&self.id)?);
         change(&mut fields);
         Some(fields.sign(self.params, self.signer))

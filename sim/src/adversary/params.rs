@@ -2,7 +2,7 @@
 
 use super::StrategyInput;
 use core::time::Duration;
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 
 /// A parameter's key, default value in TOML syntax (empty if there is none), and description.
 pub type Param = (&'static str, &'static str, &'static str);
@@ -65,7 +65,7 @@ impl StrategyInput<'_> {
 mod tests {
     use super::*;
     use crate::adversary::STRATEGIES;
-    use ifrit_core::time::Mono;
+    use ifrit_core::Mono;
 
     fn input<'a>(params: &'a toml::Table, ids: &'a [MemberId]) -> StrategyInput<'a> {
         let colluders = &[0];

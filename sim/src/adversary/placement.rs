@@ -1,7 +1,7 @@
 //! Placement of Byzantine members around a target on the rings. A real attacker could obtain such positions by chance or by using many identities.
 
 use super::ring_map::RingMap;
-use ifrit_core::{id::MemberId, params::NetworkParams};
+use ifrit_core::{MemberId, params::NetworkParams};
 use std::collections::BTreeMap;
 
 const AROUND: &str = "around";

@@ -1,6 +1,6 @@
 //! Ring order of all members, which can be computed from the ids alone.
 
-use ifrit_core::{id::MemberId, params::NetworkParams, rings::Rings};
+use ifrit_core::{MemberId, internals::Rings, params::NetworkParams};
 
 /// Rings containing all members, whether running or not.
 #[derive(Debug)]

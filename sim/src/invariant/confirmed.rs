@@ -2,7 +2,7 @@
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
-use ifrit_core::action::Notification;
+use ifrit_core::Notification;
 
 #[derive(Debug, Default)]
 pub(super) struct Confirmed;

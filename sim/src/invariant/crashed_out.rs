@@ -4,7 +4,7 @@
 
 use super::{Findings, Invariant, overdue::Overdue, ring_order::RingOrder};
 use crate::world::snapshot::{MemberFacts, Snapshot};
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 
 #[derive(Debug, Default)]
 pub(super) struct CrashedOut {

@@ -2,7 +2,7 @@
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
-use ifrit_core::{limits::DIAL_BACKOFF_MIN, time::Mono};
+use ifrit_core::{Mono, limits::DIAL_BACKOFF_MIN};
 use std::collections::BTreeMap;
 
 /// Interval between checks, in seconds.

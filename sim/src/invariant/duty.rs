@@ -8,8 +8,8 @@ use super::{
 };
 use crate::world::snapshot::Snapshot;
 use ifrit_core::{
+    Mono,
     limits::SUPPORTS,
-    time::Mono,
     view::{State, Suspicion, View},
 };
 

@@ -2,7 +2,7 @@
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
-use ifrit_core::{id::MemberId, view::View};
+use ifrit_core::{MemberId, view::View};
 use std::collections::BTreeMap;
 
 /// Number of pairs compared per second.

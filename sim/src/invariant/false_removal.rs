@@ -10,7 +10,7 @@ use crate::world::{
     Observation,
     snapshot::{Excuse, Removal, Snapshot},
 };
-use ifrit_core::action::Notification;
+use ifrit_core::Notification;
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
@@ -62,7 +62,7 @@ mod tests {
         Setup, World,
         snapshot::{GroundTruth, Views},
     };
-    use ifrit_core::time::Mono;
+    use ifrit_core::Mono;
     use std::sync::Arc;
 
     /// Returns the findings when member 1 declares member 2 down on ring 0. `attackers` lists the Byzantine predecessors of member 2 by ring and distance.

@@ -5,7 +5,7 @@ use super::{
     notes::{NoteRule, StoredRecords},
 };
 use crate::world::snapshot::Snapshot;
-use ifrit_core::note::Note;
+use ifrit_core::records::Note;
 
 pub(super) const IN_LEASE: NoteRule = NoteRule { name: "in-lease", check };
 

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::world::snapshot::Snapshot;
 use ifrit_core::{
-    time::Mono,
+    Mono,
     view::{MemberView, State, StoredAccusation, Suspicion, View},
 };
 use std::collections::BTreeSet;

@@ -163,7 +163,7 @@ mod tests {
         Setup, World,
         snapshot::{GroundTruth, Views},
     };
-    use ifrit_core::time::Mono;
+    use ifrit_core::Mono;
 
     #[test]
     fn invariants_can_inspect_core_and_full_stack_members() {

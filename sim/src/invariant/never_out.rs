@@ -6,7 +6,7 @@ use super::{
     overdue::Overdue,
 };
 use crate::world::snapshot::Snapshot;
-use ifrit_core::{certificate::Certificate, time::Mono, view::State};
+use ifrit_core::{Mono, certificate::Certificate, view::State};
 
 #[derive(Debug, Default)]
 pub(super) struct NeverOut {

@@ -5,8 +5,8 @@
 use super::{Findings, Invariant, ring_order::RingOrder};
 use crate::world::snapshot::Snapshot;
 use ifrit_core::{
+    Mono,
     limits::{NOTE_BUCKET, RING_DISABLE_MIN},
-    time::Mono,
 };
 
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 use super::{Finding, Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
 use core::time::Duration;
-use ifrit_core::{action::Notification, id::MemberId, view::View};
+use ifrit_core::{MemberId, Notification, view::View};
 
 /// Number of notes checked per second.
 const NOTES_PER_SECOND: usize = 100;

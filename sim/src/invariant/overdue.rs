@@ -2,7 +2,7 @@
 
 use crate::world::snapshot::Snapshot;
 use core::time::Duration;
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 use std::collections::BTreeMap;
 
 /// Maximum number of mismatched pairs tracked at a time.

@@ -5,13 +5,12 @@
 use super::{Findings, Invariant, note_rate::can_disable_byzantine_rings};
 use crate::world::{Observation, snapshot::Snapshot};
 use ifrit_core::{
-    action::Notification,
+    Mono, Notification,
     limits::{
         NOTE_BUCKET, RESERVE_RATE, RING_DISABLE_MIN, SERVED_BURST, SERVED_BURST_NON_NEIGHBOUR, SERVED_MIN,
         SERVED_RATE, SERVED_RATE_NON_NEIGHBOUR,
     },
     params::FAN_OUT,
-    time::Mono,
 };
 
 /// Bytes per second that do not depend on the number of Byzantine members: view comparisons, queries for newer notes from accused members, values, and idle traffic.

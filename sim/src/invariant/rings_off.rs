@@ -8,7 +8,11 @@ use super::{
 };
 use crate::world::{Observation, snapshot::Snapshot};
 use core::time::Duration;
-use ifrit_core::{accusation::Accusation, action::Notification, mask::Mask, time::Mono, view::State};
+use ifrit_core::{
+    Mono, Notification,
+    records::{Accusation, Mask},
+    view::State,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

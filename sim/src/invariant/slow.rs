@@ -2,7 +2,7 @@
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
-use ifrit_core::{action::Notification, time::Mono};
+use ifrit_core::{Mono, Notification};
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]

@@ -6,9 +6,8 @@ use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
 use core::{cmp::Reverse, time::Duration};
 use ifrit_core::{
-    id::MemberId,
-    note::Note,
-    time::{Mono, Wall},
+    MemberId, Mono, Wall,
+    records::Note,
     view::{State, StoredAccusation, View},
 };
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
-use ifrit_core::{action::Notification, time::Mono, view::State};
+use ifrit_core::{Mono, Notification, view::State};
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]

@@ -5,7 +5,7 @@ use super::{
     ring_order::{RingOrder, is_clear},
 };
 use crate::world::{Observation, snapshot::Snapshot};
-use ifrit_core::action::Notification;
+use ifrit_core::Notification;
 
 #[derive(Debug, Default)]
 pub(super) struct ValidAccusations {

@@ -7,7 +7,7 @@ use super::{
     lost::{Components, is_lost},
 };
 use crate::world::snapshot::Snapshot;
-use ifrit_core::{id::MemberId, view::View};
+use ifrit_core::{MemberId, view::View};
 
 /// Number of pairs compared per second, and number of owners checked per pair.
 const PAIRS_PER_SECOND: usize = 4;

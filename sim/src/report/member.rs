@@ -8,13 +8,10 @@ use super::{
 };
 use crate::numbers;
 use ifrit_core::{
-    accusation::Accusation,
-    action::{Action, Notification},
+    Action, Event, MemberId, Mono, Notification, Now,
     crypto::Verifier,
-    event::Event,
-    id::MemberId,
     recorder::{Ended, ReplayError, ReplayObserver, Replayed, replay_observed},
-    time::{Mono, Now},
+    records::Accusation,
     view::View,
 };
 use maud::{Markup, html};
@@ -263,7 +260,7 @@ fn traffic(watched: &ReplayStats, long: f64) -> Markup {
 mod tests {
     use super::*;
     use core::time::Duration;
-    use ifrit_core::time::Wall;
+    use ifrit_core::Wall;
 
     #[test]
     fn bucket_count_is_bounded_for_very_long_runs() {

@@ -2,7 +2,7 @@
 
 use crate::world::interceptor::{AdversaryCtx, Interceptor, Message};
 use core::time::Duration;
-use ifrit_core::{id::MemberId, time::Mono};
+use ifrit_core::{MemberId, Mono};
 
 #[derive(Debug)]
 pub(super) struct ActivePeriod {

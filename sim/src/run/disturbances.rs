@@ -5,7 +5,7 @@ use crate::{
     world::{World, net::Latency, snapshot::GroundTruth},
 };
 use core::time::Duration;
-use ifrit_core::{params::Params, time::Mono};
+use ifrit_core::{Mono, params::Params};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@
 //! Statistics about healthy members use [`GroundTruth::is_disturbed`], which applies for longer.
 
 use crate::world::snapshot::{GroundTruth, Views};
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 
 /// Tracks which views are accurate, as defined in the module documentation of `run/expected.rs`.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use super::outcome::{HeldOut, round};
 use crate::world::snapshot::Snapshot;
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]

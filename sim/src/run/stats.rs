@@ -6,7 +6,7 @@ use crate::world::{
     snapshot::{Excuse, GroundTruth, Removal, Views},
 };
 use core::time::Duration;
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 use std::collections::BTreeMap;
 
 #[derive(Debug)]

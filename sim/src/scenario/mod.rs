@@ -62,7 +62,7 @@ pub use shrink::{Failures, ShrinkResult, shrink};
 use crate::world::{Setup, World, cpu::Cpu, net::Latency, pki::Crypto, quic::Stack};
 use core::time::Duration;
 use ifrit_core::{
-    id::NetworkId,
+    NetworkId,
     params::{self, NetworkSpec, ParamsError, Preset},
 };
 use serde::Serialize;

@@ -1,6 +1,4 @@
 //! Shrinks a failing scenario by removing everything that is not needed to reproduce the failure.
-//!
-//! Large changes are tried first: a shorter run, fewer timeline entries, better links, fewer adversaries, fewer members, and finally smaller numbers. A change is accepted if the scenario still shows one of the original failures. This repeats until no change is accepted.
 
 use super::{Action, LinkConditions, Scenario, Selector};
 use crate::world::net::Latency;
@@ -22,6 +20,8 @@ pub struct ShrinkResult {
 }
 
 /// Shrinks `scenario`, which fails with `failures`, using at most `runs` runs. `fails` runs a candidate and returns its failures, or none if it cannot run. `on_progress` is called with each accepted change and the resulting scenario.
+///
+/// Large changes are tried first: a shorter run, fewer timeline entries, better links, fewer adversaries, fewer members, and finally smaller numbers. A change is accepted if the scenario still shows one of the original failures. This repeats until no change is accepted.
 pub fn shrink(
     scenario: Scenario,
     failures: &Failures,

@@ -15,11 +15,8 @@ use crate::{
 };
 use core::time::Duration;
 use ifrit_core::{
-    accusation::{self, Accusation},
-    action::Notification,
-    event::Lane,
-    id::MemberId,
-    time::Mono,
+    Lane, MemberId, Mono, Notification,
+    records::{self, Accusation},
     view::State,
 };
 use std::{
@@ -351,7 +348,7 @@ impl<'a> Playout<'a> {
             let known = || self.world.running_member(accuser)?.view().member(&self.ids[accused]);
             let signed = self.epochs.get(&accused).copied();
             let Some(epoch) = signed.or_else(|| known().map(|seen| seen.epoch)) else { continue };
-            let fields = accusation::AccusationFields {
+            let fields = records::AccusationFields {
                 accused: self.ids[accused],
                 epoch,
                 ring,

@@ -6,10 +6,8 @@ use crate::{
     world::World,
 };
 use ifrit_core::{
-    accusation::{self, Accusation},
-    cause::Cause,
-    event::Lane,
-    note::{self, Note},
+    Lane,
+    records::{self, Accusation, Cause, Note},
 };
 
 impl World {
@@ -17,17 +15,13 @@ impl World {
     pub fn accuse(&mut self, accuser: usize, accused: usize, ring: u8) -> Accusation {
         self.mark_byzantine(accuser);
         let epoch = self.sees(accuser, accused).map_or(0, |view| view.epoch);
-        let fields = accusation::AccusationFields {
-            accused: self.id(accused),
-            epoch,
-            ring,
-            accuser: self.id(accuser),
-        };
+        let fields =
+            records::AccusationFields { accused: self.id(accused), epoch, ring, accuser: self.id(accuser) };
         self.pki().accuse(&self.scalar(accuser), fields)
     }
 
     /// Signs a copy of the current note of `member`, with its epoch increased by `above` and `change` applied.
-    pub fn note(&self, member: usize, above: u64, change: impl FnOnce(&mut note::NoteFields)) -> Note {
+    pub fn note(&self, member: usize, above: u64, change: impl FnOnce(&mut records::NoteFields)) -> Note {
         let seen = self.sees(member, member).expect("member is in its own view");
         let mut fields = note_fields(seen);
         fields.epoch += above;

@@ -1,7 +1,7 @@
 //! Counts accusations per pair of accuser and accused.
 
 use super::Edge;
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 use std::collections::BTreeMap;
 
 /// Maximum number of pairs tracked individually. Further pairs are only counted in aggregate.

@@ -183,8 +183,8 @@ impl From<Seconds> for f64 {
     }
 }
 
-impl From<ifrit_core::time::Mono> for Seconds {
-    fn from(at: ifrit_core::time::Mono) -> Self {
+impl From<ifrit_core::Mono> for Seconds {
+    fn from(at: ifrit_core::Mono) -> Self {
         Self(at.0 / 1_000_000)
     }
 }

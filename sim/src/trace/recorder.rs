@@ -18,7 +18,7 @@ use crate::{
         snapshot::{GroundTruth, Snapshot, Views},
     },
 };
-use ifrit_core::{accusation::Accusation, action::Notification, time::Mono};
+use ifrit_core::{Mono, Notification, records::Accusation};
 use std::collections::BTreeMap;
 
 /// Maximum number of bands in a trace.

@@ -8,7 +8,7 @@ use crate::{
     trace::{Sample, Trace},
     world::snapshot::Snapshot,
 };
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 use std::fmt;
 
 /// One second of the replayed run.

@@ -13,12 +13,8 @@ use super::{
 use crate::rng::Decision;
 use core::time::Duration;
 use ifrit_core::{
-    config::{Config, LocalIdentity, PersistedState, RecoveryPolicy, Seeds},
-    crypto::P256Signer,
-    event::{Command, Event, SetValue},
-    seed::RngSeed,
-    shared::SharedView,
-    time::{Mono, Now},
+    Command, Config, Event, LocalIdentity, Mono, Now, PersistedState, RecoveryPolicy, RngSeed, Seeds,
+    SetValue, crypto::P256Signer, internals::SharedView,
 };
 use ifrit_node::{Node, NodeConfig, NodeEvent, limits::Limits, pki::Identity};
 

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::rng::{Decision, below};
 use core::time::Duration;
-use ifrit_core::{config::PersistedState, shared::SharedView, time::Mono};
+use ifrit_core::{Mono, PersistedState, internals::SharedView};
 
 /// Time for which members have already known each other when the world starts.
 const KNOWN: Duration = Duration::from_secs(3600);

@@ -1,20 +1,20 @@
 //! CPU time model: the cost of a member's work, and the queueing that it causes.
-//!
-//! Unless a scenario sets `cpu`, work takes no time. If it does, each member is a single-threaded process. The duration of an event is computed from its work counters and the costs in this file, never measured, so runs are reproducible. While an event is being handled, everything else waits, including the member's own timers, and outgoing messages leave only when it completes. An adversary's work is free and runs alongside its member's, because attackers may have better machines.
-//!
-//! - **Ordering.** With `stack = "node"`, packets are queued in arrival order and production code does the rest. With the bare core, frames are handled after all other events, higher-priority lanes first and round-robin between the peers of a lane, as a well-behaved driver would do.
-//! - **Limits.** A socket buffers `SOCKET_CAPACITY` packets and drops any excess. Frames are queued at the sender, as in QUIC.
-//!
-//! The model is disabled by default. An idle member uses 0.2 % of a core, so nearly all runs would give the same results but take longer.
 
 use super::event::SimEvent;
 use core::time::Duration;
-use ifrit_core::{counters::Counters, event::Lane, time::Mono};
+use ifrit_core::{Lane, Mono, view::Counters};
 use ifrit_node::TransportCounters as LinkCounters;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The CPU time available to members.
+///
+/// Unless a scenario sets `cpu`, work takes no time. If it does, each member is a single-threaded process. The duration of an event is computed from its work counters and the costs in this file, never measured, so runs are reproducible. While an event is being handled, everything else waits, including the member's own timers, and outgoing messages leave only when it completes. An adversary's work is free and runs alongside its member's, because attackers may have better machines.
+///
+/// - **Ordering.** With `stack = "node"`, packets are queued in arrival order and production code does the rest. With the bare core, frames are handled after all other events, higher-priority lanes first and round-robin between the peers of a lane, as a well-behaved driver would do.
+/// - **Limits.** A socket buffers `SOCKET_CAPACITY` packets and drops any excess. Frames are queued at the sender, as in QUIC.
+///
+/// The model is disabled by default. An idle member uses 0.2 % of a core, so nearly all runs would give the same results but take longer.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Cpu {

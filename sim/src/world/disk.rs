@@ -1,6 +1,6 @@
 //! A member's simulated disk.
 
-use ifrit_core::{action::Persist, config::PersistedState, id::MemberId, member::Protocol, shared::Snapshot};
+use ifrit_core::{MemberId, Persist, PersistedState, Protocol, internals::Snapshot};
 
 #[derive(Debug, Default)]
 pub(super) struct Disk {

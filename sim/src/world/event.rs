@@ -2,7 +2,7 @@
 
 use super::{disk::DiskWrite, interceptor::Effect};
 use core::{net::SocketAddr, time::Duration};
-use ifrit_core::{event::Lane, id::MemberId, time::Mono};
+use ifrit_core::{Lane, MemberId, Mono};
 use std::rc::Rc;
 
 /// An event for one process. A large world queues millions of events, so rare, large payloads are boxed.

@@ -1,13 +1,6 @@
 //! Interceptors make a member Byzantine by sitting between its unmodified core and the network. An interceptor has only that member's key.
 
-use ifrit_core::{
-    crypto::Signer,
-    event::Lane,
-    id::MemberId,
-    member::Protocol,
-    params::NetworkParams,
-    time::{Mono, Now},
-};
+use ifrit_core::{Lane, MemberId, Mono, Now, Protocol, crypto::Signer, params::NetworkParams};
 use std::{fmt, time::Duration};
 
 /// A message as seen by the core.

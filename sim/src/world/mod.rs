@@ -62,14 +62,10 @@ use core::{
     time::Duration,
 };
 use ifrit_core::{
-    action::Notification,
-    id::MemberId,
-    mask::Mask,
-    member::Protocol,
+    MemberId, Mono, Notification, Now, Protocol, Wall,
+    internals::{NoInterning, RecordInterner, Rings, SharedView},
     params::{NetworkSpec, Params},
-    rings::Rings,
-    shared::{NoInterning, RecordInterner, SharedView},
-    time::{Mono, Now, Wall},
+    records::Mask,
 };
 use std::{
     collections::{BTreeMap, HashMap},

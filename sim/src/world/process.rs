@@ -8,11 +8,7 @@ use super::{
     state_machine::{StateMachine, member_of},
 };
 use core::{net::SocketAddr, time::Duration};
-use ifrit_core::{
-    counters::Counters,
-    member::Protocol,
-    time::{Mono, Now, Wall},
-};
+use ifrit_core::{Mono, Now, Protocol, Wall, view::Counters};
 
 #[derive(Debug)]
 pub(super) struct Process {

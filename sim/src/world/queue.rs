@@ -1,6 +1,6 @@
 //! A time-ordered event queue.
 
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 use std::collections::{BTreeMap, VecDeque};
 
 /// Length of a time slot in nanoseconds. Shorter than most packet latencies, so few events are scheduled into the current slot.

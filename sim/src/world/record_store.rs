@@ -1,12 +1,10 @@
 //! Interns records and hash tree parts, so that each is stored once regardless of how many members have it.
 
 use ifrit_core::{
-    accusation::Accusation,
     certificate::Certificate,
     crypto::Hash,
-    merkle::{Run, RunStore},
-    note::Note,
-    shared::RecordInterner,
+    internals::{RecordInterner, Run, RunStore},
+    records::{Accusation, Note},
 };
 use std::{
     collections::HashMap,

@@ -13,12 +13,7 @@ use super::{
 };
 use crate::rng::{CounterRng, Decision};
 use core::{net::SocketAddr, time::Duration};
-use ifrit_core::{
-    action::{Action, Notification},
-    event::{Command, Event, Lane, Refused},
-    id::MemberId,
-    time::Mono,
-};
+use ifrit_core::{Action, Command, Event, Lane, MemberId, Mono, Notification, Refused};
 use ifrit_node::Input;
 use std::rc::Rc;
 

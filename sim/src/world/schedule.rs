@@ -6,7 +6,7 @@ use super::{
     queue::Queue,
 };
 use core::time::Duration;
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 use std::collections::VecDeque;
 
 #[derive(Debug)]

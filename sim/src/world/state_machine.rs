@@ -1,13 +1,8 @@
 //! The program that a process runs on simulated links: the core, or a test state machine with the same contract.
 
 use ifrit_core::{
-    action::Action,
-    config::{Config, ConfigError, LocalIdentity, PersistedState},
-    event::{Event, Refused},
-    member::Protocol,
-    seed::RngSeed,
-    shared::SharedView,
-    time::Now,
+    Action, Config, ConfigError, Event, LocalIdentity, Now, PersistedState, Protocol, Refused, RngSeed,
+    internals::SharedView,
 };
 use std::{any::Any, fmt};
 

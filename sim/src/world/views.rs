@@ -3,8 +3,7 @@
 use super::World;
 use core::{fmt::Write as _, time::Duration};
 use ifrit_core::{
-    action::Notification,
-    time::Mono,
+    Mono, Notification,
     view::{MemberView, State},
 };
 use std::collections::{BTreeMap, BTreeSet};

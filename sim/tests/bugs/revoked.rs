@@ -5,12 +5,11 @@ use crate::{
     told::{converged, s},
 };
 use ifrit_core::{
-    action::Notification,
+    Command, Lane, Notification,
     crypto::P256Signer,
-    event::{Command, Lane},
     params::NetworkSpec,
     planted::Bug,
-    revocation::{RevocationFields, Revocations},
+    records::{RevocationFields, Revocations},
     view::State,
 };
 use ifrit_node::pki::Authority;

@@ -2,14 +2,10 @@
 
 use crate::told::{Harness, converged, garbled, ms, s};
 use ifrit_core::{
-    action::Notification,
-    event::Command,
-    id::MemberId,
-    mask::Mask,
-    note::{self, Note},
+    Command, MemberId, Mono, Notification,
+    internals::{FRAME_ANNOUNCE, FRAME_HELLO, FRAME_REDIRECT, FRAME_WALK_ASK},
     planted::Bug,
-    tags::{FRAME_ANNOUNCE, FRAME_HELLO, FRAME_REDIRECT, FRAME_WALK_ASK},
-    time::Mono,
+    records::{self, Mask, Note},
     view::State,
 };
 use ifrit_sim::{
@@ -329,7 +325,7 @@ struct PushRecorder(Arc<Mutex<Vec<(usize, bool)>>>);
 
 impl Interceptor for PushRecorder {
     fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
-        if let Message::Frame(ifrit_core::event::Lane::Urgent, frame) = message
+        if let Message::Frame(ifrit_core::Lane::Urgent, frame) = message
             && let Some(bundles) = read_records(frame)
             && bundles.iter().any(|bundle| !bundle.accusations.is_empty())
         {
@@ -391,7 +387,7 @@ fn down_and_pinging() -> Result<(), String> {
         .messages_since(since)
         .iter()
         .filter(|sent| sent.frame && sent.to == 3 && linked.contains(&sent.from));
-    check(frames.any(|sent| sent.bytes[0] == ifrit_core::tags::FRAME_HELLO), "member received no hello")
+    check(frames.any(|sent| sent.bytes[0] == ifrit_core::internals::FRAME_HELLO), "member received no hello")
 }
 
 /// R7: a parked accusation is forwarded to the accused immediately.
@@ -425,7 +421,7 @@ fn expired_lease() -> Result<(), String> {
     let world = World::converged(setup);
     let sender = world.linked(Harness::OBSERVER)[0];
     let ago = u64::try_from(world.params().lease.as_millis() * 2).map_err(|_| "lease is too long")?;
-    let fields = note::NoteFields {
+    let fields = records::NoteFields {
         id: world.id(GONE),
         epoch: world.wall().0 - ago,
         leaving: false,

@@ -5,12 +5,9 @@ use crate::{
     told::{converged, ms, s},
 };
 use ifrit_core::{
-    action::Notification,
-    event::{Command, Lane},
-    id::MemberId,
+    Command, Lane, MemberId, Mono, Notification,
+    internals::{FRAME_HELLO, FRAME_RECORDS},
     planted::Bug,
-    tags::{FRAME_HELLO, FRAME_RECORDS},
-    time::Mono,
 };
 use ifrit_sim::{
     Setup, World,

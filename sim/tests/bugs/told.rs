@@ -1,10 +1,8 @@
 //! A harness that isolates one member, so that it receives only what a script sends it.
 
 use ifrit_core::{
-    accusation::{Accusation, AccusationFields},
-    action::Notification,
-    id::MemberId,
-    note::Note,
+    MemberId, Notification,
+    records::{Accusation, AccusationFields, Note},
     view::{Explanation, MemberView},
 };
 use ifrit_sim::{

@@ -4,7 +4,7 @@ use crate::{
     scripts::{Script, check},
     told::{converged, s},
 };
-use ifrit_core::{id::MemberId, planted::Bug, tags::FRAME_VALUES};
+use ifrit_core::{MemberId, internals::FRAME_VALUES, planted::Bug};
 use ifrit_sim::{
     World,
     world::{AdversaryCtx, Interceptor, Message},

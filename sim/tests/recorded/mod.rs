@@ -1,12 +1,6 @@
 //! Members whose inputs are recorded, as with `ifrit agent --record`.
 
-use ifrit_core::{
-    action::Action,
-    event::{Event, Refused},
-    member::Protocol,
-    recorder::Recorder,
-    time::Now,
-};
+use ifrit_core::{Action, Event, Now, Protocol, Refused, recorder::Recorder};
 use ifrit_sim::world::{ProcessInit, StateMachine};
 use std::{any::Any, cell::RefCell};
 

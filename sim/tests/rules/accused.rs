@@ -1,7 +1,7 @@
 //! R1, R3: false accusations are rebutted, and the accusers' rings are disabled.
 
 use super::{converged, s};
-use ifrit_core::{action::Notification, event::Lane, id::MemberId, time::Mono, view::State};
+use ifrit_core::{Lane, MemberId, Mono, Notification, view::State};
 use ifrit_sim::{
     World,
     wire::{Bundle, read_records},

@@ -1,7 +1,7 @@
 //! R4, R5, R6: unresponsive members, and only those, go Down in every view.
 
 use super::{converged, s};
-use ifrit_core::{accusation::Accusation, action::Notification, tags::FRAME_WANT, time::Mono, view::State};
+use ifrit_core::{Mono, Notification, internals::FRAME_WANT, records::Accusation, view::State};
 use ifrit_sim::{
     Setup, World,
     world::{Observation, SentMessage},
@@ -229,7 +229,7 @@ fn r6_crashed_member_stays_down_as_network_grows() {
     world.run_for(s(30));
     assert!(world.has_converged(), "{}", world.explain());
     let revived = world.observations_since(since).iter().any(
-        |seen| matches!(seen.notice, ifrit_core::action::Notification::Up { member, .. } if member == world.id(5)),
+        |seen| matches!(seen.notice, ifrit_core::Notification::Up { member, .. } if member == world.id(5)),
     );
     assert!(!revived, "crashed member was revived");
 }
@@ -306,7 +306,7 @@ fn r11_silent_member_does_not_slow_neighbours() {
         fn on_send(
             &mut self,
             _: &mut ifrit_sim::world::AdversaryCtx<'_>,
-            _: ifrit_core::id::MemberId,
+            _: ifrit_core::MemberId,
             _: ifrit_sim::world::Message<'_>,
         ) -> bool {
             false
@@ -314,7 +314,7 @@ fn r11_silent_member_does_not_slow_neighbours() {
         fn on_receive(
             &mut self,
             _: &mut ifrit_sim::world::AdversaryCtx<'_>,
-            _: ifrit_core::id::MemberId,
+            _: ifrit_core::MemberId,
             _: ifrit_sim::world::Message<'_>,
         ) -> bool {
             false
@@ -326,7 +326,7 @@ fn r11_silent_member_does_not_slow_neighbours() {
             world.corrupt(7, Box::new(Silent));
         }
         let tags = b"new".to_vec();
-        world.command(3, ifrit_core::event::Command::SetTags(tags.clone())).unwrap();
+        world.command(3, ifrit_core::Command::SetTags(tags.clone())).unwrap();
         let knows = |world: &World, node: usize| world.sees(node, 3).is_some_and(|view| view.tags == tags);
         let took =
             world.run_until_condition(s(20), |world| (0..20).all(|node| node == 7 || knows(world, node)));

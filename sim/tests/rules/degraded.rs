@@ -1,7 +1,7 @@
 //! R8: a member with poor connectivity reports itself as degraded. No other member can force it to.
 
 use super::{converged, s};
-use ifrit_core::{action::Notification, id::MemberId, time::Mono, view::State};
+use ifrit_core::{MemberId, Mono, Notification, view::State};
 use ifrit_sim::{
     World,
     world::{AdversaryCtx, Interceptor, Message},
@@ -262,7 +262,7 @@ fn r8_degraded_member_syncs_without_accusing_during_probation() {
     assert!(victims.iter().all(|victim| world.sees(7, *victim).unwrap().state == State::Down));
     assert_eq!(world.member(7).counters().accusations, signed);
     let other = (0..20).find(|node| *node != 7 && !victims.contains(node)).unwrap();
-    world.command(other, ifrit_core::event::Command::SetTags(b"news".to_vec())).unwrap();
+    world.command(other, ifrit_core::Command::SetTags(b"news".to_vec())).unwrap();
     world.run_for(s(5));
     assert_eq!(world.sees(7, other).unwrap().tags, b"news");
     assert!(world.all_see(7, State::Degraded), "probation should last 30 s");

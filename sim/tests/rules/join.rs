@@ -2,13 +2,8 @@
 
 use super::{converged, s};
 use ifrit_core::{
-    action::Notification,
-    config::{PersistedState, Seeds},
-    event::{Command, Lane},
-    id::MemberId,
-    merkle::{Prefix, walk::WalkRequest},
-    tags::{FRAME_DOWN, FRAME_WALK_ASK, FRAME_WALK_TELL},
-    time::Mono,
+    Command, Lane, MemberId, Mono, Notification, PersistedState, Seeds,
+    internals::{FRAME_DOWN, FRAME_WALK_ASK, FRAME_WALK_TELL, Prefix, WalkRequest},
     view::State,
 };
 use ifrit_sim::{

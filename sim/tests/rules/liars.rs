@@ -1,7 +1,7 @@
 //! Coordinated Byzantine attacks, none of which may remove a correct member.
 
 use super::{converged, s};
-use ifrit_core::{accusation::Accusation, action::Notification, id::MemberId, time::Mono};
+use ifrit_core::{MemberId, Mono, Notification, records::Accusation};
 use ifrit_sim::{
     Setup, World,
     adversary::strategy,

@@ -2,12 +2,7 @@
 
 use super::{converged, liars::NeverRebuts, revoked::start_again, s};
 use ifrit_core::{
-    action::Notification,
-    config::{ConfigError, PersistedState},
-    note::Note,
-    params::NetworkSpec,
-    time::Mono,
-    view::State,
+    ConfigError, Mono, Notification, PersistedState, params::NetworkSpec, records::Note, view::State,
 };
 use ifrit_sim::{Setup, World, wire::Bundle, world::Observation};
 

@@ -1,7 +1,7 @@
 //! Partitions heal without help from the application.
 
 use super::{converged, s};
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use ifrit_sim::{
     World,
     wire::read_records,

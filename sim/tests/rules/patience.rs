@@ -4,7 +4,7 @@ use super::{
     s,
     succession::{submit, succession_list},
 };
-use ifrit_core::{action::Notification, time::Mono};
+use ifrit_core::{Mono, Notification};
 use ifrit_sim::{Setup, World, world::Observation};
 use std::time::Duration;
 

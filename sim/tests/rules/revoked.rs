@@ -2,15 +2,9 @@
 
 use super::{converged, s};
 use ifrit_core::{
-    action::Notification,
-    config::{ConfigError, PersistedState},
-    event::{Command, Lane, Refused},
-    id::MemberId,
-    member::Protocol,
-    revocation::Revocations,
-    seed::RngSeed,
-    tags::{FRAME_HOLDS, FRAME_REVOCATIONS, FRAME_WALK_ASK},
-    time::Mono,
+    Command, ConfigError, Lane, MemberId, Mono, Notification, PersistedState, Protocol, Refused, RngSeed,
+    internals::{FRAME_HOLDS, FRAME_REVOCATIONS, FRAME_WALK_ASK},
+    records::Revocations,
     view::State,
 };
 use ifrit_sim::{
@@ -118,17 +112,17 @@ pub(crate) fn start_again(
     stored: PersistedState,
 ) -> Result<Protocol, ConfigError> {
     let network = world.pki();
-    let config = ifrit_core::config::Config {
+    let config = ifrit_core::Config {
         root: network.root().clone(),
         addrs: Vec::new(),
         tags: Vec::new(),
-        seeds: ifrit_core::config::Seeds::named(0),
+        seeds: ifrit_core::Seeds::named(0),
         recovery: Default::default(),
         verifier: network.verifier(),
     };
     let signer = network.signer(&world.scalar(node));
     let certificate = world.certificate(node).to_vec();
-    let identity = ifrit_core::config::LocalIdentity { certificate, signer };
+    let identity = ifrit_core::LocalIdentity { certificate, signer };
     Protocol::new(config, identity, stored, RngSeed([1; 32]), world.clocks(node))
 }
 

@@ -1,7 +1,7 @@
 //! R3: Byzantine members cannot force a correct member to rebut forever, however they try to get its rings re-enabled.
 
 use super::{converged, s};
-use ifrit_core::{id::MemberId, mask::Mask, time::Mono};
+use ifrit_core::{MemberId, Mono, records::Mask};
 use ifrit_sim::{
     World,
     wire::{Bundle, read_records},

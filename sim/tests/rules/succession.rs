@@ -2,12 +2,10 @@
 
 use super::{converged, s};
 use ifrit_core::{
-    action::{Misbehaviour, Notification},
+    Command, Lane, Misbehaviour, Mono, Notification, Refused, Wall,
     crypto::{P256Signer, Signer},
-    event::{Command, Lane, Refused},
     params::NetworkSpec,
-    revocation::{RevocationFields, Revocations},
-    time::{Mono, Wall},
+    records::{RevocationFields, Revocations},
 };
 use ifrit_node::pki::Authority;
 use ifrit_sim::{Setup, World, wire::revocations, world::Crypto};

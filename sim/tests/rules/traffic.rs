@@ -1,7 +1,7 @@
 //! Traffic caused by updates and requests, and behaviour when attackers have exhausted the budgets (R7, R13).
 
 use super::{converged, s};
-use ifrit_core::{action::Notification, config::PersistedState, event::Lane};
+use ifrit_core::{Lane, Notification, PersistedState};
 use ifrit_sim::{
     World,
     wire::{Bundle, want},

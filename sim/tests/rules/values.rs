@@ -2,13 +2,9 @@
 
 use super::{converged, s};
 use ifrit_core::{
-    action::Notification,
-    config::PersistedState,
-    event::Lane,
-    id::MemberId,
+    Lane, MemberId, Mono, Notification, PersistedState,
+    internals::{FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_TELL},
     limits::{VALUES_BURST, VALUES_CHANGE, VALUES_MAX, VALUES_RATE, VALUES_WALK_BURST, VALUES_WALK_RATE},
-    tags::{FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_TELL},
-    time::Mono,
     view::State,
 };
 use ifrit_sim::{
@@ -138,7 +134,7 @@ fn r24_values_are_evicted_with_their_owner() {
     world.publish(3, "a", Some(b"1"));
     spread(&mut world, 3, s(3));
     let list = world.pki().revoke(1, &[world.id(3)]);
-    let command = ifrit_core::event::Command::SetRevocations(list.signed().bytes().to_vec());
+    let command = ifrit_core::Command::SetRevocations(list.signed().bytes().to_vec());
     world.command(0, command).unwrap();
     world.run_for(s(5));
     assert!((0..8).filter(|node| *node != 3).all(|node| world.values(node, 3).is_empty()));

@@ -2,10 +2,9 @@
 
 use super::{converged, s};
 use ifrit_core::{
-    action::Notification,
-    cause::Cause,
+    Mono, Notification,
     limits::{WILL_BURST, WILL_EVERY},
-    time::Mono,
+    records::Cause,
     view::State,
 };
 use ifrit_sim::World;

@@ -7,7 +7,7 @@ mod others;
 mod own_words;
 mod silent;
 
-use ifrit_core::{action::Notification, counters::Counters, time::Mono};
+use ifrit_core::{Mono, Notification, view::Counters};
 use ifrit_sim::{Setup, World, adversary, world::AdversaryStats};
 use std::time::Duration;
 

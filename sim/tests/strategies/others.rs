@@ -1,7 +1,7 @@
 //! Faulty members, and a check that every strategy is tested.
 
 use super::{assert_crash_detected, count_notifications, run_attack, s, stats};
-use ifrit_core::action::Notification;
+use ifrit_core::Notification;
 use ifrit_sim::{World, adversary::STRATEGIES};
 
 #[test]

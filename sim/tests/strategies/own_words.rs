@@ -4,7 +4,7 @@ use super::{
     ATTACKERS, MEMBERS, assert_crash_detected, assert_unharmed, converged, corrupt, count_notifications,
     run_attack, s, stats, sum,
 };
-use ifrit_core::{action::Notification, event::Command, view::State};
+use ifrit_core::{Command, Notification, view::State};
 use ifrit_sim::adversary;
 
 #[test]

@@ -5,11 +5,7 @@ use crate::{
     open_quic::{self, TAG},
     world::{START, WORLD},
 };
-use ifrit_core::{
-    config::{PersistedState, RecoveryPolicy},
-    seed::RngSeed,
-    time::{Mono, Now},
-};
+use ifrit_core::{Mono, Now, PersistedState, RecoveryPolicy, RngSeed};
 use ifrit_node::{Input, Node, NodeConfig, Output, limits::Limits, pki::Identity};
 use ifrit_sim::world::TlsRng;
 use std::{

@@ -5,20 +5,12 @@ use crate::{
     world::{Credentials, FakeSigner, FakeVerifier, START, WORLD, YEAR},
 };
 use ifrit_core::{
-    accusation::{self, Accusation},
-    action::{Action, Persist},
-    config::{Config, LocalIdentity, PersistedState, RecoveryPolicy, Seeds},
+    Action, Command, Config, Event, Lane, LocalIdentity, MemberId, Mono, Now, Persist, PersistedState,
+    Protocol, RecoveryPolicy, RngSeed, Seeds, Wall,
     crypto::{PublicKey, Signature, Signer},
-    event::{Command, Event, Lane},
-    id::MemberId,
     limits::{FRAME_MAX, SIGNS_PER_EVENT, VERIFIES_PER_EVENT},
-    mask::Mask,
-    member::Protocol,
-    note::{self, Note},
     recorder::{Recorder, replay},
-    revocation,
-    seed::RngSeed,
-    time::{Mono, Now, Wall},
+    records::{self, Accusation, Mask, Note},
 };
 use ifrit_sim::wire::{self, Bundle};
 use std::{
@@ -258,7 +250,7 @@ fn note(choices: &mut Choices<'_>, run: &mut Run, of: usize) -> Note {
         mask.disable(ring);
     }
     let addrs = (0..flags >> 6).map(|n| ([10, 0, 0, n], 7000).into()).collect();
-    let fields = note::NoteFields {
+    let fields = records::NoteFields {
         id: owner.id,
         epoch: run.epochs[of],
         leaving: flags & 1 == 1,
@@ -285,7 +277,7 @@ fn bundle(choices: &mut Choices<'_>, run: &mut Run) -> Bundle {
     for _ in 0..flags >> 2 & 7 {
         let (by, ring) = (&WORLD.members[choices.below(WORLD.members.len())], choices.byte() % params.rings);
         let epoch = run.member.view().member(&owner.id).map_or(run.epochs[of], |member| member.epoch);
-        let fields = accusation::AccusationFields { accused: owner.id, epoch, ring, accuser: by.id };
+        let fields = records::AccusationFields { accused: owner.id, epoch, ring, accuser: by.id };
         bundle = bundle.accusation(&fields.sign(&params, &mut FakeSigner(by.public)));
     }
     bundle
@@ -382,11 +374,11 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
                 (u64::from(choices.byte()) + 1, choices.number(), pick_member(choices).id);
             let revoked = WORLD.members.iter().enumerate().filter(|(n, _)| out >> n & 1 == 1);
             let entries = revoked
-                .map(|(_, peer)| revocation::RevocationEntry { id: peer.id, until: Wall(u64::MAX) })
+                .map(|(_, peer)| records::RevocationEntry { id: peer.id, until: Wall(u64::MAX) })
                 .collect();
             let succession = if sequence % 4 == 0 { WORLD.next.root().bundle() } else { Vec::new() };
             let mut signer = FakeSigner(WORLD.ca.root().key);
-            let fields = revocation::RevocationFields { sequence, entries, succession };
+            let fields = records::RevocationFields { sequence, entries, succession };
             let list = fields.sign(&WORLD.params(), &mut signer).expect("list is within the size limit");
             run.handle(Event::Frame { from, lane, bytes: &wire::revocations(&list) });
         }

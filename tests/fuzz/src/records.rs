@@ -2,18 +2,11 @@
 
 use crate::world::{FakeSigner, FakeVerifier, START, WORLD};
 use ifrit_core::{
-    accusation::Accusation,
-    broadcast::BroadcastMessage,
-    config::{Config, LocalIdentity, PersistedState, RecoveryPolicy, Seeds},
-    id::MemberId,
-    member::Protocol,
-    merkle::walk::{WalkRequest, WalkResponse},
-    note::{self, Note},
+    Config, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol, RecoveryPolicy, RngSeed, Seeds,
+    internals::{WalkRequest, WalkResponse},
     params::NetworkParams,
     recorder::replay,
-    revocation::{self, Revocations},
-    seed::RngSeed,
-    time::{Mono, Now},
+    records::{self, Accusation, BroadcastMessage, Note, Revocations},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -45,7 +38,7 @@ fn check_note(bytes: &[u8]) {
     if note.cause().is_some() {
         return assert!(note.leaving());
     }
-    let fields = note::NoteFields {
+    let fields = records::NoteFields {
         id: note.id(),
         epoch: note.epoch(),
         leaving: note.leaving(),
@@ -78,7 +71,7 @@ fn check_revocation_list(bytes: &[u8]) {
     assert_eq!(list.signed().bytes(), bytes);
     assert!(list.entries().all(|entry| list.contains(&entry.id)));
     assert_eq!(list.contains(&MemberId([7; 32])), list.entries().any(|entry| entry.id.0 == [7; 32]));
-    let fields = revocation::RevocationFields {
+    let fields = records::RevocationFields {
         sequence: list.sequence(),
         entries: list.entries().collect(),
         succession: list.succession().to_vec(),

@@ -5,11 +5,10 @@
 use crate::world::{START, key};
 use data_encoding::BASE64;
 use ifrit_core::{
+    MemberId, Mono, Now,
     certificate::Certificate,
     crypto::{P256Signer, P256Verifier, PublicKey, Signer},
-    id::MemberId,
     params::NetworkSpec,
-    time::{Mono, Now},
 };
 use ifrit_node::{
     ca::{Ca, DATABASE_FILE, Service},

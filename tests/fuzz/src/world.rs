@@ -1,10 +1,9 @@
 //! A small, fixed network shared by all runs.
 
 use ifrit_core::{
+    MemberId, NetworkId, Wall,
     crypto::{P256Signer, PublicKey, Signature, Signer, Verifier, hash},
-    id::{MemberId, NetworkId},
     params::{NetworkParams, NetworkSpec},
-    time::Wall,
 };
 use ifrit_node::pki::Authority;
 use std::{sync::LazyLock, time::Duration};

@@ -2,20 +2,7 @@
 
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
-use ifrit_core::{
-    action::Action,
-    certificate::{Certificate, Root},
-    config::{Config, LocalIdentity, PersistedState, RecoveryPolicy, Seeds},
-    crypto::{P256Signer, P256Verifier, Signed, Signer},
-    event::Event,
-    id::{MemberId, NetworkId},
-    mask::Mask,
-    member::Member,
-    note::{Fields, Note},
-    params::{NetworkParams, Wish},
-    seed::Seed,
-    time::{Mono, Now},
-};
+use ifrit_core::{Action, certificate::{Certificate, Root}, Config, LocalIdentity, PersistedState, RecoveryPolicy, Seeds, crypto::{P256Signer, P256Verifier, Signed, Signer}, Event, MemberId, NetworkId, records::{Mask, Fields, Note}, Member, params::{NetworkParams, Wish}, Seed, Mono, Now};
 
 /// Certificates from core/tests/vectors: a network root, and a member with the key [`SCALAR`].
 const ROOT: &[u8] = include_bytes!("../../../core/tests/vectors/root.der");

@@ -2,10 +2,9 @@
 
 use super::victim::{FIRST_EPOCH, Victim, id};
 use ifrit_core::{
-    event::Lane,
+    Lane,
+    internals::{FRAME_CLOCK_ASK, FRAME_DOWN_ASK, FRAME_LATER, FRAME_WALK_ASK, Prefix, WalkRequest},
     limits::{ANNOUNCE_MAX, WALK_MAX, WANT_MAX},
-    merkle::{Prefix, walk::WalkRequest},
-    tags::{FRAME_CLOCK_ASK, FRAME_DOWN_ASK, FRAME_LATER, FRAME_WALK_ASK},
 };
 use ifrit_sim::wire::{self, Bundle};
 use std::ops::RangeInclusive;

@@ -9,13 +9,11 @@ use self::{
     victim::{FIRST_EPOCH, TestPeer, Victim},
 };
 use ifrit_core::{
-    action::Notification,
-    event::{Event, Lane, Refused},
+    Event, Lane, Notification, Refused, RngSeed,
     limits::{
         CHECK_WORK, FRAME_MAX, INBOX_BYTES_MAX, LANE_QUEUE_MAX, SERVED_BURST_NON_NEIGHBOUR, SERVED_MIN,
         WORK_BURST, WORK_PER_SECOND,
     },
-    seed::RngSeed,
 };
 use ifrit_sim::wire::{self, Bundle, announce, clock, hello, records};
 use std::time::{Duration, Instant};
@@ -300,7 +298,7 @@ fn r13_requests_over_budget_skip_lookup() {
 }
 
 /// Mutates a random frame by flipping, truncating, repeating and splicing bytes.
-fn mutate(rng: &mut ifrit_core::seed::Rng, frames: &[Vec<u8>]) -> Vec<u8> {
+fn mutate(rng: &mut ifrit_core::Rng, frames: &[Vec<u8>]) -> Vec<u8> {
     let mut pick = |max: usize| rng.below(max.max(1) as u64) as usize;
     let mut frame = frames[pick(frames.len())].clone();
     for _ in 0..=pick(3) {

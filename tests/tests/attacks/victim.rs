@@ -1,18 +1,11 @@
 //! Test harness: the core of one member with many known peers, and Byzantine members with valid certificates.
 
 use ifrit_core::{
-    accusation::{self, Accusation},
-    action::{Action, Notification},
-    config::{Config, LocalIdentity, PersistedState, RecoveryPolicy, Seeds},
+    Action, Config, Event, Lane, LocalIdentity, MemberId, Mono, NetworkId, Notification, Now, PersistedState,
+    Protocol, RecoveryPolicy, Refused, RngSeed, Seeds, Wall,
     crypto::{P256Signer, Signer, hash},
-    event::{Event, Lane, Refused},
-    id::{MemberId, NetworkId},
-    mask::Mask,
-    member::Protocol,
-    note::{Note, NoteFields},
     params::NetworkSpec,
-    seed::RngSeed,
-    time::{Mono, Now, Wall},
+    records::{self, Accusation, Mask, Note, NoteFields},
 };
 use ifrit_node::pki::{Authority, RingVerifier};
 use ifrit_sim::wire::{Bundle, records};
@@ -226,7 +219,7 @@ impl Victim {
     /// Signs an accusation against `accused` at the epoch known to the victim.
     pub(crate) fn accusation(&self, by: &mut TestPeer, accused: MemberId, ring: u8) -> Accusation {
         let epoch = self.member.view().member(&accused).map_or(1, |member| member.epoch);
-        let fields = accusation::AccusationFields { accused, epoch, ring, accuser: by.id };
+        let fields = records::AccusationFields { accused, epoch, ring, accuser: by.id };
         fields.sign(&self.ca.root().params, &mut by.signer)
     }
 

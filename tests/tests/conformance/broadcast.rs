@@ -2,7 +2,7 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use futures_util::future::join_all;
-use ifrit_core::{id::MemberId, limits::BROADCAST_MAX};
+use ifrit_core::{MemberId, limits::BROADCAST_MAX};
 use ifrit_node::{
     BroadcastError,
     client::{Broadcast, Broadcasts, Bytes, Client},

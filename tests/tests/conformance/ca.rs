@@ -45,7 +45,7 @@ pub(crate) async fn embedded_ca_admits_and_revokes_members<D: Driver>() {
     D::within("revocation propagation", third.wait_for(|view| view.live() == 2))
         .await
         .expect("member is running");
-    let error = network.ca().revoke(ifrit_core::id::MemberId([1; 32])).await.expect_err("member is unknown");
+    let error = network.ca().revoke(ifrit_core::MemberId([1; 32])).await.expect_err("member is unknown");
     assert!(matches!(error, CaError::NoMember(_)), "{error}");
     third.stop().await.expect("member was running");
     D::within("network stop", network.stop()).await;

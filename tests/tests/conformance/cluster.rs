@@ -3,11 +3,10 @@
 use crate::driver::Driver;
 use futures_util::future::join_all;
 use ifrit_core::{
+    MemberId, NetworkId, Wall,
     crypto::{P256Signer, Signer},
-    id::{MemberId, NetworkId},
     params::{NetworkSpec, Preset},
-    revocation::{RevocationEntry, RevocationFields},
-    time::Wall,
+    records::{RevocationEntry, RevocationFields},
     view::{State, View},
 };
 use ifrit_node::{

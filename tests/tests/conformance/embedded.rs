@@ -1,7 +1,7 @@
 //! Runs the examples as a new user would: as separate processes, alongside members that run on a driver.
 
 use crate::{cluster::Cluster, driver::Driver};
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use ifrit_node::pki::Identity;
 use ifrit_tokio::{Client, RequestError};
 use std::{

@@ -2,7 +2,7 @@
 
 use crate::{cluster::Cluster, driver::Driver};
 use async_channel::Receiver;
-use ifrit_core::{event::Refused, id::MemberId};
+use ifrit_core::{MemberId, Refused};
 use ifrit_node::{
     client::{Bytes, ClientError, Context, Failure},
     limits::GOSSIP_MAX,

@@ -5,7 +5,7 @@ use futures_util::{
     FutureExt,
     future::{join, join_all, join4},
 };
-use ifrit_core::{event::Refused, view::View};
+use ifrit_core::{Refused, view::View};
 use ifrit_node::{
     RequestError,
     client::{CALLS_MAX, Client, ClientError, StartError, Stopped},

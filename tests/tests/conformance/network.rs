@@ -6,7 +6,7 @@ use crate::{
 };
 use futures_util::future::{join_all, select};
 use ifrit_core::{
-    id::MemberId,
+    MemberId,
     limits::TAGS_MAX,
     view::{State, View},
 };

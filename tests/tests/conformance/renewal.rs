@@ -4,7 +4,7 @@ use crate::{
     cluster::{Cluster, local_spec, state_of},
     driver::Driver,
 };
-use ifrit_core::{certificate::Certificate, event::Refused, view::State};
+use ifrit_core::{Refused, certificate::Certificate, view::State};
 use ifrit_node::{
     ca::{self, Server, wall},
     client::{Client, ClientError, Event, MessageStream},

@@ -4,7 +4,7 @@ use crate::{cluster::Cluster, driver::Driver};
 use futures_util::future::join;
 use ifrit_core::{
     crypto::{Signature, Signed},
-    note::Note,
+    records::Note,
 };
 use ifrit_node::{Verdict, pki::RingVerifier};
 use std::time::Duration;

@@ -8,7 +8,7 @@ use futures_util::{
     FutureExt,
     future::{join, join_all},
 };
-use ifrit_core::{id::MemberId, view::State};
+use ifrit_core::{MemberId, view::State};
 use ifrit_node::{
     Failure, StreamError,
     client::{

@@ -1,7 +1,7 @@
 //! Values that members publish to the whole network.
 
 use crate::{cluster::Cluster, driver::Driver};
-use ifrit_core::{event::Refused, limits::VALUES_MAX};
+use ifrit_core::{Refused, limits::VALUES_MAX};
 use ifrit_node::client::{ClientError, StartError, ValueChange, ValueWatch};
 use std::{collections::BTreeMap, time::Duration};
 

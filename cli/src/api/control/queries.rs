@@ -9,9 +9,8 @@ use crate::{
 };
 use anyhow::Context;
 use ifrit_core::{
-    event::Refused,
-    id::MemberId,
-    revocation::Revocations,
+    MemberId, Refused,
+    records::Revocations,
     view::{MemberView, State, View},
 };
 use ifrit_node::{Node, Tags, ca::list_from_pem};
@@ -276,7 +275,7 @@ impl Prefix {
 mod tests {
     use super::*;
     use crate::output::error::exit_code;
-    use ifrit_core::{mask::Mask, time::Mono};
+    use ifrit_core::{Mono, records::Mask};
 
     #[test]
     fn members_are_found_by_id_or_its_beginning() {

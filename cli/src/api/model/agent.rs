@@ -1,7 +1,7 @@
 //! Data about the agent itself, its round-trip times and its revocation list.
 
 use ifrit_core::{
-    revocation::{RevocationEntry, Revocations},
+    records::{RevocationEntry, Revocations},
     view::Monitored,
 };
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! Events and their signed evidence.
 
 use crate::output::{format_ms, timestamp};
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 use ifrit_tokio::{DownReason, Event, Evidence, MemberId, PastEvent};
 use serde::{Deserialize, Serialize};
 

@@ -2,8 +2,7 @@
 
 use super::event::{PastRow, ms};
 use ifrit_core::{
-    id::MemberId,
-    time::Mono,
+    MemberId, Mono,
     view::{MemberView, State, StoredAccusation},
 };
 use ifrit_tokio::{Evidence, Explained, Tags};

@@ -4,7 +4,7 @@ use super::{event::EventRow, member::MemberRow};
 use crate::output::{BAD, DIM, GOOD, WARN, paint};
 use anstyle::Style;
 
-/// Length of a short id: `m-` plus 40 bits, as in [`MemberId::short`](ifrit_core::id::MemberId::short).
+/// Length of a short id: `m-` plus 40 bits, as in [`MemberId::short`](ifrit_core::MemberId::short).
 const SHORT: usize = 10;
 
 /// Returns the short form of a member id, which all commands accept.

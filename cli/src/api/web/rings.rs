@@ -2,7 +2,7 @@
 
 use crate::api::model::text::short;
 use ifrit_core::{
-    id::MemberId,
+    MemberId,
     view::{State, View},
 };
 use maud::{Markup, html};

@@ -1,7 +1,7 @@
 //! Traffic chart for the last half hour.
 
 use crate::output::bytes;
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 use ifrit_tokio::Client;
 use maud::{Markup, html};
 use std::{

@@ -4,7 +4,7 @@ use crate::{
     output::{error::bad_input, format_duration},
     settings::{Settings, agent::AgentSettings},
 };
-use ifrit_core::config::ConfigError;
+use ifrit_core::ConfigError;
 use ifrit_node::{
     NodeError,
     enrol::{EnrolError, OpenError},

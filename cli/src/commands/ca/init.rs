@@ -192,7 +192,7 @@ pub(super) fn check_lifetime(lifetime: Option<Duration>) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ifrit_core::{id::NetworkId, params::NetworkParams};
+    use ifrit_core::{NetworkId, params::NetworkParams};
 
     #[test]
     fn help_states_risk_of_default_parameters() {

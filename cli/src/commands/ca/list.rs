@@ -4,7 +4,7 @@ use super::admin::{PAGE_SIZE, Request, Response, call, unexpected};
 use crate::output::{BAD, DIM, Out, WARN, format_ms, table, timestamp};
 use anstyle::Style;
 use clap::Args;
-use ifrit_core::time::Wall;
+use ifrit_core::Wall;
 use ifrit_node::ca::{Holds, IssuedRow, wall};
 use serde_json::json;
 use std::{collections::BTreeMap, path::PathBuf};

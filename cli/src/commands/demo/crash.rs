@@ -2,7 +2,7 @@
 
 use super::network::{Network, Subscription};
 use anyhow::Context;
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use ifrit_tokio::{DownReason, Event};
 use std::{
     collections::BTreeMap,

@@ -3,7 +3,7 @@
 use super::network::Network;
 use anyhow::{Context, ensure};
 use ifrit_core::{
-    accusation::{Accusation, AccusationFields},
+    records::{Accusation, AccusationFields},
     view::State,
 };
 use ifrit_node::pki::Identity;

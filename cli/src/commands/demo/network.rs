@@ -4,9 +4,8 @@ use super::peer::Peer;
 use crate::output::parameters;
 use anyhow::{Context, anyhow};
 use ifrit_core::{
-    id::MemberId,
+    MemberId, Rng, RngSeed,
     params::{NetworkSpec, Preset},
-    seed::{Rng, RngSeed},
     view::View,
 };
 use ifrit_node::ca::{self, Server};

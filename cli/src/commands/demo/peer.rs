@@ -1,7 +1,7 @@
 //! A demo member: its directory and, while it is running, its client.
 
 use anyhow::Context;
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use ifrit_tokio::Client;
 use std::{
     net::{Ipv4Addr, SocketAddr},

@@ -4,15 +4,14 @@ use super::*;
 use crate::{
     ca::{Enrolled, Holds, INVITE_MEMORY, InviteState, Refusal, invite_id},
     limits::CONTACTS_MAX,
-    pki::invite::Invite,
-    pki::{AuthorityError, CsrError, SECRET_LEN, generate_csr},
+    pki::{AuthorityError, CsrError, SECRET_LEN, generate_csr, invite::Invite},
     proto::Contacts,
     store::{ROOT_FILE, load_root},
 };
 use ifrit_core::{
+    MemberId,
     certificate::{Certificate, CertificateError},
     crypto::{P256Verifier, Signer},
-    id::MemberId,
     params::Params,
 };
 use std::net::SocketAddr;

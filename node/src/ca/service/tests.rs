@@ -7,10 +7,7 @@ use crate::{
         invite::{Invite, base32},
     },
 };
-use ifrit_core::{
-    params::NetworkSpec,
-    time::{Mono, Wall},
-};
+use ifrit_core::{Mono, Wall, params::NetworkSpec};
 use proptest::prelude::*;
 use std::time::Duration;
 

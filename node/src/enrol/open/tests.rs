@@ -4,7 +4,7 @@ use crate::{
     store::{CERTIFICATE_FILE, KEY_FILE},
 };
 use der::asn1::{ObjectIdentifier, OctetString};
-use ifrit_core::{certificate::Certificate, crypto::P256Verifier, id::MemberId};
+use ifrit_core::{MemberId, certificate::Certificate, crypto::P256Verifier};
 use std::time::Duration;
 use x509_cert::ext::Extension;
 
@@ -110,12 +110,8 @@ fn nothing_can_be_added_to_a_certificate() {
 #[test]
 fn r14_nobody_can_be_revoked() {
     use ifrit_core::{
-        config::{Config, PersistedState, RecoveryPolicy, Seeds},
-        event::{Command, Event, Refused},
-        member::Protocol,
-        revocation::{RevocationEntry, RevocationFields},
-        seed::RngSeed,
-        time::{Mono, Now},
+        Command, Config, Event, Mono, Now, PersistedState, Protocol, RecoveryPolicy, Refused, RngSeed, Seeds,
+        records::{RevocationEntry, RevocationFields},
     };
     let (root, pem) = network();
     let [one, two] = [(); 2].map(|()| join_open_network(pem.as_bytes()).expect("in"));

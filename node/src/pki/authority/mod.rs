@@ -1,11 +1,4 @@
 //! Issues certificates, with a root certificate and its key. Has no database and does no I/O.
-//!
-//! All fields of a certificate are set here. Of a request only the public key is used, once the signature has
-//! proved that the requester has the private key. Issuing is deterministic: the same key, id, dates and
-//! serial number give the same bytes on every machine. The simulator relies on that.
-//!
-//! The module `ca` (with the feature of that name) adds a database and a service. In an [open
-//! network](crate::enrol), each member issues its own certificate with this module.
 
 mod csr;
 #[cfg(test)]
@@ -17,11 +10,10 @@ pub use self::csr::{CSR_MAX, CsrError, generate_csr, requested_key};
 use self::x509::{CLIENT_AUTH, Fields, SERVER_AUTH, ascii};
 use der::asn1::{ObjectIdentifier, OctetString};
 use ifrit_core::{
+    MemberId, NetworkId, Wall,
     certificate::{CertificateError, PARAMS_OID, Root, member_uri},
     crypto::{P256Signer, P256Verifier, PublicKey, Signer},
-    id::{MemberId, NetworkId},
     params::{NetworkParams, NetworkSpec, ParamsError},
-    time::Wall,
 };
 use std::time::Duration;
 use x509_cert::{ext::pkix::name::GeneralName, name::Name};
@@ -32,6 +24,13 @@ pub const SERVICE_NAME: &str = "ca.ifrit";
 pub const ROOT_VALIDITY: Duration = Duration::from_secs(10 * 365 * 86_400);
 
 /// A root certificate and its key.
+///
+/// All fields of a certificate are set here. Of a request only the public key is used, once the signature has
+/// proved that the requester has the private key. Issuing is deterministic: the same key, id, dates and
+/// serial number give the same bytes on every machine. The simulator relies on that.
+///
+/// The module `ca` (with the feature of that name) adds a database and a service. In an [open
+/// network](crate::enrol), each member issues its own certificate with this module.
 #[derive(Debug)]
 pub struct Authority {
     key: P256Signer,

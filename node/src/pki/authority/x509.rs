@@ -5,8 +5,8 @@ use der::{
     asn1::{Any, BitString, Ia5String, ObjectIdentifier, OctetString},
 };
 use ifrit_core::{
+    Wall,
     crypto::{P256Signer, PublicKey, Signer, hash},
-    time::Wall,
 };
 use p256::ecdsa::Signature as P256Signature;
 use std::time::Duration;

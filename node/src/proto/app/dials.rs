@@ -8,10 +8,7 @@ use crate::{
     limits::{DEAD_MAX, LINK_WINDOW, REDIAL_WAIT, STREAM_FIRST},
     proto::transport::{DialToken, LinkKey, Transport},
 };
-use ifrit_core::{
-    id::MemberId,
-    time::{Mono, Now},
-};
+use ifrit_core::{MemberId, Mono, Now};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::SocketAddr,

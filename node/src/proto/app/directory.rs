@@ -1,6 +1,6 @@
 //! The questions that the application's part asks about the core's view.
 
-use ifrit_core::{crypto::PublicKey, id::MemberId, member::Protocol, view::State};
+use ifrit_core::{MemberId, Protocol, crypto::PublicKey, view::State};
 use std::net::SocketAddr;
 
 /// The view of the members, as far as the application's part needs it.

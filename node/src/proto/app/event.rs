@@ -2,7 +2,7 @@
 
 use super::api::{RequestError, RequestId, RequestToken, StreamError, StreamId};
 use bytes::Bytes;
-use ifrit_core::{action::Notification, id::MemberId};
+use ifrit_core::{MemberId, Notification};
 
 /// An event for the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,7 +131,7 @@ pub enum Broadcast {
         author: MemberId,
         /// Its run.
         run: u64,
-        /// The message received here, as signed: see [`ifrit_core::broadcast`].
+        /// The message received here, as signed: see [`ifrit_core::records`].
         one: Bytes,
         /// The other one.
         other: Bytes,

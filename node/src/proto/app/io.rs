@@ -11,7 +11,7 @@ use crate::proto::{
     stats::AppCounters,
     transport::{LinkKey, StreamKey, Transport},
 };
-use ifrit_core::{id::MemberId, time::Now};
+use ifrit_core::{MemberId, Now};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Access to the transport, the view and the application for the duration of one operation.

@@ -46,10 +46,7 @@ use super::{
 };
 use crate::limits::*;
 use bytes::Bytes;
-use ifrit_core::{
-    id::MemberId,
-    time::{Mono, Now},
-};
+use ifrit_core::{MemberId, Mono, Now};
 use std::{collections::VecDeque, fmt, time::Duration};
 
 /// The state of the application layer.

@@ -2,12 +2,10 @@
 
 use crate::pki::{identity::Identity, verifier::RingVerifier};
 use ifrit_core::{
-    application,
-    cause::Cause,
+    MemberId,
     crypto::{P256Signer, PublicKey, Signature, Signed, Signer, Verifier},
-    id::MemberId,
-    note::Note,
     params::NetworkParams,
+    records::{self, Cause, Note},
 };
 
 /// The result of checking a signature.
@@ -55,7 +53,7 @@ impl AppSigner {
 
     /// Signs `bytes` with a prefix, so that the signature is never valid for a message of the protocol.
     pub(crate) fn sign(&self, bytes: &[u8]) -> Signature {
-        self.key.clone().sign(&application::application_body(&self.network, &self.me, bytes))
+        self.key.clone().sign(&records::application_body(&self.network, &self.me, bytes))
     }
 
     /// Checks a signature of `id`, whose key is `key`. This member's own key is always known.
@@ -69,7 +67,7 @@ impl AppSigner {
         let Some(key) = key.or_else(|| (*id == self.me).then(|| self.key.public_key())) else {
             return Verdict::Unknown;
         };
-        let body = application::application_body(&self.network, id, bytes);
+        let body = records::application_body(&self.network, id, bytes);
         if RingVerifier.verify(&key, &body, signature) { Verdict::Valid } else { Verdict::Invalid }
     }
 }
@@ -78,7 +76,7 @@ impl AppSigner {
 mod tests {
     use super::*;
     use crate::proto::tests::network::{authority, identity};
-    use ifrit_core::accusation::Accusation;
+    use ifrit_core::records::Accusation;
     use proptest::prelude::*;
 
     fn signer(n: u8) -> AppSigner {
@@ -106,7 +104,7 @@ mod tests {
         #[test]
         fn what_an_application_signs_is_no_record(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
             let signer = signer(1);
-            let signed = [application::application_body(&signer.network, &signer.me, &bytes), vec![0; 64]].concat();
+            let signed = [records::application_body(&signer.network, &signer.me, &bytes), vec![0; 64]].concat();
             prop_assert!(Note::parse(&signed, &signer.network).is_err());
             prop_assert!(Accusation::parse(&signed, &signer.network).is_err());
         }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{limits::REQUEST_MAX, proto::transport::tests::wire::assert_shown};
 use bytes::Bytes;
-use ifrit_core::{broadcast::RunId, id::MemberId};
+use ifrit_core::{MemberId, records::RunId};
 
 impl Session<'_> {
     /// Gives a test direct access to the components.

@@ -9,13 +9,7 @@ use crate::{
     limits::Limits,
     pki::{Authority, Identity},
 };
-use ifrit_core::{
-    action::Notification,
-    config::RecoveryPolicy,
-    event::{Command, Lane},
-    limits::FRAME_WORK,
-    view::State,
-};
+use ifrit_core::{Command, Lane, Notification, RecoveryPolicy, limits::FRAME_WORK, view::State};
 use std::{
     collections::BTreeMap,
     net::SocketAddr,

@@ -3,10 +3,9 @@
 
 use crate::pki::{Authority, Identity};
 use ifrit_core::{
+    MemberId, Mono, NetworkId, Now, Wall,
     crypto::{P256Signer, Signer, hash},
-    id::{MemberId, NetworkId},
     params::NetworkSpec,
-    time::{Mono, Now, Wall},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -147,8 +146,8 @@ impl<H: Host> Network<H> {
     }
 
     /// Returns a different seed for each run of member `n`.
-    pub(crate) fn seed(&self, n: u8) -> ifrit_core::seed::RngSeed {
-        ifrit_core::seed::RngSeed(hash(b"test", &[&[n], &self.sent.to_le_bytes()]))
+    pub(crate) fn seed(&self, n: u8) -> ifrit_core::RngSeed {
+        ifrit_core::RngSeed(hash(b"test", &[&[n], &self.sent.to_le_bytes()]))
     }
 
     pub(crate) fn end(&mut self, n: u8) -> &mut H {

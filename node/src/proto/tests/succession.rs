@@ -3,11 +3,10 @@
 use super::*;
 use crate::pki::identity::generate_key;
 use ifrit_core::{
+    NetworkId, Wall,
     certificate::Certificate,
     crypto::Signer,
-    id::NetworkId,
-    revocation::{RevocationEntry, RevocationFields, Revocations},
-    time::Wall,
+    records::{RevocationEntry, RevocationFields, Revocations},
 };
 
 const HOUR: Duration = Duration::from_secs(3600);

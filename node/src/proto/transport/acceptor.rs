@@ -8,7 +8,7 @@ use crate::{
     limits::{rate::KeyedRateLimiter, *},
     types::addr::host_of,
 };
-use ifrit_core::{id::MemberId, time::Mono};
+use ifrit_core::{MemberId, Mono};
 use quinn_proto::{ConnectionId, Incoming};
 use std::{
     cmp::Reverse,

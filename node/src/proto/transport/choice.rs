@@ -12,7 +12,7 @@ use super::{
     link::{Link, Stage},
 };
 use crate::limits::SPARE_WAIT;
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::time::Instant;
 
 impl Transport {

@@ -5,7 +5,7 @@ use super::{
     tls::{Tls, WallClock},
 };
 use crate::{limits::*, pki::identity::Identity};
-use ifrit_core::seed::{Rng, RngSeed};
+use ifrit_core::{Rng, RngSeed};
 use p256::{SecretKey, pkcs8::EncodePrivateKey};
 use quinn_proto::{
     ClientConfig, ConnectionId, ConnectionIdGenerator, EndpointConfig, NoneTokenStore, ServerConfig,

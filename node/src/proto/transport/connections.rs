@@ -4,7 +4,7 @@ use super::{
     event::LinkKey,
     link::{Link, Stage},
 };
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use quinn_proto::ConnectionHandle;
 use std::{
     collections::{BTreeSet, VecDeque},

@@ -2,7 +2,7 @@
 
 use super::{event::DialTarget, probe::Probes};
 use crate::limits::{DIALS_MAX, DIALS_SILENT_MAX, DIALS_WAITING_MAX};
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::{collections::VecDeque, net::SocketAddr, time::Instant};
 
 #[derive(Debug)]

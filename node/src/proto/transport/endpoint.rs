@@ -3,12 +3,7 @@
 use super::{config::EndpointSetup, tls::ANYBODY};
 use crate::pki::identity::Identity;
 use bytes::BytesMut;
-use ifrit_core::{
-    certificate::Root,
-    id::MemberId,
-    seed::RngSeed,
-    time::{Mono, Now},
-};
+use ifrit_core::{MemberId, Mono, Now, RngSeed, certificate::Root};
 use quinn_proto::{ClientConfig, Connection, ConnectionHandle, DatagramEvent, EcnCodepoint};
 use rustls::crypto::CryptoProvider;
 use std::{

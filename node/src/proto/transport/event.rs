@@ -1,7 +1,7 @@
 //! The events of links, and the reasons for closing them.
 
 use crate::types::tags::escaped;
-use ifrit_core::{action::DisconnectReason, event::Lane, id::MemberId};
+use ifrit_core::{DisconnectReason, Lane, MemberId};
 use quinn_proto::{ConnectionError, StreamId, VarInt};
 use std::{
     net::{IpAddr, SocketAddr},

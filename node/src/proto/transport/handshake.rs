@@ -9,7 +9,7 @@ use super::{
     probe::ProbePacket,
 };
 use crate::limits::LINKS_MAX;
-use ifrit_core::{id::MemberId, time::Now};
+use ifrit_core::{MemberId, Now};
 use quinn_proto::Incoming;
 use std::{
     net::{IpAddr, SocketAddr},

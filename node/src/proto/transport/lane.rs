@@ -5,7 +5,7 @@
 //! Frames follow, each preceded by its length (u32, big-endian), with 1 to [`FRAME_MAX`] bytes.
 
 use crate::limits::LANE_BYTES_MAX;
-use ifrit_core::{event::Lane, limits::FRAME_MAX};
+use ifrit_core::{Lane, limits::FRAME_MAX};
 use quinn_proto::{Connection, Dir, ReadError, StreamId, WriteError};
 use std::collections::VecDeque;
 

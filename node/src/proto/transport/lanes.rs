@@ -7,7 +7,7 @@ use super::{
     link::{Link, Stage},
 };
 use crate::limits::LANES_WIDE_MAX;
-use ifrit_core::event::Lane;
+use ifrit_core::Lane;
 use std::collections::VecDeque;
 
 /// The result of reading the lane of one link.

@@ -7,7 +7,7 @@ use super::{
     link::{Link, Stage},
 };
 use crate::limits::{BATCHES_PER_SERVICE, HANDSHAKE_TIMEOUT, PINGS_WAITING_MAX};
-use ifrit_core::{event::Lane, time::Now};
+use ifrit_core::{Lane, Now};
 use quinn_proto::{ConnectionError, ConnectionHandle, Dir, EndpointEvent, Event, StreamEvent};
 use std::time::Instant;
 

@@ -8,10 +8,8 @@ use super::{
 use crate::limits::*;
 use bytes::Bytes;
 use ifrit_core::{
-    event::Lane,
-    id::MemberId,
-    rate_limit::{RateLimit, TokenBucket},
-    time::Mono,
+    Lane, MemberId, Mono,
+    internals::{RateLimit, TokenBucket},
 };
 use quinn_proto::{Connection, ConnectionEvent, Dir, StreamId, Transmit, VarInt};
 use rustls_pki_types::CertificateDer;

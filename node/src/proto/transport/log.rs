@@ -5,7 +5,7 @@ use super::{
     link::{Link, Stage},
 };
 use crate::limits::LogThrottle;
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use quinn_proto::{ConnectionError, TransportErrorCode};
 use std::time::Instant;
 

@@ -61,13 +61,7 @@ use self::{
 };
 use super::stats::{Queue, TransportCounters};
 use crate::{limits::*, pki::identity::Identity};
-use ifrit_core::{
-    action::DisconnectReason,
-    event::Lane,
-    id::MemberId,
-    seed::RngSeed,
-    time::{Mono, Now},
-};
+use ifrit_core::{DisconnectReason, Lane, MemberId, Mono, Now, RngSeed};
 use quinn_proto::{DatagramEvent, Dir};
 use rustls::crypto::CryptoProvider;
 use std::{

@@ -1,6 +1,6 @@
 //! The links to each member, as slots of [`Connections`](super::Connections).
 
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]

@@ -15,11 +15,7 @@
 
 use super::event::DialTarget;
 use crate::limits::*;
-use ifrit_core::{
-    crypto::hash,
-    id::{MemberId, NetworkId},
-    seed::Rng,
-};
+use ifrit_core::{MemberId, NetworkId, Rng, crypto::hash};
 use std::{collections::BTreeSet, net::SocketAddr, time::Instant};
 
 type Word = [u8; 8];

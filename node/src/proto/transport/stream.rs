@@ -8,7 +8,7 @@ use super::{
 };
 use crate::limits::{SEND_WIDE, SEND_WINDOW, STREAM_WIDE};
 use bytes::Bytes;
-use ifrit_core::time::Now;
+use ifrit_core::Now;
 use quinn_proto::{Chunks, ReadError, SendStream, VarInt, WriteError};
 use std::ops::Range;
 

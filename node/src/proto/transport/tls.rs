@@ -6,9 +6,8 @@
 
 use crate::pki::verifier::RingVerifier;
 use ifrit_core::{
+    MemberId, Wall,
     certificate::{Certificate, CertificateError as ProfileError, Root},
-    id::MemberId,
-    time::Wall,
 };
 use quinn_proto::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::{

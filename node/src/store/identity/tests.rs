@@ -1,7 +1,8 @@
 use super::*;
 use crate::pki::{authority::Authority, generate_key};
-use ifrit_core::{certificate::CertificateError, id::MemberId, time::Wall};
-use ifrit_core::{crypto::Signer, id::NetworkId, params::NetworkSpec};
+use ifrit_core::{
+    MemberId, NetworkId, Wall, certificate::CertificateError, crypto::Signer, params::NetworkSpec,
+};
 use std::time::Duration;
 
 const START: Wall = Wall(1_767_225_600_000);

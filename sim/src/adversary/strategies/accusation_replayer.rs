@@ -9,7 +9,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "accusation-replayer", params: PARAMS, make };
 

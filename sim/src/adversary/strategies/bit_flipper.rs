@@ -7,7 +7,7 @@ use crate::{
     rng::Rng,
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "bit-flipper", params: PARAMS, make };
 

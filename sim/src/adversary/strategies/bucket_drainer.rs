@@ -8,7 +8,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor},
 };
 use core::time::Duration;
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "bucket-drainer", params: PARAMS, make };
 

@@ -8,8 +8,8 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use ifrit_core::{
-    id::MemberId,
-    tags::{DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_WALK_TELL},
+    MemberId,
+    internals::{DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_WALK_TELL},
 };
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "digest-liar", params: PARAMS, make };

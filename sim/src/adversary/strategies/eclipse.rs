@@ -8,7 +8,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::{event::Lane, id::MemberId, tags::FRAME_RECORDS};
+use ifrit_core::{Lane, MemberId, internals::FRAME_RECORDS};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "eclipse", params: PARAMS, make };
 

@@ -8,7 +8,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor},
 };
 use core::time::Duration;
-use ifrit_core::note::NoteFields;
+use ifrit_core::records::NoteFields;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "equivocator", params: PARAMS, make };
 

@@ -7,7 +7,7 @@ use crate::{
     rng::Rng,
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
-use ifrit_core::{id::MemberId, tags::FRAME_WALK_TELL};
+use ifrit_core::{MemberId, internals::FRAME_WALK_TELL};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "false-contact", params: PARAMS, make };
 

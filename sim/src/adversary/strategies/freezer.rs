@@ -6,7 +6,7 @@ use crate::{
     adversary::{Param, Strategy, StrategyInput},
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
-use ifrit_core::{event::Lane, id::MemberId, params::Params, time::Mono};
+use ifrit_core::{Lane, MemberId, Mono, params::Params};
 use std::collections::BTreeMap;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "freezer", params: PARAMS, make };

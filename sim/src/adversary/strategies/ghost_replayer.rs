@@ -8,7 +8,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor},
 };
 use core::time::Duration;
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::collections::BTreeMap;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "ghost-replayer", params: PARAMS, make };

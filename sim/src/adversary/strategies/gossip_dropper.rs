@@ -7,7 +7,7 @@ use crate::{
     rng::Rng,
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
-use ifrit_core::{id::MemberId, tags::FRAME_HELLO};
+use ifrit_core::{MemberId, internals::FRAME_HELLO};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "gossip-dropper", params: PARAMS, make };
 

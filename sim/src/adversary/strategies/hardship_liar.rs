@@ -7,7 +7,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "hardship-liar", params: PARAMS, make };
 

@@ -8,7 +8,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor},
 };
 use core::time::Duration;
-use ifrit_core::event::Lane;
+use ifrit_core::Lane;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "heal-drainer", params: PARAMS, make };
 

@@ -9,7 +9,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::{crypto::Hash, id::MemberId, params::Params, time::Mono};
+use ifrit_core::{MemberId, Mono, crypto::Hash, params::Params};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "late-answerer", params: PARAMS, make };
 

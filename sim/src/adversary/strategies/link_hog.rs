@@ -8,7 +8,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor},
 };
 use core::time::Duration;
-use ifrit_core::{id::MemberId, tags::DATAGRAM_PING};
+use ifrit_core::{MemberId, internals::DATAGRAM_PING};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "link-hog", params: PARAMS, make };
 

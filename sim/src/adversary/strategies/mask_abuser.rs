@@ -9,7 +9,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::{id::MemberId, mask::Mask, time::Mono};
+use ifrit_core::{MemberId, Mono, records::Mask};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "mask-abuser", params: PARAMS, make };
 

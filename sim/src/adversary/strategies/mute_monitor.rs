@@ -6,7 +6,7 @@ use crate::{
     adversary::{Strategy, StrategyInput},
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 
 pub(super) const STRATEGY: Strategy =
     Strategy { name: "mute-monitor", params: &[], make: |_: StrategyInput<'_>| Ok(Box::new(MuteMonitor)) };

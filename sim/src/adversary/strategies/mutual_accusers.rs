@@ -7,7 +7,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::{id::MemberId, time::Mono};
+use ifrit_core::{MemberId, Mono};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "mutual-accusers", params: PARAMS, make };
 

@@ -10,9 +10,8 @@ use crate::{
 };
 use core::time::Duration;
 use ifrit_core::{
-    event::Lane,
-    id::MemberId,
-    revocation::{RevocationEntry, RevocationFields, Revocations},
+    Lane, MemberId,
+    records::{RevocationEntry, RevocationFields, Revocations},
 };
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "outcast", params: PARAMS, make };

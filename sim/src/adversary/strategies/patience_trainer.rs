@@ -7,7 +7,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor},
 };
 use core::time::Duration;
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "patience-trainer", params: PARAMS, make };
 

@@ -8,7 +8,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::{id::MemberId, note::Note, params::NetworkParams};
+use ifrit_core::{MemberId, params::NetworkParams, records::Note};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "rebuttal-suppressor", params: PARAMS, make };
 

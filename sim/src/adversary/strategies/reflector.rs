@@ -9,7 +9,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor},
 };
 use core::{net::SocketAddr, time::Duration};
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "reflector", params: PARAMS, make };
 

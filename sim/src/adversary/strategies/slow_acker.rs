@@ -8,7 +8,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::{event::Lane, id::MemberId, tags::DATAGRAM_PONG, time::Mono};
+use ifrit_core::{Lane, MemberId, Mono, internals::DATAGRAM_PONG};
 use std::collections::VecDeque;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "slow-acker", params: PARAMS, make };

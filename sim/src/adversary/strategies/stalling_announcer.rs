@@ -10,9 +10,8 @@ use crate::{
 };
 use core::time::Duration;
 use ifrit_core::{
-    event::Lane,
-    id::MemberId,
-    tags::{FRAME_RECORDS, FRAME_WANT},
+    Lane, MemberId,
+    internals::{FRAME_RECORDS, FRAME_WANT},
 };
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "stalling-announcer", params: PARAMS, make };

@@ -10,12 +10,10 @@ use crate::{
 };
 use core::time::Duration;
 use ifrit_core::{
+    MemberId, Wall,
     crypto::{P256Signer, Signer},
-    id::MemberId,
-    mask::Mask,
-    note::NoteFields,
     params::NetworkSpec,
-    time::Wall,
+    records::{Mask, NoteFields},
 };
 use ifrit_node::pki::Authority;
 

@@ -8,7 +8,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::{id::MemberId, note::Note};
+use ifrit_core::{MemberId, records::Note};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "twin-jammer", params: PARAMS, make };
 

@@ -8,7 +8,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor, Message},
 };
 use core::time::Duration;
-use ifrit_core::{id::MemberId, params::Params};
+use ifrit_core::{MemberId, params::Params};
 use std::collections::BTreeSet;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "two-faced", params: PARAMS, make };

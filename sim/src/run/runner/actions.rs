@@ -7,7 +7,7 @@ use crate::{
     world::quic::Stack,
 };
 use core::time::Duration;
-use ifrit_core::{cause::Cause, event::Command, limits::REVOKED_MAX, time::Mono};
+use ifrit_core::{Command, Mono, limits::REVOKED_MAX, records::Cause};
 
 impl Runner<'_> {
     /// Returns the correct, running members that no selector has taken, and the total number of running members.

@@ -28,7 +28,7 @@ use crate::{
     },
 };
 use core::time::Duration;
-use ifrit_core::{action::Notification, params::Params, time::Mono};
+use ifrit_core::{Mono, Notification, params::Params};
 
 /// Maximum number of violations recorded per invariant.
 const VIOLATIONS_MAX: usize = 20;

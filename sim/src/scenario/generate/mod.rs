@@ -1,8 +1,4 @@
 //! Random scenario generation. Each seed yields a valid file with 3 to 60 members, disturbances and adversaries.
-//!
-//! Half of the seeds mix all kinds of faults in a small cluster. The other half follow a theme, which combines conditions that independent sampling would rarely produce together. [`FEATURES`] classifies the contents of a scenario.
-//!
-//! Generated scenarios stay within the protocol's guarantees: they have no more Byzantine members than the rings tolerate, and no expectations about removals if packets may take longer than Δ. Every run must therefore pass, and a failing seed indicates a bug in the protocol, the simulator or a check.
 
 mod features;
 mod themes;
@@ -31,6 +27,10 @@ pub fn generated_seed(name: &str) -> Option<u64> {
 const NAME: &str = "generated:";
 
 /// Generates the text of the scenario for `seed`.
+///
+/// Half of the seeds mix all kinds of faults in a small cluster. The other half follow a theme, which combines conditions that independent sampling would rarely produce together. [`FEATURES`] classifies the contents of a scenario.
+///
+/// Generated scenarios stay within the protocol's guarantees: they have no more Byzantine members than the rings tolerate, and no expectations about removals if packets may take longer than Δ. Every run must therefore pass, and a failing seed indicates a bug in the protocol, the simulator or a check.
 pub fn generate(seed: u64) -> String {
     let mut text = if seed.is_multiple_of(2) { mixed(seed) } else { themes::scenario(seed) };
     if meets_delta(&Scenario::parse("generated", &text, None).expect("generated scenario is valid")) {

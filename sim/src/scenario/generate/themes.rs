@@ -3,7 +3,7 @@
 use super::{ScenarioRng, entry_at, line, links};
 use crate::{adversary::STRATEGIES, rng, world::quic::SENDING_STRATEGIES};
 use ifrit_core::{
-    id::NetworkId,
+    NetworkId,
     params::{NetworkParams, NetworkSpec, Params, Preset},
 };
 

@@ -6,12 +6,11 @@ use crate::{
     world::{SentMessage, World},
 };
 use ifrit_core::{
-    accusation::Accusation,
-    note::Note,
-    tags::{
+    internals::{
         DATAGRAM_PING, DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_ANNOUNCE, FRAME_HOLDS, FRAME_REVOCATIONS,
         FRAME_WALK_ASK, FRAME_WALK_TELL,
     },
+    records::{Accusation, Note},
 };
 
 impl Transcript {

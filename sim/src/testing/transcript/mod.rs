@@ -5,7 +5,7 @@
 mod messages;
 
 use crate::world::{Observation, SentMessage, World};
-use ifrit_core::{accusation::Accusation, action::Notification, id::MemberId, time::Mono};
+use ifrit_core::{MemberId, Mono, Notification, records::Accusation};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,

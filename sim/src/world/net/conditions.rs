@@ -2,7 +2,7 @@
 
 use crate::rng::{CounterRng, Decision, below, exponential};
 use core::time::Duration;
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 use std::collections::BTreeSet;
 
 /// Maximum time for which QUIC may delay an acknowledgement.

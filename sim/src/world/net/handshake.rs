@@ -7,7 +7,7 @@ use crate::world::{
     schedule::Schedule,
 };
 use core::time::Duration;
-use ifrit_core::{id::MemberId, time::Mono};
+use ifrit_core::{MemberId, Mono};
 use ifrit_node::limits::{KNOCK_WAIT, KNOCKS};
 
 /// Number of handshake flights: the dialer's hello, the acceptor's hello and the dialer's certificate.

@@ -1,7 +1,7 @@
 //! The state of one end of a link.
 
 use crate::world::event::Dial;
-use ifrit_core::{event::Lane, id::MemberId, time::Mono};
+use ifrit_core::{Lane, MemberId, Mono};
 use std::{
     collections::{BTreeMap, BTreeSet},
     rc::Rc,

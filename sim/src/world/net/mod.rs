@@ -1,15 +1,4 @@
 //! The link model: measured QUIC behaviour, reduced to what the core can observe.
-//!
-//! - **Packets** are delayed and lost independently, so datagrams and frames can be reordered.
-//! - **Datagrams** are sent once. Every packet carries acknowledgements; a member with nothing to send emits an ACK-only packet after 25 ms. [`Event::PeerAlive`](ifrit_core::event::Event::PeerAlive) fires once per ping, when the ping or any later packet is acknowledged. If a ping or its acknowledgement is lost, QUIC sends two probes after 1.5 RTT + 25 ms, up to six times with exponential backoff.
-//! - **Frames** sent to the same peer at the same instant share packets. A frame arrives once all of its packets have arrived. Lost packets are retransmitted after 1.5 RTT + 25 ms with exponential backoff, or as soon as a later packet is acknowledged, so an acknowledged ping ends the backoff after an outage. While a frame that was lost twice is outstanding, other lost frames on that link wait for such an acknowledgement, or eight times as long. Frames are ordered within a lane, and lanes do not block each other. A frame that the core rejects blocks its lane and is redelivered every 5 ms.
-//! - **A link** goes down when one end closes it (with a single packet, which may be lost), when one end has received nothing for 60 s, or when a packet reaches a process that does not know the link, such as a restarted process, which responds with a reset.
-//! - **Dials** take three flights, are retried after 300 ms with exponential backoff, and time out after 10 s; an identity mismatch fails immediately. After a failure, dials to the same member start with a dial probe. The link comes up at the acceptor half a round trip before the dialer. If both ends dial simultaneously, the first dial to be accepted establishes the link. A dial from a process that has lost its old link replaces that link: `LinkDown`, then `LinkUp`.
-//! - **Bandwidth** limits apply to the sender. Packets queue for its uplink and are dropped if they would wait longer than 200 ms. ACK-only packets, probes and handshakes are exempt.
-//!
-//! `tests/full.rs` compares this model with [real nodes](crate::world): idle members send 3 % fewer bytes without loss, and 22 % fewer at 10 % loss. Congestion, flow control across lanes and duplicate packets (which QUIC drops) are not modelled.
-//!
-//! `Net` owns the state of all links. It schedules events but never calls into a member; the world does so, based on the values that `Net` returns.
 
 mod conditions;
 mod frames;
@@ -30,9 +19,8 @@ use super::{
 };
 use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{
-    id::MemberId,
-    tags::{DATAGRAM_PING, DATAGRAM_QUIET_PING},
-    time::Mono,
+    MemberId, Mono,
+    internals::{DATAGRAM_PING, DATAGRAM_QUIET_PING},
 };
 use std::collections::BTreeMap;
 
@@ -61,6 +49,17 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const PROBES: u32 = 6;
 
 /// The links of all members, and the network conditions.
+///
+/// - **Packets** are delayed and lost independently, so datagrams and frames can be reordered.
+/// - **Datagrams** are sent once. Every packet carries acknowledgements; a member with nothing to send emits an ACK-only packet after 25 ms. [`Event::PeerAlive`](ifrit_core::Event::PeerAlive) fires once per ping, when the ping or any later packet is acknowledged. If a ping or its acknowledgement is lost, QUIC sends two probes after 1.5 RTT + 25 ms, up to six times with exponential backoff.
+/// - **Frames** sent to the same peer at the same instant share packets. A frame arrives once all of its packets have arrived. Lost packets are retransmitted after 1.5 RTT + 25 ms with exponential backoff, or as soon as a later packet is acknowledged, so an acknowledged ping ends the backoff after an outage. While a frame that was lost twice is outstanding, other lost frames on that link wait for such an acknowledgement, or eight times as long. Frames are ordered within a lane, and lanes do not block each other. A frame that the core rejects blocks its lane and is redelivered every 5 ms.
+/// - **A link** goes down when one end closes it (with a single packet, which may be lost), when one end has received nothing for 60 s, or when a packet reaches a process that does not know the link, such as a restarted process, which responds with a reset.
+/// - **Dials** take three flights, are retried after 300 ms with exponential backoff, and time out after 10 s; an identity mismatch fails immediately. After a failure, dials to the same member start with a dial probe. The link comes up at the acceptor half a round trip before the dialer. If both ends dial simultaneously, the first dial to be accepted establishes the link. A dial from a process that has lost its old link replaces that link: `LinkDown`, then `LinkUp`.
+/// - **Bandwidth** limits apply to the sender. Packets queue for its uplink and are dropped if they would wait longer than 200 ms. ACK-only packets, probes and handshakes are exempt.
+///
+/// `tests/full.rs` compares this model with [real nodes](crate::world): idle members send 3 % fewer bytes without loss, and 22 % fewer at 10 % loss. Congestion, flow control across lanes and duplicate packets (which QUIC drops) are not modelled.
+///
+/// `Net` owns the state of all links. It schedules events but never calls into a member; the world does so, based on the values that `Net` returns.
 #[derive(Debug)]
 pub struct Net {
     /// Latency, loss and partitions. May be changed at any time.

@@ -6,14 +6,11 @@ pub use ideal::{Ideal, IdealSigner};
 
 use crate::rng::{CounterRng, Decision};
 use ifrit_core::{
-    accusation::{self, Accusation},
+    MemberId, NetworkId, Wall,
     certificate::Root,
     crypto::{P256Signer, P256Verifier, PublicKey, Signer, Verifier},
-    id::{MemberId, NetworkId},
-    note::{self, Note},
     params::{NetworkParams, NetworkSpec},
-    revocation::{self, RevocationEntry, Revocations},
-    time::Wall,
+    records::{self, Accusation, Note, RevocationEntry, Revocations},
 };
 use ifrit_node::pki::Authority;
 use std::{
@@ -215,12 +212,12 @@ impl Pki {
     }
 
     /// Signs an accusation with the given secret scalar.
-    pub fn accuse(&self, scalar: &[u8; 32], fields: accusation::AccusationFields) -> Accusation {
+    pub fn accuse(&self, scalar: &[u8; 32], fields: records::AccusationFields) -> Accusation {
         fields.sign(self.params(), &mut *self.signer(scalar))
     }
 
     /// Signs a note with the given secret scalar.
-    pub fn note(&self, scalar: &[u8; 32], fields: note::NoteFields) -> Note {
+    pub fn note(&self, scalar: &[u8; 32], fields: records::NoteFields) -> Note {
         fields.sign(self.params(), &mut *self.signer(scalar))
     }
 }
@@ -228,7 +225,7 @@ impl Pki {
 fn sign_list(authority: &Authority, sequence: u64, revoked: &[MemberId], succession: Vec<u8>) -> Revocations {
     let entries =
         revoked.iter().map(|id| RevocationEntry { id: *id, until: WALL_START + VALIDITY }).collect();
-    let fields = revocation::RevocationFields { sequence, entries, succession };
+    let fields = records::RevocationFields { sequence, entries, succession };
     fields.sign(&authority.root().params, &mut authority.key().clone()).expect("revocation list is valid")
 }
 

@@ -1,6 +1,4 @@
 //! Real nodes, `stack = "node"`: QUIC, TLS and the core as in production, over virtual UDP.
-//!
-//! UDP packets are delayed and lost independently. These nodes bypass the [link model](crate::world), so they can be used to validate it. This scales to about 100 members: a handshake costs four signatures, and each link end takes 20 kB. Signatures are real. An adversary's [`Interceptor`](crate::world::Interceptor) can send but not filter, because the node's output is encrypted.
 
 pub(crate) mod tls;
 
@@ -10,19 +8,14 @@ use super::{
     disk::{DiskWrite, Records},
 };
 use core::net::SocketAddr;
-use ifrit_core::{
-    action::Notification,
-    config::ConfigError,
-    event::{Lane, Refused},
-    id::MemberId,
-    member::Protocol,
-    time::{Mono, Now},
-};
+use ifrit_core::{ConfigError, Lane, MemberId, Mono, Notification, Now, Protocol, Refused};
 use ifrit_node::{Input, Node, NodeConfig, NodeError, NodeEvent, Output, Save};
 use serde::Serialize;
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
 /// The protocol stack that the simulated processes run.
+///
+/// UDP packets are delayed and lost independently. These nodes bypass the [link model](crate::world), so they can be used to validate it. This scales to about 100 members: a handshake costs four signatures, and each link end takes 20 kB. Signatures are real. An adversary's [`Interceptor`](crate::world::Interceptor) can send but not filter, because the node's output is encrypted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Stack {

@@ -7,7 +7,7 @@ pub use truth::{Excuse, GroundTruth, MemberFacts, Removal};
 pub use views::Views;
 
 use super::World;
-use ifrit_core::{params::Params, time::Mono};
+use ifrit_core::{Mono, params::Params};
 
 /// The state of a run at a point in time.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! The ground truth about members, independent of any view: which are correct, running, reachable or disturbed.
 
 use core::time::Duration;
-use ifrit_core::{params::Params, time::Mono};
+use ifrit_core::{Mono, params::Params};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 

@@ -1,6 +1,6 @@
 //! Tracks which members see each other as live, using one bit per pair, updated from application notifications.
 
-use ifrit_core::time::Mono;
+use ifrit_core::Mono;
 
 /// The live views of all members.
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 
 use crate::member::{Commands, addr, report_value, report_view};
 use anyhow::{Context, Result};
-use ifrit_tokio::{Client, Identity, MemberId, ValueChange, builder, ifrit_node::{pki::{Authority, generate_key}, ifrit_core::{accusation::Fields, crypto::Signer, id::NetworkId, params::Wish, time::Wall}}};
+use ifrit_tokio::{Client, Identity, MemberId, ValueChange, builder, ifrit_node::{pki::{Authority, generate_key}, ifrit_core::{records::Fields, crypto::Signer, NetworkId, params::Wish, Wall}}};
 use std::{path::Path, time::{Duration, SystemTime}};
 use tokio::select;
 

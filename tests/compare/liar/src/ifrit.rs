@@ -2,8 +2,8 @@
 
 use crate::{END, Views};
 use anyhow::Result;
-use ifrit_core::action::Notification;
-use ifrit_sim::{ Expected, Listener, Options, scenario::{Adversary, Scenario}, world::{Snapshot, Observation}};
+use ifrit_core::Notification;
+use ifrit_sim::{Expected, Listener, Options, scenario::{Adversary, Scenario}, world::{Snapshot, Observation}};
 
 const SCENARIO: &str = r#"
 format = 1

@@ -3,7 +3,7 @@
 use crate::{Contender, MESSAGE};
 use anyhow::Result;
 use bytes::Bytes;
-use ifrit_tokio::{Client, Context, Identity, MemberId, MessageStream, builder, ifrit_node::{pki::{Authority, generate_key}, ifrit_core::{crypto::Signer, id::NetworkId, params::{Preset, Wish}, time::Wall}}};
+use ifrit_tokio::{Client, Context, Identity, MemberId, MessageStream, builder, ifrit_node::{pki::{Authority, generate_key}, ifrit_core::{crypto::Signer, NetworkId, params::{Preset, Wish}, Wall}}};
 use std::time::{Duration, SystemTime};
 
 const HOUR: Duration = Duration::from_secs(3600);

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{ca::invites::secret_hash, pki::invite::Invite};
-use ifrit_core::seed::{Rng, RngSeed};
+use ifrit_core::{Rng, RngSeed};
 use std::{
     io,
     sync::{Mutex, MutexGuard},

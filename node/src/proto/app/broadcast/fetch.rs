@@ -1,7 +1,7 @@
 //! The missing broadcasts of one run: who offers them, who was asked, and what waits for earlier ones.
 
 use super::peer::PeerState;
-use ifrit_core::{broadcast::BroadcastMessage, id::MemberId, time::Mono};
+use ifrit_core::{MemberId, Mono, records::BroadcastMessage};
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 /// What a neighbour offers of the run.

@@ -5,8 +5,8 @@
 //! may use them.
 
 use ifrit_core::{
-    broadcast::{BroadcastMessage, RunId},
-    id::MemberId,
+    MemberId,
+    records::{BroadcastMessage, RunId},
 };
 
 const TAG_RANGE: u8 = 1;

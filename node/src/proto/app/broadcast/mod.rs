@@ -50,12 +50,11 @@ pub(super) use self::{
 };
 use crate::limits::*;
 use ifrit_core::{
-    broadcast::{BroadcastMessage, BroadcastMessageError, RunId},
+    MemberId, Mono, Now, Wall,
     crypto::{Signature, Signed},
-    id::MemberId,
+    internals::{RateLimit, TokenBucket},
     params::NetworkParams,
-    rate_limit::{RateLimit, TokenBucket},
-    time::{Mono, Now, Wall},
+    records::{BroadcastMessage, BroadcastMessageError, RunId},
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -2,7 +2,7 @@
 
 use super::frame::{TIPS_MAX, Tip};
 use crate::limits::*;
-use ifrit_core::{broadcast::RunId, rate_limit::TokenBucket, time::Mono};
+use ifrit_core::{Mono, internals::TokenBucket, records::RunId};
 use std::{
     collections::{BTreeSet, VecDeque},
     time::Duration,

@@ -2,7 +2,7 @@
 
 use super::{AUTHOR_LIMIT, BroadcastEvent, BroadcastState, Due, Validator, fetch::Fetch, peer::PeerState};
 use crate::limits::*;
-use ifrit_core::{broadcast::RunId, id::MemberId, time::Mono};
+use ifrit_core::{MemberId, Mono, records::RunId};
 use std::time::Duration;
 
 /// How long to wait for a gap while a reliable neighbour offers to fill it, in Δ.

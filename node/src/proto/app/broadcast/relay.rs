@@ -23,11 +23,7 @@ use crate::{
 };
 use bytes::Bytes;
 use ifrit_core::{
-    broadcast::BroadcastMessage,
-    id::MemberId,
-    limits::BROADCAST_MAX,
-    params::NetworkParams,
-    time::{Mono, Now},
+    MemberId, Mono, Now, limits::BROADCAST_MAX, params::NetworkParams, records::BroadcastMessage,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

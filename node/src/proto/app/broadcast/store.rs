@@ -3,10 +3,9 @@
 use super::{Validator, frame::Tip};
 use crate::limits::*;
 use ifrit_core::{
-    broadcast::{BroadcastMessage, RunId},
-    id::MemberId,
-    rate_limit::TokenBucket,
-    time::Mono,
+    MemberId, Mono,
+    internals::TokenBucket,
+    records::{BroadcastMessage, RunId},
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -6,7 +6,7 @@ mod net;
 
 use self::net::*;
 use super::*;
-use ifrit_core::{id::NetworkId, params::NetworkSpec, time::Wall};
+use ifrit_core::{NetworkId, Wall, params::NetworkSpec};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 

@@ -6,7 +6,7 @@
 use super::outgoing::OutgoingRequests;
 use crate::{limits::GOSSIP_MAX, proto::app::io::Io};
 use bytes::Bytes;
-use ifrit_core::{params::NetworkParams, time::Mono};
+use ifrit_core::{Mono, params::NetworkParams};
 use std::time::Duration;
 
 /// The content, and the current ring.

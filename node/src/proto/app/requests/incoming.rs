@@ -14,7 +14,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::collections::BTreeMap;
 
 /// The progress of a request.

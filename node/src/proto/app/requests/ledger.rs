@@ -1,6 +1,6 @@
 //! Counts the memory used for each member, and finds the largest entry.
 
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Bytes per member and key. No operation scans all entries, since a peer could otherwise cause a scan with

@@ -16,7 +16,7 @@ use crate::{
     },
 };
 use bytes::{Buf, Bytes};
-use ifrit_core::{id::MemberId, time::Mono};
+use ifrit_core::{MemberId, Mono};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,

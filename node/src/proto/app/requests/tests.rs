@@ -8,7 +8,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::{net::SocketAddr, time::Duration};
 
 const LONG: Duration = Duration::from_secs(30);
@@ -297,12 +297,12 @@ fn requests_that_stall_leave_the_lanes_open() {
     }
     assert_eq!(open, STREAMS_IDLE);
     world.run(Duration::from_secs(2));
-    world.frame(1, 2, ifrit_core::event::Lane::Urgent, b"urgent");
+    world.frame(1, 2, ifrit_core::Lane::Urgent, b"urgent");
     let before = world.now;
     world.until(|world| world.end(2).frames.len() == 1);
     assert!(world.now.since(before) < Duration::from_millis(20), "{:?}", world.now.since(before));
     let now = world.at();
-    world.end(1).transport.close(now, id(2), ifrit_core::action::DisconnectReason::Idle);
+    world.end(1).transport.close(now, id(2), ifrit_core::DisconnectReason::Idle);
     world.until(|world| world.end(2).app.streams.len() == 0);
     assert_eq!(world.end(2).app.parts.incoming.usage().count(), 0, "nothing is kept of a lost link");
 }
@@ -316,7 +316,7 @@ fn requests_that_were_not_sent_outlive_their_link() {
     let sent = world.end(1).app.counters().requests_out as usize;
     assert!(sent < total, "some wait for credit");
     let now = world.at();
-    world.end(2).transport.close(now, id(1), ifrit_core::action::DisconnectReason::Idle);
+    world.end(2).transport.close(now, id(1), ifrit_core::DisconnectReason::Idle);
     world.until(|world| asked(world, 2).len() >= total - 8);
     let lost = requests.iter().filter(|request| !ends(&mut world, 1, **request).is_empty()).count();
     assert!(lost > 0 && lost < total, "{lost} of {total} were on their way");
@@ -330,7 +330,7 @@ fn urgent_frames_pass_requests() {
     }
     world.run(Duration::from_millis(20));
     let before = world.now;
-    world.frame(1, 2, ifrit_core::event::Lane::Urgent, b"you are accused");
+    world.frame(1, 2, ifrit_core::Lane::Urgent, b"you are accused");
     world.until(|world| world.end(2).frames.len() == 1);
     assert!(
         world.now.since(before) <= crate::proto::transport::tests::world::RTT * 2,

@@ -20,7 +20,7 @@ use crate::{
         transport::{LinkKey, Read, Reset, StreamKey},
     },
 };
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::collections::BTreeMap;
 
 /// Size of a grant.

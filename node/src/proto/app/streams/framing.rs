@@ -16,7 +16,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
 
 /// Size of a message's length prefix.

@@ -21,7 +21,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use ifrit_core::{id::MemberId, time::Mono};
+use ifrit_core::{MemberId, Mono};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,

@@ -8,7 +8,7 @@ use crate::{
     },
     proto::transport::LinkEvent,
 };
-use ifrit_core::{event::Lane, seed::RngSeed, time::Wall};
+use ifrit_core::{Lane, RngSeed, Wall};
 use std::time::Duration;
 
 #[test]
@@ -17,7 +17,7 @@ fn a_wrong_id_is_refused_by_the_dialer() {
     let now = world.at();
     world.end(1).transport.dial(now, id(9), addr(2));
     world.until(|world| world.end(1).ups(id(9)) == [false]);
-    assert!(world.now.since(ifrit_core::time::Mono(0)) < Duration::from_secs(1), "at once");
+    assert!(world.now.since(ifrit_core::Mono(0)) < Duration::from_secs(1), "at once");
     world.run(Duration::from_secs(1));
     assert!(world.end(2).events.is_empty(), "{:?}", world.end(2).events);
 }
@@ -30,7 +30,7 @@ fn a_certificate_of_another_ca_is_refused_by_both() {
         world.start_as(2, &foreign);
         world.dial(dialer, acceptor);
         world.until(|world| world.end(dialer).ups(id(acceptor)) == [false]);
-        assert!(world.now.since(ifrit_core::time::Mono(0)) < Duration::from_secs(1), "at once");
+        assert!(world.now.since(ifrit_core::Mono(0)) < Duration::from_secs(1), "at once");
         world.run(Duration::from_secs(1));
         assert!(world.end(acceptor).events.is_empty());
     }
@@ -157,7 +157,7 @@ fn a_flood_of_handshakes_is_answered_with_retry_and_honest_dials_go_on() {
 #[test]
 fn overload_forces_a_retry_and_its_token_is_accepted_once() {
     let mut world = World::new(2);
-    world.end(1).transport.acceptor().on_lag(Duration::from_secs(1), ifrit_core::time::Mono(0));
+    world.end(1).transport.acceptor().on_lag(Duration::from_secs(1), ifrit_core::Mono(0));
     world.dial(2, 1);
     let mut initial = None;
     world.until(|world| {
@@ -169,7 +169,7 @@ fn overload_forces_a_retry_and_its_token_is_accepted_once() {
     assert_eq!(world.end(1).transport.counters().retries, 1);
     world.ends.remove(&2);
     world.until(|world| world.end(1).transport.acceptor.half_open() == 0);
-    assert!(world.now.since(ifrit_core::time::Mono(0)) + RTT < RETRY_TOKEN_LIFETIME, "the token has expired");
+    assert!(world.now.since(ifrit_core::Mono(0)) + RTT < RETRY_TOKEN_LIFETIME, "the token has expired");
     world.inject(2, 1, initial.expect("the Initial with the token"));
     world.run(RTT);
     assert_eq!(

@@ -1,12 +1,11 @@
 //! Links come up, carry frames and pings, and end.
 
 use super::world::*;
-use crate::proto::transport::DialToken;
 use crate::{
     limits::{CONTACTS_MAX, DIAL_WITHOUT_KNOCK, DIALS_MAX, KNOCKS},
-    proto::transport::LinkEvent,
+    proto::transport::{DialToken, LinkEvent},
 };
-use ifrit_core::{action::DisconnectReason, event::Lane};
+use ifrit_core::{DisconnectReason, Lane};
 use std::time::Duration;
 
 #[test]
@@ -241,7 +240,7 @@ fn a_dial_that_nobody_answers_fails_after_ten_seconds() {
     world.dial(1, 9);
     world.until(|world| !world.end(1).ups(id(9)).is_empty());
     assert_eq!(world.end(1).ups(id(9)), [false]);
-    assert_eq!(world.now.since(ifrit_core::time::Mono(0)), crate::limits::HANDSHAKE_TIMEOUT);
+    assert_eq!(world.now.since(ifrit_core::Mono(0)), crate::limits::HANDSHAKE_TIMEOUT);
 }
 
 #[test]
@@ -313,14 +312,14 @@ fn stalled_handshakes_do_not_block_the_dial_queue() {
     let mut world = World::new(last);
     for staller in 2..last {
         // Its only response is a Retry.
-        world.end(staller).transport.acceptor().on_lag(Duration::from_secs(1), ifrit_core::time::Mono(0));
+        world.end(staller).transport.acceptor().on_lag(Duration::from_secs(1), ifrit_core::Mono(0));
         world.dial(1, staller);
     }
     world.dial(1, last);
     world.until(|world| (2..last).all(|staller| world.end(staller).transport.counters().retries == 1));
     world.deaf.extend(2..last);
     world.until(|world| world.linked(1, last));
-    assert!(world.now.since(ifrit_core::time::Mono(0)) <= crate::limits::DIAL_PATIENCE + RTT * 4);
+    assert!(world.now.since(ifrit_core::Mono(0)) <= crate::limits::DIAL_PATIENCE + RTT * 4);
 }
 
 #[test]
@@ -328,9 +327,7 @@ fn a_silent_link_ends_by_itself() {
     let mut world = World::pair();
     world.black.insert(2);
     world.until(|world| world.end(1).ups(id(2)) == [true, false]);
-    assert!(
-        world.now.since(ifrit_core::time::Mono(0)) <= crate::limits::IDLE_TIMEOUT + Duration::from_secs(1)
-    );
+    assert!(world.now.since(ifrit_core::Mono(0)) <= crate::limits::IDLE_TIMEOUT + Duration::from_secs(1));
 }
 
 #[test]
@@ -358,5 +355,5 @@ fn a_member_that_moves_ends_the_links_that_it_accepted() {
     world.dial(5, 1);
     world.until(|world| world.end(1).ups(id(2)) == [true, false, true]);
     world.until(|world| world.end(5).ups(id(1)) == [true, false, true]);
-    assert!(world.now.since(ifrit_core::time::Mono(0)) < Duration::from_secs(5), "{:?}", world.now);
+    assert!(world.now.since(ifrit_core::Mono(0)) < Duration::from_secs(5), "{:?}", world.now);
 }

@@ -2,13 +2,8 @@
 //! consistent.
 
 use super::world::*;
-use crate::proto::transport::DialToken;
-use crate::proto::transport::LinkEvent;
-use ifrit_core::{
-    action::DisconnectReason,
-    event::Lane,
-    seed::{Rng, RngSeed},
-};
+use crate::proto::transport::{DialToken, LinkEvent};
+use ifrit_core::{DisconnectReason, Lane, Rng, RngSeed};
 use std::time::Duration;
 
 const MEMBERS: u8 = 4;

@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::{limits::*, proto::transport::Link};
-use ifrit_core::event::Lane;
+use ifrit_core::Lane;
 use quinn_proto::{Dir, StreamId, VarInt};
 use std::time::Duration;
 

@@ -10,7 +10,7 @@ pub(crate) mod wire;
 pub(crate) mod world;
 
 use super::{StreamKey, Transport};
-use ifrit_core::id::MemberId;
+use ifrit_core::MemberId;
 use quinn_proto::Dir;
 
 impl Transport {

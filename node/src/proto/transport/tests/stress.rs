@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::proto::transport::LinkEvent;
-use ifrit_core::event::Lane;
+use ifrit_core::Lane;
 use std::time::Duration;
 
 #[test]

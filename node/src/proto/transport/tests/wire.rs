@@ -6,7 +6,7 @@ use crate::proto::transport::{
     probe::{id_prefix, word},
 };
 use data_encoding::HEXLOWER;
-use ifrit_core::{event::Lane, id::NetworkId, tags::FRAME_CLOCK_ASK};
+use ifrit_core::{Lane, NetworkId, internals::FRAME_CLOCK_ASK};
 use std::{fs, path::Path};
 
 /// Checks that WIRE.md has this example. The first word of each of its lines is in hex.

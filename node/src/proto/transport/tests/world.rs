@@ -11,10 +11,8 @@ use crate::{
     },
 };
 use ifrit_core::{
+    Lane, MemberId, Mono, Now,
     crypto::{PublicKey, Signer},
-    event::Lane,
-    id::MemberId,
-    time::{Mono, Now},
 };
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 

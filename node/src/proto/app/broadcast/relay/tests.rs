@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::proto::transport::tests::world::{End, RTT, World, id};
-use ifrit_core::broadcast::RunId;
+use ifrit_core::records::RunId;
 
 /// Members in a circle, each linked to the next one.
 fn circle(members: u8) -> World {
@@ -86,7 +86,7 @@ fn broadcasts_survive_loss_and_links_that_break() {
         if n % 20 == 10 {
             // A link breaks meanwhile, and is opened again.
             let now = world.at();
-            world.end(2).transport.close(now, id(3), ifrit_core::action::DisconnectReason::Idle);
+            world.end(2).transport.close(now, id(3), ifrit_core::DisconnectReason::Idle);
             world.settle();
             world.dial(2, 3);
         }

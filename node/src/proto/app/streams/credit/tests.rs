@@ -161,7 +161,7 @@ fn of_a_link_that_is_gone_nothing_is_kept() {
         .find_map(|share| share.theirs)
         .expect("it was granted more");
     let (now, peer) = (world.at(), id(2));
-    world.end(1).transport.close(now, peer, ifrit_core::action::DisconnectReason::Idle);
+    world.end(1).transport.close(now, peer, ifrit_core::DisconnectReason::Idle);
     world.until(|world| world.end(1).app.parts.messages.credit.shares.is_empty());
     let end = world.end(1);
     let read = |parts: &mut Parts, io: &mut Io<'_>| parts.messages.read_grants(theirs, 100, io);

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::proto::transport::tests::world::{RTT, World, id};
-use ifrit_core::event::Lane;
+use ifrit_core::Lane;
 
 const LONG: Duration = Duration::from_secs(30);
 

@@ -24,10 +24,10 @@ mod succession;
 mod tests;
 
 use crate::{
+    codes::HASH_RECORD,
     crypto::{Hash, PublicKey, Signature, Verifier, hash},
     id::{MemberId, NetworkId},
     params::NetworkParams,
-    tags::HASH_RECORD,
     time::Wall,
 };
 use alloc::{format, string::String, sync::Arc};
@@ -186,7 +186,7 @@ impl Certificate {
     /// Creates a test certificate without a valid signature.
     #[cfg(test)]
     pub(crate) fn unsigned(id: MemberId, not_after: Wall) -> Self {
-        let der = include_bytes!("../../../tests/vectors/member.der");
+        let der = include_bytes!("../../tests/vectors/member.der");
         let envelope = Envelope::open(der).expect("valid test vector");
         Self {
             id,

@@ -3,11 +3,9 @@
 use super::Protocol;
 use crate::{
     api::event::{Command, Event, Refused},
+    certificate::{Certificate, Root},
     limits::{ADDRS_MAX, OUTBOX_HIGH_WATER, SEEDS_MAX, TAGS_MAX},
-    records::{
-        certificate::{Certificate, Root},
-        revocation::Revocations,
-    },
+    records::revocation::Revocations,
     time::{Mono, Now},
 };
 use alloc::sync::Arc;

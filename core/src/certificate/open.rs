@@ -6,9 +6,9 @@
 
 use super::{CertificateError, Root};
 use crate::{
+    codes::HASH_OPEN,
     crypto::{P256Signer, PublicKey, Signer, hash},
     id::{MemberId, NetworkId},
-    tags::HASH_OPEN,
 };
 use CertificateError::Profile;
 

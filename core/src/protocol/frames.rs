@@ -6,6 +6,7 @@ use crate::{
         action::{DisconnectReason, Misbehaviour, Notification},
         event::Lane,
     },
+    certificate::Root,
     dissemination::{
         Busy, Requester, SyncStep, Uploads, answers,
         frames::{summaries, summary, want_newer},
@@ -18,7 +19,7 @@ use crate::{
         Prefix,
         walk::{WalkRequest, WalkResponse},
     },
-    records::{certificate::Root, revocation::Revocations},
+    records::revocation::Revocations,
     time::{Mono, Now},
     wire::{Datagram, Frame, FrameError, Hello, Kind, Summary, Want, pack::unpack},
 };

@@ -7,7 +7,7 @@ mod command;
 mod connections;
 mod frames;
 mod joining;
-pub mod load;
+mod load;
 mod records;
 mod values;
 pub mod view;

@@ -5,18 +5,18 @@ pub const BODY_VERSION: u8 = 1;
 /// Version of revocation lists that contain a new root.
 pub const BODY_VERSION_SUCCESSION: u8 = 2;
 
-/// Domain of a [note](crate::note), the second byte of its body.
+/// Domain of a [note](crate::records), the second byte of its body.
 pub const BODY_NOTE: u8 = 1;
-/// Domain of an [accusation](crate::accusation).
+/// Domain of an [accusation](crate::records).
 pub const BODY_ACCUSATION: u8 = 2;
-/// Domain of a [revocation list](crate::revocation).
+/// Domain of a [revocation list](crate::records).
 pub const BODY_REVOCATION: u8 = 3;
-/// Domain of a [broadcast](crate::broadcast).
+/// Domain of a [broadcast](crate::records).
 pub const BODY_BROADCAST: u8 = 4;
-/// Domain of [signed application data](crate::application).
+/// Domain of [signed application data](crate::records).
 pub const BODY_APPLICATION: u8 = 5;
 
-/// Domain of [a member's values](crate::event::Command::SetValues).
+/// Domain of [a member's values](crate::Command::SetValues).
 pub const BODY_VALUES: u8 = 6;
 
 /// Frame tag (the first byte) of the hello, which is the first frame on a link.

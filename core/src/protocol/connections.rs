@@ -3,9 +3,9 @@
 use super::Protocol;
 use crate::{
     api::action::{DisconnectReason, Misbehaviour, Notification},
+    certificate::Certificate,
     id::MemberId,
     links::Out,
-    records::certificate::Certificate,
     time::{Mono, Now},
 };
 use alloc::{sync::Arc, vec::Vec};

@@ -1,18 +1,23 @@
 //! Queries on a member's view.
 
+use super::Protocol;
+pub use super::load::Load;
 use crate::{
+    certificate::Root,
     crypto::{Hash, PublicKey, ShortHash},
     id::MemberId,
-    member::{Protocol, load::Load},
     membership::{Ix, Standing, shared::Snapshot},
     params::Params,
-    records::{accusation::Accusation, cause::Cause, certificate::Root, mask::Mask, revocation::Revocations},
+    records::{accusation::Accusation, cause::Cause, mask::Mask, revocation::Revocations},
     time::{Mono, Wall},
 };
 use alloc::{sync::Arc, vec::Vec};
 use core::{fmt, net::SocketAddr};
 use serde::{Deserialize, Serialize};
 
+pub use crate::api::counters::{
+    AccusationCounts, Counters, DisconnectCounts, NotificationCounts, RoundTrips, Traffic,
+};
 pub use crate::detector::{Monitored, RoundTrip};
 
 /// The state of a member in a view. Displayed and serialised as a single lower-case word.
@@ -147,7 +152,7 @@ impl View<'_> {
         self.0.me
     }
 
-    /// Returns the currently trusted root, which may be a successor of the root in [`Config`](crate::config::Config).
+    /// Returns the currently trusted root, which may be a successor of the root in [`Config`](crate::Config).
     pub fn root(&self) -> &Root {
         self.0.trust.root()
     }
@@ -372,7 +377,7 @@ impl View<'_> {
         self.state_of(id).is_some_and(|state| !state.is_out())
     }
 
-    /// Appends the records to persist for the next run (see [`PersistedState`](crate::config::PersistedState)). O(N).
+    /// Appends the records to persist for the next run (see [`PersistedState`](crate::PersistedState)). O(N).
     pub fn snapshot(&self, out: &mut Vec<u8>) {
         self.saved().snapshot(&self.0.me, out);
     }

@@ -1,0 +1,9 @@
+//! Building blocks of the protocol, for transports, simulators and tests: the codes of the wire format, rings, the Merkle trie, rate limits, and record sharing between simulated members. Applications do not need them.
+
+pub use crate::{
+    codes::*,
+    membership::shared::{NoInterning, RecordInterner, SharedView, Snapshot},
+    merkle::{NodeView, Prefix, Run, RunStore, Trie, walk::*},
+    rate_limit::{RateLimit, TokenBucket},
+    rings::{Ids, Rings},
+};
