@@ -167,7 +167,7 @@ fn each_floor_links_only_what_lies_below() {
 fn a_plain_member_links_no_database_and_no_metrics() {
     let links = |package, features, name| tree(package, features).iter().any(|line| line == name);
     for package in ["ifrit-node", "ifrit-tokio", "ifrit-smol", "ifrit-sim"] {
-        for name in ["redb", "rcgen", "prometheus-client"] {
+        for name in ["redb", "prometheus-client"] {
             assert!(!links(package, "", name), "{package} links {name}");
         }
     }

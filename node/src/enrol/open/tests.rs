@@ -1,14 +1,10 @@
 use super::*;
-use crate::{
-    pki::authority::x509::Fields,
-    store::{CERTIFICATE_FILE, KEY_FILE},
-};
-use der::asn1::{ObjectIdentifier, OctetString};
+use crate::store::{CERTIFICATE_FILE, KEY_FILE};
 use ifrit_core::{MemberId, certificate::Certificate, crypto::P256Verifier};
+use rcgen::{CertificateParams, CustomExtension, DnType};
 use std::time::Duration;
-use x509_cert::ext::Extension;
 
-type Change<'a> = &'a dyn Fn(&mut Fields);
+type Change<'a> = &'a dyn Fn(&mut CertificateParams);
 
 const NOW: Wall = Wall(1_767_225_600_000);
 
@@ -89,17 +85,13 @@ fn nothing_can_be_added_to_a_certificate() {
         Certificate::parse(&der, &root).map(|it| it.hash)
     };
     assert_eq!(with(&|_| ()), Ok(victim.certificate.hash));
-    let extension = |oid: &str, value: &[u8]| Extension {
-        extn_id: ObjectIdentifier::new(oid).expect("an OID"),
-        critical: false,
-        extn_value: OctetString::new(value).expect("short"),
-    };
+    let extension = |oid: &[u64], value: &[u8]| CustomExtension::from_oid_content(oid, value.to_vec());
     let changes: [(&str, Change<'_>); 4] = [
-        ("a name", &|it| it.subject = "CN=me".parse().expect("a name")),
-        ("an extension", &|it| it.extensions.push(extension("1.2.3.4", &[5, 0]))),
-        ("no usage", &|it| drop(it.extensions.pop())),
+        ("a name", &|it| it.distinguished_name.push(DnType::CommonName, "me")),
+        ("an extension", &|it| it.custom_extensions.push(extension(&[1, 2, 3, 4], &[5, 0]))),
+        ("no usage", &|it| it.extended_key_usages.clear()),
         // Basic constraints: not a CA.
-        ("a constraint", &|it| it.extensions.push(extension("2.5.29.19", &[0x30, 0]))),
+        ("a constraint", &|it| it.custom_extensions.push(extension(&[2, 5, 29, 19], &[0x30, 0]))),
     ];
     for (what, change) in changes {
         assert!(matches!(with(change), Err(CertificateError::Profile(_))), "{what}");

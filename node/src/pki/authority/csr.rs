@@ -1,14 +1,16 @@
 //! Certificate requests (PKCS #10, RFC 2986): created by members, checked by the CA.
 
-use super::x509::{ecdsa, key_info, signature};
+use super::key::{DeterministicKey, SubjectKey};
 use crate::pki::verifier::RingVerifier;
-use der::{Decode, Encode};
-use ifrit_core::crypto::{P256Signer, PublicKey, Signature, Signer, Verifier};
+use der::{Decode, Encode, asn1::ObjectIdentifier};
+use ifrit_core::crypto::{P256Signer, PublicKey, Signature, Verifier};
 use p256::ecdsa::Signature as P256Signature;
-use x509_cert::{
-    name::Name,
-    request::{CertReq, CertReqInfo, Version},
-};
+use rcgen::{CertificateParams, DistinguishedName, PublicKeyData};
+use x509_cert::{AlgorithmIdentifier, request::CertReq};
+
+/// The only accepted signature algorithm (RFC 5758, section 3.2).
+const ECDSA_WITH_SHA256: AlgorithmIdentifier =
+    AlgorithmIdentifier { oid: ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.2"), parameters: None };
 
 /// Size of a request. Ours have about 230 bytes; other tools add names and extensions.
 pub const CSR_MAX: usize = 2048;
@@ -30,14 +32,9 @@ pub enum CsrError {
 
 /// Creates a request for `key` (DER). It contains no name, since the CA would ignore it.
 pub fn generate_csr(key: &P256Signer) -> Vec<u8> {
-    let info = CertReqInfo {
-        version: Version::V1,
-        subject: Name::default(),
-        public_key: key_info(&key.public_key()),
-        attributes: Default::default(),
-    };
-    let signature = signature(&info.to_der().expect("one key"), key);
-    CertReq { info, algorithm: ecdsa(), signature }.to_der().expect("one key and one signature")
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.serialize_request(&DeterministicKey::new(key)).expect("parameters are valid").der().to_vec()
 }
 
 /// Returns the request's public key, if the signature proves possession of the private key. The CA uses
@@ -52,7 +49,8 @@ pub fn requested_key(csr: &[u8]) -> Result<PublicKey, CsrError> {
     let CertReq { info, algorithm, signature } = CertReq::from_der(csr).map_err(|_| CsrError::Malformed)?;
     let point = info.public_key.subject_public_key.raw_bytes().try_into();
     let key = PublicKey(point.map_err(|_| CsrError::WrongKind)?);
-    if info.public_key != key_info(&key) || key.0[0] != 4 || algorithm != ecdsa() {
+    let is_p256 = info.public_key.to_der() == Ok(SubjectKey(key).subject_public_key_info());
+    if !is_p256 || key.0[0] != 4 || algorithm != ECDSA_WITH_SHA256 {
         return Err(CsrError::WrongKind);
     }
     let signature = P256Signature::from_der(signature.raw_bytes()).map_err(|_| CsrError::NoProof)?;

@@ -1,27 +1,33 @@
 //! Issues certificates, with a root certificate and its key. Has no database and does no I/O.
 
 mod csr;
+mod key;
 #[cfg(test)]
 mod tests;
-pub(crate) mod x509;
 
 pub use self::csr::{CSR_MAX, CsrError, generate_csr, requested_key};
 
-use self::x509::{CLIENT_AUTH, Fields, SERVER_AUTH, ascii};
-use der::asn1::{ObjectIdentifier, OctetString};
+use self::key::{DeterministicKey, SubjectKey};
+use der::{Encode, asn1::OctetString};
 use ifrit_core::{
     MemberId, NetworkId, Wall,
     certificate::{CertificateError, PARAMS_OID, Root, member_uri},
     crypto::{P256Signer, P256Verifier, PublicKey, Signer},
     params::{NetworkParams, NetworkSpec, ParamsError},
 };
+use rcgen::{
+    BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth},
+    IsCa, Issuer, KeyUsagePurpose, SanType,
+};
 use std::time::Duration;
-use x509_cert::{ext::pkix::name::GeneralName, name::Name};
 
 /// The name in the TLS certificate of the CA's own HTTPS service.
 pub const SERVICE_NAME: &str = "ca.ifrit";
 /// How long a root is valid.
 pub const ROOT_VALIDITY: Duration = Duration::from_secs(10 * 365 * 86_400);
+/// The latest time that X.509 can represent, 9999-12-31T23:59:59Z, in seconds since the Unix epoch.
+const LAST_SECOND: u64 = 253_402_300_799;
 
 /// A root certificate and its key.
 ///
@@ -105,10 +111,8 @@ impl Authority {
         params.check()?;
         let generation = self.root.generation + 1;
         let root = root(params, generation, &key, not_before, not_after);
-        let subject = name_of(&params.id, generation);
-        let public = key.public_key();
-        let cross = Fields::of_ca(self.name(), subject, &public, generation, not_before, until);
-        let cross = cross.sign(&self.key);
+        let cross = ca_params(&params.id, generation, not_before, until);
+        let cross = self.sign(&cross, &key.public_key());
         let former = Root::parse(self.root.der(), &P256Verifier)?;
         let root = Root::parse(&root, &P256Verifier)?.with_former(former, &cross, &P256Verifier)?;
         Ok(Self { key, root })
@@ -148,15 +152,16 @@ impl Authority {
         not_after: Wall,
         serial: u64,
     ) -> Vec<u8> {
-        self.member(key, &id, not_before, not_after, serial).sign(&self.key)
+        self.sign(&self.member_params(&id, not_before, not_after, serial), key)
     }
 
     /// Issues the TLS certificate of the CA's HTTPS service, for [`SERVICE_NAME`]. It has no URI, so it
     /// cannot be used as a member's.
     pub fn issue_service(&self, key: &PublicKey, not_before: Wall, not_after: Wall, serial: u64) -> Vec<u8> {
-        let name = GeneralName::DnsName(ascii(SERVICE_NAME));
-        let usages = vec![SERVER_AUTH];
-        Fields::of_leaf(self.name(), name, usages, key, serial, not_before, not_after).sign(&self.key)
+        let mut params = base_params(serial, not_before, not_after);
+        params.subject_alt_names = vec![SanType::DnsName(SERVICE_NAME.try_into().expect("name is ASCII"))];
+        params.extended_key_usages = vec![ServerAuth];
+        self.sign(&params, key)
     }
 
     /// Signs a certificate as a CA with other habits would, for tests.
@@ -166,53 +171,72 @@ impl Authority {
         key: &PublicKey,
         id: MemberId,
         serial: u64,
-        change: &dyn Fn(&mut Fields),
+        change: &dyn Fn(&mut CertificateParams),
     ) -> Vec<u8> {
-        let mut fields = self.member(key, &id, self.root.not_before, self.root.not_after, serial);
-        change(&mut fields);
-        fields.sign(&self.key)
+        let mut params = self.member_params(&id, self.root.not_before, self.root.not_after, serial);
+        change(&mut params);
+        self.sign(&params, key)
     }
 
-    fn member(
+    fn member_params(
         &self,
-        key: &PublicKey,
         id: &MemberId,
         not_before: Wall,
         not_after: Wall,
         serial: u64,
-    ) -> Fields {
-        let name = GeneralName::UniformResourceIdentifier(ascii(&member_uri(&self.root.params.id, id)));
-        let usages = vec![SERVER_AUTH, CLIENT_AUTH];
-        Fields::of_leaf(self.name(), name, usages, key, serial, not_before, not_after)
+    ) -> CertificateParams {
+        let uri = member_uri(&self.root.params.id, id);
+        let mut params = base_params(serial, not_before, not_after);
+        params.subject_alt_names = vec![SanType::URI(uri.try_into().expect("URI is ASCII"))];
+        params.extended_key_usages = vec![ServerAuth, ClientAuth];
+        params
     }
 
-    /// The issuer name in the certificates.
-    fn name(&self) -> Name {
-        name_of(&self.root.params.id, self.root.generation)
+    /// Signs a certificate for `subject` with the root key, and returns its DER encoding.
+    fn sign(&self, params: &CertificateParams, subject: &PublicKey) -> Vec<u8> {
+        let root = &self.root;
+        let issuer = ca_params(&root.params.id, root.generation, root.not_before, root.not_after);
+        let issuer = Issuer::new(issuer, DeterministicKey::new(&self.key));
+        params.signed_by(&SubjectKey(*subject), &issuer).expect("parameters are valid").der().to_vec()
     }
 }
 
-/// A root certificate (DER) that contains the network's parameters.
+/// Creates a self-signed root certificate (DER) that contains the network parameters.
 fn root(
-    params: &NetworkParams,
+    network: &NetworkParams,
     generation: u64,
     key: &P256Signer,
     not_before: Wall,
     not_after: Wall,
 ) -> Vec<u8> {
-    let name = name_of(&params.id, generation);
-    let oid = ObjectIdentifier::from_arcs(PARAMS_OID).expect("an OID");
-    // As an OCTET STRING, so that tools can print the certificate.
-    let encoded = OctetString::new(&params.encode()[..]).expect("59 bytes");
-    Fields::of_ca(name.clone(), name, &key.public_key(), generation, not_before, not_after)
-        .with((oid, false, &encoded))
-        .sign(key)
+    // The value is wrapped in an OCTET STRING so that other tools can print the certificate.
+    let value = OctetString::new(&network.encode()[..]).and_then(|value| value.to_der());
+    let value = value.expect("network parameters have a small, fixed size");
+    let mut params = ca_params(&network.id, generation, not_before, not_after);
+    params.custom_extensions = vec![CustomExtension::from_oid_content(&PARAMS_OID.map(u64::from), value)];
+    params.self_signed(&DeterministicKey::new(key)).expect("parameters are valid").der().to_vec()
 }
 
-/// The name of a root. Each root of a network has a different one.
-fn name_of(network: &NetworkId, generation: u64) -> Name {
-    let number = if generation == 1 { String::new() } else { format!(" root {generation}") };
-    format!("CN=ifrit {network}{number}").parse().expect("hexadecimal digits need no escape")
+/// Returns the parameters of a root or cross certificate. Each generation has a distinct subject name.
+fn ca_params(network: &NetworkId, generation: u64, not_before: Wall, not_after: Wall) -> CertificateParams {
+    let suffix = if generation == 1 { String::new() } else { format!(" root {generation}") };
+    let mut params = base_params(generation, not_before, not_after);
+    params.distinguished_name.push(DnType::CommonName, format!("ifrit {network}{suffix}"));
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
+}
+
+/// Returns parameters with an empty subject and no extensions. Times are truncated to whole seconds.
+fn base_params(serial: u64, not_before: Wall, not_after: Wall) -> CertificateParams {
+    let time =
+        |wall: Wall| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs((wall.0 / 1000).min(LAST_SECOND));
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.serial_number = Some(serial.into());
+    params.not_before = time(not_before);
+    params.not_after = time(not_after);
+    params
 }
 
 /// The start of the validity of a certificate issued `now`: a little earlier, so that members with a slow

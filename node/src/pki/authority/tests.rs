@@ -1,11 +1,7 @@
-use super::{x509::LAST_SECOND, *};
-use crate::pki::{identity::pkcs8, verifier::RingVerifier};
-use der::{Decode, Encode};
+use super::*;
+use crate::pki::verifier::RingVerifier;
 use ifrit_core::certificate::Certificate;
-use rcgen::{
-    BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
-    IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType, SerialNumber, date_time_ymd,
-};
+use rcgen::KeyPair;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 const DAY: u64 = 86_400_000;
@@ -39,39 +35,15 @@ fn issuing_is_deterministic_and_the_core_accepts_it() {
     assert_eq!(ca.root().params.id, NetworkId([1; 32]));
 }
 
-fn signed_part(der: &[u8]) -> Vec<u8> {
-    let certificate = x509_cert::Certificate::from_der(der).expect("a certificate");
-    certificate.tbs_certificate().to_der().expect("it was read")
-}
-
-/// rcgen signs with randomness, so only what is signed can be compared.
+/// In an open network every member derives its own certificate, so the encoding must not change with the version of rcgen.
 #[test]
-fn another_library_writes_the_same_fields_in_the_same_bytes() {
-    let (ca, id) = (authority(1), MemberId([9; 32]));
-    let key = |seed| KeyPair::try_from(pkcs8(&signer(seed))).expect("a key");
-    let mut root = CertificateParams::default();
-    root.distinguished_name = DistinguishedName::new();
-    root.distinguished_name.push(DnType::CommonName, format!("ifrit {}", ca.root().params.id));
-    root.serial_number = Some(SerialNumber::from(1));
-    (root.not_before, root.not_after) = (date_time_ymd(2026, 1, 1), date_time_ymd(2027, 1, 1));
-    root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    root.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let params = [&[4, 59][..], &ca.root().params.encode()].concat();
-    root.custom_extensions = vec![CustomExtension::from_oid_content(&PARAMS_OID.map(u64::from), params)];
-    let theirs = root.self_signed(&key(1)).expect("rcgen writes it");
-    assert_eq!(signed_part(ca.root().der()), signed_part(theirs.der()));
-
-    let mut member = CertificateParams::default();
-    member.distinguished_name = DistinguishedName::new();
-    member.serial_number = Some(SerialNumber::from(u64::MAX));
-    (member.not_before, member.not_after) = (date_time_ymd(2026, 1, 1), date_time_ymd(2100, 1, 1));
-    let uri = member_uri(&ca.root().params.id, &id).try_into().expect("ASCII");
-    member.subject_alt_names = vec![SanType::URI(uri)];
-    member.extended_key_usages =
-        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let theirs = member.signed_by(&key(2), &Issuer::from_params(&root, key(1))).expect("rcgen writes it");
-    let ours = ca.issue(&signer(2).public_key(), id, START, Wall(4_102_444_800_000), u64::MAX);
-    assert_eq!(signed_part(&ours), signed_part(theirs.der()));
+fn certificate_encoding_is_stable() {
+    let (ca, key) = (authority(1), signer(2).public_key());
+    let next = ca.succeed(signer(3), START, END, END).expect("valid rotation");
+    let member = ca.issue(&key, MemberId([9; 32]), START, Wall(4_102_444_800_000), u64::MAX);
+    let service = ca.issue_service(&key, START, END, 8);
+    let digest = ifrit_core::crypto::hash(b"", &[&next.root().bundle(), &member, &service]);
+    assert_eq!(data_encoding::HEXLOWER.encode(&digest[..8]), "7a76f160326976d6");
 }
 
 #[test]
