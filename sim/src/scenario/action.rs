@@ -1,20 +1,21 @@
 //! The entries of a scenario's timeline.
 
-use super::{Line, write};
+use super::{Line, value};
 use core::time::Duration;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// A timeline entry.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct At {
     /// Time of the action. For a repeating entry, the earliest time at which it may occur.
-    #[serde(serialize_with = "write::span")]
+    #[serde(with = "value::duration")]
     pub t: Duration,
     /// Mean interval between repetitions, if the entry repeats.
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "write::some_span")]
+    #[serde(default, with = "value::duration")]
     pub every: Option<Duration>,
     /// Time at which repetition stops, or `None` for the end of the run.
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "write::some_span")]
+    #[serde(default, with = "value::duration")]
     pub until: Option<Duration>,
     /// The action to perform.
     #[serde(rename = "do")]
@@ -25,8 +26,8 @@ pub struct At {
 }
 
 /// The action performed by a timeline entry.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase", deny_unknown_fields)]
 pub enum Action {
     /// Crashes processes.
     Crash(Selector),
@@ -41,7 +42,7 @@ pub enum Action {
         /// Number of new members.
         count: usize,
         /// The pool from which their contacts are chosen.
-        #[serde(skip_serializing_if = "Contacts::is_default")]
+        #[serde(default, skip_serializing_if = "Contacts::is_default")]
         contacts: Contacts,
     },
     /// Ends partitions.
@@ -51,23 +52,18 @@ pub enum Action {
         /// The members to pause.
         members: Selector,
         /// Duration of the pause.
-        #[serde(rename = "for", serialize_with = "write::span")]
+        #[serde(rename = "for", with = "value::duration")]
         span: Duration,
     },
     /// Adds latency.
     Latency {
         /// The affected members, or `None` for all members.
-        #[serde(skip_serializing_if = "Option::is_none")]
         members: Option<Selector>,
         /// The latency to add.
-        #[serde(serialize_with = "write::span")]
+        #[serde(with = "value::duration")]
         add: Duration,
         /// Duration of the added latency.
-        #[serde(
-            rename = "for",
-            skip_serializing_if = "Option::is_none",
-            serialize_with = "write::some_span"
-        )]
+        #[serde(rename = "for", default, with = "value::duration")]
         span: Option<Duration>,
     },
     /// Skews wall clocks.
@@ -75,22 +71,18 @@ pub enum Action {
         /// The members whose clocks are skewed.
         members: Selector,
         /// Clock offset in milliseconds, positive if ahead.
-        #[serde(rename = "by", serialize_with = "write::signed_ms")]
+        #[serde(rename = "by", with = "value::signed_ms")]
         by_ms: i64,
     },
     /// Adds packet loss.
     Loss {
         /// The affected members, or `None` for all members.
-        #[serde(skip_serializing_if = "Option::is_none")]
         members: Option<Selector>,
         /// Fraction of packets lost.
+        #[serde(deserialize_with = "value::fraction")]
         rate: f64,
         /// Duration of the added loss.
-        #[serde(
-            rename = "for",
-            skip_serializing_if = "Option::is_none",
-            serialize_with = "write::some_span"
-        )]
+        #[serde(rename = "for", default, with = "value::duration")]
         span: Option<Duration>,
     },
     /// Partitions the network into groups.
@@ -98,13 +90,10 @@ pub enum Action {
         /// The groups. All remaining members form an additional group.
         groups: Vec<Selector>,
         /// Whether packets still pass from earlier groups to later groups.
+        #[serde(default)]
         oneway: bool,
         /// Duration of the partition.
-        #[serde(
-            rename = "for",
-            skip_serializing_if = "Option::is_none",
-            serialize_with = "write::some_span"
-        )]
+        #[serde(rename = "for", default, with = "value::duration")]
         span: Option<Duration>,
     },
     /// Issues short-lived certificates to members.
@@ -112,7 +101,7 @@ pub enum Action {
         /// The members that receive a certificate.
         members: Selector,
         /// Validity period of the certificates, starting when they are issued.
-        #[serde(serialize_with = "write::span")]
+        #[serde(with = "value::duration")]
         valid: Duration,
     },
     /// Revokes members and delivers the new revocation list to other members, as an operator would.
@@ -120,7 +109,6 @@ pub enum Action {
         /// The members to revoke.
         members: Selector,
         /// The members that receive the list from the operator, or `None` for one random member.
-        #[serde(skip_serializing_if = "Option::is_none")]
         to: Option<Selector>,
     },
     /// Rotates the CA's root and issues certificates under the new root to the selected members.
@@ -171,7 +159,7 @@ impl Action {
 }
 
 /// The pool from which a joining member's contacts are chosen.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Contacts {
     /// Correct members.
@@ -190,13 +178,13 @@ impl Contacts {
 }
 
 /// Selects members.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Selector {
     /// The given number of random members.
     Count(usize),
     /// A random fraction of the running members.
-    Fraction(f64),
+    Fraction(#[serde(deserialize_with = "value::fraction")] f64),
     /// The members with the given indices.
     Ids(Vec<usize>),
 }

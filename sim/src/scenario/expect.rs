@@ -1,9 +1,8 @@
 //! Scenario expectations.
 
-use super::document::{Result, Value};
-use super::write;
+use super::value;
 use core::time::Duration;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The expectations of a scenario. Every key is optional. If an expectation is not met, the run fails with
 /// `expect.KEY`.
@@ -22,85 +21,31 @@ use serde::Serialize;
 /// | `bytes_per_records` | the mean bytes sent per member over the run are at most this multiple of the size of all certificates and notes |
 /// | `violations` | exactly these invariants are violated; without this key, none may be |
 /// | `violations_allowed` | these invariants may be violated |
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "fields are documented in the table above")]
+#[serde(default, deny_unknown_fields)]
 pub struct Expect {
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub false_removals: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub false_removals_min: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "write::some_span")]
+    #[serde(with = "value::duration")]
     pub detected_by_all: Option<Duration>,
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "write::some_span")]
+    #[serde(with = "value::duration")]
     pub converged_within: Option<Duration>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub not_converged: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "value::non_negative")]
     pub view_min: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "value::non_negative")]
     pub view_max: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub transitions_healthy: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub disturbed_transitions_max: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "value::non_negative")]
     pub bytes_per_member_per_s: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "value::non_negative")]
     pub bytes_per_member_per_s_max: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "value::non_negative")]
     pub bytes_per_records: Option<f64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub violations: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub violations_allowed: Vec<String>,
-}
-
-const KEYS: &[&str] = &[
-    "false_removals",
-    "false_removals_min",
-    "detected_by_all",
-    "converged_within",
-    "not_converged",
-    "view_min",
-    "view_max",
-    "transitions_healthy",
-    "disturbed_transitions_max",
-    "bytes_per_member_per_s",
-    "bytes_per_member_per_s_max",
-    "bytes_per_records",
-    "violations",
-    "violations_allowed",
-];
-
-impl Expect {
-    pub(super) fn parse(value: &Value<'_>) -> Result<Self> {
-        let table = value.table(KEYS)?;
-        let number = |key| table.get(key).map(|value| value.number()).transpose();
-        let float = |key| table.get(key).map(|value| value.float()).transpose();
-        let span = |key| table.get(key).map(|value| value.span()).transpose();
-        let names = |key| table.list(key)?.iter().map(invariant).collect::<Result<Vec<_>>>();
-        Ok(Self {
-            false_removals: number("false_removals")?,
-            false_removals_min: number("false_removals_min")?,
-            detected_by_all: span("detected_by_all")?,
-            converged_within: span("converged_within")?,
-            not_converged: table.get("not_converged").map(|value| value.flag()).transpose()?,
-            view_min: float("view_min")?,
-            view_max: float("view_max")?,
-            transitions_healthy: number("transitions_healthy")?,
-            disturbed_transitions_max: number("disturbed_transitions_max")?,
-            bytes_per_member_per_s: float("bytes_per_member_per_s")?,
-            bytes_per_member_per_s_max: float("bytes_per_member_per_s_max")?,
-            bytes_per_records: float("bytes_per_records")?,
-            violations: names("violations")?,
-            violations_allowed: names("violations_allowed")?,
-        })
-    }
-}
-
-fn invariant(value: &Value<'_>) -> Result<String> {
-    let all = crate::invariant::all();
-    let names = all.iter().map(|invariant| invariant.name()).chain([crate::invariant::UNDETECTED]);
-    let names: Vec<_> = names.map(|name| (name, name)).collect();
-    value.word(&names).map(Into::into)
 }

@@ -49,9 +49,9 @@ mod action;
 mod document;
 mod expect;
 pub(crate) mod generate;
-mod parse;
 mod shrink;
-mod write;
+mod validate;
+mod value;
 
 pub use action::{Action, At, Contacts, Selector};
 pub use document::Error;
@@ -65,11 +65,12 @@ use ifrit_core::{
     NetworkId,
     params::{self, NetworkSpec, ParamsError, Preset},
 };
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::path::Path;
 
 /// A validated scenario.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Scenario {
     /// Path of the scenario file, as given by the user.
     #[serde(skip)]
@@ -81,85 +82,100 @@ pub struct Scenario {
     /// Initial number of members.
     pub members: usize,
     /// Seeds to run the scenario with.
-    #[serde(serialize_with = "write::seeds")]
+    #[serde(default = "default_seeds", with = "value::seeds")]
     pub seeds: Vec<u64>,
     /// Duration of the run.
-    #[serde(serialize_with = "write::span")]
+    #[serde(with = "value::duration")]
     pub until: Duration,
     /// Initial state of the members.
+    #[serde(default)]
     pub start: Start,
     /// The network preset, which determines the typical latencies.
-    #[serde(serialize_with = "write::preset")]
+    #[serde(default = "default_preset", with = "value::PresetName")]
     pub preset: Preset,
     /// The signature scheme used by members.
-    #[serde(serialize_with = "write::crypto")]
+    #[serde(default)]
     pub crypto: Crypto,
     /// The protocol stack that each member runs.
+    #[serde(default)]
     pub stack: Stack,
     /// CPU time available to members, or `None` for unlimited.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu: Option<Cpu>,
     /// Network parameters set by the CA.
+    #[serde(default)]
     pub network_params: NetworkParams,
     /// Link characteristics.
+    #[serde(default)]
     pub links: LinkConditions,
     /// The Byzantine members.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub adversary: Vec<Adversary>,
     /// The timeline.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub at: Vec<At>,
     /// Expected results of the run.
+    #[serde(default)]
     pub expect: Expect,
 }
 
+fn default_seeds() -> Vec<u64> {
+    vec![1]
+}
+
+fn default_preset() -> Preset {
+    Preset::Lan
+}
+
 /// The initial state of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Start {
     /// All views are complete and equal.
+    #[default]
     Converged,
     /// All members start concurrently and know only the first member.
     Bootstrap,
 }
 
 /// The network parameters set by the CA, where the scenario specifies them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct NetworkParams {
     /// Fraction of members that may be Byzantine.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "value::fraction")]
     pub p_byz: Option<f64>,
     /// The accepted probability that a member has too many Byzantine predecessors.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "value::fraction")]
     pub epsilon: Option<f64>,
     /// The number of rings, as an alternative to `p_byz` and `epsilon`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rings: Option<u8>,
     /// The expected number of members.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub members: Option<u32>,
     /// Longest time for which a healthy member may pause without being reported down.
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "write::some_span")]
+    #[serde(with = "value::duration")]
     pub patience: Option<Duration>,
     /// Validity period of a note.
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "write::some_span")]
+    #[serde(with = "value::duration")]
     pub lease: Option<Duration>,
 }
 
 /// Characteristics of the simulated links.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct LinkConditions {
     /// One-way packet latency.
-    #[serde(serialize_with = "write::latency")]
+    #[serde(with = "value::latency")]
     pub latency: Latency,
     /// Fraction of packets lost.
+    #[serde(deserialize_with = "value::fraction")]
     pub loss: f64,
     /// Fraction of packets duplicated. QUIC drops duplicates, so this only matters with `stack = "node"`.
+    #[serde(deserialize_with = "value::fraction")]
     pub duplicate: f64,
     /// Fraction of packets delayed so that later packets overtake them.
+    #[serde(deserialize_with = "value::fraction")]
     pub reorder: f64,
     /// Bytes per second that each member can send.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<u64>,
 }
 
@@ -176,20 +192,21 @@ impl Default for LinkConditions {
 }
 
 /// A group of colluding Byzantine members.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Adversary {
     /// Name of the strategy.
     pub strategy: String,
     /// The members that follow the strategy.
     pub members: Selector,
     /// Time at which the attack starts.
-    #[serde(serialize_with = "write::span")]
+    #[serde(default, with = "value::duration")]
     pub from: Duration,
     /// Time at which the attack stops, or `None` for the end of the run.
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "write::some_span")]
+    #[serde(default, with = "value::duration")]
     pub until: Option<Duration>,
     /// The parameters of the strategy.
-    #[serde(skip_serializing_if = "toml::Table::is_empty")]
+    #[serde(default, skip_serializing_if = "toml::Table::is_empty")]
     pub params: toml::Table,
     /// Line number in the scenario file.
     #[serde(skip)]
@@ -237,7 +254,7 @@ impl Scenario {
     /// # Errors
     /// Fails if the text is not a valid scenario.
     pub fn parse(file: &str, text: &str, members: Option<usize>) -> Result<Self, Error> {
-        parse::scenario(file, text, members)
+        validate::parse(file, text, members)
     }
 
     /// Serialises the scenario as TOML. Comments are lost, lists are expanded, and defaults are written explicitly.

@@ -4,7 +4,7 @@ use super::event::SimEvent;
 use core::time::Duration;
 use ifrit_core::{Lane, Mono, view::Counters};
 use ifrit_node::TransportCounters as LinkCounters;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The CPU time available to members.
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - **Limits.** A socket buffers `SOCKET_CAPACITY` packets and drops any excess. Frames are queued at the sender, as in QUIC.
 ///
 /// The model is disabled by default. An idle member uses 0.2 % of a core, so nearly all runs would give the same results but take longer.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Cpu {
     /// Each member gets this fraction of a core, which must be positive. As with a Linux CPU limit, a member runs at full speed until it has used its quota for a 100 ms period, and is then throttled.

@@ -19,7 +19,19 @@ fn unknown_keys_are_rejected_with_suggestion() {
     );
     assert_eq!(
         parse_error("[[at]]\nt = \"1s\"\ndo = { crash = { everybody = true } }"),
-        "x.toml:7: at[0].do.crash.everybody: unknown key; there are: count, fraction, ids"
+        "x.toml:7: at[0].do.crash.everybody: unknown key; expected one of: count, fraction, ids"
+    );
+    assert_eq!(
+        parse_error("[[at]]\nt = \"1s\"\n[at.do.pause]\nmembers = { count = 1 }\nfro = \"1s\""),
+        "x.toml:9: at[0].do.pause.fro: unknown key; did you mean `for`?"
+    );
+    assert_eq!(
+        parse_error("[links.latency]\nkind = \"fixed\"\nvalu = \"1ms\""),
+        "x.toml:7: links.latency.valu: unknown key; did you mean `value`?"
+    );
+    assert_eq!(
+        parse_error("seeds = { from = 1, cout = 2 }"),
+        "x.toml:5: seeds.cout: unknown key; did you mean `count`?"
     );
     assert_eq!(
         parse_error("[expect]\nfalse_removal = 0"),
@@ -31,13 +43,13 @@ fn unknown_keys_are_rejected_with_suggestion() {
 fn invalid_values_are_reported() {
     assert_eq!(
         parse_error("start = \"convergd\""),
-        "x.toml:5: start: no `convergd`; did you mean `converged`?"
+        "x.toml:5: start: unknown value `convergd`; did you mean `converged`?"
     );
     assert_eq!(parse_error("[links]\nloss = 2"), "x.toml:6: links.loss: must be a number from 0 to 1, not 2");
     assert_eq!(parse_error("cpu = { share = 0 }"), "x.toml:5: cpu.share: must be above 0");
     assert_eq!(
         parse_error("[[at]]\nt = 5\ndo = { heal = {} }"),
-        "x.toml:6: at[0].t: must be a span of time in quotes, like \"500ms\", \"5s\" or \"2m\", not 5"
+        "x.toml:6: at[0].t: invalid type: integer `5`, expected a duration in quotes, such as \"500ms\", \"5s\" or \"2m\""
     );
     assert_eq!(
         parse_error("[[at]]\nt = \"2m\"\ndo = { heal = {} }"),
@@ -45,19 +57,19 @@ fn invalid_values_are_reported() {
     );
     assert_eq!(
         parse_error("[[at]]\nt = \"5s\"\ndo = { crash = { count = 11 } }"),
-        "x.toml:7: at[0].do.crash.count: 11 is too many: at most 10"
+        "x.toml:7: at[0].do.crash.count: 11 exceeds the maximum of 10"
     );
     assert_eq!(
         parse_error("[[at]]\nt = \"5s\"\ndo = { crash = { ids = [3, 12] } }"),
-        "x.toml:7: at[0].do.crash.ids[1]: there is no member 12: they are numbered 0 to 9"
+        "x.toml:7: at[0].do.crash.ids[1]: there is no member 12: members are numbered 0 to 9"
     );
     assert_eq!(
         parse_error("[[at]]\nt = \"5s\"\ndo = { crash = { count = 1 }, heal = {} }"),
-        "x.toml:7: at[0].do: one key only; `heal` is one too many"
+        "x.toml:7: at[0].do: must have exactly one key"
     );
     assert_eq!(
         parse_error("[links]\nlatency = { kind = \"uniform\", min = \"5ms\", max = \"1ms\" }"),
-        "x.toml:6: links.latency: min, mean and max must rise"
+        "x.toml:6: links.latency: min, mean and max must be in ascending order"
     );
     assert_eq!(
         parse_error("[network_params]\nrings = 4"),
@@ -65,7 +77,7 @@ fn invalid_values_are_reported() {
     );
     assert_eq!(
         parse_error("[expect]\nviolations = [\"legal-mask\"]"),
-        "x.toml:6: expect.violations[0]: no `legal-mask`; did you mean `legal-masks`?"
+        "x.toml:6: expect.violations[0]: unknown value `legal-mask`; did you mean `legal-masks`?"
     );
 }
 
@@ -77,7 +89,7 @@ fn missing_keys_are_reported() {
     assert_eq!(missing("format = 2"), "x.toml:1: format: this program reads format 1");
     assert_eq!(
         parse_error("[[adversary]]\nstrategy = \"false-acuser\"\nmembers = { count = 1 }"),
-        "x.toml:6: adversary[0].strategy: no `false-acuser`; did you mean `false-accuser`?"
+        "x.toml:6: adversary[0].strategy: unknown value `false-acuser`; did you mean `false-accuser`?"
     );
     assert_eq!(
         parse_error(

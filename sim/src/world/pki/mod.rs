@@ -13,6 +13,7 @@ use ifrit_core::{
     records::{self, Accusation, Note, RevocationEntry, Revocations},
 };
 use ifrit_node::pki::Authority;
+use serde::{Deserialize, Serialize};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, OnceLock},
@@ -20,9 +21,11 @@ use std::{
 };
 
 /// The signature scheme used by members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Crypto {
     /// [`Ideal`] signatures.
+    #[default]
     Ideal,
     /// ECDSA P-256, as in production.
     Real,

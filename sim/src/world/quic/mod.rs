@@ -10,13 +10,13 @@ use super::{
 use core::net::SocketAddr;
 use ifrit_core::{ConfigError, Lane, MemberId, Mono, Notification, Now, Protocol, Refused};
 use ifrit_node::{Input, Node, NodeConfig, NodeError, NodeEvent, Output, Save};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
 /// The protocol stack that the simulated processes run.
 ///
 /// UDP packets are delayed and lost independently. These nodes bypass the [link model](crate::world), so they can be used to validate it. This scales to about 100 members: a handshake costs four signatures, and each link end takes 20 kB. Signatures are real. An adversary's [`Interceptor`](crate::world::Interceptor) can send but not filter, because the node's output is encrypted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Stack {
     /// The core alone, on simulated links.

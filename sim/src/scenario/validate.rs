@@ -1,0 +1,190 @@
+//! Parses a [`Scenario`] and checks the constraints that its types do not express.
+
+use super::{Action, Adversary, At, Error, Scenario, Selector, document::Document};
+use crate::{
+    adversary::{self, PLACEMENT_PARAMS, STRATEGIES},
+    invariant,
+    world::cpu::Cpu,
+};
+use core::time::Duration;
+use ifrit_core::limits::VALUES_MAX;
+use serde::Deserialize;
+
+/// Maximum number of members in a run.
+const MEMBERS_MAX: usize = 1 << 20;
+
+/// The only key that all format versions share.
+#[derive(Deserialize)]
+struct Version {
+    format: u64,
+}
+
+pub(super) fn parse(file: &str, text: &str, members: Option<usize>) -> Result<Scenario, Error> {
+    let document = Document::parse(file, text)?;
+    if document.deserialize::<Version>()?.format != 1 {
+        return Err(document.error("format", "this program reads format 1"));
+    }
+    let mut scenario: Scenario = document.deserialize()?;
+    scenario.file = file.into();
+    scenario.members = members.unwrap_or(scenario.members);
+    for (i, adversary) in scenario.adversary.iter_mut().enumerate() {
+        adversary.line = document.line(&format!("adversary[{i}]"));
+    }
+    for (i, at) in scenario.at.iter_mut().enumerate() {
+        at.line = document.line(&format!("at[{i}]"));
+    }
+    Validator { document, scenario: &scenario }.validate()?;
+    Ok(scenario)
+}
+
+struct Validator<'a> {
+    document: Document<'a>,
+    scenario: &'a Scenario,
+}
+
+impl Validator<'_> {
+    fn validate(&self) -> Result<(), Error> {
+        let scenario = self.scenario;
+        self.ensure(scenario.members > 0, "members", "must be at least 1")?;
+        self.at_most("members", scenario.members, MEMBERS_MAX)?;
+        self.ensure(!scenario.seeds.is_empty(), "seeds", "must not be empty")?;
+        match scenario.cpu {
+            Some(Cpu::Share(share)) => {
+                self.ensure(share > 0.0, "cpu.share", "must be above 0")?;
+                self.ensure(share <= 1.0, "cpu.share", "must be at most 1")?;
+            }
+            Some(Cpu::Cores(cores)) => {
+                self.ensure(cores > 0, "cpu.cores", "must be above 0")?;
+                self.at_most("cpu.cores", cores, MEMBERS_MAX)?;
+            }
+            None => {}
+        }
+        for (i, adversary) in scenario.adversary.iter().enumerate() {
+            self.adversary(&format!("adversary[{i}]"), adversary)?;
+        }
+        for (i, at) in scenario.at.iter().enumerate() {
+            self.at(&format!("at[{i}]"), at)?;
+        }
+        self.invariants("expect.violations", &scenario.expect.violations)?;
+        self.invariants("expect.violations_allowed", &scenario.expect.violations_allowed)?;
+        if let Err(error) = scenario.network() {
+            let is_default = scenario.network_params == Default::default();
+            let key = if is_default { "members" } else { "network_params" };
+            return Err(self.document.error(key, error.to_string()));
+        }
+        Ok(())
+    }
+
+    fn adversary(&self, key: &str, adversary: &Adversary) -> Result<(), Error> {
+        let Some(strategy) = adversary::strategy(&adversary.strategy) else {
+            let known: Vec<_> = STRATEGIES.iter().map(|strategy| strategy.name).collect();
+            return Err(self.document.unknown_value(&format!("{key}.strategy"), &adversary.strategy, &known));
+        };
+        let mut known: Vec<_> = strategy.params.iter().map(|(name, ..)| *name).collect();
+        known.retain(|name| !PLACEMENT_PARAMS.contains(name));
+        known.extend(PLACEMENT_PARAMS);
+        if let Some(name) = adversary.params.keys().find(|name| !known.contains(&name.as_str())) {
+            return Err(self.document.unknown_key(&format!("{key}.params.{name}"), name, &known));
+        }
+        self.interval(key, "from", adversary.from, adversary.until)?;
+        self.selector(&format!("{key}.members"), &adversary.members)
+    }
+
+    fn at(&self, key: &str, at: &At) -> Result<(), Error> {
+        self.interval(key, "t", at.t, at.until)?;
+        self.ensure(at.every != Some(Duration::ZERO), &format!("{key}.every"), "must be above 0")?;
+        let reason = "requires `every`; to end an action, use `for`";
+        self.ensure(at.until.is_none() || at.every.is_some(), &format!("{key}.until"), reason)?;
+        self.action(&format!("{key}.do.{}", at.action.name()), &at.action)
+    }
+
+    fn action(&self, key: &str, action: &Action) -> Result<(), Error> {
+        let field = |name: &str, selector| self.selector(&format!("{key}.{name}"), selector);
+        match action {
+            Action::Crash(selector)
+            | Action::Kill(selector)
+            | Action::Restart(selector)
+            | Action::Leave(selector)
+            | Action::Rotate(selector)
+            | Action::Tamper(selector) => self.selector(key, selector),
+            Action::Join { count, .. } => self.at_most(&format!("{key}.count"), *count, MEMBERS_MAX),
+            Action::Heal {} | Action::Latency { members: None, .. } | Action::Loss { members: None, .. } => {
+                Ok(())
+            }
+            Action::Pause { members, .. }
+            | Action::Skew { members, .. }
+            | Action::Certificate { members, .. }
+            | Action::Latency { members: Some(members), .. }
+            | Action::Loss { members: Some(members), .. } => field("members", members),
+            Action::Partition { groups, .. } => {
+                groups.iter().enumerate().try_for_each(|(i, group)| field(&format!("groups[{i}]"), group))
+            }
+            Action::Revoke { members, to } => {
+                field("members", members)?;
+                to.as_ref().map_or(Ok(()), |to| field("to", to))
+            }
+            Action::Publish { members, bytes } => {
+                let bytes = usize::try_from(*bytes).unwrap_or(usize::MAX);
+                self.at_most(&format!("{key}.bytes"), bytes, VALUES_MAX / 2)?;
+                field("members", members)
+            }
+        }
+    }
+
+    /// Checks that an interval lies within the run and is not empty.
+    fn interval(
+        &self,
+        key: &str,
+        start_key: &str,
+        start: Duration,
+        until: Option<Duration>,
+    ) -> Result<(), Error> {
+        let too_late = "is after the scenario's end";
+        self.ensure(start <= self.scenario.until, &format!("{key}.{start_key}"), too_late)?;
+        let Some(until) = until else { return Ok(()) };
+        self.ensure(until <= self.scenario.until, &format!("{key}.until"), too_late)?;
+        self.ensure(until > start, &format!("{key}.until"), &format!("must be after `{start_key}`"))
+    }
+
+    fn selector(&self, key: &str, selector: &Selector) -> Result<(), Error> {
+        match selector {
+            Selector::Count(count) => self.at_most(&format!("{key}.count"), *count, self.scenario.members),
+            Selector::Fraction(_) => Ok(()),
+            Selector::Ids(ids) => {
+                let last = self.member_count() - 1;
+                let Some(i) = ids.iter().position(|id| *id > last) else { return Ok(()) };
+                let reason = format!("there is no member {}: members are numbered 0 to {last}", ids[i]);
+                Err(self.document.error(&format!("{key}.ids[{i}]"), reason))
+            }
+        }
+    }
+
+    /// Returns an upper bound on the number of members, including those that join later.
+    fn member_count(&self) -> usize {
+        let joins = self.scenario.at.iter().map(|at| match at.action {
+            // The number of repetitions is only known at run time.
+            Action::Join { .. } if at.every.is_some() => MEMBERS_MAX,
+            Action::Join { count, .. } => count,
+            _ => 0,
+        });
+        joins.fold(self.scenario.members, usize::saturating_add)
+    }
+
+    fn invariants(&self, key: &str, names: &[String]) -> Result<(), Error> {
+        let all = invariant::all();
+        let known: Vec<_> =
+            all.iter().map(|invariant| invariant.name()).chain([invariant::UNDETECTED]).collect();
+        match names.iter().position(|name| !known.contains(&name.as_str())) {
+            Some(i) => Err(self.document.unknown_value(&format!("{key}[{i}]"), &names[i], &known)),
+            None => Ok(()),
+        }
+    }
+
+    fn at_most(&self, key: &str, value: usize, max: usize) -> Result<(), Error> {
+        self.ensure(value <= max, key, &format!("{value} exceeds the maximum of {max}"))
+    }
+
+    fn ensure(&self, condition: bool, key: &str, reason: &str) -> Result<(), Error> {
+        if condition { Ok(()) } else { Err(self.document.error(key, reason)) }
+    }
+}

@@ -1,0 +1,183 @@
+//! Serde representations of scenario values that have no native TOML type.
+
+use crate::world::net::Latency;
+use core::{fmt, time::Duration};
+use ifrit_core::params::Preset;
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{
+        self, Unexpected, Visitor,
+        value::{MapAccessDeserializer, SeqAccessDeserializer},
+    },
+};
+
+/// A visitor for strings that are converted by a function.
+struct Parsed<T>(&'static str, fn(&str) -> Option<T>);
+
+impl<T> Visitor<'_> for Parsed<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<T, E> {
+        self.1(text).ok_or_else(|| E::invalid_value(Unexpected::Str(text), &self))
+    }
+}
+
+/// A `Duration` or `Option<Duration>`, written with a unit.
+pub(super) mod duration {
+    use super::*;
+
+    pub(crate) fn serialize<S: Serializer>(
+        value: &(impl Copy + Into<Option<Duration>>),
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        (*value).into().map(|value| humantime::format_duration(value).to_string()).serialize(serializer)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: From<Duration>>(
+        deserializer: D,
+    ) -> Result<T, D::Error> {
+        let expected = r#"a duration in quotes, such as "500ms", "5s" or "2m""#;
+        deserializer
+            .deserialize_str(Parsed(expected, |text| humantime::parse_duration(text).ok().map(T::from)))
+    }
+}
+
+/// A signed number of milliseconds, written as a duration.
+pub(super) mod signed_ms {
+    use super::*;
+
+    pub(crate) fn serialize<S: Serializer>(ms: &i64, serializer: S) -> Result<S::Ok, S::Error> {
+        let sign = if *ms < 0 { "-" } else { "" };
+        let magnitude = humantime::format_duration(Duration::from_millis(ms.unsigned_abs()));
+        serializer.serialize_str(&format!("{sign}{magnitude}"))
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
+        deserializer.deserialize_str(Parsed(r#"a duration in quotes, such as "5s" or "-2m""#, |text| {
+            let (sign, magnitude) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
+            let ms = i64::try_from(humantime::parse_duration(magnitude).ok()?.as_millis()).ok()?;
+            Some(sign * ms)
+        }))
+    }
+}
+
+/// Deserialises a number from 0 to 1.
+pub(super) fn fraction<'de, D: Deserializer<'de>, T: From<f64>>(deserializer: D) -> Result<T, D::Error> {
+    match f64::deserialize(deserializer)? {
+        value @ 0.0..=1.0 => Ok(value.into()),
+        value => Err(de::Error::custom(format!("must be a number from 0 to 1, not {value}"))),
+    }
+}
+
+/// Deserialises a finite, non-negative number.
+pub(super) fn non_negative<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
+    match f64::deserialize(deserializer)? {
+        value @ 0.0..=f64::MAX => Ok(Some(value)),
+        value => Err(de::Error::custom(format!("must be a non-negative number, not {value}"))),
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Preset", rename_all = "lowercase")]
+pub(super) enum PresetName {
+    Lan,
+    Wan,
+    Local,
+}
+
+/// Seeds, written as a list or as `{ from, count }`.
+pub(super) mod seeds {
+    use super::*;
+
+    /// Maximum length of a range of seeds, which is expanded in memory.
+    const COUNT_MAX: u64 = 1_000_000;
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Range {
+        from: u64,
+        count: u64,
+    }
+
+    pub(crate) fn serialize<S: Serializer>(seeds: &[u64], serializer: S) -> Result<S::Ok, S::Error> {
+        match seeds {
+            [from, ..]
+                if seeds.len() > 8 && seeds.iter().copied().eq((*from..=u64::MAX).take(seeds.len())) =>
+            {
+                Range { from: *from, count: seeds.len() as u64 }.serialize(serializer)
+            }
+            _ => seeds.serialize(serializer),
+        }
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u64>, D::Error> {
+        deserializer.deserialize_any(ListOrRange)
+    }
+
+    // An untagged enum would discard the errors of its variants.
+    struct ListOrRange;
+
+    impl<'de> Visitor<'de> for ListOrRange {
+        type Value = Vec<u64>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a list of seeds, or { from, count }")
+        }
+
+        fn visit_seq<A: de::SeqAccess<'de>>(self, list: A) -> Result<Vec<u64>, A::Error> {
+            Vec::deserialize(SeqAccessDeserializer::new(list))
+        }
+
+        fn visit_map<A: de::MapAccess<'de>>(self, table: A) -> Result<Vec<u64>, A::Error> {
+            let Range { from, count } = Range::deserialize(MapAccessDeserializer::new(table))?;
+            if count > COUNT_MAX {
+                return Err(de::Error::custom(format!("count {count} exceeds the maximum of {COUNT_MAX}")));
+            }
+            let end = from.checked_add(count).ok_or_else(|| de::Error::custom("seeds must be below 2⁶⁴"))?;
+            Ok((from..end).collect())
+        }
+    }
+}
+
+/// A latency distribution, written as a table with a `kind`.
+pub(super) mod latency {
+    use super::*;
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "kind", rename_all = "lowercase", deny_unknown_fields, expecting = "a table with a `kind`")]
+    enum Table {
+        Uniform { min: Span, max: Span },
+        Exp { min: Span, mean: Span, max: Span },
+        Fixed { value: Span },
+    }
+
+    #[derive(Serialize, Deserialize, PartialEq, PartialOrd)]
+    #[serde(transparent)]
+    struct Span(#[serde(with = "duration")] Duration);
+
+    pub(crate) fn serialize<S: Serializer>(latency: &Latency, serializer: S) -> Result<S::Ok, S::Error> {
+        let table = match *latency {
+            Latency::Fixed(value) => Table::Fixed { value: Span(value) },
+            Latency::Uniform(min, max) => Table::Uniform { min: Span(min), max: Span(max) },
+            Latency::Exponential { min, mean, max } => {
+                Table::Exp { min: Span(min), mean: Span(mean), max: Span(max) }
+            }
+        };
+        table.serialize(serializer)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Latency, D::Error> {
+        match Table::deserialize(deserializer)? {
+            Table::Fixed { value } => Ok(Latency::Fixed(value.0)),
+            Table::Uniform { min, max } if min <= max => Ok(Latency::Uniform(min.0, max.0)),
+            Table::Exp { min, mean, max } if min <= mean && mean <= max => {
+                Ok(Latency::Exponential { min: min.0, mean: mean.0, max: max.0 })
+            }
+            _ => Err(de::Error::custom("min, mean and max must be in ascending order")),
+        }
+    }
+}
