@@ -65,7 +65,7 @@ fn measure_kill_detection(members: usize, supervisor_flag: &str) {
 }
 
 fn main() {
-    for (members, supervisor_flag) in [(8, "--keeper=false"), (8, "--keeper"), (32, "--keeper")] {
+    for (members, supervisor_flag) in [(8, "--supervisor=false"), (8, "--supervisor"), (32, "--supervisor")] {
         measure_kill_detection(members, supervisor_flag);
     }
     measure_idle_traffic();

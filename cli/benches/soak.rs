@@ -324,7 +324,7 @@ impl Soak {
         let id = out.map(|out| self.site.agents[out].id[..10].to_owned());
         // Match the id as the subject of the message, with or without a preceding name.
         let is_subject = |line: &str, id: &str| {
-            [" is down", " says that"]
+            [" is down", " reports poor connectivity"]
                 .iter()
                 .any(|verb| line.contains(&format!("{id}{verb}")) || line.contains(&format!("{id}){verb}")))
         };

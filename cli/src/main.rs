@@ -1,18 +1,12 @@
 //! The `ifrit` command: demo, certificate authority, agent, and tools for querying a running agent.
 //!
 //! ```text
-//! commands    one module per subcommand: arguments, help, logic and output
-//!   agent       runs a member as a standalone process
-//!   ca          the certificate authority: HTTPS for enrolment, a Unix socket for administration
-//! control     request/response protocol between the tools and a running agent, over a Unix socket
-//! metrics     Prometheus metrics, /healthz and /readyz
-//! web         the agent's web page
-//! http        HTTP server shared by metrics and web
-//! model       data reported by agents, as JSON and as text
-//! settings    flags, environment variables and the config file
-//! keeper      the supervisor, the agent's parent process
+//! commands   one module per subcommand: arguments, help, logic and output
+//! api        the agent's control socket, metrics endpoint and web page, and their data model
+//! agent      process management: logging, signals, systemd and the supervisor
+//! settings   flags, environment variables and the config file
+//! output     terminal output
 //! ```
-//! Modules do not depend on the modules listed above them.
 //!
 //! Exit codes: 0 success, 1 possibly transient failure, 2 invalid input.
 #![forbid(unsafe_code)]

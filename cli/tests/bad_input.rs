@@ -152,7 +152,7 @@ fn certificate_from_foreign_ca_is_rejected() {
     one.issue(&world, "node");
     other.issue(&world, "foreign");
     fs::copy(world.path("foreign").join("cert.pem"), world.path("node").join("cert.pem")).unwrap();
-    world.agent("node", &[]).process.expect_failure(2, &["does not fit the root"]);
+    world.agent("node", &[]).process.expect_failure(2, &["does not match the root"]);
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn ca_with_wrong_fingerprint_is_rejected() {
     let mut other = Ca::init(&world, "other");
     other.port = genuine.port;
     let _other = other.serve(&world);
-    world.agent("node", &["--join", &invite]).process.expect_failure(2, &["another root"]);
+    world.agent("node", &["--join", &invite]).process.expect_failure(2, &["does not match the invite"]);
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn agent_retries_unreachable_seeds() {
     let early = world.agent("early", &["--seed-addr", &late]).started();
     wait_with_context(
         "the agent logs that its seeds are unreachable",
-        || early.process.output()[1].contains("no seed answers").then_some(()),
+        || early.process.output()[1].contains("no seed is reachable").then_some(()),
         || early.process.output().concat(),
     );
     let late = world.agent("late", &["--listen", &late]).started();
@@ -243,7 +243,7 @@ fn directory_from_newer_version_is_not_modified() {
     world
         .agent("node", &[])
         .process
-        .expect_failure(2, &["written by a newer Ifrit", "its format is 2", "knows 1"]);
+        .expect_failure(2, &["written by a newer version of Ifrit", "format 2", "expected 1"]);
     assert_eq!(fs::read_to_string(&version).unwrap(), "2\n");
     fs::write(&version, "1\n").unwrap();
     world.agent("node", &[]).started();

@@ -34,7 +34,7 @@ fn init_applies_requested_parameters() {
         "12h",
     ];
     world.ok(&args);
-    world.run(&["ca", "init", "--dir", text(&wan)]).expect_code(2).expect_stderr(&["holds a CA already"]);
+    world.run(&["ca", "init", "--dir", text(&wan)]).expect_code(2).expect_stderr(&["already contains a CA"]);
     let bad = world.path("bad");
     world
         .run(&["ca", "init", "--dir", text(&bad), "--rings", "10"])

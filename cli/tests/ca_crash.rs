@@ -52,7 +52,7 @@ fn enrol_repeatedly(invite: &Mutex<Invite>, stop: &AtomicBool, received: &Receiv
                 retry_invite = Some(invite);
                 pause(Duration::from_millis(5));
             }
-            Err(EnrolError::UsedUpInvite) => {
+            Err(EnrolError::ExhaustedInvite) => {
                 retry_invite = None;
                 pause(Duration::from_millis(2));
             }

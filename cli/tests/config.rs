@@ -148,7 +148,7 @@ fn limits_from_config_file_are_applied() {
     world
         .run(&["send", "--dir", b.dir(), &a.id, "hello"])
         .expect_code(1)
-        .expect_stderr(&["too many requests are being answered"]);
+        .expect_stderr(&["too many concurrent requests"]);
     assert_eq!(world.ok(&["send", "--dir", a.dir(), &b.id, "hello"]), "hello\n");
     // Agent b retains only the last of the up, accused and down events.
     a.process.kill();
@@ -186,7 +186,7 @@ fn network_parameters_determine_intervals_and_timeouts() {
         &["--members", "100", "--patience", "500ms"],
         &["network.patience_ms", "derived.ping_interval_ms", "derived.note_spacing_ms"],
     );
-    assert_eq!(patience["derived"]["answer_time_ms"], 625);
+    assert_eq!(patience["derived"]["rebuttal_timeout_ms"], 625);
     // The preset determines the ping interval and the number of misses that trigger an accusation.
     changed(
         "wan",

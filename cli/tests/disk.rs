@@ -77,13 +77,13 @@ fn agent_runs_and_restarts_on_full_disk() {
     disk.fill();
     // A new member forces the agent to write to disk.
     let late = world.agent("late", &["--seed-addr", &a.addr]).started();
-    wait_for_log(&node, "not saved, trying again");
+    wait_for_log(&node, "failed to save state, retrying");
     wait_for_log(&node, "No space left on device");
     for agent in [&a, &node, &late] {
         agent.wait_for_live(&world, 3);
     }
     disk.free();
-    wait_for_log(&node, "saved again");
+    wait_for_log(&node, "state saved after earlier failures");
 
     // Kill the agent and restart it on a full disk once the clock has passed all reserved epochs.
     disk.fill();
@@ -96,13 +96,13 @@ fn agent_runs_and_restarts_on_full_disk() {
     );
     let restarted = world.agent("node", &["--seed-addr", &a.addr]).started();
     assert_eq!(restarted.id, node.id);
-    wait_for_log(&restarted, "the clock alone keeps this member's epochs apart");
+    wait_for_log(&restarted, "relying on the clock to prevent epoch reuse");
     a.wait_for_state(&world, &node.id, "live");
     restarted.wait_for_live(&world, 3);
     let epoch = restarted.epoch_of(&world, &node.id);
     assert!(epoch > used, "{epoch} after {used}");
     disk.free();
-    wait_for_log(&restarted, "saved again");
+    wait_for_log(&restarted, "state saved after earlier failures");
     assert!(ceiling(&disk.0) > epoch);
 }
 

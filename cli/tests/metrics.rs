@@ -114,7 +114,7 @@ fn metrics_reflect_crash_and_traffic() {
         "ifrit_uptime_seconds",
         "ifrit_links",
         "ifrit_neighbours",
-        "ifrit_watched",
+        "ifrit_monitored",
         "ifrit_message_delay_bound_seconds",
         "ifrit_certificate_expiry_timestamp_seconds",
         "ifrit_queue_limit{queue=\"links\"}",

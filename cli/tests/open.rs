@@ -52,12 +52,12 @@ fn invalid_open_network_root_is_reported() {
     let dir = world.path("net");
     let dir = dir.to_str().unwrap();
     // `ca init` never overwrites an existing network, whether open or not.
-    world.run(&["ca", "init", "--dir", dir]).expect_code(2).expect_stderr(&["holds a CA already"]);
+    world.run(&["ca", "init", "--dir", dir]).expect_code(2).expect_stderr(&["already contains a CA"]);
     world
         .run(&["ca", "init", "--dir", dir, "--open"])
         .expect_code(2)
         .expect_stderr(&["root.pem already exists"]);
-    world.run(&["ca", "invite", "--dir", dir]).expect_code(2).expect_stderr(&["holds no CA"]);
+    world.run(&["ca", "invite", "--dir", dir]).expect_code(2).expect_stderr(&["contains no CA"]);
     let closed = world.path("ca");
     world.ok(&["ca", "init", "--dir", closed.to_str().unwrap(), "--members", "8"]);
     for (file, expected) in [

@@ -46,6 +46,6 @@ fn recordings_replay_even_after_sigkill() {
     // An existing recording is not overwritten.
     let before = std::fs::read(&files[0]).unwrap();
     let mut again = world.agent("one", &["--record", files[0].to_str().unwrap()]);
-    again.process.expect_failure(2, &["one.trace", "is there already", "name another file"]);
+    again.process.expect_failure(2, &["one.trace", "already exists", "record to a different file"]);
     assert_eq!(std::fs::read(&files[0]).unwrap(), before);
 }

@@ -61,7 +61,7 @@ fn r14_root_can_be_rotated_without_downtime() {
     world
         .run(&["ca", "rotate", "--dir", &ca.dir])
         .expect_code(2)
-        .expect_stderr(&["just followed another", "the next must wait for "]);
+        .expect_stderr(&["rotated recently", "the next rotation must wait for "]);
     for agent in [&a, &b] {
         wait_for("the new root is on disk", || (certificates(agent, "root.pem") == 3).then_some(()));
     }

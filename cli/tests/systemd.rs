@@ -79,7 +79,7 @@ fn agent_notifies_readiness_status_and_shutdown() {
     // The agent pings the watchdog three times per period.
     command.env("WATCHDOG_USEC", "300000");
     // systemd tracks only the process that it started, which here is the supervisor rather than the agent.
-    let mut b: Agent = world.agent_with(command, "b", &["--keeper", "--seed-addr", &a.addr]).started();
+    let mut b: Agent = world.agent_with(command, "b", &["--supervisor", "--seed-addr", &a.addr]).started();
     second.expect_line("READY=1");
     second.expect_line("STATUS=2 of 2 members live");
     wait_for("the watchdog has been pinged repeatedly", || (second.count("WATCHDOG=1") >= 5).then_some(()));

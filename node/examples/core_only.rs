@@ -1,12 +1,7 @@
-//! The core alone, over a transport of its own: four members in four threads, linked by pipes in memory. One
-//! is killed, and the others see it down. Then it restarts, and they see it up again.
-//! `cargo run -p ifrit-node --example core_only`
+//! Runs the bare core over a custom transport: four members on four threads, connected by in-memory channels. One member is killed and reported down by its peers, then restarts and is reported up again. Run with `cargo run -p ifrit-node --example core_only`.
 //!
-//! A transport must know which member a link leads to, pass on that peer's certificate, keep each lane in
-//! order, and report when a link ends (`ifrit_core` has the contract). Here `Post` does all this. It
-//! writes the sender on every letter, so nobody can use another member's name. Over a network, TLS ensures
-//! that.
-#![expect(clippy::disallowed_methods, reason = "this is the edge: here clocks are read, to be handed in")]
+//! A transport must identify the peer on each link, pass on that peer's certificate, preserve the order within each lane, and report when a link closes (see `ifrit_core` for the full contract). Here, `Transport` does all of this. It tags every message with its sender, so members cannot impersonate each other. On a real network, TLS provides that guarantee.
+#![expect(clippy::disallowed_methods, reason = "the event loop reads the clocks and passes the time in")]
 
 use ifrit_node::{
     ifrit_core::{
@@ -29,7 +24,7 @@ use std::{
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-enum Letter {
+enum Message {
     Up(Vec<u8>),
     Seed(u16),
     Dialing,
@@ -39,13 +34,13 @@ enum Letter {
     Kill,
 }
 
-/// The sender and the letter.
-type Mail = (MemberId, Letter);
+/// A message and its sender.
+type Envelope = (MemberId, Message);
 
-/// The transport: the running members, and which of them are linked.
+/// In-memory transport that tracks the running members and the links between them.
 #[derive(Default)]
-struct Post {
-    boxes: HashMap<MemberId, (Sender<Mail>, Vec<u8>)>,
+struct Transport {
+    mailboxes: HashMap<MemberId, (Sender<Envelope>, Vec<u8>)>,
     links: BTreeSet<(MemberId, MemberId)>,
 }
 
@@ -53,61 +48,64 @@ fn pair(a: MemberId, b: MemberId) -> (MemberId, MemberId) {
     (a.min(b), a.max(b))
 }
 
-impl Post {
-    fn put(&self, from: MemberId, to: MemberId, letter: Letter) {
-        if let Some((mailbox, _)) = self.boxes.get(&to) {
-            let _ = mailbox.send((from, letter)); // fails if the member has just ended
+impl Transport {
+    fn deliver(&self, from: MemberId, to: MemberId, message: Message) {
+        if let Some((mailbox, _)) = self.mailboxes.get(&to) {
+            let _ = mailbox.send((from, message)); // fails if the member has just exited
         }
     }
 
-    /// Sends a letter if the two are linked.
-    fn send(&self, from: MemberId, to: MemberId, letter: Letter) {
+    /// Sends a message if the two members are linked.
+    fn send(&self, from: MemberId, to: MemberId, message: Message) {
         if self.links.contains(&pair(from, to)) {
-            self.put(from, to, letter);
+            self.deliver(from, to, message);
         }
     }
 
-    /// Gives each end the other's certificate, unless they are linked already.
+    /// Opens a link and gives each side its peer's certificate, unless the members are already linked.
     fn dial(&mut self, from: MemberId, to: MemberId) {
-        self.put(to, from, Letter::Dialing);
-        let (Some(mine), Some(theirs)) = (self.boxes.get(&from), self.boxes.get(&to)) else {
-            return self.put(to, from, Letter::Down);
+        self.deliver(to, from, Message::Dialing);
+        let (Some(mine), Some(theirs)) = (self.mailboxes.get(&from), self.mailboxes.get(&to)) else {
+            return self.deliver(to, from, Message::Down);
         };
         let (mine, theirs) = (mine.1.clone(), theirs.1.clone());
         if self.links.insert(pair(from, to)) {
-            self.put(to, from, Letter::Up(theirs));
-            self.put(from, to, Letter::Up(mine));
+            self.deliver(to, from, Message::Up(theirs));
+            self.deliver(from, to, Message::Up(mine));
         }
     }
 
-    fn hang_up(&mut self, from: MemberId, to: MemberId) {
+    fn disconnect(&mut self, from: MemberId, to: MemberId) {
         if self.links.remove(&pair(from, to)) {
-            self.put(from, to, Letter::Down);
+            self.deliver(from, to, Message::Down);
         }
     }
 
-    fn gone(&mut self, who: MemberId) {
-        self.boxes.remove(&who);
-        let linked: Vec<_> = self.links.iter().filter(|(a, b)| *a == who || *b == who).copied().collect();
-        linked.into_iter().for_each(|(a, b)| self.hang_up(who, if a == who { b } else { a }));
+    fn remove_member(&mut self, member: MemberId) {
+        self.mailboxes.remove(&member);
+        let linked: Vec<_> =
+            self.links.iter().filter(|(a, b)| *a == member || *b == member).copied().collect();
+        for (a, b) in linked {
+            self.disconnect(member, if a == member { b } else { a });
+        }
     }
 }
 
-fn locked(post: &Mutex<Post>) -> MutexGuard<'_, Post> {
-    post.lock().expect("nobody panics with the post in hand")
+fn locked(transport: &Mutex<Transport>) -> MutexGuard<'_, Transport> {
+    transport.lock().expect("lock is not poisoned")
 }
 
-/// The loop of one member. It ends when the member is killed, and returns what was on its disk.
+/// Event loop of a single member. Runs until the member is killed, then returns its persisted state.
 struct Runner {
     member: Protocol,
     me: MemberId,
-    post: Arc<Mutex<Post>>,
-    mailbox: Receiver<Mail>,
-    /// Letters that the core cannot accept yet (backpressure). None may be lost, and all must stay in order.
-    kept: VecDeque<Mail>,
+    transport: Arc<Mutex<Transport>>,
+    mailbox: Receiver<Envelope>,
+    /// Messages that the core cannot accept yet (backpressure). They must not be dropped or reordered.
+    backlog: VecDeque<Envelope>,
     seeds: Vec<MemberId>,
     disk: PersistedState,
-    told: Sender<(MemberId, Notification)>,
+    notify_tx: Sender<(MemberId, Notification)>,
     clock: Instant,
 }
 
@@ -120,59 +118,59 @@ impl Runner {
     fn run(mut self) -> PersistedState {
         loop {
             let until = self.drain();
-            let wait = until.map_or(Duration::from_secs(1), |until| until.since(now(self.clock).mono));
-            let wait = if self.kept.is_empty() { wait } else { Duration::from_millis(5) };
-            match self.mailbox.recv_timeout(wait) {
-                Ok((_, Letter::Kill)) | Err(RecvTimeoutError::Disconnected) => break,
-                Ok(letter) => self.kept.push_back(letter),
+            let timeout = until.map_or(Duration::from_secs(1), |until| until.since(now(self.clock).mono));
+            let timeout = if self.backlog.is_empty() { timeout } else { Duration::from_millis(5) };
+            match self.mailbox.recv_timeout(timeout) {
+                Ok((_, Message::Kill)) | Err(RecvTimeoutError::Disconnected) => break,
+                Ok(message) => self.backlog.push_back(message),
                 Err(RecvTimeoutError::Timeout) => _ = self.member.handle(now(self.clock), Event::Wake),
             }
-            while let Some(letter) = self.kept.pop_front() {
-                if self.take(&letter) == Err(Refused::Backpressure) {
-                    self.kept.push_front(letter);
+            while let Some(message) = self.backlog.pop_front() {
+                if self.handle_message(&message) == Err(Refused::Backpressure) {
+                    self.backlog.push_front(message);
                     break;
                 }
             }
         }
-        locked(&self.post).gone(self.me);
+        locked(&self.transport).remove_member(self.me);
         self.disk
     }
 
-    fn take(&mut self, (from, letter): &Mail) -> Result<(), Refused> {
+    fn handle_message(&mut self, (from, message): &Envelope) -> Result<(), Refused> {
         let (now, from) = (now(self.clock), *from);
-        match letter {
-            Letter::Up(certificate) => self.member.handle(now, Event::LinkUp { member: from, certificate }),
-            Letter::Seed(seed) => self.member.handle(now, Event::SeedUp { seed: *seed, member: from }),
-            Letter::Dialing => self.member.handle(now, Event::Dialing { member: from }),
-            Letter::Down => self.member.handle(now, Event::LinkDown { member: from }),
-            Letter::Datagram(bytes) => self.member.handle(now, Event::Datagram { from, bytes }),
-            Letter::Frame(lane, bytes) => self.member.handle(now, Event::Frame { from, lane: *lane, bytes }),
-            Letter::Kill => Ok(()),
+        match message {
+            Message::Up(certificate) => self.member.handle(now, Event::LinkUp { member: from, certificate }),
+            Message::Seed(seed) => self.member.handle(now, Event::SeedUp { seed: *seed, member: from }),
+            Message::Dialing => self.member.handle(now, Event::Dialing { member: from }),
+            Message::Down => self.member.handle(now, Event::LinkDown { member: from }),
+            Message::Datagram(bytes) => self.member.handle(now, Event::Datagram { from, bytes }),
+            Message::Frame(lane, bytes) => self.member.handle(now, Event::Frame { from, lane: *lane, bytes }),
+            Message::Kill => Ok(()),
         }
     }
 
-    /// Handles all actions. Returns when the core wants to wake.
+    /// Performs all pending actions and returns the time at which the core must next be woken.
     fn drain(&mut self) -> Option<Mono> {
-        let mut answers: Vec<Event<'static>> = Vec::new();
+        let mut events: Vec<Event<'static>> = Vec::new();
         loop {
-            let mut post = locked(&self.post);
+            let mut transport = locked(&self.transport);
             match self.member.poll_action() {
                 Action::Datagram { to, bytes, .. } => {
-                    post.send(self.me, to, Letter::Datagram(bytes.to_vec()))
+                    transport.send(self.me, to, Message::Datagram(bytes.to_vec()))
                 }
                 Action::Frame { to, lane, bytes } => {
-                    post.send(self.me, to, Letter::Frame(lane, bytes.to_vec()));
-                    answers.push(Event::Written { member: to, lane, bytes: bytes.len() as u32 });
+                    transport.send(self.me, to, Message::Frame(lane, bytes.to_vec()));
+                    events.push(Event::Written { member: to, lane, bytes: bytes.len() as u32 });
                 }
-                Action::Dial { member, .. } => post.dial(self.me, member),
+                Action::Dial { member, .. } => transport.dial(self.me, member),
                 Action::DialSeed { seed } => match self.seeds.get(usize::from(seed)).copied() {
-                    Some(id) if post.boxes.contains_key(&id) => {
-                        post.dial(self.me, id);
-                        post.put(id, self.me, Letter::Seed(seed));
+                    Some(id) if transport.mailboxes.contains_key(&id) => {
+                        transport.dial(self.me, id);
+                        transport.deliver(id, self.me, Message::Seed(seed));
                     }
-                    _ => answers.push(Event::SeedDown { seed }),
+                    _ => events.push(Event::SeedDown { seed }),
                 },
-                Action::Disconnect { member, .. } => post.hang_up(self.me, member),
+                Action::Disconnect { member, .. } => transport.disconnect(self.me, member),
                 Action::Persist { seq, what } => {
                     match what {
                         Persist::EpochCeiling(ceiling) => self.disk.epoch_ceiling = ceiling,
@@ -181,13 +179,13 @@ impl Runner {
                             self.member.view().snapshot(&mut self.disk.records);
                         }
                     }
-                    answers.push(Event::Persisted { seq }); // after it is on disk (R15)
+                    events.push(Event::Persisted { seq }); // only after the write is durable (R15)
                 }
-                Action::Notify(notice) => _ = self.told.send((self.me, notice)),
-                Action::Wait { until, .. } if answers.is_empty() => return until,
+                Action::Notify(notification) => _ = self.notify_tx.send((self.me, notification)),
+                Action::Wait { until, .. } if events.is_empty() => return until,
                 Action::Wait { .. } => {
-                    for answer in answers.drain(..) {
-                        self.member.handle(now(self.clock), answer).expect("none of these is ever refused");
+                    for event in events.drain(..) {
+                        self.member.handle(now(self.clock), event).expect("these events are always accepted");
                     }
                 }
             }
@@ -195,18 +193,18 @@ impl Runner {
     }
 }
 
-/// Starts a member, or restarts it with what was on its disk.
+/// Starts a member, or restarts it from its persisted state.
 fn start(
     identity: &Identity,
     disk: PersistedState,
     seeds: Vec<MemberId>,
-    post: &Arc<Mutex<Post>>,
-    told: &Sender<(MemberId, Notification)>,
+    transport: &Arc<Mutex<Transport>>,
+    notify_tx: &Sender<(MemberId, Notification)>,
 ) -> Result<JoinHandle<PersistedState>, Error> {
-    let (clock, me, (letters, mailbox)) = (Instant::now(), identity.id(), channel());
+    let (clock, me, (sender, mailbox)) = (Instant::now(), identity.id(), channel());
     let config = Config {
         root: identity.root.clone(),
-        addrs: vec!["127.0.0.1:1".parse()?], // unused, but nobody dials a member without one
+        addrs: vec!["127.0.0.1:1".parse()?], // unused, but members without an address are never dialled
         tags: Vec::new(),
         seeds: Seeds::named(seeds.len() as u16),
         recovery: RecoveryPolicy::default(),
@@ -214,34 +212,34 @@ fn start(
     };
     let seed = RngSeed(generate_key().scalar()); // any 32 random bytes
     let member = Protocol::new(config, identity.local(), disk.clone(), seed, now(clock))?;
-    locked(post).boxes.insert(me, (letters, identity.certificate.der().to_vec()));
-    let (post, told) = (Arc::clone(post), told.clone());
-    let kept = VecDeque::new();
-    let runner = Runner { member, me, post, mailbox, kept, seeds, disk, told, clock };
+    locked(transport).mailboxes.insert(me, (sender, identity.certificate.der().to_vec()));
+    let (transport, notify_tx) = (Arc::clone(transport), notify_tx.clone());
+    let backlog = VecDeque::new();
+    let runner = Runner { member, me, transport, mailbox, backlog, seeds, disk, notify_tx, clock };
     Ok(thread::spawn(|| runner.run()))
 }
 
-/// Waits until three members have reported `what`.
-fn wait(
-    heard: &Receiver<(MemberId, Notification)>,
-    what: impl Fn(&Notification) -> Option<String>,
+/// Waits until three members have each reported a notification for which `describe` returns `Some`.
+fn wait_for_reports(
+    notify_rx: &Receiver<(MemberId, Notification)>,
+    describe: impl Fn(&Notification) -> Option<String>,
 ) -> Result<(), Error> {
-    let mut by = BTreeSet::new();
-    while by.len() < 3 {
-        let (member, notice) = heard.recv_timeout(Duration::from_secs(60))?;
-        if let Some(words) = what(&notice) {
-            println!("  {member:?} sees it {words}");
-            by.insert(member);
+    let mut reporters = BTreeSet::new();
+    while reporters.len() < 3 {
+        let (member, notification) = notify_rx.recv_timeout(Duration::from_secs(60))?;
+        if let Some(state) = describe(&notification) {
+            println!("  {member:?} reports it {state}");
+            reporters.insert(member);
         }
     }
     Ok(())
 }
 
 fn main() -> Result<(), Error> {
-    let wish = NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
+    let spec = NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
     let (begin, hour) = (now(Instant::now()).wall, Duration::from_secs(3600));
     let ca =
-        Authority::create(generate_key(), NetworkId(generate_key().scalar()), &wish, begin, begin + hour)?;
+        Authority::create(generate_key(), NetworkId(generate_key().scalar()), &spec, begin, begin + hour)?;
     let mut identities = Vec::new();
     for serial in 2..6 {
         let (key, id) = (generate_key(), MemberId(generate_key().scalar()));
@@ -249,30 +247,30 @@ fn main() -> Result<(), Error> {
         identities.push(Identity::new(ca.root().der(), &certificate, key)?);
     }
     let first = identities[0].id();
-    let (post, (told, heard)) = (Arc::new(Mutex::new(Post::default())), channel());
+    let (transport, (notify_tx, notify_rx)) = (Arc::new(Mutex::new(Transport::default())), channel());
     let mut threads = Vec::new();
     for identity in &identities {
         let seeds = if identity.id() == first { Vec::new() } else { vec![first] };
-        threads.push(start(identity, PersistedState::default(), seeds, &post, &told)?);
+        threads.push(start(identity, PersistedState::default(), seeds, &transport, &notify_tx)?);
     }
     let victim = identities[3].id();
-    let up = |notice: &Notification| match notice {
+    let up = |notification: &Notification| match notification {
         Notification::Up { member, epoch } if *member == victim => Some(format!("up, epoch {epoch}")),
         _ => None,
     };
-    let down = |notice: &Notification| match notice {
+    let down = |notification: &Notification| match notification {
         Notification::Down { accusation: by } if by.accused == victim => {
             Some(format!("down: accused by {:?} on ring {}", by.accuser, by.ring))
         }
         _ => None,
     };
-    println!("{victim:?} joins through {first:?}, as all do");
-    wait(&heard, up)?;
+    println!("{victim:?} joins through {first:?}, like every other member");
+    wait_for_reports(&notify_rx, up)?;
     println!("{victim:?} is killed");
-    locked(&post).put(first, victim, Letter::Kill);
+    locked(&transport).deliver(first, victim, Message::Kill);
     let disk = threads.remove(3).join().map_err(|_| "a member panicked")?;
-    wait(&heard, down)?;
-    println!("{victim:?} is started again, with what it had on disk");
-    threads.push(start(&identities[3], disk, vec![first], &post, &told)?);
-    wait(&heard, up)
+    wait_for_reports(&notify_rx, down)?;
+    println!("{victim:?} restarts from its persisted state");
+    threads.push(start(&identities[3], disk, vec![first], &transport, &notify_tx)?);
+    wait_for_reports(&notify_rx, up)
 }

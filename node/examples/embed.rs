@@ -1,7 +1,5 @@
-// A member in an event loop of its own. `embed DIR HOST:PORT` uses the identity that
-// `ifrit ca issue --out DIR` created, and joins through HOST:PORT. It asks each member that comes up who it
-// is, and answers the same question. You can kill and restart it at any time.
-#![expect(clippy::disallowed_methods, reason = "this is the edge: here clocks are read, to be handed in")]
+// A member driven by a custom event loop. `embed DIR HOST:PORT` loads the identity created by `ifrit ca issue --out DIR` and joins through HOST:PORT. It sends a "who are you?" request to each member that comes up, and responds to incoming requests. It can be killed and restarted at any time.
+#![expect(clippy::disallowed_methods, reason = "the event loop reads the clocks and passes the time in")]
 use ifrit_node::{
     Input, Node, NodeConfig, NodeEvent, Output, StreamEvent,
     ifrit_core::{Mono, Notification, Now, RecoveryPolicy, RngSeed, Wall},
@@ -15,11 +13,11 @@ use std::{
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let args: Vec<String> = std::env::args().collect();
-    let [_, dir, first] = &args[..] else { return Err("usage: embed DIR HOST:PORT".into()) };
+    let [_, dir, seed_addr] = &args[..] else { return Err("usage: embed DIR HOST:PORT".into()) };
     let (origin, socket) = (Instant::now(), UdpSocket::bind("0.0.0.0:0")?);
-    let towards = UdpSocket::bind("0.0.0.0:0")?;
-    towards.connect(first)?; // sends nothing, but shows this machine's address on that side
-    let own = SocketAddr::new(towards.local_addr()?.ip(), socket.local_addr()?.port());
+    let probe = UdpSocket::bind("0.0.0.0:0")?;
+    probe.connect(seed_addr)?; // sends nothing, but selects the local address that routes to the seed
+    let local_addr = SocketAddr::new(probe.local_addr()?.ip(), socket.local_addr()?.port());
     let now = || Now {
         mono: Mono(0) + origin.elapsed(),
         wall: Wall(SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)),
@@ -28,10 +26,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::io::Read::read_exact(&mut std::fs::File::open("/dev/urandom")?, &mut random)?;
     let mut store = Store::open(dir.as_ref())?;
     let config = NodeConfig {
-        identity: store.identity()?.ok_or("the directory holds no identity")?,
-        addrs: vec![own],
+        identity: store.identity()?.ok_or("no identity found in the directory")?,
+        addrs: vec![local_addr],
         tags: Vec::new(),
-        seeds: vec![first.clone()],
+        seeds: vec![seed_addr.clone()],
         contacts: None,
         stored: store.load().stored,
         seed: RngSeed(random),
@@ -44,7 +42,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         match node.poll(now()) {
             Output::Datagram { to, segment, bytes, .. } => {
                 for datagram in bytes.chunks(segment.unwrap_or(bytes.len())) {
-                    let _ = socket.send_to(datagram, to); // a network may lose it
+                    let _ = socket.send_to(datagram, to); // a failed send is equivalent to packet loss
                 }
             }
             Output::Persist { seq, what } => {
@@ -60,18 +58,19 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             Output::Notify(event) => match event {
                 NodeEvent::Member(Notification::Up { member, .. }) if member != me => {
                     println!("{member} is up");
-                    node.requests(now()).send(member, "who are you?".into(), Duration::from_secs(10)); // ends with a Reply
+                    node.requests(now()).send(member, "who are you?".into(), Duration::from_secs(10)); // completes with a `Reply` event
                 }
-                NodeEvent::Member(notice) => println!("{notice:?}"),
+                NodeEvent::Member(notification) => println!("{notification:?}"),
                 NodeEvent::Request { token, from, body } => {
-                    println!("{from} asks: {}", String::from_utf8_lossy(&body));
-                    node.requests(now()).respond(token, Ok(format!("{me}, in a loop of its own").into()));
+                    println!("request from {from}: {}", String::from_utf8_lossy(&body));
+                    node.requests(now())
+                        .respond(token, Ok(format!("{me}, running a custom event loop").into()));
                 }
                 NodeEvent::Reply { result: Ok(body), .. } => {
                     println!("reply: {}", String::from_utf8_lossy(&body))
                 }
                 NodeEvent::Reply { result: Err(error), .. } => println!("no reply: {error}"),
-                // A member that does not use a stream must close it, or the other side waits.
+                // Unused streams must be closed, or the peer will keep waiting.
                 NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => {
                     node.stream(now(), id).stop(0);
                     node.stream(now(), id).reset(0);
@@ -79,13 +78,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                 other => println!("{other:?}"),
             },
             Output::Wait { until, .. } => {
-                let wait = until.map_or(Duration::from_secs(1), |until| until.since(now().mono));
-                socket.set_read_timeout(Some(wait.max(Duration::from_millis(1))))?;
+                let timeout = until.map_or(Duration::from_secs(1), |until| until.since(now().mono));
+                socket.set_read_timeout(Some(timeout.max(Duration::from_millis(1))))?;
                 let input = match socket.recv_from(&mut buffer) {
                     Ok((len, from)) => {
                         Input::Datagram { from, local: None, ecn: None, bytes: &buffer[..len] }
                     }
-                    Err(_) => Input::Wake, // it is time to wake; too early does no harm
+                    Err(_) => Input::Wake, // timed out; waking early is harmless
                 };
                 node.handle(now(), input)?;
             }

@@ -1,56 +1,50 @@
-//! All that one Ifrit member needs around the protocol: QUIC links, requests, streams, broadcasts, files, enrolment.
+//! A complete Ifrit member: the membership protocol over QUIC, with requests, streams, broadcasts, storage and enrolment.
 //!
-//! The centre is [`Node`](node::Node), which does no I/O: datagrams go in and out of it, and it says when to call it
-//! again. Other modules do use sockets, files and the system's clock; the table says which.
+//! The central type is [`Node`], a state machine that performs no I/O. Pass it each [`Input`], then poll it for [`Output`]s until it asks you to wait. Most applications use `ifrit-tokio` or `ifrit-smol` instead, which run a `Node` behind a `Client`.
 //!
 //! ```text
-//!          your program
-//! ┌────────────▼─────────────────────────────────────────────────────────┐
-//! │ client        what programs call: Client, Builder, events, streams   │  feature `client`
-//! │ driver        the asynchronous loop: UDP socket, timer, disk, tasks  │  feature `client`
-//! ├──────────────────────────────────────────────────────────────────────┤
-//! │ node          Node: one turn after the other, without I/O            │
-//! │   app         requests, message streams, broadcast, signatures       │
-//! │   transport   QUIC and mutual TLS: the only module that knows quinn  │
-//! ├──────────────────────────────────────────────────────────────────────┤
-//! │ ifrit-core    Member: who is alive, and why                          │
-//! └──────────────────────────────────────────────────────────────────────┘
+//! ┌────────────────────────────────────────────────────────────────────┐
+//! │ client       the async API: Client, Builder, events, streams       │ feature `client`
+//! │ driver       the event loop: UDP socket, timer, disk, tasks        │ feature `client`
+//! ├───────────────────────── sans-IO boundary ─────────────────────────┤
+//! │ proto        Node                                                  │
+//! │   app        requests, message streams, gossip, broadcasts         │
+//! │   transport  QUIC and mutual TLS, on top of quinn-proto            │
+//! ├────────────────────────────────────────────────────────────────────┤
+//! │ ifrit-core   Protocol: which members are alive, and the evidence   │
+//! └────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Each module knows only those below it. Most programs use `ifrit-tokio` or `ifrit-smol`, which give the driver a
-//! runtime.
+//! The sans-IO types in `proto` are exported at the crate root. The other modules are:
 //!
-//! | module | what it does | I/O |
+//! | module | contents | I/O |
 //! |---|---|---|
-//! | [`node`] | one member behind two calls | none |
-//! | [`app`] | requests, message streams, broadcasts: their guarantees and errors | none |
-//! | [`member`], [`event`], [`tags`] | members and what happens to them, as programs see it | none |
-//! | [`history`] | the last transitions of members, with their evidence | none |
-//! | [`counters`], [`offenders`] | numbers for operators | none |
-//! | `metrics` (feature `metrics`) | the same as metrics for Prometheus | none |
-//! | [`gate`] | limits log lines that others can cause | none |
-//! | [`places`] | limits connections that others can open | none |
-//! | [`limits`] | all limits of this crate, each with its reason | none |
-//! | [`identity`] | key, certificate and root of a member | files |
-//! | [`store`] | epochs and the last view, safe against half-written files | files, one process per directory |
-//! | [`will`] | tells the others how a member's process ended | files, UDP |
-//! | [`invite`], [`enrol`] | from one line of text to an identity | blocking HTTPS with a pinned root |
-//! | [`authority`] | signs certificates | none |
-//! | [`open`] | networks without a certificate authority, without protection against liars | files |
-//! | `ca` (feature `ca`) | the certificate authority: invites, revocations, database, server | files, TCP |
-//! | `client` (feature `client`) | what programs call | by `driver` |
-//! | `testing` (features `ca` and `client`) | a network in one process, for tests of applications | by `driver` |
-//! | `driver` (feature `client`) | the loop around a `Node`, for any runtime | UDP, files, look-ups |
+//! | [`limits`] | every limit of this crate with its rationale, and rate limiters | none |
+//! | [`pki`] | identities, invites and certificate issuance | none |
+//! | [`store`] | a member's directory: identity, epochs, last view and wills | files; UDP for wills |
+//! | [`enrol`] | obtaining an identity from a CA, or in an open network | blocking HTTPS, files |
+//! | `ca` (feature `ca`) | the certificate authority, with its database and server | files, TCP |
+//! | `client`, `driver` (feature `client`) | the async API and its event loop, for any runtime | UDP, files, DNS |
+//! | `testing` (features `ca` and `client`) | an in-process network for application tests | as `driver` |
 //!
-//! # A loop of your own
-//! A whole member without any runtime, on a plain [`std::net::UdpSocket`]. Confirm a save with
-//! [`Input::Persisted`](node::Input::Persisted) only once it is on disk, so that no epoch is used twice (R15).
+//! # Delivery guarantees
+//!
+//! | | ordering | delivery | duplicates |
+//! |---|---|---|---|
+//! | request | none | completes exactly once; after an error, the handler may have run | the handler runs at most once |
+//! | message stream | in order, per direction | complete while the link is up. If the link is lost, both ends get an error, and the last messages may be lost. After a successful finish, the peer's transport has received everything | none |
+//! | gossip | none; only the current content is sent | once per Δ to the current ring neighbours, without retries; late replies are dropped | the same content is sent again in every round |
+//! | broadcast | in order, per run of an author | to every correct member that has joined and is connected through correct members, while the broadcast is stored (10 minutes, 4 MiB per author). Gaps are reported, unless the author crashed before any member fetched the broadcast. If an author equivocates, members may receive different payloads | none within a run of the receiver; after a restart, broadcasts that are still stored are delivered again |
+//!
+//! # Custom event loops
+//!
+//! This example runs a member on a plain [`std::net::UdpSocket`], without a runtime. Send [`Input::Persisted`] only after the data is on disk, so that an epoch is never reused (R15).
 //!
 //! ```no_run
 #![doc = include_str!("../examples/embed.rs")]
 //! ```
 //!
-//! No datagram can make [`Node::handle`](node::Node::handle) fail, panic, block or grow beyond [`limits`].
+//! No datagram can make [`Node::handle`] fail, panic, block or exceed the [`limits`].
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
@@ -85,7 +79,7 @@ pub use self::{
         addr::{dialable, host_of},
         event::{DownReason, Event, Evidence},
         member::Member,
-        tags::{TagError, Tags, misleads},
+        tags::{TagError, Tags, is_unprintable},
     },
 };
 pub use ifrit_core;

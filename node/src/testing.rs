@@ -1,4 +1,4 @@
-//! A whole network in one process, for tests of applications.
+//! An in-process network for testing applications.
 
 use crate::{
     ca::{self, ServeError, Server},
@@ -15,7 +15,7 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// The functions of a driver's module `testing`, for its runtime.
+/// Generates the functions of a driver's `testing` module for the given runtime.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! networks_for {
@@ -23,18 +23,18 @@ macro_rules! networks_for {
         #[doc(inline)]
         pub use $crate::testing::{Network, NetworkError};
 
-        /// Starts a CA and `count` members, and waits until each sees all others.
+        /// Starts a CA and `count` members, and waits until all members see each other.
         ///
         /// # Errors
-        /// [`NetworkError`].
+        /// Returns [`NetworkError`] if the network fails to start.
         pub async fn network(count: usize) -> Result<Network, NetworkError> {
             network_with(count, |_, builder| builder).await
         }
 
-        /// The same, but `with` configures each member. It gets the member's number, from 0.
+        /// Like [`network`], but calls `with` to configure each member, passing the member's zero-based index.
         ///
         /// # Errors
-        /// [`NetworkError`].
+        /// Returns [`NetworkError`] if the network fails to start.
         pub async fn network_with(
             count: usize,
             with: impl FnMut(usize, $crate::client::Builder<$runtime>) -> $crate::client::Builder<$runtime>,
@@ -44,12 +44,12 @@ macro_rules! networks_for {
     };
 }
 
-/// The least size for which test networks are planned.
+/// Minimum network size that test parameters are derived for.
 const MEMBERS_MIN: u32 = 8;
-/// How long the invite for the members is valid.
+/// Lifetime of the invite used to enrol the members.
 const INVITE_LIFETIME: Duration = Duration::from_secs(600);
-/// Time for the members to meet, which takes about a second.
-const JOIN_LIMIT: Duration = Duration::from_secs(60);
+/// Timeout for all members to discover each other, which normally takes about a second.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A CA and members on the loopback interface, with their files in a temporary directory.
 #[derive(Debug)]
@@ -59,32 +59,31 @@ pub struct Network {
     _dir: TempDir,
 }
 
-/// Why a network does not start.
+/// Error starting a test network.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NetworkError {
-    /// There is no temporary directory.
-    #[error("cannot create a temporary directory: {0}; is TMPDIR writable?")]
+    /// The temporary directory could not be created.
+    #[error("failed to create a temporary directory: {0}; is TMPDIR writable?")]
     Directory(#[from] io::Error),
-    /// The CA does not start.
+    /// The CA failed to start.
     #[error(transparent)]
     Ca(#[from] ServeError),
-    /// A member does not start.
+    /// A member failed to start.
     #[error(transparent)]
     Start(#[from] StartError),
     /// A member was stopped before it had joined.
     #[error(transparent)]
     Stopped(#[from] Stopped),
-    /// The members do not find each other.
-    #[error("the members did not meet within {} s: is UDP on 127.0.0.1 blocked?", JOIN_LIMIT.as_secs())]
-    Apart,
+    /// The members did not discover each other in time.
+    #[error("members did not discover each other within {} s: is UDP on 127.0.0.1 blocked?", JOIN_TIMEOUT.as_secs())]
+    JoinTimeout,
 }
 
-/// Starts a CA and `count` members, and waits until each sees all others. `with` configures each member; it
-/// gets the member's number.
+/// Starts a CA and `count` members, and waits until all members see each other. Calls `with` to configure each member, passing the member's index.
 ///
 /// # Errors
-/// [`NetworkError`].
+/// Returns [`NetworkError`] if the network fails to start.
 pub async fn network<R: Runtime>(
     runtime: R,
     count: usize,
@@ -92,51 +91,51 @@ pub async fn network<R: Runtime>(
 ) -> Result<Network, NetworkError> {
     let dir = tempfile::tempdir()?;
     let uses = u32::try_from(count.max(1)).unwrap_or(u32::MAX);
-    let wish =
+    let spec =
         NetworkSpec { members: uses.max(MEMBERS_MIN), preset: Preset::Local, ..NetworkSpec::default() };
-    let ca = ca::builder(dir.path().join("ca")).network(wish).start().await?;
+    let ca = ca::builder(dir.path().join("ca")).network(spec).start().await?;
     let invite = ca.invite_many(uses, INVITE_LIFETIME).await.map_err(ServeError::from)?;
     let mut starts = (0..count).map(|n| {
         let builder = Builder::new(runtime.clone()).data_dir(dir.path().join(n.to_string())).invite(&invite);
         with(n, builder.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))).start()
     });
     let mut members = Vec::new();
-    // The first one starts alone, so that the CA can name it to the others.
+    // Start the first member on its own, so that the CA can hand it out as a contact to the rest.
     if let Some(first) = starts.next() {
         members.push(first.await?);
     }
     members.extend(try_join_all(starts).await?);
-    meet(&runtime, &members).await?;
+    wait_for_convergence(&runtime, &members).await?;
     Ok(Network { members, ca, _dir: dir })
 }
 
-/// Waits until each member sees all others.
-async fn meet(runtime: &impl Runtime, members: &[Client]) -> Result<(), NetworkError> {
+/// Waits until all members see each other.
+async fn wait_for_convergence(runtime: &impl Runtime, members: &[Client]) -> Result<(), NetworkError> {
     let count = members.len();
-    let meetings =
+    let waits =
         members.iter().map(|member| member.wait_for(move |view| view.joined() && view.live() == count));
-    let all = pin!(try_join_all(meetings));
-    let limit = pin!(runtime.sleep_until(runtime.now() + JOIN_LIMIT));
-    match select(all, limit).await {
-        Either::Left((met, _)) => Ok(met.map(drop)?),
-        Either::Right(_) => Err(NetworkError::Apart),
+    let all = pin!(try_join_all(waits));
+    let timeout = pin!(runtime.sleep_until(runtime.now() + JOIN_TIMEOUT));
+    match select(all, timeout).await {
+        Either::Left((result, _)) => Ok(result.map(drop)?),
+        Either::Right(_) => Err(NetworkError::JoinTimeout),
     }
 }
 
 impl Network {
-    /// The members, in the order of their numbers.
+    /// Returns the members, ordered by index.
     pub fn members(&self) -> &[Client] {
         &self.members
     }
 
-    /// The CA, for invites and revocations.
+    /// Returns the CA, which can be used for invites and revocations.
     pub fn ca(&self) -> &Server {
         &self.ca
     }
 
     /// Stops all members and the CA, and removes their files.
     pub async fn stop(self) {
-        // Some may have been stopped already.
+        // Ignore errors: some members may already have been stopped.
         join_all(self.members.iter().map(Client::stop)).await;
         self.ca.stop().await;
     }

@@ -9,21 +9,18 @@
 //!                      └── interceptor of a Byzantine member ◄─┘
 //! ```
 //!
-//! Each module depends only on the modules listed above it:
+//! [`run`] executes a [`Scenario`] and returns its [`Outcome`]. A [`World`] can also be driven directly.
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`rng`], [`wire`], [`pki`] | random decisions; frame encoding; the CA, keys and certificates |
-//! | [`world`] | processes, links, clocks and disks of all members, in virtual time |
-//! | [`snapshot`] | the ground truth of a run and the members' views |
-//! | [`adversary`], [`testing`], [`invariant`] | Byzantine strategies; test helpers; rules that hold in every run |
-//! | [`scenario`] | scenario files |
-//! | [`run`] | a single run: timeline, expectations, stats |
-//! | [`trace`], [`report`] | run recordings; HTML reports and summaries |
+//! | [`scenario`] | scenario files: parsing, generation and shrinking |
+//! | [`world`] | processes, links, clocks, disks and keys of all members, in virtual time |
+//! | [`adversary`] | Byzantine strategies |
+//! | [`invariant`] | properties that must hold in every run, and the flaws that they cover |
+//! | [`trace`] | recordings of runs, for reports and replay |
 //! | [`app`] | your service on real nodes, in virtual time |
-//! | [`search`](mod@search), [`shrink`](mod@shrink) | searching for new attacks; minimising failing scenarios |
-//!
-//! [`checks`] explains how the protocol is checked and which flaws the checks cover.
+//! | [`search`] | the search for new attacks |
+//! | [`wire`] | frame encoding, for attackers and tests |
 //!
 //! # Write a scenario
 //! A scenario is a TOML file. [`scenario`] documents all keys, and `sim/scenarios/` contains examples. Here is a minimal scenario:
@@ -52,7 +49,7 @@
 //! A run fails if an expectation is not met or an invariant is violated. `ifrit-sim shrink FILE --seed N` then writes a minimised scenario that fails in the same way. Add it to `../tests/regressions/`.
 //!
 //! # Add a strategy
-//! Create a file in `src/adversary/strategies/` that defines a `STRATEGY`, and add it to [`STRATEGIES`](adversary::STRATEGIES). A strategy creates an [`Interceptor`](world::interceptor::Interceptor), which can inspect and modify the messages that its member sends and receives, and can inject messages signed with the member's key. Begin the file with the attacker's goal and the rule that defeats the attack. Test that the strategy actually attacks, because an inert strategy proves nothing.
+//! Create a file in `src/adversary/strategies/` that defines a `STRATEGY`, and add it to [`STRATEGIES`](adversary::STRATEGIES). A strategy creates an [`Interceptor`](world::Interceptor), which can inspect and modify the messages that its member sends and receives, and can inject messages signed with the member's key. Begin the file with the attacker's goal and the rule that defeats the attack. Test that the strategy actually attacks, because an inert strategy proves nothing.
 //!
 //! # Search for attacks
 //! `ifrit-sim search` explores the messages that a few Byzantine members can send until a correct member is removed. Run it after every change to a rule about notes, accusations or their ages:
@@ -64,7 +61,7 @@
 //! ifrit-sim search --show PLAN                                           # describes a counterexample
 //! ```
 //!
-//! Any new record type must be added to [`search`](mod@search).
+//! Any new record type must be added to [`search`].
 //!
 //! # Use several machines
 //! `--shard I/N` runs one of N shards of a sweep. `--results` reads the shards' output, executes any missing runs, and prints the combined summary. With ssh:
@@ -104,7 +101,7 @@
 //! ```
 //!
 //! # Add an invariant
-//! Create a file in `src/invariant/` with a type that implements [`Invariant`](invariant::Invariant), and add it to [`all`](invariant::all). The invariant receives a [`Snapshot`](snapshot::Snapshot) on every notification, every virtual second, and at the end of the run. Check incrementally, because runs have up to 10⁴ members. To show that the invariant can fail, plant a bug that it catches (`core/src/planted.rs`).
+//! Create a file in `src/invariant/` with a type that implements [`Invariant`](invariant::Invariant), and add it to [`all`](invariant::all). The invariant receives a [`Snapshot`](world::Snapshot) on every notification, every virtual second, and at the end of the run. Check incrementally, because runs have up to 10⁴ members. To show that the invariant can fail, plant a bug that it catches (`core/src/planted.rs`).
 //!
 //! # Test your service
 //! [`app`] runs your service in virtual time. Handlers, requests, streams and events work as they do with `ifrit-tokio`. `examples/shards.rs` uses it to find a bug in a sharded service.

@@ -47,7 +47,10 @@ fn default_features_link_no_database_or_metrics() {
         }
     }
     assert!(!links("ifrit-node", "client", "redb"), "the client must not link the CA");
-    assert!(links("ifrit-smol", "ca", "redb") && !links("ifrit-smol", "ca", "tokio"), "the CA must run on smol");
+    assert!(
+        links("ifrit-smol", "ca", "redb") && !links("ifrit-smol", "ca", "tokio"),
+        "the CA must run on smol"
+    );
     assert!(links("ifrit-node", "ca", "redb") && links("ifrit", "", "redb"));
     assert!(links("ifrit-tokio", "metrics", "prometheus-client"));
 }

@@ -26,7 +26,7 @@ use tokio::{
 };
 
 /// Environment variable that passes the supervisor's PID to the agent.
-const SUPERVISOR_PID_VAR: &str = "_IFRIT_KEEPER";
+const SUPERVISOR_PID_VAR: &str = "_IFRIT_SUPERVISOR";
 /// Signal that the kernel sends to the agent when its supervisor exits.
 const PARENT_DEATH_SIGNAL: (Signal, SignalKind) = (Signal::USR1, SignalKind::user_defined1());
 /// Signals that the supervisor forwards to the agent. systemd's watchdog sends `ABORT`.

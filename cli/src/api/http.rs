@@ -127,7 +127,7 @@ where
             (true, Some(request)) => Ok(answer(request)),
         };
         async move {
-            let _work = place.work();
+            let _work = place.mark_busy();
             let response = match answer {
                 Ok(answer) => answer.await,
                 Err(response) => response,

@@ -7,7 +7,7 @@ use self::error::format_error;
 use anstyle::{AnsiColor, Style};
 use comfy_table::{ContentArrangement, Table, presets};
 use data_encoding::HEXLOWER;
-use ifrit_node::misleads;
+use ifrit_node::is_unprintable;
 use serde::Serialize;
 use std::{
     fmt,
@@ -145,7 +145,7 @@ pub(crate) fn columns<const N: usize>(rows: impl Iterator<Item = [String; N]>) -
 
 /// Escapes characters in peer-supplied text that could control the terminal.
 pub(crate) fn sanitise(text: &str) -> String {
-    let escape = |c: char| misleads(c) && c != '\n' && c != '\t';
+    let escape = |c: char| is_unprintable(c) && c != '\n' && c != '\t';
     text.chars()
         .flat_map(|c| if escape(c) { c.escape_default().collect::<Vec<_>>() } else { vec![c] })
         .collect()

@@ -93,7 +93,7 @@ pub(crate) fn fixed(network: &NetworkParams) -> Vec<Derived> {
             Duration::from_secs(network.lease_s.into()),
             "time after which a silent member is removed",
         ),
-        time("allowance_ms", Duration::from_secs(network.max_clock_skew_s.into()), "maximum clock skew"),
+        time("max_clock_skew_ms", Duration::from_secs(network.max_clock_skew_s.into()), "maximum clock skew"),
     ]
 }
 
@@ -116,7 +116,7 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
             "consecutive missed pings that trigger an accusation",
         ),
         number("misses_max", MISSES_MAX, "miss threshold at the highest measured loss"),
-        time("answer_time_ms", params.rebuttal_timeout, "rebuttal timeout for an accused member"),
+        time("rebuttal_timeout_ms", params.rebuttal_timeout, "rebuttal timeout for an accused member"),
         time("delta_ms", params.delta, "Delta: time within which a message must reach every correct member"),
         time(
             "expected_detection_ms",

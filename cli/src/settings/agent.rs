@@ -104,8 +104,8 @@ pub(crate) struct AgentSettings {
     /// The agent then runs as the child of a supervisor process, which holds no key, forwards signals and returns the agent's exit code. Set to false if a tool requires the process that it started to be the agent itself.
     #[arg(long, value_name = "true|false", help_heading = "Behaviour", default_value_t = true,
         action = ArgAction::Set, num_args = 0..=1, require_equals = true,
-        default_missing_value = "true", hide_possible_values = true)]
-    pub(crate) keeper: bool,
+        default_missing_value = "true", hide_possible_values = true, alias = "keeper")]
+    pub(crate) supervisor: bool,
     /// Path of the control socket for `ifrit members` and other tools, instead of control.sock in the directory
     ///
     /// Limited to about 90 bytes. Pass this path to the tools as --dir.

@@ -181,8 +181,8 @@ impl Process {
     /// Spawns an arbitrary command.
     pub(crate) fn spawn(world: &World, name: &str, mut command: Command) -> Self {
         let (out, err) = output_paths(world, name);
-        // Disable the supervisor, so that tests kill and measure the agent itself. Supervisor tests pass --keeper.
-        command.env_remove("RUST_LOG").env("TMPDIR", world.tmp()).env("IFRIT_KEEPER", "false");
+        // Disable the supervisor, so that tests kill and measure the agent itself. Supervisor tests pass --supervisor.
+        command.env_remove("RUST_LOG").env("TMPDIR", world.tmp()).env("IFRIT_SUPERVISOR", "false");
         let (stdout, stderr) = (File::create(&out).unwrap(), File::create(&err).unwrap());
         let child = command.stdin(Stdio::piped()).stdout(stdout).stderr(stderr).spawn().unwrap();
         Self { child, out, err }

@@ -61,7 +61,7 @@ fn members_can_swap_addresses_and_networks_do_not_mix() {
     }
     // Start a member of another network at agent 2's former address.
     other.start_with(site.lab.on(2, &ifrit()), 0, &["--seed-addr", &format!("{}:8301", ip(0))]);
-    site.agents[0].wait_for_log(&format!("an incoming handshake failed addr={}", ip(2)));
+    site.agents[0].wait_for_log(&format!("incoming handshake failed addr={}", ip(2)));
     site.start(2, 3, &[]);
     assert_eq!(other.agents[0].query(&other.world, "members", &[]).len(), 1);
     other.stop(0);

@@ -59,17 +59,17 @@ impl Load {
     pub fn each(&self) -> [(&'static str, usize, usize); 11] {
         let max = Self::MAX;
         [
-            ("links of strangers", self.non_neighbours, max.non_neighbours),
-            ("records in an inbox", self.inbox, max.inbox),
-            ("bytes in an inbox", self.inbox_bytes, max.inbox_bytes),
-            ("records to ask of one link", self.wants, max.wants),
-            ("bytes on a lane", self.lane, max.lane),
-            ("notes that wait", self.waiting_notes, max.waiting_notes),
+            ("non-neighbour links", self.non_neighbours, max.non_neighbours),
+            ("inbox records", self.inbox, max.inbox),
+            ("inbox bytes", self.inbox_bytes, max.inbox_bytes),
+            ("wanted records", self.wants, max.wants),
+            ("lane bytes", self.lane, max.lane),
+            ("deferred notes", self.waiting_notes, max.waiting_notes),
             ("pulls", self.pulls, max.pulls),
             ("failed signatures", self.failed, max.failed),
-            ("value sets to come", self.value_sets, max.value_sets),
-            ("bytes of values to process", self.value_bytes, max.value_bytes),
-            ("bytes not drained", self.outbox, max.outbox),
+            ("pending value sets", self.value_sets, max.value_sets),
+            ("pending value bytes", self.value_bytes, max.value_bytes),
+            ("outbox bytes", self.outbox, max.outbox),
         ]
     }
 }

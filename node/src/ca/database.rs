@@ -1,8 +1,6 @@
-//! The CA's database: key, root, invites, issued certificates and a log.
+//! The CA database, which stores the key, the root, invites, issued certificates and an audit log.
 //!
-//! Every change is one transaction, and is on disk before anyone learns of it. So an invite cannot be used
-//! without its certificate being recorded, or the other way round. Of an invite's secret only the hash is
-//! stored. Records are JSON, so that fields can be added.
+//! Each change is a single transaction that is durable before its result is returned. Consuming an invite and recording the certificate are therefore atomic. Invite secrets are stored only as hashes. Records are encoded as JSON so that fields can be added later.
 
 use super::{DATABASE_FILE, error::CaError, rows};
 use crate::{
@@ -23,13 +21,12 @@ use std::{
     time::Duration,
 };
 
-/// Default lifetime of a member's certificate; see [`Ca::set_lifetime`]. A certificate never outlives the
-/// root.
+/// Default lifetime of a member certificate; see [`Ca::set_lifetime`]. A certificate never outlives the root.
 pub const MEMBER_VALIDITY: Duration = Duration::from_secs(365 * 86_400);
-/// Entries of the log. The oldest are deleted.
+/// Maximum number of audit log entries. The oldest entries are deleted first.
 pub const AUDIT_MAX: u64 = 100_000;
 
-/// The source in the log for commands of the operator.
+/// Source recorded in the audit log for operator commands.
 pub(super) const OPERATOR: &str = "operator";
 
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
@@ -39,40 +36,38 @@ pub(super) const ISSUED: TableDefinition<'_, u64, &[u8]> = TableDefinition::new(
 pub(super) const BY_KEY: TableDefinition<'_, &[u8], u64> = TableDefinition::new("by_key");
 /// Hash of the secret → [`InviteRecord`](rows::InviteRecord).
 pub(super) const INVITES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("invites");
-/// Member id → [`CallRecord`](rows::CallRecord).
-pub(super) const HEARD: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("heard");
-/// Number → JSON; at most [`AUDIT_MAX`] entries.
+/// Member ID → [`CheckInRecord`](rows::CheckInRecord).
+pub(super) const CHECK_INS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("heard");
+/// Entry number → JSON; at most [`AUDIT_MAX`] entries.
 pub(super) const AUDIT: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("audit");
 
-/// A CA with its database, locked for this process until dropped.
+/// A CA and its database, which stays locked by this process until the value is dropped.
 #[derive(Debug)]
 pub struct Ca {
     dir: PathBuf,
     pub(super) db: Database,
-    /// The current signer. Transactions that write read it inside the transaction, so that nothing is signed
-    /// by a root that was replaced meanwhile.
+    /// The current signer. Writers read it from within their transaction, so that they never sign with a root that has since been replaced.
     pub(super) authority: RwLock<Arc<Authority>>,
-    /// When this process got its first request. It could not hear from members before.
-    pub(super) began: OnceLock<Wall>,
+    /// Time at which this process received its first request. Members could not have checked in with it earlier.
+    pub(super) started_at: OnceLock<Wall>,
 }
 
 impl Ca {
-    /// Creates a network: key, root and database in `dir`, which is created with mode 0700 if missing.
+    /// Creates a new network, with its key, root and database in `dir`. The directory is created with mode 0700 if it does not exist.
     ///
     /// # Errors
-    /// [`CaError::Exists`] if there is a CA already, which stays unchanged. After other errors nothing usable
-    /// is left.
-    pub fn init(dir: &Path, wish: &NetworkSpec, now: Wall) -> Result<Self, CaError> {
+    /// Returns [`CaError::Exists`] if `dir` already contains a CA, which is left unchanged. Other errors leave no usable CA behind.
+    pub fn init(dir: &Path, spec: &NetworkSpec, now: Wall) -> Result<Self, CaError> {
         let mut network = NetworkId([0; 32]);
         fill_random(&mut network.0);
         let not_after = now + ROOT_VALIDITY;
-        let authority = Authority::create(generate_key(), network, wish, backdated(now, 600), not_after)?;
+        let authority = Authority::create(generate_key(), network, spec, backdated(now, 600), not_after)?;
 
         // A root without a database belongs to an open network.
         if dir.join(ROOT_FILE).exists() {
             return Err(CaError::Exists(dir.into()));
         }
-        file::private_dir(dir).map_err(CaError::io(dir))?;
+        file::create_private_dir(dir).map_err(CaError::io(dir))?;
         let db = open(dir, true)?;
         if read_meta(&db, "root")?.is_some() {
             return Err(CaError::Exists(dir.into()));
@@ -85,11 +80,11 @@ impl Ca {
             write.open_table(ISSUED)?;
             write.open_table(BY_KEY)?;
             write.open_table(INVITES)?;
-            write.open_table(HEARD)?;
+            write.open_table(CHECK_INS)?;
         }
         log(&write, now, "init", &authority.root().params.id.to_string(), OPERATOR)?;
         write.commit()?;
-        let ca = Self::with(dir, db, authority);
+        let ca = Self::from_parts(dir, db, authority);
         ca.write_root()?;
         Ok(ca)
     }
@@ -97,56 +92,56 @@ impl Ca {
     /// Opens the CA in `dir`.
     ///
     /// # Errors
-    /// [`CaError::Missing`], [`CaError::Busy`], or a problem with the database.
+    /// Returns [`CaError::Missing`], [`CaError::Busy`] or a database error.
     pub fn open(dir: &Path) -> Result<Self, CaError> {
         if !dir.join(DATABASE_FILE).exists() {
             return Err(CaError::Missing(dir.into()));
         }
-        let ca = Self::of(dir, open(dir, false)?)?;
-        // An earlier process may have ended before it wrote the file.
+        let ca = Self::from_database(dir, open(dir, false)?)?;
+        // A previous process may have exited before writing the root file.
         ca.write_root()?;
         Ok(ca)
     }
 
-    fn of(dir: &Path, db: Database) -> Result<Self, CaError> {
+    fn from_database(dir: &Path, db: Database) -> Result<Self, CaError> {
         let root = read_meta(&db, "root")?.ok_or_else(|| CaError::Missing(dir.into()))?;
         let scalar = read_meta(&db, "key")?.and_then(|scalar| scalar.try_into().ok());
         let key = scalar.as_ref().and_then(P256Signer::from_scalar).ok_or(CaError::Damaged("key"))?;
-        Ok(Self::with(dir, db, Authority::open(key, &root)?))
+        Ok(Self::from_parts(dir, db, Authority::open(key, &root)?))
     }
 
-    fn with(dir: &Path, db: Database, authority: Authority) -> Self {
-        Self { dir: dir.into(), db, authority: RwLock::new(Arc::new(authority)), began: OnceLock::new() }
+    fn from_parts(dir: &Path, db: Database, authority: Authority) -> Self {
+        Self { dir: dir.into(), db, authority: RwLock::new(Arc::new(authority)), started_at: OnceLock::new() }
     }
 
     pub(super) fn begin(&self) -> Result<WriteTransaction, CaError> {
         begin(&self.db)
     }
 
-    /// The network's root. After a change of root, it includes the former one.
+    /// Returns the network's root. After a rotation, it includes the previous root.
     pub fn root(&self) -> Root {
         self.authority().root().clone()
     }
 
-    /// The current signer.
+    /// Returns the current signer.
     pub fn authority(&self) -> Arc<Authority> {
-        // A poisoned lock is fine: the value is replaced as a whole.
+        // Lock poisoning is harmless because the value is always replaced as a whole.
         Arc::clone(&self.authority.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Writes the root certificate to its file, unless it is there already.
+    /// Writes the root certificate to its file, unless the file is already up to date.
     pub(super) fn write_root(&self) -> Result<(), CaError> {
         let (path, pem) = (self.dir.join(ROOT_FILE), root_pem(&self.root()));
-        if fs::read(&path).is_ok_and(|there| there == pem.as_bytes()) {
+        if fs::read(&path).is_ok_and(|existing| existing == pem.as_bytes()) {
             return Ok(());
         }
         file::write_atomic(&path, pem.as_bytes()).map_err(CaError::io(&path))
     }
 
-    /// Stores the address of the CA's service (`host:port`), for invites.
+    /// Stores the address of the CA service (`host:port`) for use in invites.
     ///
     /// # Errors
-    /// [`CaError`]. Nothing was changed.
+    /// Returns a [`CaError`] if the write fails, leaving the database unchanged.
     pub fn set_address(&self, address: &str) -> Result<(), CaError> {
         let write = self.begin()?;
         write.open_table(META)?.insert("address", address.as_bytes())?;
@@ -156,7 +151,7 @@ impl Ca {
     /// Sets the lifetime of certificates issued from now on. The default is [`MEMBER_VALIDITY`].
     ///
     /// # Errors
-    /// [`CaError`]. Nothing was changed.
+    /// Returns a [`CaError`] if the write fails, leaving the database unchanged.
     pub fn set_lifetime(&self, lifetime: Duration) -> Result<(), CaError> {
         let ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
         let write = self.begin()?;
@@ -170,17 +165,17 @@ impl Ca {
         Ok(Duration::from_millis(u64::from_be_bytes(ms)))
     }
 
-    /// The last known address of the CA's service.
+    /// Returns the last known address of the CA service.
     ///
     /// # Errors
-    /// [`CaError`].
+    /// Returns a [`CaError`] if the database cannot be read.
     pub fn address(&self) -> Result<Option<String>, CaError> {
         let address = read_meta(&self.db, "address")?.map(String::from_utf8);
         address.transpose().map_err(|_| CaError::Damaged("address"))
     }
 }
 
-/// Opens the database. Only the owner may read its file.
+/// Opens the database. A newly created file is accessible only to its owner.
 fn open(dir: &Path, create: bool) -> Result<Database, CaError> {
     let path = dir.join(DATABASE_FILE);
     let mut options = OpenOptions::new();
@@ -198,9 +193,7 @@ fn open(dir: &Path, create: bool) -> Result<Database, CaError> {
     Err(CaError::Missing(dir.into()))
 }
 
-/// Starts a transaction with a two-phase commit. With one phase, redb can lose committed data if it crashes
-/// again during recovery. It would also rely on checksums, which strangers could try to forge, to find the
-/// last commit.
+/// Starts a transaction that uses two-phase commit. With single-phase commit, redb can lose committed data if it crashes again during recovery. It would also identify the last commit by checksums, which an attacker could try to forge.
 fn begin(db: &Database) -> Result<WriteTransaction, CaError> {
     let mut write = db.begin_write()?;
     write.set_two_phase_commit(true);
@@ -215,17 +208,17 @@ pub(super) fn read_meta(db: &Database, name: &str) -> Result<Option<Vec<u8>>, Ca
     }
 }
 
-/// Adds an entry to the log, in the transaction that it describes.
+/// Appends an audit log entry as part of the transaction that it describes.
 pub(super) fn log(
     write: &WriteTransaction,
     now: Wall,
-    what: &str,
+    action: &str,
     detail: &str,
     from: &str,
 ) -> Result<(), CaError> {
     let mut table = write.open_table(AUDIT)?;
     let next = table.last()?.map_or(0, |(number, _)| number.value() + 1);
-    table.insert(next, &rows::audit(now, what, detail, from)[..])?;
+    table.insert(next, &rows::audit(now, action, detail, from)[..])?;
     while table.len()? > AUDIT_MAX {
         table.pop_first()?;
     }

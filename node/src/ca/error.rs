@@ -1,4 +1,4 @@
-//! Errors of the CA.
+//! CA error types.
 
 use super::{DATABASE_FILE, OVERLAP_MIN};
 use crate::pki::authority::{AuthorityError, CsrError};
@@ -8,17 +8,17 @@ use std::{
     time::Duration,
 };
 
-/// Why the CA cannot do something. Nothing was changed.
+/// Error returned by CA operations. The failed operation has no effect.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CaError {
     /// The directory contains no CA.
-    #[error("{} holds no CA: make one with `ifrit ca init --dir {}`", .0.display(), .0.display())]
+    #[error("{} contains no CA: create one with `ifrit ca init --dir {}`", .0.display(), .0.display())]
     Missing(PathBuf),
-    /// The directory contains a CA already.
-    #[error("{} holds a CA already: use it, or choose another directory", .0.display())]
+    /// The directory already contains a CA.
+    #[error("{} already contains a CA: use it, or choose another directory", .0.display())]
     Exists(PathBuf),
-    /// Another process uses the CA.
+    /// The CA is in use by another process.
     #[error("the CA in {} is in use by another process", .0.display())]
     Busy(PathBuf),
     /// The directory cannot be read or written.
@@ -26,80 +26,80 @@ pub enum CaError {
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// The cause.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The database is damaged or cannot be written.
-    #[error("the CA's database: {0}; if it is damaged, restore {DATABASE_FILE} from a backup")]
+    /// The database is corrupt or cannot be written.
+    #[error("CA database error: {0}; if the database is corrupt, restore {DATABASE_FILE} from a backup")]
     Database(#[source] Box<redb::Error>),
-    /// A record is invalid.
-    #[error("the CA's database is damaged ({0}): restore {DATABASE_FILE} from a backup")]
+    /// A database record is invalid.
+    #[error("the CA database is corrupt ({0}): restore {DATABASE_FILE} from a backup")]
     Damaged(&'static str),
     /// The parameters, the root or the key are invalid.
     #[error(transparent)]
     Authority(#[from] AuthorityError),
-    /// Too many invites are valid.
+    /// The maximum number of invites has been reached.
     #[error(
-        "{} invites are valid already: wait until some expire, or make one with more uses",
+        "limit of {} invites reached: wait for some to expire, or create invites with more uses",
         super::INVITES_MAX
     )]
     TooManyInvites,
     /// The CA has never issued a certificate to this member.
     #[error(
-        "the CA has no certificate of a member {0}. It knows ids only: `ifrit members` shows them beside the names, `ifrit ca list` all"
+        "no certificate found for member {0}: the CA identifies members by ID, not by name; look up the ID with `ifrit members`, or list all IDs with `ifrit ca list`"
     )]
     NoMember(String),
-    /// Several members' ids start with this text.
-    #[error("{0} matches several members: give more digits (`ifrit ca list`)")]
+    /// The ID prefix matches more than one member.
+    #[error("{0} matches multiple members: use a longer prefix (see `ifrit ca list`)")]
     Ambiguous(String),
     /// The revocation list is full.
     #[error(
-        "{} revoked members have unexpired certificates: wait until some expire, or make a new network with \
-         shorter certificates (`--cert-lifetime`)",
+        "{} revoked members have unexpired certificates: wait for some to expire, or create a new network with \
+         a shorter certificate lifetime (`--cert-lifetime`)",
         ifrit_core::limits::REVOKED_MAX
     )]
     TooManyRevoked,
-    /// An earlier change of root is not finished.
-    #[error("this network's root has just followed another one: the next must wait")]
+    /// The previous root rotation is still in progress.
+    #[error("the root was rotated recently: the next rotation must wait")]
     Rotating(Duration),
     /// The overlap is too short for members to renew.
-    #[error("an overlap is at least {} s: every member renews within it", OVERLAP_MIN.as_secs())]
+    #[error("the overlap must be at least {} s, so that every member has time to renew", OVERLAP_MIN.as_secs())]
     ShortOverlap,
-    /// The member with this key is revoked.
-    #[error("the member with this key was revoked: a new member needs a new key")]
+    /// The key belongs to a revoked member.
+    #[error("this key belongs to a revoked member: generate a new key")]
     RevokedKey,
-    /// The CA knows no such invite.
-    #[error("there is no invite {0}: `ifrit ca invites` lists them")]
+    /// No invite with this ID exists.
+    #[error("invite {0} not found: list the invites with `ifrit ca invites`")]
     NoInvite(String),
 }
 
-/// Why a member gets no certificate. Nothing was changed.
+/// Reason for rejecting a certificate request. A rejected request has no effect.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The CA never issued this invite, or has forgotten it.
-    #[error("the CA does not know this invite")]
+    /// The CA never issued this invite, or has since deleted it.
+    #[error("unknown invite")]
     UnknownInvite,
     /// The invite has expired.
-    #[error("the invite has expired: ask for a new one")]
+    #[error("the invite has expired: request a new one")]
     ExpiredInvite,
-    /// The invite was used as often as allowed.
-    #[error("the invite is used up: ask for a new one")]
+    /// The invite has no uses left.
+    #[error("the invite has been used up: request a new one")]
     UsedUpInvite,
     /// The operator has withdrawn the invite.
-    #[error("the invite was withdrawn: ask for a new one")]
+    #[error("the invite was withdrawn: request a new one")]
     WithdrawnInvite,
-    /// The member is revoked, and its key gets no more certificates.
+    /// The member has been revoked, so no more certificates are issued for its key.
     #[error("this member was revoked: enrol with a new key and a new invite")]
     Revoked,
     /// The certificate request is invalid.
     #[error(transparent)]
     Csr(#[from] CsrError),
-    /// The certificate is not a current one of this CA, or does not belong to this key.
-    #[error("only a member's current certificate can be renewed, by its own key")]
+    /// The certificate is not currently valid, was not issued by this CA, or does not match the key.
+    #[error("renewal requires a valid member certificate and its key")]
     NotRenewable,
-    /// The CA itself has a problem.
-    #[error("the CA cannot issue now: {0}")]
+    /// An internal CA error occurred.
+    #[error("the CA is currently unable to issue certificates: {0}")]
     Ca(#[from] CaError),
 }
 

@@ -1,31 +1,26 @@
-//! Remembers which members have called recently. New members get random ones of these as contacts.
+//! Tracks which members have checked in recently. New members receive a random sample of them as contacts.
 //!
-//! Members call regularly ([`Ca::call`]) and announce when they will call again. A member that does not is
-//! considered gone, and is no longer given as a contact. So it is useless to enrol many members in a row, and
-//! members stopped by an autoscaler are soon forgotten. Time in which the CA was down does not count as
-//! silence.
+//! Members check in periodically ([`Ca::check_in`]) and announce when their next check-in is due. A member that misses it is considered gone and is no longer handed out as a contact. As a result, enrolling many members in a row gains an attacker nothing, and members stopped by an autoscaler are removed quickly. CA downtime does not count against a member.
 //!
-//! A member that leaves says so. Otherwise newcomers would wait for it, and count it among the members of which
-//! more than half must answer (R16).
+//! A member notifies the CA when it leaves. Otherwise, new members would wait for it and count it when computing the majority that must respond (R16).
 
 use super::{
-    database::{Ca, HEARD},
+    database::{CHECK_INS, Ca},
     error::CaError,
-    rows::{CallRecord, Row},
+    rows::{CheckInRecord, Row},
 };
 use crate::{limits::CONTACTS_MAX, pki::identity::fill_random, proto::Contacts};
 use ifrit_core::{MemberId, RngSeed, Wall};
 use redb::{ReadableTable, WriteTransaction};
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
-/// The longest time for which a member is considered running without a call.
-const SILENCE_MAX: Duration = Duration::from_secs(2 * 3600);
-/// How late a call may be, since it takes a look-up, a connection and an answer.
+/// Maximum time for which a member is assumed to be running without a check-in.
+const CHECK_IN_INTERVAL_MAX: Duration = Duration::from_secs(2 * 3600);
+/// Grace period for late check-ins, which covers the DNS lookup, connection setup and response.
 const GRACE: Duration = Duration::from_secs(30);
 
 impl Ca {
-    /// Contacts for the member with this id and address. Forgets members that are gone. Members that have left are
-    /// named only if there is nobody else: they may be back, and have not called yet.
+    /// Returns contacts for the member with the given ID and address, and removes overdue members. Members that have left are included only if there are no others, since they may have restarted without checking in yet.
     pub(super) fn contacts(
         &self,
         write: &WriteTransaction,
@@ -33,58 +28,67 @@ impl Ca {
         addr: Option<SocketAddr>,
         now: Wall,
     ) -> Result<Contacts, CaError> {
-        let began = *self.began.get_or_init(|| now);
-        let mut table = write.open_table(HEARD)?;
-        table.retain(|_, row| CallRecord::decode(row).is_ok_and(|row| row.until(began) + GRACE >= now))?;
-        let (mut others, mut addrs, mut left) = (0, BTreeSet::new(), BTreeSet::new());
+        let started_at = *self.started_at.get_or_init(|| now);
+        let mut table = write.open_table(CHECK_INS)?;
+        table.retain(|_, row| {
+            CheckInRecord::decode(row).is_ok_and(|row| row.deadline(started_at) + GRACE >= now)
+        })?;
+        let (mut others, mut addrs, mut departed) = (0, BTreeSet::new(), BTreeSet::new());
         for entry in table.iter()? {
             let (id, row) = entry?;
             if me.is_some_and(|me| id.value() == me.0) {
                 continue;
             }
-            let call = CallRecord::decode(row.value())?;
-            if call.has_left() {
-                left.insert(call.addr);
+            let check_in = CheckInRecord::decode(row.value())?;
+            if check_in.has_left() {
+                departed.insert(check_in.addr);
             } else {
                 others += 1;
-                addrs.insert(call.addr);
+                addrs.insert(check_in.addr);
             }
         }
         if others == 0 {
-            addrs = left;
+            addrs = departed;
         }
-        addr.into_iter().for_each(|addr| _ = addrs.remove(&addr));
-        Ok(Contacts { addrs: draw(addrs.into_iter().collect()), others: Some(others) })
+        if let Some(addr) = addr {
+            addrs.remove(&addr);
+        }
+        Ok(Contacts { addrs: sample(addrs.into_iter().collect()), others: Some(others) })
     }
 }
 
-/// A random choice of [`CONTACTS_MAX`] addresses.
-fn draw(mut addrs: Vec<SocketAddr>) -> Vec<SocketAddr> {
+/// Returns a random sample of up to [`CONTACTS_MAX`] addresses.
+fn sample(mut addrs: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let mut seed = RngSeed([0; 32]);
     fill_random(&mut seed.0);
     let mut rng = seed.rng();
     let count = CONTACTS_MAX.min(addrs.len());
-    for at in 0..count {
-        let other = at + rng.below((addrs.len() - at) as u64) as usize;
-        addrs.swap(at, other);
+    for index in 0..count {
+        let other = index + rng.below((addrs.len() - index) as u64) as usize;
+        addrs.swap(index, other);
     }
     addrs.truncate(count);
     addrs
 }
 
-/// Records that a member is at `addr` and will call again within `again`, or has left if that is zero.
-pub(super) fn hear(
+/// Records that a member is at `addr` and will check in again within `interval`. A zero interval means that the member has left.
+pub(super) fn record_check_in(
     write: &WriteTransaction,
     id: &MemberId,
     addr: SocketAddr,
-    again: Duration,
+    interval: Duration,
     now: Wall,
 ) -> Result<(), CaError> {
-    let again_ms = again.min(SILENCE_MAX).as_millis() as u64;
-    write.open_table(HEARD)?.insert(&id.0[..], &CallRecord { addr, at_ms: now.0, again_ms }.encode()[..])?;
+    let again_ms = interval.min(CHECK_IN_INTERVAL_MAX).as_millis() as u64;
+    write
+        .open_table(CHECK_INS)?
+        .insert(&id.0[..], &CheckInRecord { addr, at_ms: now.0, again_ms }.encode()[..])?;
     Ok(())
 }
 
-pub(super) fn heard(write: &WriteTransaction, id: &MemberId) -> Result<Option<CallRecord>, CaError> {
-    write.open_table(HEARD)?.get(&id.0[..])?.map(|row| CallRecord::decode(row.value())).transpose()
+pub(super) fn last_check_in(
+    write: &WriteTransaction,
+    id: &MemberId,
+) -> Result<Option<CheckInRecord>, CaError> {
+    write.open_table(CHECK_INS)?.get(&id.0[..])?.map(|row| CheckInRecord::decode(row.value())).transpose()
 }

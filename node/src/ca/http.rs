@@ -1,16 +1,16 @@
-//! As much of HTTP/1.1 as the CA's service needs: one request per connection, with a body of known length.
+//! Minimal HTTP/1.1 support for the CA service: one request per connection, with a body of known length.
 
 use super::{
     BODY_MAX,
-    service::{Answer, Service},
+    service::{Response, Service},
 };
 use std::io::{self, Read, Write};
 
-/// Size of a request's head. Ours have about 150 bytes, those of browsers less than this.
+/// Maximum size of a request head. Members send about 150 bytes, and browsers also stay below this limit.
 const HEAD_MAX: usize = 16 * 1024;
-/// The end of a head.
+/// Byte sequence that terminates a request head.
 const HEAD_END: &[u8] = b"\r\n\r\n";
-/// Header lines. Browsers send about 20.
+/// Maximum number of headers. Browsers send about 20.
 const HEADERS_MAX: usize = 64;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -20,15 +20,14 @@ pub(super) struct Request {
     pub(super) body: Vec<u8>,
 }
 
-/// Reads a request, or returns the answer to one that is malformed or too large. Each byte is looked at once,
-/// because a peer may send them one by one.
-pub(super) fn read(stream: &mut impl Read) -> io::Result<Result<Request, Answer>> {
+/// Reads a request, or returns an error response if it is malformed or too large. Input is scanned only once, because a peer may send it one byte at a time.
+pub(super) fn read(stream: &mut impl Read) -> io::Result<Result<Request, Response>> {
     let mut bytes = Vec::new();
     let end = loop {
         let searched = bytes.len().saturating_sub(HEAD_END.len() - 1);
         receive(stream, &mut bytes)?;
         if !bytes[0].is_ascii_alphabetic() {
-            // No method begins like this, and the end of a head might never come.
+            // Not the start of an HTTP method. Fail early, because the head terminator may never arrive.
             return Ok(Err(malformed()));
         }
         if let Some(at) = bytes[searched..].windows(HEAD_END.len()).position(|end| end == HEAD_END) {
@@ -40,7 +39,7 @@ pub(super) fn read(stream: &mut impl Read) -> io::Result<Result<Request, Answer>
     };
     let (method, path, len) = match parse(&bytes[..end]) {
         Ok(head) => head,
-        Err(answer) => return Ok(Err(answer)),
+        Err(response) => return Ok(Err(response)),
     };
     while bytes.len() < end + len {
         receive(stream, &mut bytes)?;
@@ -59,8 +58,8 @@ fn receive(stream: &mut impl Read, bytes: &mut Vec<u8>) -> io::Result<()> {
     }
 }
 
-/// The method, the path, and the length of the body.
-fn parse(head: &[u8]) -> Result<(String, String, usize), Answer> {
+/// Parses a request head and returns the method, path and body length.
+fn parse(head: &[u8]) -> Result<(String, String, usize), Response> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut request = httparse::Request::new(&mut headers);
     if !request.parse(head).is_ok_and(|status| status.is_complete()) {
@@ -76,12 +75,12 @@ fn parse(head: &[u8]) -> Result<(String, String, usize), Answer> {
     Ok((method, path, len))
 }
 
-fn malformed() -> Answer {
-    Answer { status: 400, body: b"{}".to_vec() }
+fn malformed() -> Response {
+    Response { status: 400, body: b"{}".to_vec() }
 }
 
-pub(super) fn write(stream: &mut impl Write, answer: &Answer) -> io::Result<()> {
-    let Answer { status, body } = answer;
+pub(super) fn write(stream: &mut impl Write, response: &Response) -> io::Result<()> {
+    let Response { status, body } = response;
     let head = format!(
         "HTTP/1.1 {status} \r\nContent-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
         body.len()
@@ -94,10 +93,10 @@ pub(super) fn write(stream: &mut impl Write, answer: &Answer) -> io::Result<()> 
 mod tests {
     use super::*;
 
-    /// A stream that gives one byte at a time.
-    struct Slow<'a>(&'a [u8]);
+    /// A reader that yields one byte at a time.
+    struct SlowReader<'a>(&'a [u8]);
 
-    impl Read for Slow<'_> {
+    impl Read for SlowReader<'_> {
         fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
             let len = 1.min(bytes.len());
             self.0.read(&mut bytes[..len])
@@ -105,12 +104,12 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_read_whole_and_bounded() {
+    fn requests_are_read_fully_within_limits() {
         let request = |body: &[u8]| Request { method: "POST".into(), path: "/a".into(), body: body.to_vec() };
         let whole = b"POST /a HTTP/1.1\r\nHost: x\r\ncontent-length: 2\r\n\r\n{}rest";
-        assert_eq!(read(&mut Slow(whole)).expect("a request"), Ok(request(b"{}")));
-        assert_eq!(read(&mut &b"POST /a HTTP/1.0\r\n\r\n"[..]).expect("a request"), Ok(request(b"")));
-        let error = read(&mut &whole[..40]).expect_err("it ends early");
+        assert_eq!(read(&mut SlowReader(whole)).expect("read succeeds"), Ok(request(b"{}")));
+        assert_eq!(read(&mut &b"POST /a HTTP/1.0\r\n\r\n"[..]).expect("read succeeds"), Ok(request(b"")));
+        let error = read(&mut &whole[..40]).expect_err("request is truncated");
         assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
         let large = format!("POST /a HTTP/1.1\r\nContent-Length: {}\r\n\r\n", BODY_MAX + 1);
         let many = format!("GET / HTTP/1.1\r\n{}\r\n", "a: b\r\n".repeat(HEADERS_MAX + 1));
@@ -119,13 +118,13 @@ mod tests {
             (b"POST /a HTTP/1.1\r\nContent-Length: -1\r\n\r\n", 400),
             (many.as_bytes(), 400),
             (b"SSH-2.0\r\n\r\n", 400),
-            // It has no end: the sender waits for an answer.
+            // No head terminator: the sender is waiting for a response.
             (&[0xff; 100], 400),
         ] {
-            let answer = read(&mut &bytes[..]).expect("an answer").expect_err("no request of ours");
-            assert_eq!(answer.status, status, "{}", String::from_utf8_lossy(bytes));
+            let response = read(&mut &bytes[..]).expect("read succeeds").expect_err("request is invalid");
+            assert_eq!(response.status, status, "{}", String::from_utf8_lossy(bytes));
         }
-        let endless = read(&mut b"GET /".chain(io::repeat(b'x'))).expect("an answer");
-        assert_eq!(endless.expect_err("endless").status, 400);
+        let endless = read(&mut b"GET /".chain(io::repeat(b'x'))).expect("read succeeds");
+        assert_eq!(endless.expect_err("head is too long").status, 400);
     }
 }

@@ -1,4 +1,4 @@
-//! The CA's invites. It stores only hashes of their secrets.
+//! Invite management. The CA stores only the hashes of invite secrets.
 
 use super::{
     INVITES_MAX,
@@ -19,59 +19,58 @@ use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, WriteTransact
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// How long an expired or used invite is remembered, so that the error can give the reason.
-pub const INVITE_MEMORY: Duration = Duration::from_secs(7 * 86_400);
+/// Retention period for expired or used-up invites, so that errors can report why an invite was rejected.
+pub const INVITE_RETENTION: Duration = Duration::from_secs(7 * 86_400);
 
 const HASH_SECRET: &[u8] = b"ifrit invite secret 1";
 
 /// An invite without its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InviteRow {
-    /// The invite's name in the log and for [`Ca::uninvite`]: see [`invite_id`].
+    /// ID of the invite, used in the audit log and by [`Ca::uninvite`]. See [`invite_id`].
     pub id: String,
-    /// Whether it can be used.
+    /// Current state of the invite.
     pub state: InviteState,
-    /// For how many members it was created.
+    /// Total number of uses allowed.
     pub uses: u32,
-    /// How many more members can use it.
+    /// Number of uses remaining.
     pub left: u32,
-    /// When it was created.
+    /// Creation time, in milliseconds since the Unix epoch.
     pub created_ms: u64,
-    /// When it expires.
+    /// Expiry time, in milliseconds since the Unix epoch.
     pub expires_ms: u64,
 }
 
-/// Whether an invite can be used.
+/// State of an invite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum InviteState {
-    /// It can be used.
+    /// The invite can be used.
     Open,
-    /// It was used as often as allowed.
+    /// The invite has no uses left.
     UsedUp,
-    /// It has expired.
+    /// The invite has expired.
     Expired,
-    /// The operator has withdrawn it.
+    /// The invite was withdrawn by the operator.
     Withdrawn,
 }
 
-/// An invite's name for people: 40 bits of its secret's hash, which do not reveal the secret.
+/// Returns the human-readable ID of an invite. It consists of 40 bits of the secret's hash and does not reveal the secret.
 pub fn invite_id(invite: &Invite) -> String {
-    name_of(&secret_hash(&invite.secret))
+    id_from_hash(&secret_hash(&invite.secret))
 }
 
 impl Ca {
-    /// Creates an invite for up to `uses` members until `now + expires`. It includes the addresses of up to c
-    /// members (R16) that have called recently.
+    /// Creates an invite for up to `uses` members that is valid until `now + expires`. It includes the addresses of up to c members (R16) that have checked in recently.
     ///
     /// # Errors
-    /// [`CaError::TooManyInvites`], or a problem with the database. Nothing was changed.
+    /// Returns [`CaError::TooManyInvites`] or a database error. The database is left unchanged.
     pub fn invite(&self, ca: &str, uses: u32, expires: Duration, now: Wall) -> Result<Invite, CaError> {
         let mut secret = [0; SECRET_LEN];
         fill_random(&mut secret);
-        let name = secret_hash(&secret);
+        let invite_hash = secret_hash(&secret);
         let write = self.begin()?;
-        forget_invites(&write, now)?;
+        prune_invites(&write, now)?;
         {
             let mut invites = write.open_table(INVITES)?;
             if invites.len()? >= INVITES_MAX {
@@ -79,53 +78,53 @@ impl Ca {
             }
             let expires_ms = (now + expires).0;
             let invite = InviteRecord { uses, left: uses, expires_ms, created_ms: now.0, withdrawn: false };
-            invites.insert(&name[..], &invite.encode()[..])?;
+            invites.insert(&invite_hash[..], &invite.encode()[..])?;
         }
-        log(&write, now, "invite", &format!("{} for {uses} members", name_of(&name)), OPERATOR)?;
+        log(&write, now, "invite", &format!("{} for {uses} members", id_from_hash(&invite_hash)), OPERATOR)?;
         let mut members = self.contacts(&write, None, None, now)?.addrs;
         write.commit()?;
         members.truncate(Params::derive(&self.root().params).contacts.min(INVITE_MEMBERS_MAX));
         Ok(Invite { ca: ca.into(), fingerprint: self.root().fingerprint, secret, members })
     }
 
-    /// Withdraws an invite. Members that have used it stay members. Repeating this has no effect.
+    /// Withdraws an invite. Members that have already enrolled with it are unaffected. This operation is idempotent.
     ///
     /// # Errors
-    /// [`CaError::NoInvite`] if the CA does not know the id. Nothing was changed.
+    /// Returns [`CaError::NoInvite`] if no invite has this ID. The database is left unchanged.
     pub fn uninvite(&self, id: &str, now: Wall) -> Result<InviteRow, CaError> {
         let write = self.begin()?;
         let row = {
             let mut invites = write.open_table(INVITES)?;
-            let name = find(&invites, id)?.ok_or_else(|| CaError::NoInvite(id.to_owned()))?;
-            let stored = invites.get(&name[..])?.map(|stored| InviteRecord::decode(stored.value()));
+            let invite_hash = find(&invites, id)?.ok_or_else(|| CaError::NoInvite(id.to_owned()))?;
+            let stored = invites.get(&invite_hash[..])?.map(|stored| InviteRecord::decode(stored.value()));
             let mut stored = stored.transpose()?.ok_or(CaError::Damaged("invites"))?;
             stored.withdrawn = true;
-            invites.insert(&name[..], &stored.encode()[..])?;
-            row(&name, &stored, now)
+            invites.insert(&invite_hash[..], &stored.encode()[..])?;
+            row(&invite_hash, &stored, now)
         };
         log(&write, now, "uninvite", &format!("{} with {} uses left", row.id, row.left), OPERATOR)?;
         write.commit()?;
         Ok(row)
     }
 
-    /// Up to `count` known invites after the first `skip`, in no particular order.
+    /// Returns up to `count` invites in no particular order, skipping the first `skip`.
     ///
     /// # Errors
-    /// [`CaError`].
+    /// Returns a [`CaError`] if the database cannot be read.
     pub fn invites(&self, skip: usize, count: usize, now: Wall) -> Result<Vec<InviteRow>, CaError> {
         let table = self.db.begin_read()?.open_table(INVITES)?;
         let rows = table.iter()?.skip(skip).take(count);
         rows.map(|entry| {
-            let (name, stored) = entry?;
-            Ok(row(name.value(), &InviteRecord::decode(stored.value())?, now))
+            let (invite_hash, stored) = entry?;
+            Ok(row(invite_hash.value(), &InviteRecord::decode(stored.value())?, now))
         })
         .collect()
     }
 
-    /// The invite that a member used last; `None` if the operator enrolled it, or the invite is forgotten.
+    /// Returns the invite that a member used most recently, or `None` if the operator enrolled the member or the invite has been deleted.
     ///
     /// # Errors
-    /// [`CaError`].
+    /// Returns a [`CaError`] if the database cannot be read.
     pub fn invite_of(&self, member: &MemberId, now: Wall) -> Result<Option<InviteRow>, CaError> {
         let read = self.db.begin_read()?;
         let mut id = None;
@@ -136,19 +135,21 @@ impl Ca {
             }
         }
         let invites = read.open_table(INVITES)?;
-        let Some(name) = id.map(|id| find(&invites, &id)).transpose()?.flatten() else { return Ok(None) };
-        let stored = invites.get(&name[..])?.ok_or(CaError::Damaged("invites"))?;
-        Ok(Some(row(&name, &InviteRecord::decode(stored.value())?, now)))
+        let Some(invite_hash) = id.map(|id| find(&invites, &id)).transpose()?.flatten() else {
+            return Ok(None);
+        };
+        let stored = invites.get(&invite_hash[..])?.ok_or(CaError::Damaged("invites"))?;
+        Ok(Some(row(&invite_hash, &InviteRecord::decode(stored.value())?, now)))
     }
 
-    /// Whether an invite with this secret exists. Cheap.
-    pub(super) fn knows_invite(&self, invite: &Hash) -> Result<bool, CaError> {
+    /// Returns `true` if an invite with this secret hash exists. This is a cheap lookup.
+    pub(super) fn has_invite(&self, invite: &Hash) -> Result<bool, CaError> {
         let table = self.db.begin_read()?.open_table(INVITES)?;
         Ok(table.get(&invite[..])?.is_some())
     }
 }
 
-fn row(name: &[u8], stored: &InviteRecord, now: Wall) -> InviteRow {
+fn row(invite_hash: &[u8], stored: &InviteRecord, now: Wall) -> InviteRow {
     let state = match stored {
         InviteRecord { withdrawn: true, .. } => InviteState::Withdrawn,
         InviteRecord { left: 0, .. } => InviteState::UsedUp,
@@ -156,7 +157,7 @@ fn row(name: &[u8], stored: &InviteRecord, now: Wall) -> InviteRow {
         InviteRecord { .. } => InviteState::Open,
     };
     let InviteRecord { uses, left, created_ms, expires_ms, .. } = *stored;
-    InviteRow { id: short(name), state, uses, left, created_ms, expires_ms }
+    InviteRow { id: short_id(invite_hash), state, uses, left, created_ms, expires_ms }
 }
 
 fn find(
@@ -164,9 +165,9 @@ fn find(
     id: &str,
 ) -> Result<Option<Vec<u8>>, CaError> {
     for entry in invites.iter()? {
-        let name = entry?.0;
-        if short(name.value()) == id.trim().to_ascii_lowercase() {
-            return Ok(Some(name.value().to_vec()));
+        let invite_hash = entry?.0;
+        if short_id(invite_hash.value()) == id.trim().to_ascii_lowercase() {
+            return Ok(Some(invite_hash.value().to_vec()));
         }
     }
     Ok(None)
@@ -176,16 +177,16 @@ pub(super) fn secret_hash(secret: &[u8; SECRET_LEN]) -> Hash {
     hash(HASH_SECRET, &[secret])
 }
 
-pub(super) fn name_of(invite: &Hash) -> String {
-    short(invite)
+pub(super) fn id_from_hash(invite: &Hash) -> String {
+    short_id(invite)
 }
 
-fn short(name: &[u8]) -> String {
-    base32(&name[..name.len().min(5)])
+fn short_id(invite_hash: &[u8]) -> String {
+    base32(&invite_hash[..invite_hash.len().min(5)])
 }
 
-/// Uses up one use of an invite, if it is valid.
-pub(super) fn take_use(write: &WriteTransaction, invite: &Hash, now: Wall) -> Result<(), Refusal> {
+/// Consumes one use of an invite, if it is valid.
+pub(super) fn consume_invite(write: &WriteTransaction, invite: &Hash, now: Wall) -> Result<(), Refusal> {
     let mut invites = write.open_table(INVITES).map_err(CaError::from)?;
     let stored =
         invites.get(&invite[..]).map_err(CaError::from)?.map(|stored| InviteRecord::decode(stored.value()));
@@ -201,10 +202,10 @@ pub(super) fn take_use(write: &WriteTransaction, invite: &Hash, now: Wall) -> Re
     Ok(())
 }
 
-fn forget_invites(write: &WriteTransaction, now: Wall) -> Result<(), CaError> {
-    let forgotten = |stored: &[u8]| {
-        InviteRecord::decode(stored).is_ok_and(|invite| Wall(invite.expires_ms) + INVITE_MEMORY < now)
+fn prune_invites(write: &WriteTransaction, now: Wall) -> Result<(), CaError> {
+    let is_stale = |stored: &[u8]| {
+        InviteRecord::decode(stored).is_ok_and(|invite| Wall(invite.expires_ms) + INVITE_RETENTION < now)
     };
-    write.open_table(INVITES)?.retain(|_, stored| !forgotten(stored))?;
+    write.open_table(INVITES)?.retain(|_, stored| !is_stale(stored))?;
     Ok(())
 }

@@ -3,13 +3,13 @@
 use super::{
     database::{BY_KEY, Ca, ISSUED, OPERATOR, log},
     error::{CaError, Refusal},
-    heard::{hear, heard},
-    invites::{name_of, secret_hash, take_use},
+    heard::{last_check_in, record_check_in},
+    invites::{consume_invite, id_from_hash, secret_hash},
     revoke::is_revoked,
     rows::{CertificateRecord, Row},
 };
 use crate::{
-    enrol::protocol::FIRST_CALL,
+    enrol::protocol::FIRST_CHECK_IN_DELAY_MAX,
     pki::{
         authority::{backdated, requested_key},
         identity::fill_random,
@@ -25,32 +25,29 @@ use ifrit_core::{
 use redb::{ReadableTable, WriteTransaction};
 use std::{net::SocketAddr, time::Duration};
 
-/// The minimum time between calls. Earlier ones count against their source.
-const SPACING: Duration = Duration::from_secs(4);
-/// The minimum time between two certificates of a member is this part of their lifetime: correct members wait longer.
-/// An earlier renewal returns the last certificate again, so that no member fills the database and its log.
+/// Minimum time between check-ins. Earlier check-ins count against the source's rate limit.
+const CHECK_IN_INTERVAL_MIN: Duration = Duration::from_secs(4);
+/// Maximum number of renewals per certificate lifetime, enforced as a minimum interval between certificates. Correct members renew less often. An earlier request returns the latest certificate again, so that a member cannot fill up the database and the audit log.
 const RENEWALS_PER_LIFETIME: u32 = 8;
 
-/// What a new member receives.
+/// The result of a successful enrolment or renewal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Enrolled {
-    /// The certificate (DER).
+    /// The DER-encoded certificate.
     pub certificate: Vec<u8>,
     /// Members to contact first.
     pub contacts: Contacts,
-    /// Whether the certificate is an earlier one, because the same key came with the same invite again.
-    pub again: bool,
+    /// Whether a previously issued certificate was returned, for example because the same key and invite were presented again.
+    pub is_duplicate: bool,
 }
 
 impl Ca {
-    /// Enrols a new member: uses up one use of the invite and issues a certificate for the request's key, in
-    /// one transaction.
+    /// Enrols a new member. Consumes one use of the invite and issues a certificate for the key in `csr`, in a single transaction.
     ///
-    /// The same key with the same invite gets the same certificate again, without another use. So a member
-    /// that lost the answer can ask again. `from` is the source of the request, for the log.
+    /// Repeating a request with the same key and invite returns the same certificate without consuming another use, so a member can retry if the response is lost. `from` is the source of the request, which is recorded in the audit log.
     ///
     /// # Errors
-    /// [`Refusal`]. Nothing was changed.
+    /// Returns a [`Refusal`] if the request is rejected. The database is left unchanged.
     pub fn enrol(
         &self,
         secret: &[u8; SECRET_LEN],
@@ -60,9 +57,8 @@ impl Ca {
         now: Wall,
     ) -> Result<Enrolled, Refusal> {
         let invite = secret_hash(secret);
-        // Check this first, because it is cheap. A request's signature is verified only for those who have an
-        // invite.
-        if !self.knows_invite(&invite)? {
+        // Do the cheap check first, so that the signature is verified only for clients that have an invite.
+        if !self.has_invite(&invite)? {
             return Err(Refusal::UnknownInvite);
         }
         let key = requested_key(csr)?;
@@ -73,33 +69,33 @@ impl Ca {
         {
             return Err(Refusal::Revoked);
         }
-        let same = last.as_ref().filter(|last| last.invite == Some(name_of(&invite)));
+        let same = last.as_ref().filter(|last| last.invite == Some(id_from_hash(&invite)));
         if let Some(last) = same
-            && self.is_of_this_root(last)?
+            && self.is_from_current_root(last)?
         {
             let contacts = self.contacts(&write, Some(&last.id()?), addr, now)?;
-            return Ok(Enrolled { certificate: last.der()?, contacts, again: true });
+            return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
         }
-        // A certificate of the former root is replaced as long as it could be renewed. After that it gives no
-        // access.
-        if !same.is_some_and(|last| self.holds_still(last, now)) {
-            take_use(&write, &invite, now)?;
+        // A certificate from the previous root is replaced without consuming a use for as long as it is renewable. After that, it no longer grants access.
+        if !same.is_some_and(|last| self.is_still_valid(last, now)) {
+            consume_invite(&write, &invite, now)?;
         }
-        // A key belongs to one member. A second invite renews its certificate.
+        // A key belongs to exactly one member, so enrolling with a second invite renews that member's certificate.
         let id = last.map_or_else(|| Ok(new_id()), |last| last.id())?;
-        let certificate = self.issue_in(&write, &key, id, Some(name_of(&invite)), ("enrol", from), now)?;
+        let certificate =
+            self.issue_in(&write, &key, id, Some(id_from_hash(&invite)), ("enrol", from), now)?;
         let contacts = self.contacts(&write, Some(&id), addr, now)?;
         if let Some(addr) = addr {
-            hear(&write, &id, addr, FIRST_CALL, now)?;
+            record_check_in(&write, &id, addr, FIRST_CHECK_IN_DELAY_MAX, now)?;
         }
         write.commit().map_err(CaError::from)?;
-        Ok(Enrolled { certificate, contacts, again: false })
+        Ok(Enrolled { certificate, contacts, is_duplicate: false })
     }
 
     /// Issues a certificate for a new member with this key, without an invite, on behalf of the operator.
     ///
     /// # Errors
-    /// [`CaError`]. Nothing was changed.
+    /// Returns a [`CaError`] on failure, leaving the database unchanged.
     pub fn issue(&self, key: &PublicKey, now: Wall) -> Result<Enrolled, CaError> {
         let write = self.begin()?;
         let id = last_issued(&write, key)?.map_or_else(|| Ok(new_id()), |last| last.id())?;
@@ -109,87 +105,88 @@ impl Ca {
         let certificate = self.issue_in(&write, key, id, None, ("issue", OPERATOR), now)?;
         let contacts = self.contacts(&write, Some(&id), None, now)?;
         write.commit()?;
-        Ok(Enrolled { certificate, contacts, again: false })
+        Ok(Enrolled { certificate, contacts, is_duplicate: false })
     }
 
-    /// Renews a member's certificate, with the same id and key (R14).
+    /// Renews a member's certificate, keeping its ID and key (R14).
     ///
     /// # Errors
-    /// [`Refusal::NotRenewable`] unless `old` is a certificate of this CA that is valid at `now`, and `csr`
-    /// proves possession of its key.
+    /// Returns [`Refusal::NotRenewable`] unless `old` was issued by this CA and is valid at `now`, and `csr` proves possession of its key.
     pub fn renew(&self, old: &[u8], csr: &[u8], from: &str, now: Wall) -> Result<Enrolled, Refusal> {
-        let old = self.holder(old, csr, now)?;
+        let old = self.authenticate(old, csr, now)?;
         let write = self.begin()?;
-        let last = last_of(&write, &old)?;
-        let lately = now.since(Wall(last.at_ms)) < self.lifetime()? / RENEWALS_PER_LIFETIME;
-        if lately && self.is_of_this_root(&last)? {
+        let last = latest_record(&write, &old)?;
+        let is_recent = now.since(Wall(last.at_ms)) < self.lifetime()? / RENEWALS_PER_LIFETIME;
+        if is_recent && self.is_from_current_root(&last)? {
             let contacts = self.contacts(&write, Some(&old.id), None, now)?;
-            return Ok(Enrolled { certificate: last.der()?, contacts, again: true });
+            return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
         }
         let certificate = self.issue_in(&write, &old.key(), old.id, last.invite, ("renew", from), now)?;
         let contacts = self.contacts(&write, Some(&old.id), None, now)?;
         write.commit().map_err(CaError::from)?;
-        Ok(Enrolled { certificate, contacts, again: false })
+        Ok(Enrolled { certificate, contacts, is_duplicate: false })
     }
 
-    /// Handles a member's call: others reach it at `addr`, and it calls again within `again`, or leaves if that is
-    /// zero. Returns contacts for it, and whether it called too early.
+    /// Handles a check-in from a member that is reachable at `addr` and will check in again within `interval`. A zero interval means that the member is leaving. Returns contacts for the member, and whether the check-in was too early.
     ///
     /// # Errors
-    /// [`Refusal::NotRenewable`] unless `certificate` is a current one of this CA and `csr` proves possession
-    /// of its key; [`Refusal::Revoked`].
-    pub fn call(
+    /// Returns [`Refusal::NotRenewable`] unless `certificate` was issued by this CA and is currently valid, and `csr` proves possession of its key. Returns [`Refusal::Revoked`] if the member has been revoked.
+    pub fn check_in(
         &self,
         certificate: &[u8],
         csr: &[u8],
         addr: Option<SocketAddr>,
-        again: Duration,
+        interval: Duration,
         now: Wall,
     ) -> Result<(Contacts, bool), Refusal> {
-        let held = self.holder(certificate, csr, now)?;
+        let verified = self.authenticate(certificate, csr, now)?;
         let write = self.begin()?;
-        last_of(&write, &held)?;
-        let last = heard(&write, &held.id)?;
-        let is_early = last.as_ref().is_some_and(|last| now.since(Wall(last.at_ms)) < SPACING);
-        let contacts = self.contacts(&write, Some(&held.id), addr, now)?;
-        let is_same = last.as_ref().is_none_or(|last| last.has_left() == again.is_zero());
+        latest_record(&write, &verified)?;
+        let last = last_check_in(&write, &verified.id)?;
+        let is_early = last.as_ref().is_some_and(|last| now.since(Wall(last.at_ms)) < CHECK_IN_INTERVAL_MIN);
+        let contacts = self.contacts(&write, Some(&verified.id), addr, now)?;
+        let is_same = last.as_ref().is_none_or(|last| last.has_left() == interval.is_zero());
         if is_early && is_same {
-            // Write nothing. Otherwise members that call all the time would make new members wait for the
-            // disk.
+            // Skip the write. Otherwise, members that check in constantly could delay enrolments by keeping the disk busy.
             write.abort().map_err(CaError::from)?;
             return Ok((contacts, is_early));
         }
-        let known = last.map(|last| last.addr).filter(|_| again.is_zero());
+        let known = if interval.is_zero() { last.map(|last| last.addr) } else { None };
         if let Some(addr) = addr.or(known) {
-            hear(&write, &held.id, addr, again, now)?;
+            record_check_in(&write, &verified.id, addr, interval, now)?;
         }
         write.commit().map_err(CaError::from)?;
         Ok((contacts, is_early))
     }
 
-    /// Returns the certificate if it is a current one of this CA, and `csr` proves possession of its key.
-    pub(super) fn holder(&self, certificate: &[u8], csr: &[u8], now: Wall) -> Result<Certificate, Refusal> {
+    /// Returns the parsed certificate if it was issued by this CA and is currently valid, and `csr` proves possession of its key.
+    pub(super) fn authenticate(
+        &self,
+        certificate: &[u8],
+        csr: &[u8],
+        now: Wall,
+    ) -> Result<Certificate, Refusal> {
         let root = self.root();
-        let allowance = Duration::from_secs(u64::from(root.params.max_clock_skew_s));
-        let held = Certificate::parse(certificate, &root).map_err(|_| Refusal::NotRenewable)?;
-        if !held.is_current(now, allowance) || !held.verify(&root, &P256Verifier) {
+        let max_clock_skew = Duration::from_secs(u64::from(root.params.max_clock_skew_s));
+        let verified = Certificate::parse(certificate, &root).map_err(|_| Refusal::NotRenewable)?;
+        if !verified.is_current(now, max_clock_skew) || !verified.verify(&root, &P256Verifier) {
             return Err(Refusal::NotRenewable);
         }
-        if requested_key(csr)? != held.key() {
+        if requested_key(csr)? != verified.key() {
             return Err(Refusal::NotRenewable);
         }
-        Ok(held)
+        Ok(verified)
     }
 
-    fn holds_still(&self, issued: &CertificateRecord, now: Wall) -> bool {
+    fn is_still_valid(&self, issued: &CertificateRecord, now: Wall) -> bool {
         let root = self.root();
-        let allowance = Duration::from_secs(u64::from(root.params.max_clock_skew_s));
+        let max_clock_skew = Duration::from_secs(u64::from(root.params.max_clock_skew_s));
         let certificate = issued.der().ok().and_then(|der| Certificate::parse(&der, &root).ok());
-        certificate.is_some_and(|certificate| certificate.is_current(now, allowance))
+        certificate.is_some_and(|certificate| certificate.is_current(now, max_clock_skew))
     }
 
-    /// Whether the certificate was issued by the current root, and not by a former one.
-    pub(super) fn is_of_this_root(&self, issued: &CertificateRecord) -> Result<bool, CaError> {
+    /// Returns `true` if the certificate was issued by the current root rather than a previous one.
+    pub(super) fn is_from_current_root(&self, issued: &CertificateRecord) -> Result<bool, CaError> {
         match Certificate::parse(&issued.der()?, &self.root()) {
             Ok(certificate) => Ok(!certificate.is_issued_by_former()),
             Err(CertificateError::UnknownRoot) => Ok(false),
@@ -203,31 +200,30 @@ impl Ca {
         key: &PublicKey,
         id: MemberId,
         invite: Option<String>,
-        (what, from): (&str, &str),
+        (action, from): (&str, &str),
         now: Wall,
     ) -> Result<Vec<u8>, CaError> {
         let authority = self.authority();
         let root = authority.root();
-        // R14: a renewed certificate never expires before the old one. Otherwise its owner could decide who
-        // forgets it first.
+        // R14: a renewed certificate never expires before the old one. Otherwise, its owner could control which members expire it first.
         let last = last_issued(write, key)?.map(|last| last.der()).transpose()?;
-        let last_end = last.and_then(|der| certificate::expiry_of(&der).ok()).unwrap_or(now);
+        let last_expiry = last.and_then(|der| certificate::expiry_of(&der).ok()).unwrap_or(now);
         let mut issued = write.open_table(ISSUED)?;
-        // The root has number 1.
+        // Serial number 1 belongs to the root.
         let serial = issued.last()?.map_or(1, |(serial, _)| serial.value()) + 1;
-        let not_after = (now + self.lifetime()?).max(last_end).min(root.not_after);
+        let not_after = (now + self.lifetime()?).max(last_expiry).min(root.not_after);
         let not_before = backdated(now, root.params.max_clock_skew_s);
         let der = authority.issue(key, id, not_before, not_after, serial);
         let row = CertificateRecord::new(id, now, invite, &der);
         issued.insert(serial, &row.encode()[..])?;
         write.open_table(BY_KEY)?.insert(&key.0[..], serial)?;
         let by = row.invite.as_ref().map(|invite| format!(" by invite {invite}")).unwrap_or_default();
-        log(write, now, what, &format!("{id} serial {serial}{by}"), from)?;
+        log(write, now, action, &format!("{id} serial {serial}{by}"), from)?;
         Ok(der)
     }
 }
 
-/// Chosen by the CA, so that nobody can search for an id next to a victim's on the rings.
+/// Generates a random member ID. The CA chooses IDs so that an attacker cannot search for one that is adjacent to a victim on the rings.
 fn new_id() -> MemberId {
     let mut id = MemberId([0; 32]);
     fill_random(&mut id.0);
@@ -243,11 +239,14 @@ fn last_issued(write: &WriteTransaction, key: &PublicKey) -> Result<Option<Certi
     CertificateRecord::decode(row.value()).map(Some)
 }
 
-/// The latest certificate of this member, unless it is revoked.
-pub(super) fn last_of(write: &WriteTransaction, held: &Certificate) -> Result<CertificateRecord, Refusal> {
-    let last = last_issued(write, &held.key())?.ok_or(Refusal::NotRenewable)?;
-    if last.id()? != held.id {
+/// Returns the record of the member's latest certificate, or an error if the member has been revoked.
+pub(super) fn latest_record(
+    write: &WriteTransaction,
+    verified: &Certificate,
+) -> Result<CertificateRecord, Refusal> {
+    let last = last_issued(write, &verified.key())?.ok_or(Refusal::NotRenewable)?;
+    if last.id()? != verified.id {
         return Err(Refusal::NotRenewable);
     }
-    if is_revoked(write, &held.id)? { Err(Refusal::Revoked) } else { Ok(last) }
+    if is_revoked(write, &verified.id)? { Err(Refusal::Revoked) } else { Ok(last) }
 }

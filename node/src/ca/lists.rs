@@ -1,4 +1,4 @@
-//! Lists for the operator, in pages: certificates and the log.
+//! Paginated listings of certificates and audit log entries for the operator.
 
 use super::{
     database::{AUDIT, Ca, ISSUED},
@@ -15,46 +15,46 @@ use serde::{Deserialize, Serialize};
 /// An issued certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IssuedRow {
-    /// The member.
+    /// ID of the member.
     pub id: String,
-    /// Its serial number.
+    /// Serial number of the certificate.
     pub serial: u64,
-    /// Whether it is valid.
-    pub state: Holds,
-    /// When it was issued.
+    /// Current state of the certificate.
+    pub state: CertificateState,
+    /// Issue time, in milliseconds since the Unix epoch.
     pub issued_ms: u64,
-    /// When it expires.
+    /// Expiry time, in milliseconds since the Unix epoch.
     pub not_after_ms: u64,
-    /// Whether its root was replaced and the member has not renewed since.
+    /// Whether the certificate was issued by a root that has since been replaced.
     #[serde(default)]
     pub former: bool,
-    /// The invite that the member used; none if the operator enrolled it.
+    /// ID of the invite that the member used, or `None` if the operator enrolled it.
     pub invite: Option<String>,
 }
 
-/// Whether a certificate is valid.
+/// State of an issued certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Holds {
-    /// It is valid.
+pub enum CertificateState {
+    /// The certificate is valid.
     Current,
-    /// It has expired.
+    /// The certificate has expired.
     Expired,
-    /// Its member is revoked.
+    /// The member has been revoked.
     Revoked,
 }
 
-/// An entry of the log.
+/// An audit log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogRow {
-    /// Its number.
+    /// Sequence number of the entry.
     #[serde(default)]
     pub number: u64,
-    /// The time.
+    /// Timestamp, in milliseconds since the Unix epoch.
     pub at_ms: u64,
     /// The action: `init`, `invite`, `uninvite`, `enrol`, `renew`, `issue`, `revoke`, `rotate`.
     pub what: String,
-    /// The member or other details.
+    /// The affected member, or other details.
     pub detail: String,
     /// The source address of the request, or `operator`.
     #[serde(default)]
@@ -62,18 +62,18 @@ pub struct LogRow {
 }
 
 impl Ca {
-    /// The number of issued certificates, including renewals.
+    /// Returns the number of issued certificates, including renewals.
     ///
     /// # Errors
-    /// [`CaError`].
+    /// Returns a [`CaError`] if the database cannot be read.
     pub fn issued(&self) -> Result<u64, CaError> {
         Ok(self.db.begin_read()?.open_table(ISSUED)?.len()?)
     }
 
-    /// The first `count` certificates with serial numbers above `after`, including renewals.
+    /// Returns up to `count` certificates with serial numbers greater than `after`, including renewals.
     ///
     /// # Errors
-    /// [`CaError`].
+    /// Returns a [`CaError`] if the database cannot be read.
     pub fn certificates(&self, after: u64, count: usize, now: Wall) -> Result<Vec<IssuedRow>, CaError> {
         let read = self.db.begin_read()?;
         let table = read.open_table(ISSUED)?;
@@ -81,10 +81,11 @@ impl Ca {
         rows.map(|entry| {
             let (serial, row) = entry?;
             let row = CertificateRecord::decode(row.value())?;
-            let (not_after, former) = (self.end_of(&row.der()?)?, !self.is_of_this_root(&row)?);
+            let (not_after, former) =
+                (self.effective_expiry(&row.der()?)?, !self.is_from_current_root(&row)?);
             let id = row.id()?;
             Ok(IssuedRow {
-                state: self.holds(&id, not_after, now)?,
+                state: self.certificate_state(&id, not_after, now)?,
                 id: id.to_string(),
                 serial: serial.value(),
                 issued_ms: row.at_ms,
@@ -96,12 +97,11 @@ impl Ca {
         .collect()
     }
 
-    /// When a certificate of this network expires, or is no longer accepted because its root was replaced.
-    pub(super) fn end_of(&self, der: &[u8]) -> Result<Wall, CaError> {
+    /// Returns the time at which a certificate from this network expires, or stops being accepted because its root was replaced.
+    pub(super) fn effective_expiry(&self, der: &[u8]) -> Result<Wall, CaError> {
         let end = match Certificate::parse(der, &self.root()) {
             Ok(certificate) => Ok(certificate.not_after),
-            // Issued by a root before the former one. Its end was moved forward too, but the exact date does
-            // not matter.
+            // Issued by a root older than the previous one. That rotation also shortened its validity, but the exact date does not matter.
             Err(CertificateError::UnknownRoot) => {
                 certificate::expiry_of(der).map(|end| end.min(self.root().not_before))
             }
@@ -110,18 +110,23 @@ impl Ca {
         end.map_err(|_| CaError::Damaged(CertificateRecord::NAME))
     }
 
-    fn holds(&self, id: &MemberId, not_after: Wall, now: Wall) -> Result<Holds, CaError> {
+    fn certificate_state(
+        &self,
+        id: &MemberId,
+        not_after: Wall,
+        now: Wall,
+    ) -> Result<CertificateState, CaError> {
         Ok(match (self.was_revoked(id)?, not_after < now) {
-            (true, _) => Holds::Revoked,
-            (false, true) => Holds::Expired,
-            (false, false) => Holds::Current,
+            (true, _) => CertificateState::Revoked,
+            (false, true) => CertificateState::Expired,
+            (false, false) => CertificateState::Current,
         })
     }
 
-    /// The last `count` entries of the log before number `before`, latest first.
+    /// Returns up to `count` audit log entries with numbers less than `before`, newest first.
     ///
     /// # Errors
-    /// [`CaError`].
+    /// Returns a [`CaError`] if the database cannot be read.
     pub fn log(&self, before: Option<u64>, count: usize) -> Result<Vec<LogRow>, CaError> {
         let table = self.db.begin_read()?.open_table(AUDIT)?;
         let entries = table.range(..before.unwrap_or(u64::MAX))?.rev().take(count);

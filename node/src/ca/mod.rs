@@ -1,10 +1,8 @@
-//! A certificate authority with a database: invites, issued certificates and revocations.
+//! A certificate authority backed by a database of invites, issued certificates and revocations.
 //!
-//! [`Ca`] stores these and signs with an [`Authority`](crate::pki::Authority). [`Service`] answers members and those who want to
-//! enrol, without I/O. [`serve`] runs a [`Server`] around them: a program has a CA in one line, and `ifrit ca
-//! serve` uses the same.
+//! [`Ca`] manages the database and signs with an [`Authority`](crate::pki::Authority). [`Service`] handles requests from existing and enrolling members without performing network I/O. [`serve`] wraps both in a [`Server`], so an application can run a CA with one line of code. `ifrit ca serve` uses the same server.
 //!
-//! Members do not need this module. It exists only with the feature `ca`.
+//! Members do not need this module. It is only available with the `ca` feature.
 
 mod database;
 mod error;
@@ -19,7 +17,7 @@ mod rotate;
 mod rows;
 #[expect(
     clippy::disallowed_methods,
-    reason = "it waits on sockets, with deadlines, and hands the time to the CA"
+    reason = "the server reads the clock for socket deadlines and passes the time to the CA"
 )]
 mod server;
 mod service;
@@ -28,19 +26,19 @@ mod tls;
 pub use self::{
     database::{AUDIT_MAX, Ca, MEMBER_VALIDITY},
     error::{CaError, Refusal},
-    invites::{INVITE_MEMORY, InviteRow, InviteState, invite_id},
+    invites::{INVITE_RETENTION, InviteRow, InviteState, invite_id},
     issue::Enrolled,
-    lists::{Holds, IssuedRow, LogRow},
+    lists::{CertificateState, IssuedRow, LogRow},
     revoke::{list_from_pem, list_to_pem},
     rotate::Rotated,
     server::{Builder, ServeError, Server, builder, serve, wall},
-    service::{Answer, BODY_MAX, BURST, REFILL, Service},
+    service::{BODY_MAX, BURST, REFILL, Response, Service},
 };
 use std::time::Duration;
 
-/// Name of the database in the CA's directory.
+/// File name of the database in the CA directory.
 pub const DATABASE_FILE: &str = "ca.redb";
-/// Invites that are remembered. More than anyone needs, and few enough to read all of them quickly.
+/// Maximum number of stored invites. Ample in practice, yet small enough for a fast full scan.
 pub const INVITES_MAX: u64 = 10_000;
-/// The shortest time for which both roots are accepted. Members renew within half of it.
+/// Minimum period during which both the old and the new root are accepted. Members renew within the first half of it.
 pub const OVERLAP_MIN: Duration = Duration::from_secs(10);

@@ -1,8 +1,6 @@
 //! Checks whether a member responds at the address that it advertises.
 //!
-//! A QUIC server answers any packet of an unknown version with the versions that it supports (RFC 9000, 6.1).
-//! So the CA, which is not a member, can detect what the member cannot see itself: an address behind a NAT,
-//! inside a container, or behind a firewall.
+//! A QUIC server responds to a packet with an unknown version by listing the versions that it supports (RFC 9000, 6.1). This lets the CA, which is not a member, detect problems that the member cannot see itself, such as an address behind a NAT, inside a container or behind a firewall.
 
 use crate::pki::identity::random;
 use std::{
@@ -11,38 +9,38 @@ use std::{
     time::Duration,
 };
 
-/// A version that will never exist (RFC 9000, 15).
-const NO_VERSION: [u8; 4] = [0x1a, 0x2a, 0x3a, 0x4a];
-/// Servers ignore smaller datagrams.
-const DATAGRAM: usize = 1_200;
-/// Size of a connection id.
-const ID: usize = 8;
-/// Number of tries, because packets may be lost, and the time for each.
+/// A reserved version that will never be assigned (RFC 9000, 15).
+const RESERVED_VERSION: [u8; 4] = [0x1a, 0x2a, 0x3a, 0x4a];
+/// Size of a probe. Servers ignore smaller datagrams.
+const DATAGRAM_LEN: usize = 1_200;
+/// Length of a connection ID.
+const CID_LEN: usize = 8;
+/// Number of probes to send, to allow for packet loss.
 const ATTEMPTS: u32 = 3;
-const WAIT: Duration = Duration::from_millis(300);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Whether a QUIC server answers at `addr`. Blocks for up to a second.
+/// Returns `true` if a QUIC server responds at `addr`. Blocks for up to a second.
 ///
 /// # Errors
-/// This machine cannot send to the address.
-pub(super) fn answers(addr: SocketAddr) -> io::Result<bool> {
+/// Returns an error if this host cannot send to the address.
+pub(super) fn probe(addr: SocketAddr) -> io::Result<bool> {
     let any = if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind(SocketAddr::new(any, 0))?;
     socket.connect(addr)?;
-    socket.set_read_timeout(Some(WAIT))?;
-    let (to, from) = (random::<ID>(), random::<ID>());
-    let mut question = vec![0; DATAGRAM];
-    let head = [&[0xc0][..], &NO_VERSION, &[ID as u8], &to, &[ID as u8], &from].concat();
-    question[..head.len()].copy_from_slice(&head);
-    // Version 0, and the two ids swapped.
-    let expected = [&[0; 4][..], &[ID as u8], &from, &[ID as u8], &to].concat();
+    socket.set_read_timeout(Some(ATTEMPT_TIMEOUT))?;
+    let (to, from) = (random::<CID_LEN>(), random::<CID_LEN>());
+    let mut request = vec![0; DATAGRAM_LEN];
+    let head = [&[0xc0][..], &RESERVED_VERSION, &[CID_LEN as u8], &to, &[CID_LEN as u8], &from].concat();
+    request[..head.len()].copy_from_slice(&head);
+    // A version negotiation packet has version 0 and the connection IDs swapped.
+    let expected = [&[0; 4][..], &[CID_LEN as u8], &from, &[CID_LEN as u8], &to].concat();
     for _ in 0..ATTEMPTS {
-        let mut answer = [0; DATAGRAM];
-        match socket.send(&question).and_then(|_| socket.recv(&mut answer)) {
-            Ok(len) if answer[..len].get(1..=expected.len()) == Some(&expected[..]) => return Ok(true),
+        let mut response = [0; DATAGRAM_LEN];
+        match socket.send(&request).and_then(|_| socket.recv(&mut response)) {
+            Ok(len) if response[..len].get(1..=expected.len()) == Some(&expected[..]) => return Ok(true),
             Ok(_) => {}
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
-            // The machine there says that the port is closed.
+            // The remote host reported that the port is closed.
             Err(error) if error.kind() == ErrorKind::ConnectionRefused => return Ok(false),
             Err(error) => return Err(error),
         }
@@ -61,21 +59,21 @@ mod tests {
     use std::{sync::Arc, thread};
 
     #[test]
-    fn a_member_answers_whoever_asks_and_an_empty_port_does_not() {
+    fn probe_distinguishes_member_from_closed_port() {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let addr = socket.local_addr().unwrap();
         let member = thread::spawn(move || {
             let identity = identity(&authority(1), 1);
-            let mut links =
+            let mut transport =
                 Transport::new(&identity, RngSeed([1; 32]), origin(), Arc::new(provider())).unwrap();
-            let mut question = [0; 2_000];
-            let (len, from) = socket.recv_from(&mut question).unwrap();
-            links.handle_datagram(Now { mono: Mono(0), wall: START }, from, None, None, &question[..len]);
-            let answer = links.next_packet().expect("an answer");
-            socket.send_to(&answer.bytes, answer.to).unwrap();
+            let mut request = [0; 2_000];
+            let (len, from) = socket.recv_from(&mut request).unwrap();
+            transport.handle_datagram(Now { mono: Mono(0), wall: START }, from, None, None, &request[..len]);
+            let response = transport.next_packet().expect("probe triggers a response");
+            socket.send_to(&response.bytes, response.to).unwrap();
         });
-        assert!(answers(addr).unwrap());
+        assert!(probe(addr).unwrap());
         member.join().unwrap();
-        assert!(!answers(addr).unwrap(), "it has gone");
+        assert!(!probe(addr).unwrap(), "port should be closed");
     }
 }

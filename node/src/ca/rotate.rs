@@ -1,4 +1,4 @@
-//! Replaces the root of a running network.
+//! Root rotation for a running network.
 
 use super::{
     OVERLAP_MIN,
@@ -18,36 +18,29 @@ use std::{
 /// The result of [`Ca::rotate`].
 #[derive(Clone, Debug)]
 pub struct Rotated {
-    /// The new root, including the former one.
+    /// The new root, including the previous one.
     pub root: Root,
-    /// When the former root is no longer accepted.
+    /// Time after which the previous root is no longer accepted.
     pub until: Wall,
-    /// The list that announces the new root to the members.
+    /// The revocation list that announces the new root to members.
     pub list: Revocations,
 }
 
 impl Ca {
-    /// Gives the network a new root and key. The old root signs the new one, and its key is deleted.
-    /// Certificates of both are accepted for `overlap`, but at most until the old root expires. Members learn
-    /// of the new root from the revocation list, and renew within that time. A member that is offline for all
-    /// of it has to enrol again.
+    /// Rotates the network's root and key. The old root signs the new one, and the old key is deleted. Certificates from both roots are accepted for `overlap`, or until the old root expires if that is sooner. Members receive the new root with the revocation list and renew during the overlap. A member that is offline for the entire overlap must enrol again.
     ///
-    /// Use this for a root that expires soon, or a key that has to move. Against a stolen key it helps only
-    /// if the thief does not use the key before the members know the new root.
+    /// Use this when the root is about to expire or the key has to be moved. It protects against a stolen key only if the attacker does not use the key before members have received the new root.
     ///
     /// # Errors
-    /// [`CaError::Rotating`] during an earlier overlap, [`CaError::ShortOverlap`], or a problem with the
-    /// database. Nothing was changed. After [`CaError::Io`] only the root's file is missing; opening the CA
-    /// again writes it.
+    /// Returns [`CaError::Rotating`] during the overlap of an earlier rotation, [`CaError::ShortOverlap`] or a database error. The database is left unchanged in these cases. [`CaError::Io`] means that the rotation succeeded but the root file was not written; reopening the CA writes it.
     pub fn rotate(&self, overlap: Duration, now: Wall) -> Result<Rotated, CaError> {
         self.rotate_with(overlap, None, now)
     }
 
-    /// Like [`Ca::rotate`], and changes the network's patience if one is given. All members use it as soon as they know
-    /// the new root.
+    /// Like [`Ca::rotate`], but optionally also changes the network's patience. Members apply the new value as soon as they receive the new root.
     ///
     /// # Errors
-    /// The same, and [`CaError::Authority`] if the patience is impossible.
+    /// Returns the same errors as [`Ca::rotate`], or [`CaError::Authority`] if the patience is invalid.
     pub fn rotate_with(
         &self,
         overlap: Duration,
@@ -56,11 +49,11 @@ impl Ca {
     ) -> Result<Rotated, CaError> {
         let write = self.begin()?;
         let old = self.authority();
-        let allowance = old.root().params.max_clock_skew_s;
-        let both = Duration::from_secs(u64::from(allowance)) * 2;
-        if let Some(former) = old.root().former().filter(|former| former.until + both >= now) {
-            let left = Duration::from_secs((former.until + both).since(now).as_secs());
-            return Err(CaError::Rotating(left));
+        let max_clock_skew_s = old.root().params.max_clock_skew_s;
+        let margin = Duration::from_secs(u64::from(max_clock_skew_s)) * 2;
+        if let Some(former) = old.root().former().filter(|former| former.until + margin >= now) {
+            let remaining = Duration::from_secs((former.until + margin).since(now).as_secs());
+            return Err(CaError::Rotating(remaining));
         }
         let until = (now + overlap).min(old.root().not_after);
         if until.since(now) < OVERLAP_MIN {
@@ -70,8 +63,8 @@ impl Ca {
         if let Some(patience) = patience {
             params.patience_ms = u32::try_from(patience.as_millis()).unwrap_or(u32::MAX);
         }
-        let (from, to) = (backdated(now, allowance), now + ROOT_VALIDITY);
-        let authority = old.succeed_with(&params, generate_key(), from, to, until)?;
+        let (from, to) = (backdated(now, max_clock_skew_s), now + ROOT_VALIDITY);
+        let authority = old.successor_with(&params, generate_key(), from, to, until)?;
         {
             let mut meta = write.open_table(META)?;
             meta.insert("key", &authority.key().scalar()[..])?;
@@ -86,10 +79,10 @@ impl Ca {
         let until = root.former().map_or(until, |former| former.until);
         log(&write, now, "rotate", &detail, OPERATOR)?;
         {
-            // Nobody reads the signer between the two steps.
-            let mut signs = self.authority.write().unwrap_or_else(PoisonError::into_inner);
+            // Hold the lock across the commit, so that readers never see the old signer afterwards.
+            let mut signer = self.authority.write().unwrap_or_else(PoisonError::into_inner);
             write.commit()?;
-            *signs = Arc::new(authority);
+            *signer = Arc::new(authority);
         }
         self.write_root()?;
         Ok(Rotated { root, until, list })

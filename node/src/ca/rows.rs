@@ -1,7 +1,7 @@
-//! The records of the database, as JSON, so that newer programs can read those of older ones.
+//! Database records. They are stored as JSON so that newer versions can read records written by older ones.
 
 use super::error::CaError;
-use crate::enrol::protocol::FIRST_CALL;
+use crate::enrol::protocol::FIRST_CHECK_IN_DELAY_MAX;
 use data_encoding::BASE64;
 use ifrit_core::{MemberId, Wall};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -11,7 +11,7 @@ pub(super) trait Row: Serialize + DeserializeOwned {
     const NAME: &'static str;
 
     fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("strings and numbers")
+        serde_json::to_vec(self).expect("records contain only strings and numbers")
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, CaError> {
@@ -26,7 +26,7 @@ pub(super) struct InviteRecord {
     pub(super) left: u32,
     pub(super) expires_ms: u64,
     pub(super) created_ms: u64,
-    /// Whether the operator has withdrawn it.
+    /// Whether the operator has withdrawn the invite.
     #[serde(default)]
     pub(super) withdrawn: bool,
 }
@@ -40,7 +40,7 @@ impl Row for InviteRecord {
 pub(super) struct CertificateRecord {
     id: String,
     pub(super) at_ms: u64,
-    /// The invite's name; none if the operator issued the certificate.
+    /// ID of the invite, or `None` if the operator issued the certificate.
     pub(super) invite: Option<String>,
     der: String,
 }
@@ -63,29 +63,29 @@ impl CertificateRecord {
     }
 }
 
-/// A member's last call, and its address.
+/// A member's latest check-in and address.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct CallRecord {
+pub(super) struct CheckInRecord {
     pub(super) addr: SocketAddr,
     pub(super) at_ms: u64,
-    /// The announced time until its next call; 0 if the member has left.
+    /// Announced time until the next check-in, or 0 if the member has left.
     pub(super) again_ms: u64,
 }
 
-impl Row for CallRecord {
+impl Row for CheckInRecord {
     const NAME: &'static str = "heard";
 }
 
-impl CallRecord {
+impl CheckInRecord {
     pub(super) fn has_left(&self) -> bool {
         self.again_ms == 0
     }
 
-    /// When the next call is overdue, for a CA that has run since `began`. A member that has left may return, and
-    /// then calls like a new one.
-    pub(super) fn until(&self, began: Wall) -> Wall {
-        let again = if self.has_left() { FIRST_CALL } else { Duration::from_millis(self.again_ms) };
-        Wall(self.at_ms).max(began) + again
+    /// Returns the deadline for the next check-in, given that the CA has been running since `started_at`. A member that has left may return, in which case it checks in like a new member.
+    pub(super) fn deadline(&self, started_at: Wall) -> Wall {
+        let interval =
+            if self.has_left() { FIRST_CHECK_IN_DELAY_MAX } else { Duration::from_millis(self.again_ms) };
+        Wall(self.at_ms).max(started_at) + interval
     }
 }
 
@@ -93,7 +93,7 @@ impl CallRecord {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct RevocationRecord {
     pub(super) at_ms: u64,
-    /// When its last certificate expires.
+    /// Expiry time of the member's last certificate.
     pub(super) until_ms: u64,
     pub(super) reason: String,
 }
@@ -102,8 +102,8 @@ impl Row for RevocationRecord {
     const NAME: &'static str = "revoked";
 }
 
-pub(super) fn audit(at: Wall, what: &str, detail: &str, from: &str) -> Vec<u8> {
-    serde_json::json!({ "at_ms": at.0, "what": what, "detail": detail, "from": from })
+pub(super) fn audit(at: Wall, action: &str, detail: &str, from: &str) -> Vec<u8> {
+    serde_json::json!({ "at_ms": at.0, "what": action, "detail": detail, "from": from })
         .to_string()
         .into_bytes()
 }

@@ -1,11 +1,10 @@
 //! The CA's HTTPS server.
 //!
-//! It runs on its own threads, so it works with any async runtime. Each connection has a thread, and
-//! [`ConnectionLimiter`] limits their number.
+//! The server runs on dedicated threads, so it works with any async runtime. It uses one thread per connection, and [`ConnectionLimiter`] bounds the number of connections.
 
 use super::{Ca, error::CaError, http, service::Service, tls::server_config};
 use crate::{
-    enrol::{CALL_PATH, https::TimedStream},
+    enrol::{CHECK_IN_PATH, https::TimedStream},
     limits::{
         CONTACTS_MAX,
         connections::{ConnectionLimiter, ConnectionPermit},
@@ -30,47 +29,47 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-/// Connections at a time, about 100 kB each.
+/// Maximum number of concurrent connections. Each uses about 100 kB.
 const CONNECTIONS_MAX: usize = 256;
-/// Threads at a time. A connection that has lost its place still has a thread for a moment.
+/// Maximum number of connection threads. The thread of an evicted connection keeps running briefly.
 const THREADS_MAX: usize = CONNECTIONS_MAX * 2;
-/// Time for a whole connection: handshake, one request, one response.
-const CONNECTION_LIMIT: Duration = Duration::from_secs(20);
-/// Time for open connections to end when the server stops.
-const STOP_LIMIT: Duration = Duration::from_secs(5);
-/// Wait after a failed accept, for example without free file descriptors.
+/// Timeout for an entire connection, covering the handshake, one request and one response.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(20);
+/// Grace period for open connections to finish when the server stops.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay after a failed `accept`, for example when file descriptors are exhausted.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
-/// Another process may have the database open for a moment.
-const BUSY_LIMIT: Duration = Duration::from_secs(5);
+/// Maximum time to wait for another process to release the database.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 const BUSY_RETRY: Duration = Duration::from_millis(50);
-/// Bytes read after a refusal. If unread ones remained, TCP would discard the answer.
+/// Maximum number of bytes drained after rejecting a request. Closing a socket with unread data would make TCP discard the response.
 const UNREAD_MAX: u64 = 1024 * 1024;
-/// How long an invite of [`Server::invite`] is valid.
+/// Lifetime of invites created by [`Server::invite`].
 const INVITE_LIFETIME: Duration = Duration::from_secs(3600);
 
-/// Why the CA's server does not start.
+/// Error returned when the CA server fails to start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
     /// The directory has no usable CA.
     #[error(transparent)]
     Ca(#[from] CaError),
-    /// The server cannot listen on the address.
-    #[error("cannot listen on {addr}: {source}; if another program uses this port, choose another one")]
+    /// The server failed to bind the address.
+    #[error("failed to listen on {addr}: {source}; if the port is already in use, choose a different one")]
     Listen {
         /// The address.
         addr: String,
-        /// The cause.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The server listens on all interfaces, and no address to advertise is set.
+    /// The server listens on all interfaces, but no advertised address is set.
     #[error(
-        "{0} means all interfaces: also advertise the address (HOST:PORT) at which newcomers reach the CA"
+        "{0} is a wildcard address: set an advertised address (HOST:PORT) at which new members can reach the CA"
     )]
     NoAddress(SocketAddr),
 }
 
-/// Configures a [`Server`].
+/// Builder for a [`Server`].
 #[derive(Clone, Debug)]
 pub struct Builder {
     dir: PathBuf,
@@ -80,25 +79,24 @@ pub struct Builder {
     contacts: usize,
 }
 
-/// Runs a CA on `listen` (`host:port`; port 0 takes any). If `dir` has none, it creates a network with the
-/// default parameters of [`NetworkSpec`]: 1000 members, of which 10 % may lie, in one data centre.
+/// Runs a CA on `listen` (`host:port`; port 0 picks a free port). If `dir` contains no CA, a new network is created with the default [`NetworkSpec`]: 1000 members in one data centre, of which up to 10 % may be Byzantine.
 ///
-/// The directory then contains the CA's key: keep it private, and back it up. [`builder`] has more options.
+/// The directory contains the CA's key, so keep it private and back it up. See [`builder`] for more options.
 ///
 /// ```no_run
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
 /// let ca = ifrit_node::ca::serve("ca", "127.0.0.1:8300").await?;
-/// println!("{}", ca.invite().await?); // for the `invite` of a member's builder
+/// println!("{}", ca.invite().await?); // pass this to `invite` on a member's builder
 /// # Ok(()) }
 /// ```
 ///
 /// # Errors
-/// [`ServeError`].
+/// Returns a [`ServeError`] if the server fails to start.
 pub async fn serve(dir: impl Into<PathBuf>, listen: impl ToString) -> Result<Server, ServeError> {
     builder(dir).network(NetworkSpec::default()).listen(listen).start().await
 }
 
-/// Configures a server for the CA in `dir`. By default it listens on a free port of the loopback interface.
+/// Returns a builder for a server that runs the CA in `dir`. By default, the server listens on a free port on the loopback interface.
 ///
 /// ```no_run
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -111,40 +109,38 @@ pub fn builder(dir: impl Into<PathBuf>) -> Builder {
 }
 
 impl Builder {
-    /// Creates a network with these parameters, if the directory has no CA. They cannot be changed later.
+    /// Sets the parameters used to create a network if the directory contains no CA. They cannot be changed later.
     #[must_use]
-    pub fn network(mut self, wish: NetworkSpec) -> Self {
-        self.network = Some(wish);
+    pub fn network(mut self, spec: NetworkSpec) -> Self {
+        self.network = Some(spec);
         self
     }
 
-    /// Sets the address to listen on (`host:port`). Port 0 takes any. Members renew their certificates at the
-    /// address where they enrolled, so it should stay the same.
+    /// Sets the address to listen on (`host:port`). Port 0 picks a free port. Members renew their certificates at the address where they enrolled, so it should be stable.
     #[must_use]
     pub fn listen(mut self, addr: impl ToString) -> Self {
         self.listen = addr.to_string();
         self
     }
 
-    /// Sets the address at which new members reach the server (`host:port`), if it differs from the one to
-    /// listen on. Invites contain it.
+    /// Sets the address at which new members reach the server (`host:port`), if it differs from the listen address. This address is included in invites.
     #[must_use]
     pub fn advertise(mut self, addr: impl Into<String>) -> Self {
         self.advertise = Some(addr.into());
         self
     }
 
-    /// Sets how many contacts a new member gets, up to [`CONTACTS_MAX`].
+    /// Sets the number of contacts given to a new member, up to [`CONTACTS_MAX`].
     #[must_use]
     pub fn contacts(mut self, contacts: usize) -> Self {
         self.contacts = contacts;
         self
     }
 
-    /// Starts the server. If another process has the CA open, it waits a moment.
+    /// Starts the server. If another process has the CA open, waits briefly for it to be released.
     ///
     /// # Errors
-    /// [`ServeError`]. Without [`Builder::network`], the directory must have a CA.
+    /// Returns a [`ServeError`] if the server fails to start. Unless [`Builder::network`] was called, the directory must already contain a CA.
     pub async fn start(self) -> Result<Server, ServeError> {
         unblock(move || self.start_blocking()).await
     }
@@ -160,12 +156,12 @@ impl Builder {
         let ca = open(&dir, network.as_ref())?;
         ca.set_address(&address)?;
         let shared = Arc::new(Shared {
-            service: Service::new(Arc::new(ca)).telling(contacts).probing(),
+            service: Service::new(Arc::new(ca)).with_contacts(contacts).with_probing(),
             address,
             origin: Instant::now(),
             tls: Mutex::default(),
-            gates: Mutex::default(),
-            places: ConnectionLimiter::new(CONNECTIONS_MAX),
+            log_throttles: Mutex::default(),
+            limiter: ConnectionLimiter::new(CONNECTIONS_MAX),
             is_stopped: AtomicBool::new(false),
         });
         let accepting = shared.clone();
@@ -174,19 +170,19 @@ impl Builder {
     }
 }
 
-/// Opens the CA, or creates one. Waits while another process has it open.
+/// Opens or creates the CA. Retries while another process has it open.
 fn open(dir: &Path, network: Option<&NetworkSpec>) -> Result<Ca, CaError> {
-    let until = Instant::now() + BUSY_LIMIT;
+    let deadline = Instant::now() + BUSY_TIMEOUT;
     loop {
         match (Ca::open(dir), network) {
-            (Err(CaError::Busy(_)), _) if Instant::now() < until => thread::park_timeout(BUSY_RETRY),
-            (Err(CaError::Missing(_)), Some(wish)) => return Ca::init(dir, wish, wall()),
+            (Err(CaError::Busy(_)), _) if Instant::now() < deadline => thread::park_timeout(BUSY_RETRY),
+            (Err(CaError::Missing(_)), Some(spec)) => return Ca::init(dir, spec, wall()),
             (opened, _) => return opened,
         }
     }
 }
 
-/// A running CA. Dropping it stops the server; [`Server::stop`] also waits for the end.
+/// A running CA server. Dropping it stops the server; use [`Server::stop`] to also wait for the shutdown to complete.
 #[derive(Debug)]
 pub struct Server {
     shared: Arc<Shared>,
@@ -194,42 +190,41 @@ pub struct Server {
     thread: Option<JoinHandle<()>>,
 }
 
-/// The state that all connections share.
+/// State shared by all connections.
 #[derive(Debug)]
 struct Shared {
     service: Service,
     /// The address at which new members reach the server.
     address: String,
     origin: Instant,
-    /// The TLS configuration, and the signer that it was created for.
+    /// Cached TLS configuration and the signer that it was built for.
     tls: Mutex<Option<(Arc<Authority>, Arc<ServerConfig>)>>,
-    /// Limit what is logged: one for granted requests, one for refused ones.
-    gates: Mutex<[LogThrottle; 2]>,
-    places: Arc<ConnectionLimiter>,
+    /// Log throttles for accepted and rejected requests, respectively.
+    log_throttles: Mutex<[LogThrottle; 2]>,
+    limiter: Arc<ConnectionLimiter>,
     is_stopped: AtomicBool,
 }
 
 impl Server {
-    /// The address on which the server listens, with the actual port.
+    /// Returns the address that the server is listening on, including the assigned port.
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
 
-    /// The address at which new members reach the server. Invites contain it.
+    /// Returns the address at which new members reach the server. This address is included in invites.
     pub fn address(&self) -> &str {
         &self.shared.address
     }
 
-    /// The CA itself, with all functions for operators. They block for a few ms while they access the disk.
+    /// Returns the underlying [`Ca`], which provides all administrative operations. Its methods block on disk I/O for a few milliseconds.
     pub fn ca(&self) -> &Arc<Ca> {
         self.shared.service.ca()
     }
 
-    /// Creates an invite for one new member, valid for an hour. Pass it to `invite` of a member's builder.
-    /// Keep it secret.
+    /// Creates a single-use invite that is valid for one hour. Pass it to `invite` on a member's builder, and keep it secret.
     ///
     /// # Errors
-    /// [`CaError`].
+    /// Returns a [`CaError`] if the invite cannot be created.
     pub async fn invite(&self) -> Result<String, CaError> {
         self.invite_many(1, INVITE_LIFETIME).await
     }
@@ -237,7 +232,7 @@ impl Server {
     /// Creates an invite for up to `uses` new members, which expires after `lifetime`.
     ///
     /// # Errors
-    /// [`CaError`].
+    /// Returns a [`CaError`] if the invite cannot be created.
     pub async fn invite_many(&self, uses: u32, lifetime: Duration) -> Result<String, CaError> {
         let shared = self.shared.clone();
         let invite =
@@ -245,32 +240,31 @@ impl Server {
         Ok(invite.to_string())
     }
 
-    /// Revokes a member permanently, and returns the new revocation list. Each member fetches the list within
-    /// a minute. To inform all members at once, pass it to `set_revocations` of one of them.
+    /// Permanently revokes a member and returns the new revocation list. Members fetch the list within a minute. To distribute it immediately, pass it to `set_revocations` on any member.
     ///
     /// # Errors
-    /// [`CaError::NoMember`] if the CA does not know the member, or another [`CaError`].
+    /// Returns [`CaError::NoMember`] if the member is unknown, or another [`CaError`] if the revocation fails.
     pub async fn revoke(&self, member: MemberId) -> Result<Vec<u8>, CaError> {
         let ca = self.ca().clone();
         let list = unblock(move || ca.revoke(&member, "", wall())).await?;
         Ok(list.signed().bytes().to_vec())
     }
 
-    /// Stops the server: waits for open connections, then releases the address and the directory.
+    /// Stops the server. Waits for open connections to finish, then releases the address and the directory.
     pub async fn stop(mut self) {
         unblock(move || {
             let Some(thread) = self.thread.take() else { return };
-            while !thread.is_finished() && self.end().is_err() {
+            while !thread.is_finished() && self.signal_stop().is_err() {
                 thread::park_timeout(ACCEPT_RETRY);
             }
-            // A panic has ended it, too.
+            // The thread has exited even if it panicked.
             let _ = thread.join();
         })
         .await;
     }
 
-    /// Makes [`accept`] return. Only a new connection can wake it, because std has no other way.
-    fn end(&self) -> io::Result<()> {
+    /// Signals [`accept`] to return. Wakes it with a new connection, because std cannot interrupt a blocking `accept`.
+    fn signal_stop(&self) -> io::Result<()> {
         self.shared.is_stopped.store(true, Ordering::Relaxed);
         TcpStream::connect_timeout(&dialable(self.local_addr), ACCEPT_RETRY).map(drop)
     }
@@ -279,20 +273,20 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         if self.thread.is_some()
-            && let Err(error) = self.end()
+            && let Err(error) = self.signal_stop()
         {
-            tracing::debug!(%error, "the CA stops with the next connection");
+            tracing::debug!(%error, "failed to wake the CA server; it will stop on the next connection");
         }
     }
 }
 
 impl Shared {
-    /// The TLS configuration for the CA's current root, which the operator may have replaced.
+    /// Returns the TLS configuration for the current root, which the operator may have rotated.
     fn tls(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
         let authority = self.service.ca().authority();
         let mut tls = self.tls.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((of, config)) = &*tls
-            && Arc::ptr_eq(of, &authority)
+        if let Some((cached, config)) = &*tls
+            && Arc::ptr_eq(cached, &authority)
         {
             return Ok(config.clone());
         }
@@ -305,16 +299,17 @@ impl Shared {
         Now { mono: Mono::default() + self.origin.elapsed(), wall: wall() }
     }
 
-    /// Logs a request. Regular calls of members are not interesting. Strangers can cause refused requests at
-    /// will, and members can renew again and again, so both kinds are rate limited. The CA's own log contains
-    /// every granted request.
-    fn log(&self, from: IpAddr, answer: &super::service::Answer, is_call: bool) {
-        let (status, is_refused) = (answer.status, answer.status != 200);
-        let body = if is_refused { serde_json::from_slice(&answer.body).ok() } else { None };
+    /// Logs a request. Successful check-ins are routine and only logged at debug level. Anyone can trigger rejections, and members can renew repeatedly, so both kinds of message are rate-limited. The audit log records every granted request.
+    fn log(&self, from: IpAddr, response: &super::service::Response, is_check_in: bool) {
+        let (status, is_rejected) = (response.status, response.status != 200);
+        let body = if is_rejected { serde_json::from_slice(&response.body).ok() } else { None };
         let why = body.as_ref().and_then(|body: &serde_json::Value| body["error"].as_str());
-        let mut gates = self.gates.lock().unwrap_or_else(PoisonError::into_inner);
-        let suppressed =
-            if is_call && !is_refused { None } else { gates[usize::from(is_refused)].pass(Instant::now()) };
+        let mut log_throttles = self.log_throttles.lock().unwrap_or_else(PoisonError::into_inner);
+        let suppressed = if is_check_in && !is_rejected {
+            None
+        } else {
+            log_throttles[usize::from(is_rejected)].check(Instant::now())
+        };
         match suppressed {
             Some(suppressed) => tracing::info!(%from, status, why, suppressed, "request"),
             None => tracing::debug!(%from, status, why, "request"),
@@ -322,20 +317,20 @@ impl Shared {
     }
 }
 
-/// This machine's clock, for the functions of [`Ca`].
+/// Returns the current system time, for use with the methods of [`Ca`].
 pub fn wall() -> Wall {
     Wall::default() + SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Runs `work` on a new thread. It runs to its end even if the future is dropped.
+/// Runs `work` on a new thread. It runs to completion even if the future is dropped.
 async fn unblock<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let (done, result) = oneshot::channel();
     thread::spawn(move || done.send(work()));
-    result.await.expect("the work does not panic")
+    result.await.expect("blocking task does not panic")
 }
 
 fn accept(listener: TcpListener, shared: &Arc<Shared>) {
-    // Each thread has a sender until it ends.
+    // Each connection thread holds a sender until it exits.
     let (alive, ended) = sync_channel::<()>(0);
     loop {
         let accepted = listener.accept();
@@ -345,59 +340,59 @@ fn accept(listener: TcpListener, shared: &Arc<Shared>) {
         if let Err(error) =
             accepted.and_then(|(stream, from)| spawn(stream, from.ip(), shared, alive.clone()))
         {
-            tracing::debug!(%error, "cannot accept a connection");
+            tracing::debug!(%error, "failed to accept a connection");
             thread::park_timeout(ACCEPT_RETRY);
         }
     }
     drop(listener);
-    shared.places.end(STOP_LIMIT);
+    shared.limiter.drain(STOP_TIMEOUT);
     drop(alive);
-    // An error says that all have ended: nobody sends anything.
+    // Nothing is ever sent, so this blocks until all threads have dropped their senders.
     let _ = ended.recv();
 }
 
-/// Serves a connection on a new thread, if there is a free place.
+/// Serves a connection on a new thread, if the connection limit allows it.
 fn spawn(stream: TcpStream, from: IpAddr, shared: &Arc<Shared>, alive: SyncSender<()>) -> io::Result<()> {
-    // Each thread has one.
+    // Each thread holds one reference to `shared`.
     if Arc::strong_count(shared) > THREADS_MAX {
         return Ok(());
     }
     let (stream, shared) = (Arc::new(stream), shared.clone());
     let closing = stream.clone();
     let close = move || _ = closing.shutdown(Shutdown::Both);
-    let Some(place) = shared.places.admit(from, close) else { return Ok(()) };
+    let Some(permit) = shared.limiter.admit(from, close) else { return Ok(()) };
     let serve = move || {
         let _alive = alive;
-        // Dropped before `alive`: when all threads have ended, the database is closed.
+        // Dropped before `alive`, so that the database can be closed once all threads have exited.
         let shared = shared;
-        if let Err(error) = converse(&stream, from, &place, &shared) {
-            tracing::debug!(%from, %error, "connection");
+        if let Err(error) = handle_connection(&stream, from, &permit, &shared) {
+            tracing::debug!(%from, %error, "connection failed");
         }
     };
     thread::Builder::new().spawn(serve).map(drop)
 }
 
-/// Answers one request.
-fn converse(
+/// Reads one request and writes the response.
+fn handle_connection(
     stream: &Arc<TcpStream>,
     from: IpAddr,
-    place: &ConnectionPermit,
+    permit: &ConnectionPermit,
     shared: &Shared,
 ) -> io::Result<()> {
-    let mut socket = TimedStream::new(stream.clone(), CONNECTION_LIMIT);
+    let mut socket = TimedStream::new(stream.clone(), CONNECTION_TIMEOUT);
     let mut tls = shared.tls().and_then(ServerConnection::new).map_err(io::Error::other)?;
     let mut tls = rustls::Stream::new(&mut tls, &mut socket);
-    let (is_call, answer) = match http::read(&mut tls)? {
+    let (is_check_in, response) = match http::read(&mut tls)? {
         Ok(request) => {
-            let Some(_work) = place.work() else { return Ok(()) };
-            let answer =
+            let Some(_work) = permit.mark_busy() else { return Ok(()) };
+            let response =
                 shared.service.handle(shared.now(), from, &request.method, &request.path, &request.body);
-            (request.path == CALL_PATH, answer)
+            (request.path == CHECK_IN_PATH, response)
         }
-        Err(answer) => (false, answer),
+        Err(response) => (false, response),
     };
-    shared.log(from, &answer, is_call);
-    http::write(&mut tls, &answer)?;
+    shared.log(from, &response, is_check_in);
+    http::write(&mut tls, &response)?;
     tls.conn.send_close_notify();
     tls.flush()?;
     stream.shutdown(Shutdown::Write)?;

@@ -1,10 +1,10 @@
-//! The CA's HTTP service as a function that any server can host.
+//! The CA's HTTP service, implemented as a plain function that any server can host.
 
 use super::{Ca, Enrolled, Refusal, invites::secret_hash, reach};
 use crate::{
     enrol::protocol::{
-        Bytes, CALL_PATH, CallAnswer, CallRequest, CertificateAnswer, Code, ENROL_PATH, EnrolRequest,
-        ErrorAnswer, RENEW_PATH, RenewRequest,
+        Bytes, CHECK_IN_PATH, CertificateResponse, CheckInRequest, CheckInResponse, Code, ENROL_PATH,
+        EnrolRequest, ErrorResponse, RENEW_PATH, RenewRequest,
     },
     limits::{CONTACTS_MAX, rate::KeyedRateLimiter},
     pki::{authority::CsrError, invite::parse_base32},
@@ -18,20 +18,19 @@ use std::{
     time::Duration,
 };
 
-/// Size of a request's body. Ours have about 700 bytes. A server need not read more.
+/// Maximum size of a request body. Members send about 700 bytes. A server need not read beyond this limit.
 pub const BODY_MAX: usize = 8 * 1024;
-/// Requests without effect that one source may send at once. Someone who tries wrong invites stays below it.
-/// Requests that enrol a new member do not count, since each uses up an invite.
+/// Maximum burst of unproductive requests from one source. High enough for a user who tries a few wrong invites. Requests that enrol a new member do not count, since each consumes an invite.
 pub const BURST: u32 = 20;
-/// After that, one more is allowed per interval.
+/// Interval at which one more request is allowed once [`BURST`] is exhausted.
 pub const REFILL: Duration = Duration::from_secs(1);
 
-/// The answer to a request.
+/// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
-    /// The HTTP status.
+pub struct Response {
+    /// The HTTP status code.
     pub status: u16,
-    /// JSON.
+    /// The JSON body.
     pub body: Vec<u8>,
 }
 
@@ -39,12 +38,12 @@ pub struct Answer {
 #[derive(Debug)]
 pub struct Service {
     ca: Arc<Ca>,
-    /// How many contacts a new member gets.
+    /// Number of contacts given to a new member.
     contacts: usize,
     is_probing: bool,
-    /// Limits per host, however many addresses it has.
+    /// Rate limiter keyed by host, regardless of how many addresses the host has.
     sources: Mutex<KeyedRateLimiter<IpAddr>>,
-    /// Limits per member and per invite.
+    /// Rate limiter keyed by member or invite.
     known: Mutex<KeyedRateLimiter<[u8; 32]>>,
 }
 
@@ -60,54 +59,50 @@ impl Service {
         }
     }
 
-    /// Gives new members at most `contacts` addresses of other members, up to [`CONTACTS_MAX`]. Invites
-    /// contain some more.
+    /// Sets the maximum number of contacts given to a new member, up to [`CONTACTS_MAX`]. Invites contain additional contacts.
     #[must_use]
-    pub fn telling(mut self, contacts: usize) -> Self {
+    pub fn with_contacts(mut self, contacts: usize) -> Self {
         self.contacts = contacts;
         self
     }
 
-    /// Checks whether members can be reached at their advertised addresses, and tells them. A call may then
-    /// take a second longer.
+    /// Enables probing of each member's advertised address. The result is reported to the member. Probing can delay a check-in by up to a second.
     #[must_use]
-    pub fn probing(mut self) -> Self {
+    pub fn with_probing(mut self) -> Self {
         self.is_probing = true;
         self
     }
 
-    /// The CA.
+    /// Returns the underlying CA.
     pub fn ca(&self) -> &Arc<Ca> {
         &self.ca
     }
 
-    /// Answers one request. Blocks for the disk, a few ms.
+    /// Handles one request. Blocks on disk I/O for a few milliseconds.
     ///
-    /// A source may send [`BURST`] requests without effect, and then one per [`REFILL`]. Successful
-    /// enrolments and punctual calls of members do not count. Members, and those who have a valid invite, get
-    /// an allowance of their own, so that others behind the same address cannot lock them out.
-    pub fn handle(&self, now: Now, source: IpAddr, method: &str, path: &str, body: &[u8]) -> Answer {
+    /// Each source may send [`BURST`] unproductive requests, and then one per [`REFILL`]. Successful enrolments and on-schedule check-ins do not count. Members and holders of a valid invite have a separate quota, so that other clients behind the same address cannot lock them out.
+    pub fn handle(&self, now: Now, source: IpAddr, method: &str, path: &str, body: &[u8]) -> Response {
         let host = host_of(source);
-        // This verifies the requester twice, which costs less than the TLS handshake before it.
+        // This authenticates the client twice, which is still cheaper than the preceding TLS handshake.
         let known = match lock(&self.sources).admits(&host, now.mono) {
             true => None,
-            false => match self.known_asker(now, path, body) {
+            false => match self.identify_client(now, path, body) {
                 Some(known) if lock(&self.known).admits(&known, now.mono) => Some(known),
-                _ => return problem(429, Code::TooMany, "too many useless requests: wait a little"),
+                _ => return error_response(429, Code::TooMany, "too many requests: try again later"),
             },
         };
-        let result = self.answer(now, source, method, path, body);
-        let (answer, is_useful) = result.unwrap_or_else(|refusal| (refusal, false));
+        let result = self.dispatch(now, source, method, path, body);
+        let (response, is_useful) = result.unwrap_or_else(|refusal| (refusal, false));
         match known {
             _ if is_useful => {}
             Some(known) => lock(&self.known).charge(known, now.mono),
             None => lock(&self.sources).charge(host, now.mono),
         }
-        answer
+        response
     }
 
-    /// The member that has proved its identity, or the invite that the requester has.
-    fn known_asker(&self, now: Now, path: &str, body: &[u8]) -> Option<[u8; 32]> {
+    /// Returns the client's rate limit key: its member ID if it authenticates as a member, or the hash of its invite.
+    fn identify_client(&self, now: Now, path: &str, body: &[u8]) -> Option<[u8; 32]> {
         if body.len() > BODY_MAX {
             return None;
         }
@@ -115,86 +110,92 @@ impl Service {
             ENROL_PATH => {
                 let secret = parse::<EnrolRequest>(body).ok()?.secret;
                 let invite = secret_hash(&parse_base32(&secret)?);
-                return self.ca.knows_invite(&invite).ok()?.then_some(invite);
+                return self.ca.has_invite(&invite).ok()?.then_some(invite);
             }
             RENEW_PATH => parse::<RenewRequest>(body).map(|renew| (renew.certificate, renew.csr)).ok()?,
-            CALL_PATH => parse::<CallRequest>(body).map(|call| (call.certificate, call.csr)).ok()?,
+            CHECK_IN_PATH => parse::<CheckInRequest>(body).map(|call| (call.certificate, call.csr)).ok()?,
             _ => return None,
         };
-        self.ca.holder(&certificate.0, &csr.0, now.wall).ok().map(|held| held.id.0)
+        self.ca.authenticate(&certificate.0, &csr.0, now.wall).ok().map(|verified| verified.id.0)
     }
 
-    /// The answer to a body that exceeds [`BODY_MAX`], which need not be read completely.
-    pub fn too_large() -> Answer {
-        problem(413, Code::TooLarge, &format!("more than {BODY_MAX} bytes"))
+    /// Returns the response for a body that exceeds [`BODY_MAX`]. The rest of the body need not be read.
+    pub fn too_large() -> Response {
+        error_response(413, Code::TooLarge, &format!("request body exceeds {BODY_MAX} bytes"))
     }
 
-    fn answer(
+    fn dispatch(
         &self,
         now: Now,
         source: IpAddr,
         method: &str,
         path: &str,
         body: &[u8],
-    ) -> Result<(Answer, bool), Answer> {
+    ) -> Result<(Response, bool), Response> {
         if body.len() > BODY_MAX {
             return Err(Self::too_large());
         }
         let enrolled = match (method, path) {
             ("POST", ENROL_PATH) => {
                 let EnrolRequest { secret, csr, addr } = parse(body)?;
-                let secret = parse_base32(&secret)
-                    .ok_or_else(|| problem(400, Code::Malformed, "`secret` is not an invite's"))?;
-                addr.as_ref().map_or(Ok(()), reachable)?;
-                self.ca.enrol(&secret, &csr.0, addr, &from(source), now.wall)
+                let secret = parse_base32(&secret).ok_or_else(|| {
+                    error_response(400, Code::Malformed, "`secret` is not a valid invite secret")
+                })?;
+                addr.as_ref().map_or(Ok(()), validate_addr)?;
+                self.ca.enrol(&secret, &csr.0, addr, &format_source(source), now.wall)
             }
             ("POST", RENEW_PATH) => {
                 let RenewRequest { certificate, csr } = parse(body)?;
-                self.ca.renew(&certificate.0, &csr.0, &from(source), now.wall)
+                self.ca.renew(&certificate.0, &csr.0, &format_source(source), now.wall)
             }
-            ("POST", CALL_PATH) => {
-                let call: CallRequest = parse(body)?;
-                call.addr.as_ref().map_or(Ok(()), reachable)?;
-                return self.call(now, source, &call).map_err(|refusal| refused(&refusal));
+            ("POST", CHECK_IN_PATH) => {
+                let call: CheckInRequest = parse(body)?;
+                call.addr.as_ref().map_or(Ok(()), validate_addr)?;
+                return self.check_in(now, source, &call).map_err(|refusal| refusal_response(&refusal));
             }
-            (_, ENROL_PATH | RENEW_PATH | CALL_PATH) => {
-                return Err(problem(405, Code::NotFound, "only POST"));
+            (_, ENROL_PATH | RENEW_PATH | CHECK_IN_PATH) => {
+                return Err(error_response(405, Code::NotFound, "method not allowed: use POST"));
             }
             _ => {
-                let paths = format!("only {ENROL_PATH}, {RENEW_PATH} and {CALL_PATH}");
-                return Err(problem(404, Code::NotFound, &paths));
+                let paths = format!("unknown path: expected {ENROL_PATH}, {RENEW_PATH} or {CHECK_IN_PATH}");
+                return Err(error_response(404, Code::NotFound, &paths));
             }
         };
-        let enrolled = enrolled.map_err(|refusal| refused(&refusal))?;
-        let is_new = !enrolled.again;
-        Ok((self.granted(now, enrolled), is_new))
+        let enrolled = enrolled.map_err(|refusal| refusal_response(&refusal))?;
+        let is_new = !enrolled.is_duplicate;
+        Ok((self.certificate_response(now, enrolled), is_new))
     }
 
-    /// Handles a member's call.
-    fn call(&self, now: Now, source: IpAddr, call: &CallRequest) -> Result<(Answer, bool), Refusal> {
-        let CallRequest { certificate, csr, addr, again_s } = call;
-        let again = Duration::from_secs(*again_s);
-        let (contacts, is_early) = match self.ca.call(&certificate.0, &csr.0, *addr, again, now.wall) {
+    /// Handles a member's check-in.
+    fn check_in(
+        &self,
+        now: Now,
+        source: IpAddr,
+        check_in: &CheckInRequest,
+    ) -> Result<(Response, bool), Refusal> {
+        let CheckInRequest { certificate, csr, addr, again_s } = check_in;
+        let interval = Duration::from_secs(*again_s);
+        let (contacts, is_early) = match self.ca.check_in(&certificate.0, &csr.0, *addr, interval, now.wall) {
             Ok((mut contacts, is_early)) => {
                 contacts.addrs.truncate(self.contacts);
                 (Some(contacts), is_early)
             }
-            // The list contains this member, and is signed so that the member can check it.
+            // Respond with the signed list, so that the member can verify its own revocation.
             Err(Refusal::Revoked) => (None, true),
             Err(refusal) => return Err(refusal),
         };
         let list = self.ca.revocations()?.map(|list| Bytes(list.signed().bytes().to_vec()));
-        // An early caller may want to flood the address.
-        let probed = addr.filter(|_| self.is_probing && !is_early);
-        let is_reached = probed.and_then(|addr| is_reached(addr, source));
-        Ok((json(200, &CallAnswer { list, contacts, source: Some(source), is_reached }), !is_early))
+        // Do not probe on early check-ins, which could be used to flood the address.
+        let probed = if self.is_probing && !is_early { *addr } else { None };
+        let is_reached = probed.and_then(|addr| probe_member(addr, source));
+        Ok((json(200, &CheckInResponse { list, contacts, source: Some(source), is_reached }), !is_early))
     }
 
-    fn granted(&self, now: Now, mut enrolled: Enrolled) -> Answer {
+    fn certificate_response(&self, now: Now, mut enrolled: Enrolled) -> Response {
         enrolled.contacts.addrs.truncate(self.contacts);
         json(
             200,
-            &CertificateAnswer {
+            &CertificateResponse {
                 certificate: Bytes(enrolled.certificate),
                 root: Bytes(self.ca.root().bundle()),
                 contacts: enrolled.contacts,
@@ -204,37 +205,37 @@ impl Service {
     }
 }
 
-fn lock<Asker>(limiter: &Mutex<KeyedRateLimiter<Asker>>) -> MutexGuard<'_, KeyedRateLimiter<Asker>> {
-    // A poisoned lock is fine: at most a counter is off by one.
+fn lock<K>(limiter: &Mutex<KeyedRateLimiter<K>>) -> MutexGuard<'_, KeyedRateLimiter<K>> {
+    // Lock poisoning is harmless: at worst, a counter is off by one.
     limiter.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Answer> {
-    serde_json::from_slice(body).map_err(|error| problem(400, Code::Malformed, &error.to_string()))
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Response> {
+    serde_json::from_slice(body).map_err(|error| error_response(400, Code::Malformed, &error.to_string()))
 }
 
-/// The source as written to the log.
-fn from(source: IpAddr) -> String {
+/// Formats a source address for the audit log.
+fn format_source(source: IpAddr) -> String {
     source.to_canonical().to_string()
 }
 
-/// Rejects addresses that cannot be reached.
-fn reachable(addr: &SocketAddr) -> Result<(), Answer> {
+/// Rejects addresses that peers cannot connect to.
+fn validate_addr(addr: &SocketAddr) -> Result<(), Response> {
     if addr.port() != 0 && !addr.ip().is_unspecified() && !addr.ip().is_multicast() {
         return Ok(());
     }
-    Err(problem(400, Code::Malformed, "`addr` cannot be reached by others"))
+    Err(error_response(400, Code::Malformed, "`addr` is not reachable by other members"))
 }
 
-/// Whether the CA can reach the member at `addr`; `None` if that cannot be found out.
-fn is_reached(addr: SocketAddr, source: IpAddr) -> Option<bool> {
+/// Returns whether the CA can reach the member at `addr`, or `None` if this cannot be determined.
+fn probe_member(addr: SocketAddr, source: IpAddr) -> Option<bool> {
     if addr.ip().to_canonical().is_loopback() && !source.to_canonical().is_loopback() {
         return Some(false);
     }
-    reach::answers(addr).ok()
+    reach::probe(addr).ok()
 }
 
-fn refused(refusal: &Refusal) -> Answer {
+fn refusal_response(refusal: &Refusal) -> Response {
     let (status, code) = match refusal {
         Refusal::UnknownInvite => (403, Code::UnknownInvite),
         Refusal::ExpiredInvite => (403, Code::ExpiredInvite),
@@ -242,22 +243,28 @@ fn refused(refusal: &Refusal) -> Answer {
         Refusal::WithdrawnInvite => (403, Code::WithdrawnInvite),
         Refusal::NotRenewable => (403, Code::NotRenewable),
         Refusal::Revoked => (403, Code::Revoked),
-        Refusal::Csr(CsrError::Malformed | CsrError::NoProof | CsrError::WrongKind) => (400, Code::BadCsr),
+        Refusal::Csr(CsrError::Malformed | CsrError::NoProof | CsrError::UnsupportedAlgorithm) => {
+            (400, Code::BadCsr)
+        }
         Refusal::Ca(error) => {
-            // Do not reveal internal problems.
-            tracing::error!(%error, "the CA cannot issue");
-            return problem(503, Code::Unavailable, "the CA cannot issue now");
+            // Do not expose internal errors to clients.
+            tracing::error!(%error, "failed to issue a certificate");
+            return error_response(
+                503,
+                Code::Unavailable,
+                "the CA is currently unable to issue certificates",
+            );
         }
     };
-    problem(status, code, &refusal.to_string())
+    error_response(status, code, &refusal.to_string())
 }
 
-fn problem(status: u16, error: Code, message: &str) -> Answer {
-    json(status, &ErrorAnswer { error, message: message.to_owned() })
+fn error_response(status: u16, error: Code, message: &str) -> Response {
+    json(status, &ErrorResponse { error, message: message.to_owned() })
 }
 
-fn json(status: u16, body: &impl Serialize) -> Answer {
-    Answer { status, body: serde_json::to_vec(body).expect("strings and numbers") }
+fn json(status: u16, body: &impl Serialize) -> Response {
+    Response { status, body: serde_json::to_vec(body).expect("responses contain only strings and numbers") }
 }
 
 #[cfg(test)]

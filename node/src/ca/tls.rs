@@ -1,4 +1,4 @@
-//! The TLS configuration of the CA's server.
+//! TLS configuration for the CA server.
 
 use crate::pki::{
     authority::Authority,
@@ -9,28 +9,25 @@ use rustls::{ServerConfig, server::NoServerSessionStorage};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use std::sync::Arc;
 
-/// The TLS configuration of the server: a new key, a certificate for
-/// [`SERVICE_NAME`](crate::pki::SERVICE_NAME), and the root, which enrolling members compare with the
-/// fingerprint in their invite.
+/// Builds the server's TLS configuration from a fresh key, a certificate for [`SERVICE_NAME`](crate::pki::SERVICE_NAME), and the root certificate, which enrolling members check against the fingerprint in their invite.
 ///
 /// TLS 1.3 only, without resumption.
 ///
 /// # Errors
-/// If rustls rejects the key or the certificates, which does not happen.
+/// Fails if rustls rejects the key or the certificates, which should never happen.
 pub(super) fn server_config(authority: &Authority) -> Result<ServerConfig, rustls::Error> {
     let key = generate_key();
     let root = authority.root();
     let mut serial = [0; 8];
     fill_random(&mut serial);
-    // Valid as long as the root. The key is never saved, so it ends with this process.
+    // The leaf is valid for as long as the root. Its key is never persisted, so it does not outlive this process.
     let leaf = authority.issue_service(
         &key.public_key(),
         root.not_before,
         root.not_after,
         u64::from_be_bytes(serial),
     );
-    // The cross certificate connects the new root to the former one, for members that know only that. Others
-    // ignore it.
+    // The cross certificate chains the new root to the previous root, for members that trust only the previous root. Other members ignore it.
     let mut chain = vec![CertificateDer::from(leaf)];
     if let Some(former) = root.former() {
         chain.push(CertificateDer::from(former.cross().to_vec()));

@@ -1,4 +1,4 @@
-//! Configures a member and starts it.
+//! Member configuration and startup.
 
 use super::{
     Broadcast, Broadcasts, Bytes, CALLS_MAX, Client, Context, LocalMember, MessageStream, Service,
@@ -40,16 +40,16 @@ use tracing::{
     field::{Empty, display},
 };
 
-/// Configures a member. The driver crates add their runtime.
+/// A builder for configuring and starting a member. The driver crates supply the runtime.
 ///
 /// An [`identity`](Self::identity) or a [`data_dir`](Self::data_dir) is required; everything else has a
 /// default.
-#[must_use = "nothing runs before start()"]
+#[must_use = "a builder does nothing until `start()` is called"]
 pub struct Builder<R> {
     runtime: R,
     identity: Option<Identity>,
     data_dir: Option<PathBuf>,
-    entry: Option<Entry>,
+    entry: Option<JoinMethod>,
     ca: Option<String>,
     renew: bool,
     bind: SocketAddr,
@@ -69,7 +69,7 @@ pub struct Builder<R> {
 }
 
 impl<R: Runtime> Builder<R> {
-    /// A member on `runtime`, listening on a free port of all interfaces.
+    /// Creates a builder for a member that runs on `runtime` and listens on an ephemeral port on all interfaces.
     pub fn new(runtime: R) -> Self {
         Self {
             runtime,
@@ -95,91 +95,81 @@ impl<R: Runtime> Builder<R> {
         }
     }
 
-    /// The member's identity. Without it, the one in [`Builder::data_dir`] is used.
+    /// Sets the member's identity. Defaults to the identity stored in [`Builder::data_dir`].
     pub fn identity(mut self, identity: Identity) -> Self {
         self.identity = Some(identity);
         self
     }
 
-    /// The directory that keeps the identity, the epochs and the last view over restarts. Only one process
-    /// can use it at a time.
+    /// Sets the directory in which the identity, the epochs and the last view are persisted across restarts. Only one process can use it at a time.
     ///
-    /// Without a directory nothing is kept: after a restart the member relies on its clock for a higher
-    /// epoch, and on its seeds.
+    /// Without a data directory nothing is persisted: after a restart, the member relies on its clock to pick a higher epoch and on its seeds to rejoin.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.data_dir = Some(dir.into());
         self
     }
 
-    /// Enrols with a CA if [`Builder::data_dir`] holds no identity yet. Otherwise the invite is ignored, so
-    /// it can stay in a configuration.
+    /// Sets the invite used to enrol with a CA if [`Builder::data_dir`] does not contain an identity yet. Otherwise the invite is ignored, so it is safe to leave it in the configuration.
     pub fn invite(mut self, invite: impl Into<String>) -> Self {
-        self.entry = Some(Entry::Invite(invite.into()));
+        self.entry = Some(JoinMethod::Invite(invite.into()));
         self
     }
 
-    /// Address of the CA (`host:port`), used for renewals. Enrolment stores it in [`Builder::data_dir`]; set
-    /// it for an identity that was issued without the CA's service, or when the CA has moved. It is stored
-    /// too.
+    /// Sets the address of the CA (`host:port`), which is used for renewals and stored in [`Builder::data_dir`].
+    ///
+    /// Enrolment stores the address automatically. Set it explicitly if the identity was not issued through the CA service, or if the CA has moved.
     pub fn ca(mut self, addr: impl Into<String>) -> Self {
         self.ca = Some(addr.into());
         self
     }
 
-    /// Whether the member renews its certificate by itself, after half to two thirds of its lifetime, and
-    /// asks the CA regularly for revocations. On by default where the CA's address is known. Without it, see
-    /// [`Client::set_certificate`].
-    pub fn renew(mut self, by_itself: bool) -> Self {
-        self.renew = by_itself;
+    /// Sets whether the member automatically renews its certificate (after half to two thirds of its lifetime) and polls the CA for revocations. Enabled by default if the CA's address is known. To renew manually, see [`Client::set_certificate`].
+    pub fn renew(mut self, enabled: bool) -> Self {
+        self.renew = enabled;
         self
     }
 
-    /// Joins a network without a CA, whose root certificate (PEM) is public: it gives **no protection**, see
-    /// [`open`](crate::enrol). With a [`Builder::data_dir`] the member keeps its identity over restarts.
+    /// Joins a network that has no CA and whose root certificate (PEM) is public. Such a network offers **no protection**; see [`open`](crate::enrol). With a [`Builder::data_dir`], the member keeps its identity across restarts.
     pub fn open_network(mut self, root: impl Into<Vec<u8>>) -> Self {
-        self.entry = Some(Entry::Open(root.into()));
+        self.entry = Some(JoinMethod::Open(root.into()));
         self
     }
 
-    /// The UDP address to listen on, in place of all interfaces. Port 0 picks a free one; see [`Client::local_addr`].
+    /// Sets the UDP address to listen on. Defaults to all interfaces. Port 0 picks a free port; see [`Client::local_addr`].
     pub fn bind(mut self, addr: SocketAddr) -> Self {
         self.bind = addr;
         self
     }
 
-    /// An address at which others reach this member, behind a NAT for example. Can be called up to
-    /// [`ADDRS_MAX`](ifrit_core::limits::ADDRS_MAX) times. Port 0 stands for the port it listens on. Without it, a
-    /// member that listens on all interfaces advertises the address from which this machine reaches the CA or a seed,
-    /// and notices when that changes.
+    /// Adds an address at which peers can reach this member, for example through a NAT. Can be called up to [`ADDRS_MAX`](ifrit_core::limits::ADDRS_MAX) times. Port 0 is replaced with the listening port.
+    ///
+    /// By default, a member that listens on all interfaces advertises the local address that routes to the CA or a seed, and updates it when it changes.
     pub fn advertise(mut self, addr: SocketAddr) -> Self {
         self.advertise.push(addr);
         self
     }
 
-    /// The address (`host:port`) of a member to join through, resolved again at every attempt. Up to
-    /// [`SEEDS_MAX`](ifrit_core::limits::SEEDS_MAX), in addition to those that the CA names.
+    /// Adds the address (`host:port`) of a member to join through. It is resolved again on every attempt. Up to [`SEEDS_MAX`](ifrit_core::limits::SEEDS_MAX) seeds can be added, in addition to those supplied by the CA.
     ///
-    /// A new member without seeds, and without a [CA](Self::ca) to ask for some, assumes that it is the first
-    /// of its network.
+    /// A new member with no seeds and no [CA](Self::ca) to request them from assumes that it is the first member of its network.
     pub fn seed_addr(mut self, addr: impl ToString) -> Self {
         self.seeds.push(addr.to_string());
         self
     }
 
-    /// Name and tags together, in place of those set before.
+    /// Sets the name and tags, replacing any that were set previously.
     pub fn tags(mut self, tags: impl Into<Tags>) -> Self {
         self.tags = tags.into();
         self
     }
 
-    /// A name for people, such as `web-1`, which every member sees: see [`Tags`].
+    /// Sets a human-readable name, such as `web-1`, that is visible to all members. See [`Tags`].
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.tags = self.tags.name(name);
         self
     }
 
-    /// Values that this member publishes from the start: see [`Values`](super::Values). Others have them as soon as it has
-    /// joined.
+    /// Sets the initial values that this member publishes. Peers receive them as soon as the member has joined. See [`Values`](super::Values).
     ///
     /// ```
     /// # fn configure<R: ifrit_node::driver::Runtime>(builder: ifrit_node::client::Builder<R>) -> ifrit_node::client::Builder<R> {
@@ -191,33 +181,32 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// A tag that every member sees, such as `role` and `db`: see [`Tags`]. Change them with [`Client::set_tags`].
+    /// Adds a tag, such as `role=db`, that is visible to all members. See [`Tags`]. Use [`Client::set_tags`] to change tags later.
     pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.tags = self.tags.tag(key, value);
         self
     }
 
-    /// Answers requests of other members: an async function of the sender, authenticated by its certificate,
-    /// and the request's body. Each call runs in a task of its own. The caller gets a [`Failure`] if the
-    /// handler panics, takes longer than [`Limits::handler_time`], or if more than [`Limits::handlers`] are
-    /// running.
+    /// Sets the handler for requests from other members.
+    ///
+    /// The handler receives the sender, authenticated by its certificate, and the request body. Each call runs in its own task. The caller receives a [`Failure`] if the handler panics or exceeds [`Limits::handler_timeout`], or if more than [`Limits::handlers`] handlers are running.
     ///
     /// ```
     /// use ifrit_node::client::{Builder, Bytes, Context, Failure};
     ///
     /// # fn configure<R: ifrit_node::driver::Runtime>(builder: Builder<R>) -> Builder<R> {
     /// builder.on_request(|context: Context, body: Bytes| async move {
-    ///     let me = context.client()?; // ask others, look at the view
+    ///     let me = context.client()?; // for sending requests or inspecting the view
     ///     let others = me.peers().await?.len();
     ///     match &body[..] {
     ///         b"count" => Ok(others.to_string()),
-    ///         _ => Err(Failure::new(400, "ask for the count")),
+    ///         _ => Err(Failure::new(400, "unknown request")),
     ///     }
     /// })
     /// # }
     /// ```
     ///
-    /// A [`Client`] stored by the function keeps the member running: use the [`Context`].
+    /// A [`Client`] captured by the handler keeps the member running, so use the [`Context`] instead.
     pub fn on_request<F, Fut, Reply>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -228,8 +217,7 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Answers the gossip of neighbours ([`Client::set_gossip`]): an async function of the sender and its
-    /// content, run like that of [`Builder::on_request`]. Failures are not reported to the sender.
+    /// Sets the handler for gossip from neighbours (see [`Client::set_gossip`]). The handler receives the sender and the gossip content, and runs like the [`Builder::on_request`] handler. Failures are not reported to the sender.
     pub fn on_gossip<F, Fut, Reply>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -240,20 +228,19 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Receives the neighbours' replies to this member's gossip: an async function of the replying member and
-    /// its reply, run like that of [`Builder::on_request`].
+    /// Sets the handler for neighbours' replies to this member's gossip. The handler receives the replying member and its reply, and runs like the [`Builder::on_request`] handler.
     pub fn on_gossip_reply<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = ()> + Send + 'static,
     {
-        self.handlers.gossip_reply = Some(service::silent(&self.client, handler));
+        self.handlers.gossip_reply = Some(service::one_way_handler(&self.client, handler));
         self
     }
 
-    /// Receives the broadcasts of all members, from the first on: an async function that is called for one
-    /// after the other. If it is too slow it gets [`Broadcast::Lagged`] with the number it missed; after a
-    /// panic it is called with the next one. Equivalent to a loop over [`Client::broadcasts`].
+    /// Sets the handler for broadcasts from all members.
+    ///
+    /// The handler is called sequentially for every broadcast received since startup. If it falls behind, it receives [`Broadcast::Lagged`] with the number of missed broadcasts. After a panic, processing continues with the next broadcast. Equivalent to looping over [`Client::broadcasts`].
     pub fn on_broadcast<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(WeakClient, Broadcast) -> Fut + Send + Sync + 'static,
@@ -263,10 +250,9 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Handles the streams that other members open: an async function that runs in a task of its own for as
-    /// long as it needs. When it returns, whatever is left of the stream is reset; after a panic the other
-    /// side gets an error code for that. At most [`STREAMS_FROM_PEER`](crate::limits::STREAMS_FROM_PEER) run
-    /// for one member.
+    /// Sets the handler for streams opened by other members.
+    ///
+    /// Each call runs in its own task, with no time limit. When the handler returns, any unfinished part of the stream is reset; if it panics, the peer receives a dedicated error code. At most [`STREAMS_FROM_PEER`](crate::limits::STREAMS_FROM_PEER) handlers run concurrently per peer.
     pub fn on_stream<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(Context, MessageStream) -> Fut + Send + Sync + 'static,
@@ -276,26 +262,24 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets all handlers at once, from a [`Service`]. It replaces handlers set before; handlers set later
-    /// replace its methods.
+    /// Sets all handlers from a [`Service`], replacing any that were set previously. Handlers set afterwards override the corresponding methods.
     pub fn service(mut self, service: impl Service) -> Self {
         let (handlers, broadcasts, streams) = service::handlers(&self.client, service);
-        (self.handlers, self.broadcasts, self.streams) = (handlers, Some(broadcasts), Some(streams));
+        self.handlers = handlers;
+        self.broadcasts = Some(broadcasts);
+        self.streams = Some(streams);
         self
     }
 
-    /// Writes every input of the core, and a digest of its outputs, to a new file, which `ifrit-sim replay`
-    /// can run again (see [`ifrit_core::recorder`]). The file has mode 0600 and contains certificates,
-    /// addresses and tags, but no private key. An existing file must be empty.
+    /// Records every input to the core, and a digest of its outputs, in a new trace file for `ifrit-sim replay` (see [`ifrit_core::recorder`]). The file has mode 0600 and contains certificates, addresses and tags, but no private key. If the file already exists, it must be empty.
     ///
-    /// The member never waits for the disk. If the disk is too slow or full, the trace ends there and the log
-    /// says so.
+    /// Recording never blocks the member. If the disk is too slow or full, the trace is truncated and a message is logged.
     pub fn record(mut self, path: impl Into<PathBuf>) -> Self {
         self.record = Some(path.into());
         self
     }
 
-    /// Speaks another minor version of the protocol than this build's, to test builds against each other.
+    /// Overrides the protocol minor version, for testing compatibility between builds.
     #[cfg(feature = "fault-injection")]
     pub fn set_protocol_minor(mut self, minor: u16) -> Self {
         self.minor = Some(minor);
@@ -308,25 +292,26 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// How long this member's pings must succeed before it counts as live again after it was degraded (R8).
+    /// Sets how long a degraded member's pings must succeed before it is considered live again (R8).
     pub fn recovery(mut self, recovery: RecoveryPolicy) -> Self {
         self.recovery = recovery;
         self
     }
 
-    /// Binds the socket, enrols if needed, reads the directory and starts the member, which then joins by
-    /// itself: wait for [`Client::joined`].
+    /// Binds the socket, enrols if necessary, loads the data directory and starts the member.
+    ///
+    /// The member joins the network in the background; use [`Client::joined`] to wait for it.
     ///
     /// # Errors
-    /// See [`StartError`]. Nothing is left running, and the socket and the directory are free again.
+    /// See [`StartError`]. On failure, nothing is left running, and the socket and the data directory are released.
     pub async fn start(self) -> Result<Client, StartError> {
-        // At level error, so that every filter that passes a line passes the span. In JSON `name` is the span's own name.
+        // Use the error level so that the span is enabled whenever any of its events is. The field is called `label` because JSON output uses `name` for the span name.
         let label = self.tags.name.as_deref();
         let span = tracing::error_span!(parent: None, "member", id = Empty, label);
         self.start_in(&span).instrument(span.clone()).await
     }
 
-    /// All log lines of the member, and of its handlers, are in `span`.
+    /// Starts the member. All log output from the member and its handlers is emitted within `span`.
     async fn start_in(self, span: &Span) -> Result<Client, StartError> {
         if !self.runtime.is_running() {
             return Err(StartError::NoRuntime);
@@ -338,16 +323,17 @@ impl<R: Runtime> Builder<R> {
         let is_automatic = self.advertise.is_empty() && local_addr.ip().is_unspecified();
         let address = AutoAddress::new(is_automatic, local_addr, self.seeds.clone());
         let advertise = self.advertise;
-        let origin = Origin { identity: self.identity, dir: self.data_dir, entry: self.entry, ca: self.ca };
-        let (own, reader, record) = (address.clone(), clock.clone(), self.record);
+        let origin =
+            StateSource { identity: self.identity, dir: self.data_dir, entry: self.entry, ca: self.ca };
+        let (auto_address, reader, record) = (address.clone(), clock.clone(), self.record);
         let blocking = self.runtime.spawn_blocking(in_span(move || {
-            // Check this first: what follows uses up the invite.
+            // Create the trace file first, because the following steps consume the invite.
             let create =
                 |path: PathBuf| TraceWriter::create(&path).map_err(|error| StartError::record(path, error));
             let trace = record.map(create).transpose()?;
             let addrs = |ca: Option<&String>, is_enrolled| {
-                own.set_ca(ca.cloned());
-                let found = is_automatic.then(|| own.choose(is_enrolled));
+                auto_address.set_ca(ca.cloned());
+                let found = is_automatic.then(|| auto_address.detect(is_enrolled));
                 advertised(found.map_or(advertise, |found| vec![found]), local_addr)
             };
             Ok::<_, StartError>((origin.load(addrs, &reader)?, trace))
@@ -362,7 +348,7 @@ impl<R: Runtime> Builder<R> {
         let ca = loaded.ca.filter(|_| self.renew && !identity.root.is_open());
         let renewer = ca.map(|ca| CertificateRenewer::new(ca, identity.clone(), &seed, clock.now().mono));
         let (limits, recovery) = (self.limits, self.recovery);
-        // Without a CA nobody will supply contacts later.
+        // Without a CA, no contacts will be supplied later.
         let contacts = Some(loaded.contacts).filter(|known| renewer.is_some() || !known.addrs.is_empty());
         let seeds = self.seeds;
         let config = NodeConfig { identity, addrs, tags, seeds, contacts, stored, seed, limits, recovery };
@@ -371,14 +357,14 @@ impl<R: Runtime> Builder<R> {
         #[cfg(feature = "fault-injection")]
         if let Some(minor) = self.minor {
             let command = Input::Command(Command::SetProtocolMinor(minor));
-            node.handle(clock.now(), command).expect("a node that has done nothing yet has room");
+            node.handle(clock.now(), command).expect("a new node has spare capacity");
         }
         if !self.values.0.is_empty() {
             node.handle(clock.now(), Input::Command(Command::SetValues(self.values.0)))
                 .map_err(StartError::Values)?;
         }
         let (events, broadcasts) = (Publisher::new(limits), Publisher::new(limits));
-        events.keep_first();
+        events.reserve_first();
         let (calls, received) = async_channel::bounded(CALLS_MAX);
         let has_cancelled_calls = Arc::<AtomicBool>::default();
         let (runtime, handlers, streams) = (self.runtime, self.handlers, self.streams);
@@ -399,7 +385,7 @@ impl<R: Runtime> Builder<R> {
             trace,
             delta,
         };
-        let heard = broadcasts.subscribe();
+        let subscription = broadcasts.subscribe();
         let warnings = loaded.warnings;
         let member = LocalMember {
             id,
@@ -414,14 +400,14 @@ impl<R: Runtime> Builder<R> {
             has_cancelled_calls,
         };
         let client = Client::new(member, calls);
-        // Handlers may ask for it from now on.
+        // Make the client available to handlers.
         self.client.set(&client);
         if let Some(handler) = self.broadcasts {
-            runtime.spawn(handler.run(Broadcasts(heard)).in_current_span());
+            runtime.spawn(handler.run(Broadcasts(subscription)).in_current_span());
         }
         if local_addr.ip().is_unspecified() {
-            let following = address::follow(client.downgrade(), address, runtime.clone());
-            runtime.spawn(following.in_current_span());
+            let monitor_task = address::monitor(client.downgrade(), address, runtime.clone());
+            runtime.spawn(monitor_task.in_current_span());
         }
         runtime.spawn(Driver::new(parts).run().in_current_span());
         Ok(client)
@@ -436,24 +422,25 @@ impl<R> fmt::Debug for Builder<R> {
     }
 }
 
-/// How a new member gets its identity.
-enum Entry {
+/// The method by which a new member obtains its identity.
+enum JoinMethod {
     Invite(String),
     /// The root certificate (PEM) of an open network.
     Open(Vec<u8>),
 }
 
-/// The source of the identity, and the stored state.
-struct Origin {
+/// The source of a member's identity and stored state.
+struct StateSource {
     identity: Option<Identity>,
     dir: Option<PathBuf>,
-    entry: Option<Entry>,
+    entry: Option<JoinMethod>,
     ca: Option<String>,
 }
 
-impl Origin {
-    /// Blocks on the disk, and on the CA if an invite is to be used. `addrs` gives the addresses to advertise, from the CA's and whether
-    /// the member has an identity already.
+impl StateSource {
+    /// Loads the identity and stored state. Blocks on disk I/O, and on the CA when redeeming an invite.
+    ///
+    /// `addrs` computes the addresses to advertise, given the CA's address and whether the member already has an identity.
     fn load(
         self,
         addrs: impl FnOnce(Option<&String>, bool) -> Vec<SocketAddr>,
@@ -463,7 +450,7 @@ impl Origin {
         let Some(dir) = self.dir else {
             let identity = match (self.identity, self.entry) {
                 (Some(identity), _) => identity,
-                (None, Some(Entry::Open(root))) => enrol::join_open_network(&root)?,
+                (None, Some(JoinMethod::Open(root))) => enrol::join_open_network(&root)?,
                 (None, _) => return Err(StartError::NoIdentity),
             };
             identity.check_dates(now)?;
@@ -475,25 +462,24 @@ impl Origin {
             Some(identity) => Some(identity),
             None => store.identity()?,
         };
-        let invited = match &self.entry {
-            Some(Entry::Invite(invite)) => invite.parse::<Invite>().ok().map(|invite| invite.ca),
+        let invite_ca = match &self.entry {
+            Some(JoinMethod::Invite(invite)) => invite.parse::<Invite>().ok().map(|invite| invite.ca),
             _ => None,
         };
-        let ca = self.ca.clone().or_else(|| store.ca().cloned()).or(invited);
+        let ca = self.ca.clone().or_else(|| store.ca().cloned()).or(invite_ca);
         let addrs = addrs(ca.as_ref(), known.is_some());
         let identity = match known {
             Some(identity) => identity,
-            None => enrolled(&mut store, self.entry, &addrs, now)?,
+            None => obtain_identity(&mut store, self.entry, &addrs, now)?,
         };
-        // Write nothing while the clock is wrong: a supervisor restarts this process again and again.
+        // Do not write anything while the clock is wrong, since a supervisor may restart this process repeatedly.
         identity.check_dates(now)?;
-        // Later saves run beside the loop. The first epochs must be on disk before the member sends anything
-        // (R15).
+        // The first epochs must be on disk before the member sends anything (R15). Later saves run in the background.
         store.reserve(clock.now().wall)?;
         let mut loaded = store.load();
         if let Some(ca) = self.ca.filter(|ca| loaded.ca.as_ref() != Some(ca)) {
             if let Err(error) = store.save_ca(&ca) {
-                tracing::warn!(%error, "cannot store the CA's address: the next run needs it again");
+                tracing::warn!(%error, "failed to store the CA address; it must be specified again on the next start");
             }
             loaded.ca = Some(ca);
         }
@@ -501,31 +487,31 @@ impl Origin {
     }
 }
 
-/// A new identity for the directory.
-fn enrolled(
+/// Obtains a new identity for the data directory.
+fn obtain_identity(
     store: &mut Store,
-    entry: Option<Entry>,
+    entry: Option<JoinMethod>,
     addrs: &[SocketAddr],
     now: Wall,
 ) -> Result<Identity, StartError> {
     match entry {
-        Some(Entry::Invite(invite)) => Ok(enrol(&invite, store, addrs, now)?),
-        Some(Entry::Open(root)) => Ok(enrol::join_open_network_in(&root, store)?),
-        // This error names the missing file and the remedy.
+        Some(JoinMethod::Invite(invite)) => Ok(enrol(&invite, store, addrs, now)?),
+        Some(JoinMethod::Open(root)) => Ok(enrol::join_open_network_in(&root, store)?),
+        // The resulting error names the missing file and explains how to fix the problem.
         None => Ok(Identity::load(store.dir())?),
     }
 }
 
-/// The addresses to advertise: those configured, or the one the socket is bound to.
-fn advertised(said: Vec<SocketAddr>, local: SocketAddr) -> Vec<SocketAddr> {
-    let mut addrs = if said.is_empty() { vec![local] } else { said };
+/// Returns the addresses to advertise: the configured addresses if any, otherwise the socket's local address.
+fn advertised(configured: Vec<SocketAddr>, local: SocketAddr) -> Vec<SocketAddr> {
+    let mut addrs = if configured.is_empty() { vec![local] } else { configured };
     for addr in addrs.iter_mut().filter(|addr| addr.port() == 0) {
         addr.set_port(local.port());
     }
     addrs
 }
 
-/// The only source of randomness in a member's behaviour. Not used for secrets.
+/// Generates the RNG seed, the only source of randomness in a member's behaviour. Not used for secrets.
 fn fresh_seed(provider: &CryptoProvider) -> Result<RngSeed, StartError> {
     let mut seed = [0; 32];
     provider.secure_random.fill(&mut seed).map_err(|_| StartError::NoRandomness)?;
@@ -537,26 +523,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn port_0_stands_for_the_port_of_the_socket() {
-        let addr = |text: &str| text.parse::<SocketAddr>().expect("an address");
+    fn port_zero_is_replaced_with_socket_port() {
+        let addr = |text: &str| text.parse::<SocketAddr>().expect("valid address");
         assert_eq!(advertised(vec![addr("10.0.0.1:0")], addr("0.0.0.0:7000")), [addr("10.0.0.1:7000")]);
         assert_eq!(advertised(vec![], addr("10.0.0.1:5")), [addr("10.0.0.1:5")]);
     }
 
     #[test]
-    fn a_member_finds_its_address_towards_the_ca_that_its_directory_remembers() {
-        let dir = tempfile::tempdir().expect("a directory");
-        Store::open(dir.path()).and_then(|mut store| store.save_ca("ca.example:8300")).expect("writable");
-        let origin = Origin { identity: None, dir: Some(dir.path().into()), entry: None, ca: None };
-        let mut towards = None;
-        let look = |ca: Option<&String>, _| {
-            towards = ca.cloned();
+    fn address_detection_uses_stored_ca_address() {
+        let dir = tempfile::tempdir().expect("temp dir is created");
+        Store::open(dir.path())
+            .and_then(|mut store| store.save_ca("ca.example:8300"))
+            .expect("CA address is saved");
+        let origin = StateSource { identity: None, dir: Some(dir.path().into()), entry: None, ca: None };
+        let mut target = None;
+        let detect = |ca: Option<&String>, _| {
+            target = ca.cloned();
             Vec::new()
         };
         assert!(
-            origin.load(look, &Clock::new(crate::driver::testing::AtOnce)).is_err(),
-            "it has no identity yet"
+            origin.load(detect, &Clock::new(crate::driver::testing::ImmediateRuntime)).is_err(),
+            "loading should fail without an identity"
         );
-        assert_eq!(towards.as_deref(), Some("ca.example:8300"));
+        assert_eq!(target.as_deref(), Some("ca.example:8300"));
     }
 }

@@ -1,4 +1,4 @@
-//! What handlers get besides the message: who sent it, and a way back to this member.
+//! The context passed to handlers: the sender of a message and a handle to the local member.
 
 use super::{Client, Shared, Stopped};
 use crate::driver::inbox::Call;
@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, OnceLock, Weak},
 };
 
-/// A [`Client`] that does not keep its member running. Made by [`Client::downgrade`].
+/// A [`Client`] that does not keep its member running. Created by [`Client::downgrade`].
 #[derive(Clone)]
 pub struct WeakClient {
     shared: Weak<Shared>,
@@ -17,10 +17,10 @@ pub struct WeakClient {
 }
 
 impl WeakClient {
-    /// The client, as long as another one exists.
+    /// Upgrades to a [`Client`], provided that another client still exists.
     ///
     /// # Errors
-    /// The member has stopped, or is stopping because the last client was dropped.
+    /// Fails if the member has stopped, or is stopping because the last client was dropped.
     pub fn upgrade(&self) -> Result<Client, Stopped> {
         let (shared, calls) = (self.shared.upgrade().ok_or(Stopped)?, self.calls.upgrade().ok_or(Stopped)?);
         Ok(Client { shared, calls })
@@ -28,7 +28,7 @@ impl WeakClient {
 }
 
 impl Client {
-    /// A client that does not keep the member running, for tasks that should end with it.
+    /// Creates a [`WeakClient`], for tasks that should not keep the member running.
     pub fn downgrade(&self) -> WeakClient {
         WeakClient { shared: Arc::downgrade(&self.shared), calls: self.calls.downgrade() }
     }
@@ -40,32 +40,32 @@ impl fmt::Debug for WeakClient {
     }
 }
 
-/// What a handler knows about a message.
+/// The context in which a handler processes a message.
 #[derive(Clone, Debug)]
 pub struct Context {
-    /// The member that sent it, as proved by its certificate.
+    /// The sender of the message, authenticated by its certificate.
     pub from: MemberId,
     client: WeakClient,
 }
 
 impl Context {
-    /// The member that runs the handler: to ask others, or to look at the view.
+    /// Returns a client for the local member, for sending requests or inspecting the view.
     ///
-    /// Keep it only as long as the handler runs. A stored [`Client`] keeps the member running; store a [`WeakClient`].
+    /// Do not keep the client after the handler returns: a stored [`Client`] keeps the member running. Store a [`WeakClient`] instead.
     ///
     /// # Errors
-    /// The member is stopping. With `?` this becomes the handler's [`Failure`](crate::Failure).
+    /// Fails if the member is stopping. The `?` operator converts the error into the handler's [`Failure`](crate::Failure).
     pub fn client(&self) -> Result<Client, Stopped> {
         self.client.upgrade()
     }
 }
 
-/// Handlers are made before their client. This holds it from the start on.
+/// A slot for the client, filled at startup. Needed because handlers are created before the client.
 #[derive(Clone, Default)]
 pub(super) struct ClientSlot(Arc<OnceLock<WeakClient>>);
 
 impl ClientSlot {
-    /// Called once, before the loop calls any handler.
+    /// Fills the slot. Called once, before the event loop invokes any handler.
     pub(super) fn set(&self, client: &Client) {
         self.0.get_or_init(|| client.downgrade());
     }

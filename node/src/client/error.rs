@@ -1,4 +1,4 @@
-//! Errors of the client and of starting a member.
+//! Client and startup errors.
 
 use crate::{
     enrol::{EnrolError, OpenError},
@@ -10,26 +10,26 @@ use crate::{
 use ifrit_core::Refused;
 use std::{io, net::SocketAddr, path::PathBuf};
 
-/// The member has stopped: [`Client::stop`](super::Client::stop) or `leave` was called, or its runtime has ended.
+/// Error returned when the member has stopped, because [`Client::stop`](super::Client::stop) or `leave` was called or its runtime shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the member has stopped: start a new one")]
 pub struct Stopped;
 
-/// Why [`Client::joined`](super::Client::joined) gave up.
+/// Error returned by [`Client::joined`](super::Client::joined).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum JoinError {
-    /// No member has shown its view.
+    /// No member responded with its view in time.
     #[error(
-        "no member of the network answers: does one run, and does this machine reach it? This member keeps trying"
+        "no response from any member (still retrying): check that a member is running and reachable from this host"
     )]
-    NoAnswer,
+    NoResponse,
     /// The member has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
 }
 
-/// Why a command was not carried out. Nothing has changed.
+/// Error returned when a command fails. A failed command has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
@@ -39,12 +39,12 @@ pub enum ClientError {
     /// The member has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
-    /// The member rejected it.
+    /// The member rejected the command.
     #[error(transparent)]
     Refused(#[from] Refused),
 }
 
-/// Why a member did not start. Nothing is left running, and the socket and the directory are free.
+/// Error returned when a member fails to start. Nothing is left running, and the socket and the data directory are released.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -53,55 +53,54 @@ pub enum StartError {
         "no identity: call identity(..), data_dir(..) with invite(..) for the first start, or open_network(..)"
     )]
     NoIdentity,
-    /// The directory holds no identity and there is no invite, or a file is damaged, or the certificate has
-    /// expired.
+    /// The data directory contains no identity and no invite was given, a file is corrupt, or the certificate has expired.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// Another process uses the port.
-    #[error("{0} is in use: stop the process that has it, or bind to another port (0 picks a free one)")]
+    /// The port is in use by another process.
+    #[error("{0} is already in use: stop the other process, or bind to another port (0 picks a free port)")]
     PortInUse(SocketAddr),
     /// The socket could not be created.
-    #[error("cannot bind {addr}: {source}")]
+    #[error("failed to bind {addr}: {source}")]
     Bind {
-        /// The address.
+        /// The address that could not be bound.
         addr: SocketAddr,
-        /// The cause.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The name or a tag is invalid.
     #[error(transparent)]
     Tags(#[from] TagError),
-    /// The values to start with have a key that is too long, or are too large together.
-    #[error("the values: {0}")]
+    /// An initial value has a key that is too long, or the initial values exceed the total size limit.
+    #[error("invalid initial values: {0}")]
     Values(#[source] Refused),
-    /// The directory is locked, unreadable or read-only.
+    /// The data directory is locked, unreadable or read-only.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// Enrolment failed.
     #[error(transparent)]
     Enrol(#[from] EnrolError),
-    /// The root is not that of an open network.
+    /// The root certificate does not belong to an open network.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The member could not be created, because of its certificate, its key, the clock or the limits.
+    /// The member could not be created because of a problem with its certificate, its key, the clock or the limits.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// The file for the trace exists and is not empty.
-    #[error("{} is there already: name another file to record to, or remove it", .0.display())]
+    /// The trace file already exists and is not empty.
+    #[error("{} already exists: remove it, or record to a different file", .0.display())]
     RecordExists(PathBuf),
-    /// The file for the trace could not be created.
-    #[error("cannot write the trace to {}: {source}", path.display())]
+    /// The trace file could not be created.
+    #[error("failed to create trace file {}: {source}", path.display())]
     Record {
-        /// The file.
+        /// The path of the trace file.
         path: PathBuf,
-        /// The cause.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The operating system provides no randomness.
-    #[error("the operating system gives no randomness")]
+    /// The operating system's random number generator failed.
+    #[error("failed to get random bytes from the operating system")]
     NoRandomness,
     /// The runtime is not running, or is shutting down.
-    #[error("the async runtime is not running: call start() inside it")]
+    #[error("the async runtime is not running: call start() from within the runtime")]
     NoRuntime,
 }
 

@@ -7,42 +7,37 @@ use std::{
     task::{Context, Poll},
 };
 
-/// A subscription to a member's events, made by [`Client::events`](super::Client::events).
+/// A subscription to a member's events, created by [`Client::events`](super::Client::events).
 ///
-/// It buffers at most [`EVENTS_MAX`](crate::limits::EVENTS_MAX) events, or as many as
-/// [`Limits`](crate::limits::Limits) allow. It does not keep the member running. It is also a
-/// [`Stream`](futures_util::stream::Stream).
+/// Buffers at most [`EVENTS_MAX`](crate::limits::EVENTS_MAX) events, unless configured otherwise in [`Limits`](crate::limits::Limits). The subscription implements [`Stream`](futures_util::stream::Stream) and does not keep the member running.
 #[derive(Debug)]
 pub struct Events(pub(super) Subscription<Event>);
 
-/// A subscription to broadcasts, starting with the call of [`Client::broadcasts`](super::Client::broadcasts).
+/// A subscription to the broadcasts received after the call to [`Client::broadcasts`](super::Client::broadcasts).
 ///
-/// It buffers at most [`EVENTS_MAX`](crate::limits::EVENTS_MAX) broadcasts and
-/// [`EVENT_BYTES_MAX`](crate::limits::EVENT_BYTES_MAX) bytes, or as many as [`Limits`](crate::limits::Limits)
-/// allow. It does not keep the member running. It is also a [`Stream`](futures_util::stream::Stream).
+/// Buffers at most [`EVENTS_MAX`](crate::limits::EVENTS_MAX) broadcasts and [`EVENT_BYTES_MAX`](crate::limits::EVENT_BYTES_MAX) bytes, unless configured otherwise in [`Limits`](crate::limits::Limits). The subscription implements [`Stream`](futures_util::stream::Stream) and does not keep the member running.
 #[derive(Debug)]
 pub struct Broadcasts(pub(super) Subscription<Broadcast>);
 
 impl Events {
-    /// Waits for the next event. `None` once the member has stopped and every event was read. Cancel-safe.
+    /// Waits for the next event. Returns `None` once the member has stopped and all events have been read. Cancel-safe.
     pub async fn next(&mut self) -> Option<Event> {
         self.0.next().await
     }
 
-    /// The next event if one is buffered.
+    /// Returns the next buffered event, if any, without waiting.
     pub fn try_next(&mut self) -> Option<Event> {
         self.0.try_next()
     }
 }
 
 impl Broadcasts {
-    /// Waits for the next broadcast. `None` once the member has stopped and every broadcast was read.
-    /// Cancel-safe.
+    /// Waits for the next broadcast. Returns `None` once the member has stopped and all broadcasts have been read. Cancel-safe.
     pub async fn next(&mut self) -> Option<Broadcast> {
         self.0.next().await
     }
 
-    /// The next broadcast if one is buffered.
+    /// Returns the next buffered broadcast, if any, without waiting.
     pub fn try_next(&mut self) -> Option<Broadcast> {
         self.0.try_next()
     }

@@ -1,4 +1,4 @@
-//! This member's metrics, for a registry of the program.
+//! Exposes the member's metrics to the application's Prometheus registry.
 
 use super::{Client, Stopped, WeakClient};
 use crate::{driver::inbox::Call, metrics::MetricsSample, proto::Node};
@@ -11,35 +11,32 @@ use std::{
     time::Duration,
 };
 
-/// Time between two samples for collectors: a scrape cannot wait for the loop, which may run on the same thread.
-const SAMPLE_EVERY: Duration = Duration::from_secs(1);
-/// The loop takes samples for so long after a scrape: longer than the time between two scrapes.
-const SAMPLED_FOR: Duration = Duration::from_secs(600);
+/// Sampling interval for collectors. A scrape cannot wait for the event loop, which may run on the same thread.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for which sampling continues after the last scrape. Must exceed the scrape interval.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl Client {
-    /// This member's metrics for a registry of `prometheus-client`, with the names of `ifrit agent`. They are about a second old, and end
-    /// with the member. A scrape never waits for the member. Needs the feature `metrics`.
+    /// Returns a collector for a `prometheus-client` registry that exports this member's metrics under the same names as `ifrit agent`. Requires the `metrics` feature.
     ///
-    /// Nothing is measured while nobody scrapes for ten minutes. The next scrape then gives the last metrics from before. To have the
-    /// present ones at any time, use [`Client::sample`], which is a collector too.
+    /// A scrape never waits for the member: it returns metrics that are about a second old, or nothing once the member has stopped. Sampling pauses after ten minutes without a scrape, and the next scrape then returns the last sample taken. To get current metrics at any time, use [`Client::sample`], whose result is also a collector.
     ///
-    /// Register several members of one process in
-    /// [sub-registries with a label](prometheus_client::registry::Registry::sub_registry_with_label).
+    /// To register several members in one process, use [labelled sub-registries](prometheus_client::registry::Registry::sub_registry_with_label).
     ///
     /// ```
     /// use ifrit_node::client::{Client, Stopped};
     /// use prometheus_client::{encoding::text::encode, registry::Registry};
     ///
-    /// async fn observed(me: &Client) -> Result<Registry, Stopped> {
+    /// async fn build_registry(me: &Client) -> Result<Registry, Stopped> {
     ///     let mut registry = Registry::default();
     ///     registry.register_collector(me.metrics().await?);
     ///     Ok(registry)
     /// }
     ///
-    /// /// The answer to `GET /metrics`.
+    /// /// Returns the response body for `GET /metrics`.
     /// fn scrape(registry: &Registry) -> String {
     ///     let mut text = String::new();
-    ///     encode(&mut text, registry).expect("a String has room");
+    ///     encode(&mut text, registry).expect("writing to a String cannot fail");
     ///     text
     /// }
     /// # assert_eq!(scrape(&Registry::default()), "# EOF\n");
@@ -49,33 +46,33 @@ impl Client {
         let latest = Arc::new(Mutex::new(latest));
         let (call, sampling) = take_samples(&latest);
         self.call(call).await?;
-        Ok(Box::new(Scraped { client: self.downgrade(), latest, sampling: Mutex::new(sampling) }))
+        Ok(Box::new(MemberCollector { client: self.downgrade(), latest, sampling: Mutex::new(sampling) }))
     }
 
-    /// All numbers of this member at this moment. O(members). Needs the feature `metrics`.
+    /// Returns a snapshot of all of this member's metrics. Runs in O(members). Requires the `metrics` feature.
     pub async fn sample(&self) -> Result<MetricsSample, Stopped> {
         let now = self.now().mono;
         self.query(move |node| MetricsSample::of(node, now)).await
     }
 }
 
-/// What scrapes and the loop share.
+/// State shared between the collector and the event loop.
 #[derive(Debug)]
 struct Latest {
     sample: Arc<MetricsSample>,
-    /// Whether somebody has scraped since the last sample.
+    /// Whether a scrape has occurred since the last sample.
     is_scraped: bool,
 }
 
 #[derive(Debug)]
-struct Scraped {
+struct MemberCollector {
     client: WeakClient,
     latest: Arc<Mutex<Latest>>,
-    /// Pending while the loop takes samples. When this is dropped, it takes no more.
+    /// Pending while the event loop is sampling. Dropping the receiver stops sampling.
     sampling: Mutex<oneshot::Receiver<()>>,
 }
 
-/// Makes the loop take samples, until nobody has scraped for [`SAMPLED_FOR`].
+/// Returns a call that makes the event loop take samples until there has been no scrape for [`IDLE_TIMEOUT`].
 fn take_samples(latest: &Arc<Mutex<Latest>>) -> (Call, oneshot::Receiver<()>) {
     let (done, sampling) = oneshot::channel();
     let (latest, mut schedule) = (latest.clone(), Schedule::default());
@@ -87,10 +84,10 @@ fn take_samples(latest: &Arc<Mutex<Latest>>) -> (Call, oneshot::Receiver<()>) {
         }
         step == Step::End
     };
-    (Call::WaitFor(Box::new(condition), SAMPLE_EVERY, done), sampling)
+    (Call::WaitFor(Box::new(condition), SAMPLE_INTERVAL, done), sampling)
 }
 
-/// When the loop takes samples.
+/// The sampling schedule of the event loop.
 #[derive(Debug, Default)]
 struct Schedule {
     due: Mono,
@@ -105,25 +102,25 @@ enum Step {
 }
 
 impl Schedule {
-    /// Called every [`SAMPLE_EVERY`], and after each notification.
+    /// Returns the next step. Called every [`SAMPLE_INTERVAL`] and after each notification.
     fn poll(&mut self, now: Mono, is_scraped: impl FnOnce() -> bool) -> Step {
         if now < self.due {
             return Step::Wait;
         }
-        self.due = now + SAMPLE_EVERY / 2;
+        self.due = now + SAMPLE_INTERVAL / 2;
         if is_scraped() {
-            self.until = now + SAMPLED_FOR;
+            self.until = now + IDLE_TIMEOUT;
         }
         if now < self.until { Step::Sample } else { Step::End }
     }
 }
 
-/// A poisoned lock is fine: each value is replaced as a whole.
+/// Locks `mutex`, ignoring poisoning. This is safe because each value is replaced as a whole.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Collector for Scraped {
+impl Collector for MemberCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let Some(client) = self.client.upgrade().ok().filter(|client| !client.calls.is_closed()) else {
             return Ok(());
@@ -135,10 +132,10 @@ impl Collector for Scraped {
         };
         let mut sampling = lock(&self.sampling);
         if sampling.try_recv() != Ok(None) {
-            let (call, again) = take_samples(&self.latest);
+            let (call, restarted) = take_samples(&self.latest);
             // If the queue is full, the next scrape tries again.
             if client.calls.try_send(call).is_ok() {
-                *sampling = again;
+                *sampling = restarted;
             }
         }
         drop(sampling);
@@ -151,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn samples_are_taken_only_while_somebody_scrapes() {
+    fn sampling_stops_when_scrapes_stop() {
         let mut schedule = Schedule::default();
         let mut poll =
             |s: u64| schedule.poll(Mono(0) + Duration::from_secs(s), || s <= 300 && s.is_multiple_of(15));

@@ -1,7 +1,6 @@
-//! The API for programs: [`Builder`] starts a member, [`Client`] is a handle on it.
+//! The application API: [`Builder`] starts a member, and [`Client`] is a handle to it.
 //!
-//! The member itself runs in the loop of [`driver`](crate::driver). A client sends commands to that loop
-//! through a bounded queue and never touches the member's state, so it can be cloned and used from any task.
+//! The member itself runs in the [`driver`](crate::driver) event loop. A client sends commands to the loop through a bounded queue and never accesses the member's state directly, so it can be cloned and used from any task.
 
 mod address;
 mod builder;
@@ -26,9 +25,9 @@ pub use self::{
     values::{Value, ValueChange, ValueUpdate, ValueWatch, Values},
     watch::{Change, Live, Watch},
 };
-// The rest of what a program needs, so that a driver crate can offer all with one line.
+// Re-export everything else that applications need, so that a driver crate can expose the whole API in one line.
 pub use crate::{
-    driver::{LEAVE_MARGIN, STOP_LIMIT, inbox::CALLS_MAX},
+    driver::{LEAVE_MARGIN, STOP_TIMEOUT, inbox::CALLS_MAX},
     limits::Limits,
     pki::identity::Identity,
     proto::{
@@ -76,24 +75,22 @@ use std::{
     time::Duration,
 };
 
-/// How long [`Client::request`] waits for an answer.
+/// Timeout for [`Client::request`].
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long [`Client::joined`] waits: a newcomer of a busy network of thousands needs some seconds.
+/// Timeout for [`Client::joined`]. Joining a busy network with thousands of members takes several seconds.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
-/// Requests of one [`Client::request_each`] in progress at a time, so that it leaves room for others.
-pub const EACH_AT_ONCE: usize = 64;
+/// Maximum number of concurrent requests per [`Client::request_each`] call, which leaves capacity for other requests.
+pub const REQUEST_EACH_CONCURRENCY: usize = 64;
 
-/// How often the condition of [`Client::wait_for`] is checked without an event.
+/// Interval at which the [`Client::wait_for`] condition is rechecked in the absence of events.
 const CONDITION_PERIOD: Duration = Duration::from_millis(100);
 
-/// Answers of several members: see [`Client::request_each`].
-pub type Answers = BoxStream<'static, (MemberId, Result<Bytes, RequestError>)>;
+/// A stream of responses from several members, returned by [`Client::request_each`].
+pub type Responses = BoxStream<'static, (MemberId, Result<Bytes, RequestError>)>;
 
-/// A handle on a running member: cheap to clone, usable from any thread and any runtime.
+/// A handle to a running member. It is cheap to clone and can be used from any thread and any runtime.
 ///
-/// Every method is cancel-safe. Dropping a request's future cancels the request; a command that has already
-/// reached the loop is still carried out. When the last clone is dropped the member stops as with
-/// [`Client::stop`]: its peers see it fall silent and accuse it. To leave cleanly, call [`Client::leave`].
+/// All methods are cancel-safe. Dropping a request's future cancels the request, but a command that has already reached the event loop is still executed. When the last clone is dropped, the member stops as if [`Client::stop`] had been called: its peers detect that it is unresponsive and accuse it. To leave gracefully, call [`Client::leave`].
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -105,7 +102,7 @@ struct Shared {
     tickets: AtomicU64,
 }
 
-/// What does not change while the member runs.
+/// Properties and handles that are fixed for the lifetime of the member.
 struct LocalMember {
     id: MemberId,
     local_addr: SocketAddr,
@@ -116,36 +113,35 @@ struct LocalMember {
     broadcasts: Publisher<Broadcast>,
     address: AutoAddress,
     signer: AppSigner,
-    /// Set if the queue had no room for the message that cancels a request.
+    /// Set when a request cancellation could not be sent because the queue was full.
     has_cancelled_calls: Arc<AtomicBool>,
 }
 
-/// A member's current state with its evidence, and its history.
+/// A member's current state, the evidence for it, and the member's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Explained {
-    /// Its current state; `None` if its note has expired or is unknown.
+pub struct MemberReport {
+    /// The member's current state, or `None` if its note has expired or is unknown.
     pub now: Option<Explanation>,
-    /// What happened to it, oldest first, out of the last [`HISTORY_MAX`](crate::limits::HISTORY_MAX) events of
-    /// all members.
+    /// Events concerning the member, oldest first, taken from the last [`HISTORY_MAX`](crate::limits::HISTORY_MAX) events across all members.
     pub history: Vec<PastEvent>,
 }
 
-/// An event that the member remembers.
+/// An entry in the member's event history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PastEvent {
-    /// When it happened, on the member's monotonic clock.
+    /// Time of the event on the local member's monotonic clock.
     pub at: Mono,
-    /// The same on its wall clock.
+    /// Time of the event on the local member's wall clock.
     pub wall: Wall,
-    /// The event. Its member has the epoch of that time; the rest is as it is known now.
+    /// The event. The member it refers to carries its epoch at the time of the event; all other fields are current.
     pub event: Event,
 }
 
-/// The events that the member remembers, oldest first: all, or those about one member.
-fn past(node: &Node, of: Option<MemberId>) -> Vec<PastEvent> {
+/// Returns the event history, oldest first, optionally restricted to events concerning one member.
+fn past_events(node: &Node, of: Option<MemberId>) -> Vec<PastEvent> {
     let all = node.history().iter().filter(|seen| of.is_none() || seen.notice.subject() == of);
     all.filter_map(|seen| {
-        let event = Event::past(&seen.notice, &node.view(), seen.epoch)?;
+        let event = Event::at_epoch(&seen.notice, &node.view(), seen.epoch)?;
         Some(PastEvent { at: seen.at, wall: seen.wall, event })
     })
     .collect()
@@ -156,34 +152,32 @@ impl Client {
         Self { shared: Arc::new(Shared { member, tickets: AtomicU64::new(0) }), calls }
     }
 
-    /// This member's id.
+    /// Returns this member's id.
     pub fn id(&self) -> MemberId {
         self.shared.member.id
     }
 
-    /// The socket's address, with the real port if port 0 was requested.
+    /// Returns the socket's local address, including the assigned port if port 0 was requested.
     pub fn local_addr(&self) -> SocketAddr {
         self.shared.member.local_addr
     }
 
-    /// The network's parameters when this member started. Only the patience can change later.
+    /// Returns the network parameters as of this member's startup. Only the patience can change afterwards.
     pub fn network(&self) -> &NetworkParams {
         &self.shared.member.network
     }
 
-    /// The member's clocks. Times in views and histories refer to them.
+    /// Returns the current time on the member's clocks. Timestamps in views and histories refer to these clocks.
     pub fn now(&self) -> Now {
         self.shared.member.clock.now()
     }
 
-    /// Damage found in the data directory at the start: the named file was bad, and its previous version is
-    /// used.
+    /// Returns warnings about corrupt files found in the data directory at startup. The previous version of each such file is used instead.
     pub fn warnings(&self) -> &[Warning] {
         &self.shared.member.warnings
     }
 
-    /// Returns when the member has joined (R16): from then on its view matches the network's, and members that
-    /// crashed earlier are not taken for live ones. Waits up to [`JOIN_TIMEOUT`].
+    /// Waits up to [`JOIN_TIMEOUT`] for the member to join the network (R16). Once it has joined, its view matches the network's, and members that crashed earlier are not mistaken for live members.
     ///
     /// ```no_run
     /// # async fn start(me: ifrit_node::client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -195,17 +189,17 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`JoinError::NoAnswer`] if no member shows its view in time. This member keeps trying: wait again.
+    /// Returns [`JoinError::NoResponse`] if no member responds with its view in time. This member keeps trying to join, so the call can be retried.
     pub async fn joined(&self) -> Result<(), JoinError> {
-        let mut until = None; // by the loop's clock, which may be virtual
+        let mut until = None; // on the event loop's clock, which may be virtual
         self.wait(move |now, node| node.view().joined() || now >= *until.get_or_insert(now + JOIN_TIMEOUT))
             .await?;
-        if self.query(|node| node.view().joined()).await? { Ok(()) } else { Err(JoinError::NoAnswer) }
+        if self.query(|node| node.view().joined()).await? { Ok(()) } else { Err(JoinError::NoResponse) }
     }
 
-    /// Returns when `condition` is true. It is evaluated at once, after every
-    /// [`Notification`](ifrit_core::Notification), and every 100 ms, inside the loop, so it must be quick. For a
-    /// time limit, use your runtime's timeout.
+    /// Waits until `condition` returns `true`.
+    ///
+    /// The condition is evaluated immediately, after every [`Notification`](ifrit_core::Notification), and every 100 ms. It runs on the event loop, so it must be fast. To limit the wait, use your runtime's timeout.
     pub async fn wait_for(
         &self,
         mut condition: impl FnMut(View<'_>) -> bool + Send + 'static,
@@ -219,88 +213,87 @@ impl Client {
         met.await.map_err(|_| Stopped)
     }
 
-    /// The other live members, sorted by id. To follow changes, use [`Client::watch`].
+    /// Returns all other live members, sorted by id. To track changes, use [`Client::watch`].
     pub async fn peers(&self) -> Result<Vec<Member>, Stopped> {
-        self.query(watch::live).await
+        self.query(watch::live_members).await
     }
 
-    /// All members that are known, in any [`State`], including this one, sorted by id. O(N).
+    /// Returns all known members in any [`State`], including this member, sorted by id. Runs in O(N).
     pub async fn members(&self) -> Result<Vec<Member>, Stopped> {
         self.query(|node| node.view().members().map(Member::from).collect()).await
     }
 
-    /// One member; `None` if it is unknown or has expired.
+    /// Returns the member with the given id, or `None` if it is unknown or has expired.
     pub async fn member(&self, id: MemberId) -> Result<Option<Member>, Stopped> {
         self.query(move |node| node.view().member(&id).map(Member::from)).await
     }
 
-    /// Explains a member's state, with the signed evidence. `None` if the member has never been seen.
-    pub async fn explain(&self, id: MemberId) -> Result<Option<Explained>, Stopped> {
-        let look =
-            move |node: &Node| Explained { now: node.view().explain(&id), history: past(node, Some(id)) };
-        let explained = self.query(look).await?;
+    /// Explains a member's state, including the signed evidence. Returns `None` if the member has never been seen.
+    pub async fn explain(&self, id: MemberId) -> Result<Option<MemberReport>, Stopped> {
+        let inspect = move |node: &Node| MemberReport {
+            now: node.view().explain(&id),
+            history: past_events(node, Some(id)),
+        };
+        let explained = self.query(inspect).await?;
         Ok(Some(explained).filter(|known| known.now.is_some() || !known.history.is_empty()))
     }
 
-    /// The last events of all members, oldest first: at most [`HISTORY_MAX`](crate::limits::HISTORY_MAX).
+    /// Returns up to [`HISTORY_MAX`](crate::limits::HISTORY_MAX) of the most recent events across all members, oldest first.
     pub async fn history(&self) -> Result<Vec<PastEvent>, Stopped> {
-        self.query(|node| past(node, None)).await
+        self.query(|node| past_events(node, None)).await
     }
 
-    /// The digest of the view. Members with equal views have equal digests.
+    /// Returns the digest of the view. Members with equal views have equal digests.
     pub async fn digest(&self) -> Result<Hash, Stopped> {
         self.query(|node| node.view().digest()).await
     }
 
-    /// Whether a ring neighbour's view equals this member's, judging by its last ping or pong; nothing is
-    /// sent. `None` for members that are not neighbours. Views differ briefly while an event spreads: wait
-    /// with [`Client::wait_for`] and [`View::agrees_with`], or exchange [`Client::digest`] in requests of
-    /// your own.
+    /// Returns whether a ring neighbour's view equals this member's, based on the neighbour's last ping or pong. Sends no messages. Returns `None` if `id` is not a neighbour.
+    ///
+    /// Views differ briefly while an event propagates. To wait for agreement, use [`Client::wait_for`] with [`View::agrees_with`], or exchange [`Client::digest`] in your own requests.
     pub async fn agrees_with(&self, id: MemberId) -> Result<Option<bool>, Stopped> {
         self.query(move |node| node.view().agrees_with(&id)).await
     }
 
-    /// Runs `look` on the member inside its loop. All reads use this. It must be quick, since the member does
-    /// nothing else meanwhile. If it panics, the member stops.
+    /// Runs `f` on the event loop with read access to the node. All read methods are built on this one.
+    ///
+    /// `f` blocks the event loop, so it must be fast. If it panics, the member stops.
     pub async fn query<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&Node) -> T + Send + 'static,
+        f: impl FnOnce(&Node) -> T + Send + 'static,
     ) -> Result<T, Stopped> {
-        let (answer, seen) = oneshot::channel();
-        let look = Box::new(move |node: &Node| drop(answer.send(look(node))));
-        self.call(Call::Query(look)).await?;
-        seen.await.map_err(|_| Stopped)
+        let (reply, result) = oneshot::channel();
+        let query = Box::new(move |node: &Node| drop(reply.send(f(node))));
+        self.call(Call::Query(query)).await?;
+        result.await.map_err(|_| Stopped)
     }
 
-    /// Sends `frame` unchanged over the Urgent lane of the link to a member. Returns whether there is such a
-    /// link.
+    /// Sends `frame` unmodified on the Urgent lane of the link to a member. Returns `true` if such a link exists.
     ///
-    /// For demonstrations and tests of lying members; see [`Node::send_as_is`].
+    /// Intended for demos and tests of Byzantine behaviour; see [`Node::send_raw`].
     #[cfg(feature = "fault-injection")]
-    pub async fn send_as_is(&self, to: MemberId, frame: Vec<u8>) -> Result<bool, Stopped> {
+    pub async fn send_raw(&self, to: MemberId, frame: Vec<u8>) -> Result<bool, Stopped> {
         let (done, sent) = oneshot::channel();
-        self.call(Call::SendAsIs(to, frame, done)).await?;
+        self.call(Call::SendRaw(to, frame, done)).await?;
         sent.await.map_err(|_| Stopped)
     }
 
-    /// Subscribes to the member's events, with a bounded buffer; see [`Events`]. The first subscription within
-    /// [`FIRST_EVENTS_KEPT`](crate::limits::FIRST_EVENTS_KEPT) begins with the start of the member, so that none is lost
-    /// before it; others begin now.
+    /// Subscribes to the member's events, with a bounded buffer; see [`Events`].
+    ///
+    /// The first subscription receives all events since startup if it is created within [`STARTUP_EVENTS_RETENTION`](crate::limits::STARTUP_EVENTS_RETENTION). Any other subscription receives only subsequent events.
     pub fn events(&self) -> Events {
         Events(self.shared.member.events.subscribe_first())
     }
 
-    /// Sends a request to a member and waits up to [`REQUEST_TIMEOUT`] for the answer.
+    /// Sends a request to a member and waits up to [`REQUEST_TIMEOUT`] for the response.
     ///
-    /// Both sides are authenticated by certificate. The request is delivered at most once: after an error the
-    /// other side may still have acted on it. If this member stops meanwhile, the error is
-    /// [`RequestError::Cancelled`]. A request to this member itself goes to its own handler.
+    /// Both sides are authenticated by their certificates. The request is delivered at most once; the peer may have processed it even if an error is returned. If this member stops in the meantime, the request fails with [`RequestError::Cancelled`]. A request addressed to this member is passed to the local handler.
     ///
     /// ```no_run
-    /// # async fn ask(me: &ifrit_node::client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(me: &ifrit_node::client::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// for peer in me.peers().await? {
-    ///     let answer = me.request(peer.id, "how are you?").await?;
-    ///     println!("{}: {answer:?}", peer.id);
+    ///     let response = me.request(peer.id, "how are you?").await?;
+    ///     println!("{}: {response:?}", peer.id);
     /// }
     /// # Ok(()) }
     /// ```
@@ -308,7 +301,7 @@ impl Client {
         self.request_with(to, body, REQUEST_TIMEOUT).await
     }
 
-    /// Like [`Client::request`], with another timeout.
+    /// Like [`Client::request`], but with a custom timeout.
     pub async fn request_with(
         &self,
         to: MemberId,
@@ -318,17 +311,17 @@ impl Client {
         Ok(self.send_request(Target::Member(to), body.into(), timeout).await?.1)
     }
 
-    /// Sends the same request to several members, up to [`EACH_AT_ONCE`] at a time, and gives the answers as they
-    /// come. Each member answers once, or ends with its error. Dropping the stream cancels the rest; until then it keeps
-    /// this member running.
+    /// Sends the same request to several members, up to [`REQUEST_EACH_CONCURRENCY`] at a time, and yields the responses as they arrive.
+    ///
+    /// The stream yields exactly one response or error per member. It keeps this member running until it is dropped, which cancels the remaining requests.
     ///
     /// ```no_run
     /// # use futures_util::StreamExt;
-    /// # async fn ask(me: &ifrit_node::client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(me: &ifrit_node::client::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let databases = me.peers().await?.into_iter().filter(|peer| peer.tag("role") == Some("db"));
-    /// let mut answers = me.request_each(databases.map(|peer| peer.id), "version");
-    /// while let Some((member, answer)) = answers.next().await {
-    ///     println!("{member}: {answer:?}");
+    /// let mut responses = me.request_each(databases.map(|peer| peer.id), "version");
+    /// while let Some((member, response)) = responses.next().await {
+    ///     println!("{member}: {response:?}");
     /// }
     /// # Ok(()) }
     /// ```
@@ -336,27 +329,26 @@ impl Client {
         &self,
         members: impl IntoIterator<Item = MemberId>,
         body: impl Into<Bytes>,
-    ) -> Answers {
+    ) -> Responses {
         let (client, body, members) = (self.clone(), body.into(), members.into_iter().collect::<Vec<_>>());
-        let ask = move |member| {
+        let send = move |member| {
             let (client, body) = (client.clone(), body.clone());
             async move { (member, client.request(member, body).await) }
         };
-        futures_util::stream::iter(members).map(ask).buffer_unordered(EACH_AT_ONCE).boxed()
+        futures_util::stream::iter(members).map(send).buffer_unordered(REQUEST_EACH_CONCURRENCY).boxed()
     }
 
-    /// Checks whether a member responds. Its node answers, not its application. Dials if there is no link. To
-    /// get the round-trip time, measure this call; for the members that this one monitors, [`View::watched`]
-    /// has it already.
+    /// Checks whether a member is responsive, dialling it if there is no link. The reply comes from the peer's node, not from its application.
+    ///
+    /// To measure the round-trip time, time this call. For monitored members, it is already available from [`View::watched`].
     ///
     /// # Errors
-    /// As for [`Client::request`].
+    /// Same as [`Client::request`].
     pub async fn ping(&self, to: MemberId, timeout: Duration) -> Result<(), RequestError> {
         self.send_request(Target::Echo(to), Bytes::new(), timeout).await.map(drop)
     }
 
-    /// Sends a request to the member at `addr`, whichever it is, and waits up to [`REQUEST_TIMEOUT`]. Returns
-    /// its id, proved by its certificate, and its answer. Otherwise like [`Client::request`].
+    /// Sends a request to whichever member is listening on `addr` and waits up to [`REQUEST_TIMEOUT`]. Returns the member's id, authenticated by its certificate, and its response. Otherwise behaves like [`Client::request`].
     pub async fn request_addr(
         &self,
         addr: SocketAddr,
@@ -365,7 +357,7 @@ impl Client {
         self.request_addr_with(addr, body, REQUEST_TIMEOUT).await
     }
 
-    /// Like [`Client::request_addr`], with another timeout.
+    /// Like [`Client::request_addr`], but with a custom timeout.
     pub async fn request_addr_with(
         &self,
         addr: SocketAddr,
@@ -382,55 +374,49 @@ impl Client {
         timeout: Duration,
     ) -> Result<(MemberId, Bytes), RequestError> {
         let ticket = self.shared.tickets.fetch_add(1, Ordering::Relaxed);
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.call(Call::Request { ticket, to, body, timeout, reply })
             .await
             .map_err(|_| RequestError::Cancelled)?;
         let has_cancelled_calls = &self.shared.member.has_cancelled_calls;
         let mut cancel = CancelOnDrop { ticket, calls: Some(&self.calls), has_cancelled_calls };
-        let result = answer.await.unwrap_or(Err(RequestError::Cancelled));
+        let result = response.await.unwrap_or(Err(RequestError::Cancelled));
         cancel.calls = None;
         result
     }
 
-    /// Broadcasts `body` to all members and returns its sequence number in this run. Every member receives it
-    /// once, in the order in which this member sends; this member does not receive its own. At most
-    /// [`BROADCAST_MAX`] bytes.
+    /// Broadcasts `body` to all other members and returns its sequence number within the current run. Each member receives the broadcast once, in send order; the sender does not receive it. `body` is limited to [`BROADCAST_MAX`] bytes.
     ///
-    /// A broadcast carries its time. A member discards it if, by its own clock, it is older than the
-    /// retention time plus the network's clock tolerance.
+    /// Broadcasts are timestamped. A receiver discards a broadcast that, according to its own clock, is older than the retention time plus the network's max clock skew.
     ///
-    /// Waits while this member exceeds the rate that others accept
-    /// ([`BROADCAST_RATE`](crate::limits::BROADCAST_RATE)). If the future is dropped, the broadcast is either
-    /// sent completely or not at all.
+    /// Waits if this member would exceed the rate that peers accept ([`BROADCAST_RATE`](crate::limits::BROADCAST_RATE)). If the future is dropped, the broadcast is either sent completely or not at all.
     ///
     /// # Errors
-    /// Nothing was sent.
+    /// If an error is returned, nothing was sent.
     pub async fn broadcast(&self, body: impl Into<Bytes>) -> Result<u64, BroadcastError> {
-        let (done, said) = oneshot::channel();
+        let (done, sent) = oneshot::channel();
         let body = body.into();
         if body.len() > BROADCAST_MAX {
             return Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
         }
         let call = Call::Broadcast(body, done);
         self.call(call).await.map_err(|Stopped| BroadcastError::Stopped)?;
-        said.await.unwrap_or(Err(BroadcastError::Stopped))
+        sent.await.unwrap_or(Err(BroadcastError::Stopped))
     }
 
-    /// Subscribes to all members' broadcasts from now on, with a bounded buffer; see [`Broadcasts`].
+    /// Subscribes to subsequent broadcasts from all members, with a bounded buffer; see [`Broadcasts`].
     pub fn broadcasts(&self) -> Broadcasts {
         Broadcasts(self.shared.member.broadcasts.subscribe())
     }
 
-    /// Signs application data with this member's key, in the caller's task (0.1 ms). Any member can
-    /// [verify](Client::verify) the signature, now or later. The signature covers a prefix as well as the
-    /// bytes ([`application`](ifrit_core::records)), so it is safe to sign data that a stranger chose.
+    /// Signs application data with this member's key. Runs in the caller's task and takes 0.1 ms.
+    ///
+    /// Any member can [verify](Client::verify) the signature, now or later. The signature also covers a domain separation prefix ([`application`](ifrit_core::records)), so it is safe to sign untrusted data.
     pub fn sign(&self, bytes: &[u8]) -> Signature {
         self.shared.member.signer.sign(bytes)
     }
 
-    /// Checks whether the application of `id` signed `bytes`; also works for this member's own id. If the
-    /// signer's certificate is not known, the result is [`Verdict::Unknown`], not [`Verdict::Invalid`].
+    /// Verifies that the application on member `id` signed `bytes`. `id` may be this member's own id. If the signer's certificate is unknown, returns [`Verdict::Unknown`] rather than [`Verdict::Invalid`].
     pub async fn verify(
         &self,
         id: MemberId,
@@ -455,13 +441,12 @@ impl Client {
         self.verify(id, bytes, signature).await
     }
 
-    /// Opens a message stream to a member, waiting up to [`STREAM_OPEN_TIMEOUT`] for a link. If the member
-    /// accepts no streams, the first send or receive fails.
+    /// Opens a message stream to a member, waiting up to [`STREAM_OPEN_TIMEOUT`] for a link. If the member does not accept streams, the first send or receive fails.
     pub async fn open_stream(&self, to: MemberId) -> Result<MessageStream, StreamError> {
         self.open_stream_with(to, STREAM_OPEN_TIMEOUT).await
     }
 
-    /// Like [`Client::open_stream`], with another timeout.
+    /// Like [`Client::open_stream`], but with a custom timeout.
     pub async fn open_stream_with(
         &self,
         to: MemberId,
@@ -484,23 +469,21 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// A name or tag is invalid, or all are too long: see [`Tags`]. Nothing has changed.
+    /// Fails without making any change if the name or a tag is invalid, or if their combined size is too large; see [`Tags`].
     pub async fn set_tags(&self, tags: impl Into<Tags>) -> Result<(), ClientError> {
         self.command(CoreCommand::SetTags(tags.into().encode()?)).await
     }
 
-    /// Replaces the addresses at which others reach this member, and publishes them; at most
-    /// [`ADDRS_MAX`](ifrit_core::limits::ADDRS_MAX). Port 0 stands for the port that the member listens on. With an
-    /// empty list the member finds its address by itself again.
+    /// Replaces and publishes this member's advertised addresses, of which there can be at most [`ADDRS_MAX`](ifrit_core::limits::ADDRS_MAX). Port 0 is replaced with the listening port. An empty list restores automatic address detection.
     pub async fn set_addrs(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
         let is_automatic = addrs.is_empty() && self.local_addr().ip().is_unspecified();
         let address = &self.shared.member.address;
         let addrs = match addrs.is_empty() {
-            true if is_automatic => vec![address.choose_again()],
+            true if is_automatic => vec![address.cached_or_detect()],
             true => vec![self.local_addr()],
             false => addrs,
         };
-        // First, so that the machine's own address does not replace these. A refused call changes nothing.
+        // Update the flag first so that a detected address cannot overwrite these addresses. Roll back if the command is rejected.
         let was_automatic = address.set_automatic(is_automatic);
         let result = self.publish_addrs(addrs).await;
         if result.is_err() {
@@ -516,75 +499,63 @@ impl Client {
         self.command(CoreCommand::SetAddrs(addrs)).await
     }
 
-    /// This machine has other addresses: publishes them, and links migrate or are made again.
-    async fn moved(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
+    /// Handles a change of the host's addresses: migrates or re-establishes links and publishes the new addresses.
+    async fn on_address_changed(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
         self.call(Call::Moved).await?;
         self.publish_addrs(addrs).await
     }
 
-    /// Installs a renewed certificate (DER) with the same id and key (R14), for new links and for the records
-    /// of other members. It is stored in the data directory, if there is one. Not needed where the member
-    /// renews by itself: see [`Builder::ca`](self::Builder::ca).
+    /// Installs a renewed certificate (DER) with the same id and key (R14), for use on new links and in other members' records. The certificate is stored in the data directory, if any. Not needed with automatic renewal; see [`Builder::ca`](self::Builder::ca).
     pub async fn set_certificate(&self, certificate: impl Into<Vec<u8>>) -> Result<(), ClientError> {
         self.command(CoreCommand::SetCertificate(certificate.into())).await
     }
 
-    /// Installs a [revocation list](ifrit_core::records) of the CA, as written by `ifrit ca revoke --out`.
-    /// This member drops the revoked members at once and passes the list on. A list that is not newer than
-    /// the current one changes nothing. Not needed where the member asks the CA by itself: see
-    /// [`Builder::ca`](self::Builder::ca).
+    /// Installs a [revocation list](ifrit_core::records) issued by the CA, as written by `ifrit ca revoke --out`.
+    ///
+    /// This member immediately removes the revoked members and forwards the list. A list that is not newer than the current list is ignored. Not needed if the member polls the CA; see [`Builder::ca`](self::Builder::ca).
     pub async fn set_revocations(&self, list: impl Into<Vec<u8>>) -> Result<(), ClientError> {
         self.command(CoreCommand::SetRevocations(list.into())).await
     }
 
-    /// Sets the content that this member gossips from now on; `None` ends it. At most
-    /// [`GOSSIP_MAX`](crate::limits::GOSSIP_MAX) bytes.
+    /// Sets the content that this member gossips, up to [`GOSSIP_MAX`](crate::limits::GOSSIP_MAX) bytes. `None` stops gossiping.
     ///
-    /// Once per Δ it is sent to the nearest live members on both sides of one ring, taking the rings in turn.
-    /// Those do not forward it. They answer through [`Builder::on_gossip`](self::Builder::on_gossip), and
-    /// this member receives the answers in [`Builder::on_gossip_reply`](self::Builder::on_gossip_reply). A
-    /// neighbour that does not answer delays nobody.
+    /// Once per Δ, the content is sent to the nearest live member in each direction on one ring, cycling through the rings. Recipients do not forward it. They reply from [`Builder::on_gossip`](self::Builder::on_gossip), and this member receives the replies in [`Builder::on_gossip_reply`](self::Builder::on_gossip_reply). An unresponsive neighbour does not delay any other member.
     pub async fn set_gossip(&self, content: Option<Bytes>) -> Result<(), ClientError> {
-        self.ask_for(|done| Call::SetGossip(content, done)).await
+        self.call_and_wait(|done| Call::SetGossip(content, done)).await
     }
 
-    /// Replaces the seeds (`host:port`). Those beyond [`SEEDS_MAX`](ifrit_core::limits::SEEDS_MAX) are
-    /// ignored.
+    /// Replaces the seeds (`host:port`). Seeds in excess of [`SEEDS_MAX`](ifrit_core::limits::SEEDS_MAX) are ignored.
     pub async fn set_seeds(&self, seeds: Vec<String>) -> Result<(), Stopped> {
         self.shared.member.address.set_seeds(seeds.clone());
         self.call(Call::SetSeeds(seeds)).await
     }
 
-    /// Tells all members that this one leaves, so that nobody has to accuse it, then stops. Returns once it
-    /// has stopped, at the latest after the network's Δ, [`LEAVE_MARGIN`] and
-    /// [`STOP_LIMIT`] together.
+    /// Leaves the network gracefully: notifies all members, so that no accusation is needed, and then stops. Returns once the member has stopped, which takes at most the network's Δ plus [`LEAVE_MARGIN`] plus [`STOP_TIMEOUT`].
     pub async fn leave(&self) -> Result<(), Stopped> {
-        self.end(Shutdown::Leave).await
+        self.shutdown(Shutdown::Leave).await
     }
 
-    /// Stops without leaving, as before a restart. Closes the links, finishes pending saves, and frees the
-    /// socket and the directory before it returns, within [`STOP_LIMIT`].
+    /// Stops the member without leaving the network, for example before a restart. Closes all links, completes pending saves, and releases the socket and the data directory. Returns within [`STOP_TIMEOUT`].
     pub async fn stop(&self) -> Result<(), Stopped> {
-        self.end(Shutdown::Stop).await
+        self.shutdown(Shutdown::Stop).await
     }
 
-    /// Ends at once, like a killed process: nothing more is sent and no link is closed. For tests and
-    /// demonstrations. The socket and the directory are free when this returns.
+    /// Stops the member immediately, as if the process had been killed: nothing more is sent and links are not closed. The socket and the data directory are released before this returns. Intended for tests and demos.
     pub async fn abort(&self) -> Result<(), Stopped> {
-        self.end(Shutdown::Abort).await
+        self.shutdown(Shutdown::Abort).await
     }
 
-    async fn end(&self, how: Shutdown) -> Result<(), Stopped> {
+    async fn shutdown(&self, how: Shutdown) -> Result<(), Stopped> {
         let (done, ended) = oneshot::channel();
-        self.call(Call::Shutdown { how, done }).await?;
+        self.call(Call::Shutdown { mode: how, done }).await?;
         ended.await.map_err(|_| Stopped)
     }
 
     async fn command(&self, command: CoreCommand) -> Result<(), ClientError> {
-        self.ask_for(|done| Call::Command(command, done)).await
+        self.call_and_wait(|done| Call::Command(command, done)).await
     }
 
-    async fn ask_for(&self, call: impl FnOnce(CommandReply) -> Call) -> Result<(), ClientError> {
+    async fn call_and_wait(&self, call: impl FnOnce(CommandReply) -> Call) -> Result<(), ClientError> {
         let (done, outcome) = oneshot::channel();
         self.call(call(done)).await?;
         Ok(outcome.await.map_err(|_| Stopped)??)
@@ -601,8 +572,7 @@ impl fmt::Debug for Client {
     }
 }
 
-/// Cancels a request whose future was dropped. If the queue is full, the flag makes the loop look for such
-/// requests.
+/// Guard that cancels a request when its future is dropped. If the queue is full, it sets a flag that makes the event loop scan for cancelled requests.
 struct CancelOnDrop<'a> {
     ticket: Ticket,
     calls: Option<&'a Sender<Call>>,

@@ -1,4 +1,4 @@
-//! All handlers of a member as one type.
+//! The `Service` trait, which combines all of a member's handlers in one type.
 
 use super::{
     Broadcast, Broadcasts, Bytes, CODE_NO_HANDLER, Context, MessageStream, WeakClient, context::ClientSlot,
@@ -10,43 +10,39 @@ use crate::{
 use futures_util::{FutureExt, future::BoxFuture};
 use std::{future::Future, panic::AssertUnwindSafe, sync::Arc};
 
-/// The handlers of a member as one type, for [`Builder::service`](super::Builder::service). Use it where
-/// single async functions ([`Builder::on_request`](super::Builder::on_request) and others) would share much
-/// state. A method that is not overridden refuses.
+/// A member's handlers combined in one type, for use with [`Builder::service`](super::Builder::service). Prefer it to individual handlers (such as [`Builder::on_request`](super::Builder::on_request)) when they would share a lot of state. Methods that are not overridden reject or ignore their input.
 ///
-/// Each call runs in a task of its own, several at a time. A panic in one is reported to the caller and
-/// affects no other.
+/// Calls run concurrently, each in its own task, except that broadcasts are handled one at a time. A panic does not affect other calls, and is reported to the peer if it awaits a response.
 pub trait Service: Send + Sync + 'static {
-    /// Answers a request: see [`Builder::on_request`](super::Builder::on_request).
+    /// Handles a request. See [`Builder::on_request`](super::Builder::on_request).
     fn request(&self, context: Context, body: Bytes) -> impl Future<Output = Result<Bytes, Failure>> + Send {
         let _ = (context, body);
-        async { Err(Failure::new(CODE_NO_HANDLER, "no requests are handled here")) }
+        async { Err(Failure::new(CODE_NO_HANDLER, "no request handler is registered")) }
     }
 
-    /// Answers a neighbour's gossip: see [`Builder::on_gossip`](super::Builder::on_gossip).
+    /// Handles gossip from a neighbour. See [`Builder::on_gossip`](super::Builder::on_gossip).
     fn gossip(
         &self,
         context: Context,
         content: Bytes,
     ) -> impl Future<Output = Result<Bytes, Failure>> + Send {
         let _ = (context, content);
-        async { Err(Failure::new(CODE_NO_HANDLER, "no gossip is handled here")) }
+        async { Err(Failure::new(CODE_NO_HANDLER, "no gossip handler is registered")) }
     }
 
-    /// Receives a neighbour's reply to this member's gossip: see
-    /// [`Builder::on_gossip_reply`](super::Builder::on_gossip_reply).
+    /// Handles a neighbour's reply to this member's gossip. See [`Builder::on_gossip_reply`](super::Builder::on_gossip_reply).
     fn gossip_reply(&self, context: Context, body: Bytes) -> impl Future<Output = ()> + Send {
         let _ = (context, body);
         async {}
     }
 
-    /// Receives the next broadcast: see [`Builder::on_broadcast`](super::Builder::on_broadcast).
+    /// Handles a broadcast. See [`Builder::on_broadcast`](super::Builder::on_broadcast).
     fn broadcast(&self, client: WeakClient, broadcast: Broadcast) -> impl Future<Output = ()> + Send {
         let _ = (client, broadcast);
         async {}
     }
 
-    /// Handles a stream that another member opened: see [`Builder::on_stream`](super::Builder::on_stream).
+    /// Handles a stream opened by another member. See [`Builder::on_stream`](super::Builder::on_stream).
     fn stream(&self, context: Context, stream: MessageStream) -> impl Future<Output = ()> + Send {
         let _ = context;
         stream.reset(CODE_NO_HANDLER);
@@ -54,7 +50,7 @@ pub trait Service: Send + Sync + 'static {
     }
 }
 
-/// An async function that receives the broadcasts of all members.
+/// A type-erased async handler for broadcasts.
 #[derive(Clone)]
 pub(super) struct BroadcastHandler(Arc<dyn Fn(Broadcast) -> BoxFuture<'static, ()> + Send + Sync>);
 
@@ -68,8 +64,7 @@ impl BroadcastHandler {
         Self(Arc::new(move |broadcast| handler(client.client(), broadcast).boxed()))
     }
 
-    /// Calls the function for one broadcast after the other, until the member has stopped. A panic does not
-    /// end this.
+    /// Calls the handler for each broadcast in turn until the member stops. Panics in the handler are caught.
     pub(super) async fn run(self, mut broadcasts: Broadcasts) {
         while let Some(broadcast) = broadcasts.next().await {
             let handling = async { (self.0)(broadcast).await };
@@ -78,14 +73,14 @@ impl BroadcastHandler {
     }
 }
 
-/// Converts a service into the functions that the loop calls.
+/// Converts a service into the handlers that the event loop calls.
 pub(super) fn handlers<S: Service>(
     client: &ClientSlot,
     service: S,
 ) -> (HandlerSet, BroadcastHandler, StreamHandler) {
     let service = Arc::new(service);
-    let of = || Arc::clone(&service);
-    let (request, gossip, replies, broadcasts, streams) = (of(), of(), of(), of(), of());
+    let share = || Arc::clone(&service);
+    let (request, gossip, replies, broadcasts, streams) = (share(), share(), share(), share(), share());
     let handlers = HandlerSet {
         request: Some(handler(client, move |context, body| {
             let service = request.clone();
@@ -95,7 +90,7 @@ pub(super) fn handlers<S: Service>(
             let service = gossip.clone();
             async move { service.gossip(context, content).await }
         })),
-        gossip_reply: Some(silent(client, move |context, body| {
+        gossip_reply: Some(one_way_handler(client, move |context, body| {
             let service = replies.clone();
             async move { service.gossip_reply(context, body).await }
         })),
@@ -111,7 +106,7 @@ pub(super) fn handlers<S: Service>(
     (handlers, broadcasts, streams)
 }
 
-/// The loop knows the sender only; programs get a [`Context`].
+/// Adapts an application handler, which takes a [`Context`], to the event loop, which passes only the sender's id.
 pub(super) fn handler<F, Fut, Reply>(client: &ClientSlot, handler: F) -> Handler
 where
     F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -119,11 +114,11 @@ where
     Reply: Into<Bytes>,
 {
     let client = client.clone();
-    Handler::new(move |from, body| handler(client.context(from), body).map(|answer| answer.map(Into::into)))
+    Handler::new(move |from, body| handler(client.context(from), body).map(|result| result.map(Into::into)))
 }
 
-/// A handler that returns no answer.
-pub(super) fn silent<F, Fut>(client: &ClientSlot, handler: F) -> Handler
+/// Adapts an application handler that does not return a response.
+pub(super) fn one_way_handler<F, Fut>(client: &ClientSlot, handler: F) -> Handler
 where
     F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
     Fut: Future<Output = ()> + Send + 'static,
@@ -132,7 +127,7 @@ where
     Handler::new(move |from, body| handler(client.context(from), body).map(|()| Ok(Bytes::new())))
 }
 
-/// The loop handles the halves of a stream; programs get both in one.
+/// Adapts a stream handler, combining the two halves from the event loop into a [`MessageStream`].
 pub(super) fn stream_handler<F, Fut>(client: &ClientSlot, handler: F) -> StreamHandler
 where
     F: Fn(Context, MessageStream) -> Fut + Send + Sync + 'static,

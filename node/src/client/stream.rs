@@ -1,4 +1,4 @@
-//! Message streams between programs.
+//! Message streams between applications.
 
 mod io;
 
@@ -20,61 +20,54 @@ use std::{
     time::Duration,
 };
 
-/// How long [`Client::open_stream`](super::Client::open_stream) waits for a link.
+/// Maximum time that [`Client::open_stream`](super::Client::open_stream) waits for a link.
 pub const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A bidirectional stream of messages to one member. Messages arrive whole and in order. Each direction ends
-/// separately.
+/// A bidirectional message stream to another member. Messages arrive whole and in order. Each direction is closed independently.
 ///
-/// A receiver that does not read slows down [`StreamSender::send`] on the other side, and nothing else. An
-/// idle stream lives as long as its link, which can be hours; it does not keep the member running. If a
-/// stream is dropped before its end, the other side gets [`StreamError::Reset`] with
-/// [`CODE_DROPPED`](super::CODE_DROPPED).
+/// A receiver that stops reading applies backpressure to the peer's [`StreamSender::send`] and affects nothing else. An idle stream stays open as long as its link, possibly for hours, but does not keep the member running. If a stream is dropped before it has finished, the peer receives [`StreamError::Reset`] with [`CODE_DROPPED`](super::CODE_DROPPED).
 ///
 /// ```
 /// # use ifrit_node::client::{Client, MemberId, StreamError};
-/// # async fn ask(me: Client, member: MemberId) -> Result<(), StreamError> {
+/// # async fn example(me: Client, member: MemberId) -> Result<(), StreamError> {
 /// let mut stream = me.open_stream(member).await?;
 /// stream.send("one").await?;
 /// stream.send("two").await?;
 /// stream.finish().await?;
 /// while let Some(message) = stream.recv().await? {
-///     println!("{member} sends {} bytes", message.len());
+///     println!("{member} sent {} bytes", message.len());
 /// }
 /// # Ok(())
 /// # }
 /// ```
 ///
-/// It is also a [`Stream`] and a [`Sink`] of messages.
+/// This type also implements [`Stream`] and [`Sink`] for messages.
 ///
-/// # As a connection
-/// Programs that speak over TCP, such as hyper, can use this stream instead: it implements `AsyncRead` and
-/// `AsyncWrite` of futures, and with the feature `tokio` those of tokio. They see bytes, and not where a
-/// message ends. Closing finishes this direction: it waits until the other side has everything. Errors contain
-/// the [`StreamError`].
+/// # Use as a byte stream
+/// This stream can replace a TCP connection in libraries such as hyper: it implements the futures `AsyncRead` and `AsyncWrite` traits and, with the `tokio` feature, their tokio equivalents. These traits do not preserve message boundaries. Closing finishes the sending direction and waits until the peer has received all data. I/O errors wrap the [`StreamError`].
 #[derive(Debug)]
 pub struct MessageStream {
     sender: StreamSender,
     receiver: StreamReceiver,
 }
 
-/// The sending half of a [`MessageStream`], also as a [`Sink`] of messages.
+/// The sending half of a [`MessageStream`]. Implements [`Sink`].
 pub struct StreamSender {
     half: StreamHalf,
-    /// The pending result of the last call to the loop.
+    /// Pending result of the last call to the event loop.
     pending: Option<oneshot::Receiver<Result<(), StreamError>>>,
-    /// Why not all has arrived. Every later [`StreamSender::finish`] returns it.
+    /// The error that prevented complete delivery, if any. Returned by every subsequent [`StreamSender::finish`].
     failed: Option<StreamError>,
 }
 
-/// The receiving half of a [`MessageStream`], also as a [`Stream`] of messages, which ends after an error.
+/// The receiving half of a [`MessageStream`]. Implements [`Stream`], which terminates after the first error.
 pub struct StreamReceiver {
     half: StreamHalf,
-    /// The pending answer to the last call to the loop.
+    /// Pending reply to the last call to the event loop.
     pending: Option<oneshot::Receiver<Batch>>,
     ready: VecDeque<Bytes>,
     end: Option<Result<(), StreamError>>,
-    /// Whether [`Stream`] has returned the error.
+    /// Whether the [`Stream`] implementation has already yielded the error.
     has_failed: bool,
 }
 
@@ -87,7 +80,7 @@ impl MessageStream {
         }
     }
 
-    /// The member at the other end, authenticated by the link.
+    /// Returns the id of the remote member, as authenticated by the link.
     pub fn peer(&self) -> MemberId {
         self.sender.peer()
     }
@@ -112,8 +105,7 @@ impl MessageStream {
         self.receiver.recv().await
     }
 
-    /// Resets both directions: the other end gets [`StreamError::Reset`] with this code. Codes from
-    /// 0xffff_ff00 on are reserved for this library.
+    /// Resets both directions. The peer receives [`StreamError::Reset`] with `code`. Codes 0xffff_ff00 and above are reserved for this library.
     pub fn reset(self, code: u32) {
         self.sender.reset(code);
         self.receiver.stop(code);
@@ -121,54 +113,47 @@ impl MessageStream {
 }
 
 impl StreamSender {
-    /// The member at the other end.
+    /// Returns the id of the remote member.
     pub fn peer(&self) -> MemberId {
         self.half.peer()
     }
 
-    /// Sends a message of at most [`STREAM_MESSAGE_MAX`] bytes. Returns when the transport has accepted all
-    /// of it, so a slow reader slows this down. Only [`StreamSender::finish`] confirms that the other side
-    /// has it.
+    /// Sends a message of at most [`STREAM_MESSAGE_MAX`] bytes. Completes once the transport has accepted the whole message, so a slow reader applies backpressure. Only [`StreamSender::finish`] confirms that the peer has received it.
     ///
     /// If the future is dropped, the message is sent completely or not at all, and the stream remains usable.
     ///
     /// # Errors
-    /// [`StreamError::TooLarge`]: nothing was sent, and the stream remains usable. After any other error it
-    /// is closed.
+    /// After [`StreamError::TooLarge`], nothing was sent and the stream remains usable. Any other error closes the stream.
     pub async fn send(&mut self, message: impl Into<Bytes>) -> Result<(), StreamError> {
         let message = message.into();
-        poll_fn(|cx| self.poll_settled(cx)).await?;
-        self.begin(message)?;
-        poll_fn(|cx| self.poll_settled(cx)).await
+        poll_fn(|cx| self.poll_pending(cx)).await?;
+        self.start_message(message)?;
+        poll_fn(|cx| self.poll_pending(cx)).await
     }
 
-    /// Sends raw bytes, without the length in front. For tests of how the other side handles malformed
-    /// messages.
+    /// Sends raw bytes without a length prefix, for testing how the peer handles malformed messages.
     #[cfg(feature = "fault-injection")]
-    pub async fn send_as_is(&mut self, message: Vec<u8>) -> Result<(), StreamError> {
-        poll_fn(|cx| self.poll_settled(cx)).await?;
-        self.call(|done| StreamCall::SendAsIs(message.into(), done))?;
-        poll_fn(|cx| self.poll_settled(cx)).await
+    pub async fn send_raw(&mut self, message: Vec<u8>) -> Result<(), StreamError> {
+        poll_fn(|cx| self.poll_pending(cx)).await?;
+        self.call(|done| StreamCall::SendRaw(message.into(), done))?;
+        poll_fn(|cx| self.poll_pending(cx)).await
     }
 
-    /// Ends this direction. Returns when the other side's transport has received all messages; its program
-    /// may not have read them yet. If the future is dropped, the stream still finishes, unless the call had
-    /// not begun. May be called again.
+    /// Finishes the sending direction. Completes once the peer's transport has received all messages, although its application may not have read them yet. If the future is dropped after the operation has started, the stream still finishes. May be called more than once.
     ///
     /// # Errors
-    /// The other side reset the stream, or the link broke before everything had arrived.
+    /// Fails if the peer reset the stream or the link was lost before all data was delivered.
     pub async fn finish(&mut self) -> Result<(), StreamError> {
         poll_fn(|cx| self.poll_finish(cx)).await
     }
 
-    /// Resets this direction. The other end gets [`StreamError::Reset`] with this code, and may miss messages
-    /// sent before.
+    /// Resets the sending direction. The peer receives [`StreamError::Reset`] with `code` and may miss previously sent messages.
     pub fn reset(self, code: u32) {
         self.half.abandon(code);
     }
 
-    /// Begins to send a message. The one before must be settled.
-    fn begin(&mut self, message: Bytes) -> Result<(), StreamError> {
+    /// Starts sending a message. The previous call must have completed.
+    fn start_message(&mut self, message: Bytes) -> Result<(), StreamError> {
         if message.len() > STREAM_MESSAGE_MAX {
             return Err(StreamError::TooLarge { limit: STREAM_MESSAGE_MAX });
         }
@@ -185,8 +170,8 @@ impl StreamSender {
         Ok(())
     }
 
-    /// Waits for the result of the last call.
-    fn poll_settled(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
+    /// Polls for the result of the last call to the event loop.
+    fn poll_pending(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
         let Some(pending) = &mut self.pending else { return Poll::Ready(Ok(())) };
         let result = ready!(pending.poll_unpin(cx)).unwrap_or(Err(StreamError::Stopped));
         self.pending = None;
@@ -198,7 +183,7 @@ impl StreamSender {
     }
 
     fn poll_finish(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
-        ready!(self.poll_settled(cx))?;
+        ready!(self.poll_pending(cx))?;
         if let Some(error) = self.failed {
             return Poll::Ready(Err(error));
         }
@@ -206,29 +191,25 @@ impl StreamSender {
             self.call(StreamCall::Finish)?;
             self.half.close();
         }
-        self.poll_settled(cx)
+        self.poll_pending(cx)
     }
 }
 
 impl StreamReceiver {
-    /// The member at the other end.
+    /// Returns the id of the remote member.
     pub fn peer(&self) -> MemberId {
         self.half.peer()
     }
 
-    /// Waits for the next message. `None` once the other side has finished and all messages were read.
-    /// Cancel-safe.
+    /// Waits for the next message. Returns `None` once the peer has finished the stream and all messages have been read. Cancel-safe.
     ///
     /// # Errors
-    /// The other side reset the stream, perhaps within a message ([`StreamError::Cut`]), or sent a message
-    /// that is too large; or the link broke. Complete messages that arrived before are returned first, unless
-    /// the reset discarded them.
+    /// Fails if the peer reset the stream, possibly in the middle of a message ([`StreamError::Truncated`]), if it sent an oversized message, or if the link was lost. Complete messages received earlier are returned first, unless the reset discarded them.
     pub async fn recv(&mut self) -> Result<Option<Bytes>, StreamError> {
         poll_fn(|cx| self.poll_recv(cx)).await
     }
 
-    /// Stops receiving: the other end's next [`StreamSender::send`] fails with [`StreamError::Reset`] and
-    /// this code.
+    /// Stops receiving. The peer's next [`StreamSender::send`] fails with [`StreamError::Reset`] and `code`.
     pub fn stop(self, code: u32) {
         self.half.abandon(code);
     }
@@ -238,7 +219,7 @@ impl StreamReceiver {
         Poll::Ready(Ok(self.ready.pop_front()))
     }
 
-    /// Waits until a message is ready. None is at the end.
+    /// Polls until a message is buffered or the stream ends, in which case the buffer stays empty.
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
         while self.ready.is_empty() {
             if let Some(end) = self.end {
@@ -253,7 +234,8 @@ impl StreamReceiver {
             let stopped = || Batch { end: Some(Err(StreamError::Stopped)), ..Batch::default() };
             let batch = ready!(pending.poll_unpin(cx)).unwrap_or_else(|_| stopped());
             self.pending = None;
-            (self.ready, self.end) = (batch.messages, batch.end);
+            self.ready = batch.messages;
+            self.end = batch.end;
             if self.end.is_some() {
                 self.half.close();
             }
@@ -261,7 +243,7 @@ impl StreamReceiver {
         Poll::Ready(Ok(()))
     }
 
-    /// The bytes of the next message that are not read yet. None are at the end.
+    /// Returns the unread bytes of the next message, or an empty slice at the end of the stream.
     fn poll_bytes(&mut self, cx: &mut Context<'_>) -> Poll<Result<&[u8], StreamError>> {
         while self.ready.front().is_none_or(Bytes::is_empty) {
             self.ready.pop_front();
@@ -273,7 +255,7 @@ impl StreamReceiver {
         Poll::Ready(Ok(self.ready.front().map_or(&[], |message| message)))
     }
 
-    /// Counts bytes of the next message as read.
+    /// Marks `bytes` bytes of the next message as read.
     fn consume(&mut self, bytes: usize) {
         if let Some(message) = self.ready.front_mut() {
             message.advance(bytes);
@@ -301,16 +283,16 @@ impl Sink<Bytes> for StreamSender {
     type Error = StreamError;
 
     fn poll_ready(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
-        self.poll_settled(cx)
+        self.poll_pending(cx)
     }
 
     fn start_send(mut self: Pin<&mut Self>, message: Bytes) -> Result<(), StreamError> {
-        assert!(self.pending.is_none(), "poll_ready comes first");
-        self.begin(message)
+        assert!(self.pending.is_none(), "start_send called before poll_ready completed");
+        self.start_message(message)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
-        self.poll_settled(cx)
+        self.poll_pending(cx)
     }
 
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
@@ -330,7 +312,7 @@ impl Sink<Bytes> for MessageStream {
     type Error = StreamError;
 
     fn poll_ready(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
-        self.sender.poll_settled(cx)
+        self.sender.poll_pending(cx)
     }
 
     fn start_send(mut self: Pin<&mut Self>, message: Bytes) -> Result<(), StreamError> {
@@ -338,7 +320,7 @@ impl Sink<Bytes> for MessageStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
-        self.sender.poll_settled(cx)
+        self.sender.poll_pending(cx)
     }
 
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {

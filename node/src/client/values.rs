@@ -1,4 +1,4 @@
-//! Values: what each member publishes for all.
+//! Key-value pairs that each member publishes to the whole network.
 
 use super::{Client, ClientError, Stopped, WeakClient};
 use crate::{driver::events::Subscription, proto::Node, types::event::Event};
@@ -18,20 +18,20 @@ use std::{
 };
 
 impl Client {
-    /// The values that all members publish, and those of this one.
+    /// Returns a handle for reading all members' values and publishing this member's own.
     pub fn values(&self) -> Values<'_> {
         Values(self)
     }
 }
 
-/// Key → value pairs that each member publishes for all, newcomers too. From [`Client::values`].
+/// Key-value pairs that each member publishes to all members, including those that join later. Returned by [`Client::values`].
 ///
 /// ```
 /// # use ifrit_node::client::{Client, ClientError};
 /// # use std::time::Duration;
 /// async fn announce(me: &Client) -> Result<(), ClientError> {
 ///     me.values().set("web/port", "8080").await?;
-///     me.values().set_for("job/42", "running", Duration::from_secs(60)).await?; // gone unless it is set again
+///     me.values().set_with_ttl("job/42", "running", Duration::from_secs(60)).await?; // expires unless refreshed
 ///     for found in me.values().find("web/").await? {
 ///         println!("{}: {} = {:?}", found.member, found.key, found.value);
 ///     }
@@ -39,28 +39,24 @@ impl Client {
 /// }
 /// ```
 ///
-/// Keys belong to a member: two members can both set `leader`, and both values are found. A member can lie about its own values, and about
-/// nobody else's. All members see the same, soon: within a second if the network is not busy. Of one member they see the values of one
-/// moment, never some old and some new ones.
+/// Keys are scoped to a member: if two members both set `leader`, both values are visible. A Byzantine member can falsify only its own values. All members converge on the same values, within a second unless the network is busy. Each member's values are seen as a consistent snapshot, never as a mix of old and new.
 ///
-/// A member has room for [`VALUES_MAX`](ifrit_core::limits::VALUES_MAX) bytes. For larger data, publish a version here and answer
-/// requests. Changes are free to make, but each costs all members something: one that changes its values all the time is heard less often
-/// (R21). A restart begins without values.
+/// A member can publish up to [`VALUES_MAX`](ifrit_core::limits::VALUES_MAX) bytes. For larger data, publish a version and serve the data through requests. Changes are cheap locally but create work for every member, so a member that changes its values constantly has its updates propagated less often (R21). Values do not survive a restart.
 #[derive(Clone, Copy, Debug)]
 pub struct Values<'a>(&'a Client);
 
-/// A value of a member.
+/// A value published by a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Value {
-    /// The member that published it.
+    /// The member that published the value.
     pub member: MemberId,
-    /// Its key.
+    /// The key.
     pub key: String,
     /// The value.
     pub value: Bytes,
 }
 
-/// Several changes that all others see at once: see [`Values::update`].
+/// A batch of changes that other members observe atomically. See [`Values::update`].
 #[derive(Clone, Debug, Default)]
 pub struct ValueUpdate(pub(super) Vec<SetValue>);
 
@@ -71,7 +67,7 @@ impl ValueUpdate {
     }
 
     /// Sets a value that is removed after `lifetime`, unless it is set again.
-    pub fn set_for(&mut self, key: impl Into<String>, value: impl Into<Vec<u8>>, lifetime: Duration) {
+    pub fn set_with_ttl(&mut self, key: impl Into<String>, value: impl Into<Vec<u8>>, lifetime: Duration) {
         self.0.push(SetValue { key: key.into(), value: Some(value.into()), lifetime: Some(lifetime) });
     }
 
@@ -82,38 +78,36 @@ impl ValueUpdate {
 }
 
 impl Values<'_> {
-    /// Publishes a value of this member, in place of the last one with that key. Others receive it when this member has joined.
+    /// Publishes a value, replacing this member's previous value for `key`. Peers receive it once this member has joined.
     ///
     /// # Errors
-    /// The key is longer than [`VALUE_KEY_MAX`](ifrit_core::limits::VALUE_KEY_MAX), or all values of this member take more than
-    /// [`VALUES_MAX`](ifrit_core::limits::VALUES_MAX) bytes. Nothing has changed.
+    /// Fails without making any change if the key is longer than [`VALUE_KEY_MAX`](ifrit_core::limits::VALUE_KEY_MAX), or if this member's values would exceed [`VALUES_MAX`](ifrit_core::limits::VALUES_MAX) bytes in total.
     pub async fn set(self, key: impl Into<String>, value: impl Into<Vec<u8>>) -> Result<(), ClientError> {
         self.update(|own| own.set(key, value)).await
     }
 
-    /// Publishes a value that is removed after `lifetime`, unless it is set again. To set the same value again costs no traffic. If this
-    /// member dies, its values are gone when it is down.
+    /// Publishes a value that is removed after `lifetime` unless it is set again. Refreshing an unchanged value causes no network traffic. If this member crashes, its values disappear once it is marked down.
     ///
     /// # Errors
-    /// Those of [`Values::set`].
-    pub async fn set_for(
+    /// Same as [`Values::set`].
+    pub async fn set_with_ttl(
         self,
         key: impl Into<String>,
         value: impl Into<Vec<u8>>,
         lifetime: Duration,
     ) -> Result<(), ClientError> {
-        self.update(|own| own.set_for(key, value, lifetime)).await
+        self.update(|own| own.set_with_ttl(key, value, lifetime)).await
     }
 
-    /// Removes a value of this member, if there is one.
+    /// Removes this member's value for `key`, if any.
     ///
     /// # Errors
-    /// The member has stopped.
+    /// Fails if the member has stopped.
     pub async fn remove(self, key: impl Into<String>) -> Result<(), ClientError> {
         self.update(|own| own.remove(key)).await
     }
 
-    /// Makes several changes of this member's values. Nobody sees only some of them.
+    /// Applies several changes to this member's values atomically.
     ///
     /// ```
     /// # use ifrit_node::client::{Client, ClientError};
@@ -123,17 +117,18 @@ impl Values<'_> {
     /// ```
     ///
     /// # Errors
-    /// Those of [`Values::set`].
+    /// Same as [`Values::set`].
     pub async fn update(self, change: impl FnOnce(&mut ValueUpdate)) -> Result<(), ClientError> {
         let mut update = ValueUpdate::default();
         change(&mut update);
         self.0.command(Command::SetValues(update.0)).await
     }
 
-    /// The values of all live members whose keys begin with `prefix`, by member and key. This member's own are among them.
+    /// Returns the values of all live members, including this member, whose keys start with `prefix`, sorted by member and key.
     pub async fn find(self, prefix: impl Into<String>) -> Result<Vec<Value>, Stopped> {
         let prefix = prefix.into();
-        let found = self.0.query(move |node| look(node, node.view().live_members(), &prefix)).await?;
+        let found =
+            self.0.query(move |node| collect_values(node, node.view().live_members(), &prefix)).await?;
         let value = |member, (key, value)| Value { member, key, value };
         Ok(found
             .into_iter()
@@ -141,17 +136,17 @@ impl Values<'_> {
             .collect())
     }
 
-    /// The last values of one member, live or not.
+    /// Returns the last known values of `member`, whether or not it is live.
     pub async fn of(self, member: MemberId) -> Result<BTreeMap<String, Bytes>, Stopped> {
         self.0.query(move |node| pairs(node, &member, "")).await
     }
 
-    /// Returns when this member has the values that the network held when it joined, as far as enough others show them.
+    /// Waits until this member has synced with enough peers to have the values that the network stored when it joined.
     pub async fn complete(self) -> Result<(), Stopped> {
         self.0.wait_for(|view| view.has_all_values()).await
     }
 
-    /// Watches the values of live members whose keys begin with `prefix`. It starts with all present ones.
+    /// Watches the values of live members whose keys start with `prefix`. The watch first yields all existing values.
     ///
     /// ```
     /// # use ifrit_node::client::{Client, Stopped, ValueChange};
@@ -162,7 +157,7 @@ impl Values<'_> {
     ///     while let Some(change) = watch.next().await {
     ///         match change {
     ///             ValueChange::Set(new) => drop(table.insert((new.member, new.key), new.value)),
-    ///             ValueChange::Gone { member, key } => drop(table.remove(&(member, key))),
+    ///             ValueChange::Removed { member, key } => drop(table.remove(&(member, key))),
     ///         }
     ///     }
     ///     Ok(())
@@ -170,7 +165,7 @@ impl Values<'_> {
     /// ```
     pub async fn watch(self, prefix: impl Into<String>) -> Result<ValueWatch, Stopped> {
         let events = self.0.shared.member.events.clone();
-        // Inside the loop, so that no event falls between the subscription and the first look.
+        // Subscribe on the event loop so that no event is missed between the subscription and the first query.
         let events = self.0.query(move |_| events.subscribe()).await?;
         Ok(ValueWatch {
             client: self.0.downgrade(),
@@ -179,13 +174,13 @@ impl Values<'_> {
             known: BTreeMap::new(),
             changes: VecDeque::new(),
             stale: Stale::All,
-            look: None,
+            pending_query: None,
         })
     }
 }
 
-/// Values by key, of each of some members.
-type Found = Vec<(MemberId, BTreeMap<String, Bytes>)>;
+/// Key-value pairs, grouped by member.
+type MemberValues = Vec<(MemberId, BTreeMap<String, Bytes>)>;
 
 fn pairs(node: &Node, member: &MemberId, prefix: &str) -> BTreeMap<String, Bytes> {
     let view = node.view();
@@ -193,45 +188,44 @@ fn pairs(node: &Node, member: &MemberId, prefix: &str) -> BTreeMap<String, Bytes
     found.map(|(key, value)| (key.to_owned(), Bytes::copy_from_slice(value))).collect()
 }
 
-/// The values of these members. Those that are not live have none.
-fn look(node: &Node, members: impl IntoIterator<Item = MemberId>, prefix: &str) -> Found {
+/// Returns the values of `members` whose keys start with `prefix`. Members that are not live yield an empty map.
+fn collect_values(node: &Node, members: impl IntoIterator<Item = MemberId>, prefix: &str) -> MemberValues {
     let view = node.view();
     let is_live = |id: &MemberId| view.state_of(id).is_some_and(State::is_live);
     let found = |id| (id, if is_live(&id) { pairs(node, &id, prefix) } else { BTreeMap::new() });
     members.into_iter().map(found).collect()
 }
 
-/// A change of the values that a [`ValueWatch`] shows.
+/// A change reported by a [`ValueWatch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ValueChange {
-    /// A value is new, or another one.
+    /// A value was added or changed.
     Set(Value),
-    /// A value was removed, or its member is not live any more.
-    Gone {
-        /// The member.
+    /// A value was removed, or the member that published it is no longer live.
+    Removed {
+        /// The member that published the value.
         member: MemberId,
         /// The key.
         key: String,
     },
 }
 
-/// A stream of changes, made by [`Values::watch`].
+/// A stream of value changes, created by [`Values::watch`].
 ///
-/// A slow reader gets fewer changes, and never a wrong end: what was replaced meanwhile is left out. Ends with the member, and does not
-/// keep it running.
-#[must_use = "nothing is watched before next()"]
+/// A slow reader skips values that have since been overwritten, but always converges on the current state. The stream ends when the member stops, and does not keep the member running.
+#[must_use = "a watch does nothing unless polled"]
 pub struct ValueWatch {
     client: WeakClient,
     events: Subscription<Event>,
     prefix: String,
-    /// What the reader knows.
+    /// Values as reported to the reader.
     known: BTreeMap<MemberId, BTreeMap<String, Bytes>>,
     changes: VecDeque<ValueChange>,
     stale: Stale,
-    look: Option<BoxFuture<'static, Result<Found, Stopped>>>,
+    pending_query: Option<BoxFuture<'static, Result<MemberValues, Stopped>>>,
 }
 
-/// Whose values are to be looked at again.
+/// The members whose values must be queried again.
 #[derive(Debug)]
 enum Stale {
     All,
@@ -239,7 +233,7 @@ enum Stale {
 }
 
 impl ValueWatch {
-    /// Waits for the next change. `None` once the member has stopped. Cancel-safe.
+    /// Waits for the next change. Returns `None` once the member has stopped. Cancel-safe.
     pub async fn next(&mut self) -> Option<ValueChange> {
         poll_fn(|cx| self.poll(cx)).await
     }
@@ -249,11 +243,15 @@ impl ValueWatch {
             if let Some(change) = self.changes.pop_front() {
                 return Poll::Ready(Some(change));
             }
-            if let Some(look) = &mut self.look {
-                let found = ready!(look.poll_unpin(cx));
-                self.look = None;
+            if let Some(query) = &mut self.pending_query {
+                let found = ready!(query.poll_unpin(cx));
+                self.pending_query = None;
                 match found {
-                    Ok(found) => found.into_iter().for_each(|(member, pairs)| self.compare(member, pairs)),
+                    Ok(found) => {
+                        for (member, pairs) in found {
+                            self.queue_changes(member, pairs);
+                        }
+                    }
                     Err(Stopped) => return Poll::Ready(None),
                 }
                 continue;
@@ -268,29 +266,29 @@ impl ValueWatch {
                 Poll::Ready(None) => return Poll::Ready(None),
                 Poll::Pending => match std::mem::replace(&mut self.stale, Stale::Members(BTreeSet::new())) {
                     Stale::Members(members) if members.is_empty() => return Poll::Pending,
-                    stale => self.look(stale),
+                    stale => self.start_query(stale),
                 },
             }
         }
     }
 
-    fn look(&mut self, stale: Stale) {
+    fn start_query(&mut self, stale: Stale) {
         let (client, prefix) = (self.client.clone(), self.prefix.clone());
         let known: Vec<MemberId> = self.known.keys().copied().collect();
         let find = move |node: &Node| match stale {
-            Stale::Members(members) => look(node, members, &prefix),
+            Stale::Members(members) => collect_values(node, members, &prefix),
             Stale::All => {
                 let members: BTreeSet<_> = node.view().live_members().chain(known).collect();
-                look(node, members, &prefix)
+                collect_values(node, members, &prefix)
             }
         };
-        self.look = Some(async move { client.upgrade()?.query(find).await }.boxed());
+        self.pending_query = Some(async move { client.upgrade()?.query(find).await }.boxed());
     }
 
-    fn compare(&mut self, member: MemberId, pairs: BTreeMap<String, Bytes>) {
+    fn queue_changes(&mut self, member: MemberId, pairs: BTreeMap<String, Bytes>) {
         let known = self.known.remove(&member).unwrap_or_default();
         let gone = known.keys().filter(|key| !pairs.contains_key(*key)).cloned();
-        self.changes.extend(gone.map(|key| ValueChange::Gone { member, key }));
+        self.changes.extend(gone.map(|key| ValueChange::Removed { member, key }));
         let new = pairs.iter().filter(|(key, value)| known.get(*key) != Some(*value));
         let set = |(key, value): (&String, &Bytes)| Value { member, key: key.clone(), value: value.clone() };
         self.changes.extend(new.map(set).map(ValueChange::Set));

@@ -1,4 +1,4 @@
-//! The live members, as a stream of snapshots.
+//! Stream of snapshots of the live members.
 
 use super::{Client, Stopped, WeakClient};
 use crate::{
@@ -19,54 +19,53 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-/// The other live members at one moment, and what has changed since the snapshot before.
+/// A snapshot of the live members, excluding the local member, and the changes since the previous snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Live {
-    /// All of them. Shared with the [`Watch`]: it copies them only if a snapshot is still in use when the next change comes.
+    /// All other live members. The map is shared with the [`Watch`], which clones it only if a snapshot is still in use when the next change occurs.
     pub members: Arc<BTreeMap<MemberId, Member>>,
-    /// What has changed, in order. In the first snapshot all members are new.
+    /// Changes since the previous snapshot, in order. The first snapshot reports every member as added.
     pub changes: Vec<Change>,
 }
 
-/// A change of the live set.
+/// A change to the set of live members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// A member is live now.
+    /// A member became live.
     Added(Member),
-    /// A live member has another state, address or tag.
+    /// The state, addresses or tags of a live member changed.
     Updated(Member),
-    /// A member is not live any more. Its state tells why.
+    /// A member is no longer live. Its state gives the reason.
     Removed(Member),
 }
 
-/// A stream of the live members, made by [`Client::watch`].
+/// A stream of snapshots of the live members, created by [`Client::watch`].
 ///
-/// The first item comes at once. Changes that happen before the next item is read come in it together, so a slow reader gets fewer
-/// snapshots, and never a wrong one. Ends with the member, and does not keep it running.
-#[must_use = "nothing is watched before next()"]
+/// The first snapshot is available immediately. Changes that occur between two reads are coalesced, so a slow reader receives fewer snapshots, but never an incorrect one. The stream ends when the member stops, and does not keep the member running.
+#[must_use = "a watch does nothing unless polled"]
 pub struct Watch {
     me: MemberId,
     client: WeakClient,
     events: Subscription<Event>,
     members: Arc<BTreeMap<MemberId, Member>>,
     changes: Vec<Change>,
-    /// All members again, after events were missed.
+    /// Pending query that reloads all members after events were missed.
     refresh: Option<BoxFuture<'static, Result<Vec<Member>, Stopped>>>,
     is_first: bool,
 }
 
 impl Client {
-    /// Watches which other members are live.
+    /// Watches the set of live members, excluding the local member.
     ///
     /// ```
     /// # use ifrit_node::client::{Change, Client, Stopped};
     /// async fn balance(me: Client) -> Result<(), Stopped> {
     ///     let mut watch = me.watch().await?;
     ///     while let Some(live) = watch.next().await {
-    ///         println!("{} others are live", live.members.len());
+    ///         println!("{} other members are live", live.members.len());
     ///         for change in &live.changes {
     ///             if let Change::Removed(member) = change {
-    ///                 println!("{member}: its work goes to others");
+    ///                 println!("{member}: reassigning its work");
     ///             }
     ///         }
     ///     }
@@ -75,9 +74,9 @@ impl Client {
     /// ```
     pub async fn watch(&self) -> Result<Watch, Stopped> {
         let events = self.shared.member.events.clone();
-        // Inside the loop, so that no event falls between the subscription and the look.
-        let look = move |node: &crate::proto::Node| (events.subscribe(), live(node));
-        let (events, members) = self.query(look).await?;
+        // Subscribe inside the event loop, so that no event is lost between subscribing and taking the snapshot.
+        let snapshot = move |node: &crate::proto::Node| (events.subscribe(), live_members(node));
+        let (events, members) = self.query(snapshot).await?;
         let members: BTreeMap<_, _> = members.into_iter().map(|member| (member.id, member)).collect();
         let changes = members.values().cloned().map(Change::Added).collect();
         let (me, client, members) = (self.id(), self.downgrade(), Arc::new(members));
@@ -85,20 +84,20 @@ impl Client {
     }
 }
 
-/// The other live members, by id.
-pub(super) fn live(node: &crate::proto::Node) -> Vec<Member> {
+/// Returns the live members other than the local member, sorted by id.
+pub(super) fn live_members(node: &crate::proto::Node) -> Vec<Member> {
     let (view, me) = (node.view(), node.view().me());
     let others = view.live_members().filter(|id| *id != me);
     others.filter_map(|id| view.member(&id)).map(Member::from).collect()
 }
 
-/// All members in any state, by id.
-fn all(node: &crate::proto::Node) -> Vec<Member> {
+/// Returns all members, regardless of state, sorted by id.
+fn all_members(node: &crate::proto::Node) -> Vec<Member> {
     node.view().members().map(Member::from).collect()
 }
 
 impl Watch {
-    /// Waits for the first snapshot, or for a change. `None` once the member has stopped. Cancel-safe.
+    /// Waits for the first snapshot or the next change. Returns `None` once the member has stopped. This method is cancel-safe.
     pub async fn next(&mut self) -> Option<Live> {
         poll_fn(|cx| self.poll(cx)).await
     }
@@ -116,9 +115,13 @@ impl Watch {
             match self.events.poll(cx) {
                 Poll::Ready(Some(Event::Lagged { .. })) => {
                     let client = self.client.clone();
-                    self.refresh = Some(async move { client.upgrade()?.query(all).await }.boxed());
+                    self.refresh = Some(async move { client.upgrade()?.query(all_members).await }.boxed());
                 }
-                Poll::Ready(Some(event)) => event.member().into_iter().for_each(|member| self.apply(member)),
+                Poll::Ready(Some(event)) => {
+                    if let Some(member) = event.member() {
+                        self.apply(member);
+                    }
+                }
                 Poll::Ready(None) if self.changes.is_empty() => return Poll::Ready(None),
                 Poll::Pending if self.changes.is_empty() && !self.is_first => return Poll::Pending,
                 Poll::Ready(None) | Poll::Pending => {
@@ -130,9 +133,9 @@ impl Watch {
         }
     }
 
-    /// An event tells how its member stands now, so what counts is the last one, whatever its kind.
+    /// Applies the member state carried by an event. Every event carries the full state, so the latest one wins regardless of its kind.
     fn apply(&mut self, member: &Member) {
-        // Events tell of this member too, when its own links turn bad or good.
+        // Events also cover the local member, when its connectivity degrades or recovers.
         if member.id == self.me {
             return;
         }
@@ -160,10 +163,12 @@ impl Watch {
         let is_gone = |known: &&Member| members.binary_search_by_key(&known.id, |member| member.id).is_err();
         let gone: Vec<Member> = self.members.values().filter(is_gone).cloned().collect();
         for mut member in gone {
-            member.state = ifrit_core::view::State::Expired; // it is forgotten
+            member.state = ifrit_core::view::State::Expired; // removed from the view
             self.apply(&member);
         }
-        members.iter().for_each(|member| self.apply(member));
+        for member in &members {
+            self.apply(member);
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The clocks of a member.
+//! Monotonic and wall clocks of a member.
 
 use super::runtime::Runtime;
 use ifrit_core::{Mono, Now, Wall};
@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-/// Both clocks of a runtime. The monotonic one counts from an origin.
+/// The monotonic and wall clocks of a runtime. Monotonic time is measured from `origin`.
 #[derive(Clone)]
 pub(crate) struct Clock {
     origin: Instant,
@@ -16,7 +16,7 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// Counts from now on.
+    /// Creates a clock whose origin is the current instant.
     pub(crate) fn new(runtime: impl Runtime) -> Self {
         Self { origin: runtime.now(), read: Arc::new(move || (runtime.now(), runtime.wall())) }
     }
@@ -25,8 +25,7 @@ impl Clock {
         self.origin
     }
 
-    /// A wall clock before 1970 counts as 1970. Certificates are then not valid yet, which reports the
-    /// problem.
+    /// Returns the current time. A wall clock before 1970 is clamped to 1970; the problem then surfaces as certificates that are not yet valid.
     pub(crate) fn now(&self) -> Now {
         let (now, wall) = (self.read)();
         let wall = wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -36,7 +35,7 @@ impl Clock {
         }
     }
 
-    /// `None` if that is too far in the future to represent.
+    /// Converts `at` to an [`Instant`]. Returns `None` on overflow.
     pub(crate) fn instant(&self, at: Mono) -> Option<Instant> {
         self.origin.checked_add(Duration::from_nanos(at.0))
     }

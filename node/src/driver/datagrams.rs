@@ -6,92 +6,97 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// The most that a system joins into one read: the size of an IP packet.
-const JOINED_MAX: usize = 64 * 1024;
-/// Reads per system call. Unused pages of the buffer take no memory.
-const READS: usize = 8;
+/// Maximum number of bytes that the OS coalesces into one read, which is the maximum size of an IP packet.
+const COALESCED_BYTES_MAX: usize = 64 * 1024;
+/// Number of reads per system call. Untouched pages of the buffer consume no memory.
+const READS_PER_SYSCALL: usize = 8;
 
-/// Datagrams to one address, to be sent together.
+/// A batch of datagrams for a single destination.
 #[derive(Clone, Copy, Debug)]
 pub struct Datagrams<'a> {
     /// The destination.
     pub to: SocketAddr,
-    /// The local address to send from. `None` leaves that to the system.
+    /// The local address to send from, or `None` to let the OS choose.
     pub local: Option<IpAddr>,
-    /// The datagrams, one after the other.
+    /// The concatenated datagrams.
     pub bytes: &'a [u8],
-    /// The length of each; the last may be shorter.
+    /// The length of each datagram. The last datagram may be shorter.
     pub segment: usize,
 }
 
-/// Datagrams that were read together.
+/// Buffer for a batch of received datagrams.
 #[derive(Debug)]
 pub struct ReadBuffer {
-    /// [`READS`] equal parts.
+    /// Storage, divided into [`READS_PER_SYSCALL`] equal parts.
     buffer: Box<[u8]>,
-    /// Information about each part.
-    came: [RecvMeta; READS],
-    /// The number of filled parts, the current one, and the bytes of it that were taken.
-    full: usize,
+    /// Metadata for each part.
+    meta: [RecvMeta; READS_PER_SYSCALL],
+    /// Number of filled parts. The next two fields are the read cursor: the current part and the bytes consumed from it.
+    filled: usize,
     part: usize,
-    taken: usize,
+    consumed: usize,
 }
 
 impl ReadBuffer {
     pub(super) fn new() -> Self {
-        let buffer = vec![0; JOINED_MAX * READS].into();
-        Self { buffer, came: [RecvMeta::default(); READS], full: 0, part: 0, taken: 0 }
+        let buffer = vec![0; COALESCED_BYTES_MAX * READS_PER_SYSCALL].into();
+        Self { buffer, meta: [RecvMeta::default(); READS_PER_SYSCALL], filled: 0, part: 0, consumed: 0 }
     }
 
-    /// Adds a datagram that came from `from` to the local address `local`. Returns whether there is room for
-    /// another one. For sockets that are not the system's: [`Udp`](super::Udp) reads without a copy.
+    /// Appends a datagram sent by `from` to the local address `local`. Returns `true` if the buffer can hold another datagram. Intended for sockets that are not backed by the OS; [`Udp`](super::Udp) reads without copying.
     ///
     /// # Panics
-    /// There was no room.
+    /// Panics if the buffer is full.
     pub fn push(&mut self, from: SocketAddr, local: Option<IpAddr>, datagram: &[u8]) -> bool {
-        let (part, came) = (&mut self.buffer[self.full * JOINED_MAX..], &mut self.came[self.full]);
+        let (part, meta) =
+            (&mut self.buffer[self.filled * COALESCED_BYTES_MAX..], &mut self.meta[self.filled]);
         part[..datagram.len()].copy_from_slice(datagram);
-        (came.addr, came.dst_ip, came.len, came.stride) = (from, local, datagram.len(), datagram.len());
-        self.full += 1;
-        self.full < READS
+        meta.addr = from;
+        meta.dst_ip = local;
+        meta.len = datagram.len();
+        meta.stride = datagram.len();
+        self.filled += 1;
+        self.filled < READS_PER_SYSCALL
     }
 
-    /// Lets the system read into the empty buffer. A short read means that the socket is empty. Saying so
-    /// tells the runtime without another system call.
+    /// Fills the empty buffer using `read`. A short read means that the socket is drained, and is reported as `WouldBlock` so that the runtime clears its readiness without another system call.
     pub(super) fn fill(
         &mut self,
         read: impl FnOnce(&mut [IoSliceMut<'_>], &mut [RecvMeta]) -> io::Result<usize>,
     ) -> io::Result<()> {
-        let mut parts = self.buffer.chunks_mut(JOINED_MAX);
-        let mut slices: [IoSliceMut<'_>; READS] =
+        let mut parts = self.buffer.chunks_mut(COALESCED_BYTES_MAX);
+        let mut slices: [IoSliceMut<'_>; READS_PER_SYSCALL] =
             std::array::from_fn(|_| IoSliceMut::new(parts.next().unwrap_or_default()));
-        self.full = read(&mut slices, &mut self.came)?;
-        if self.full < READS { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
+        self.filled = read(&mut slices, &mut self.meta)?;
+        if self.filled < READS_PER_SYSCALL { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
     }
 
     pub(super) fn clear(&mut self) {
-        (self.full, self.part, self.taken) = (0, 0, 0);
+        self.filled = 0;
+        self.part = 0;
+        self.consumed = 0;
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.part == self.full
+        self.part == self.filled
     }
 
-    /// The next datagram: its sender, the local address it came to, and its bytes.
+    /// Returns the source address, local address and payload of the next datagram.
     pub(super) fn next(&mut self) -> Option<(SocketAddr, Option<IpAddr>, &[u8])> {
         if self.is_empty() {
             return None;
         }
-        let came = self.came[self.part];
-        let begin = self.part * JOINED_MAX + self.taken;
-        let left = came.len - self.taken;
-        let len = if came.stride == 0 { left } else { left.min(came.stride) };
-        self.taken += len;
-        if self.taken == came.len {
-            (self.part, self.taken) = (self.part + 1, 0);
+        let meta = self.meta[self.part];
+        let start = self.part * COALESCED_BYTES_MAX + self.consumed;
+        let remaining = meta.len - self.consumed;
+        let len = if meta.stride == 0 { remaining } else { remaining.min(meta.stride) };
+        self.consumed += len;
+        if self.consumed == meta.len {
+            self.part += 1;
+            self.consumed = 0;
         }
-        let from = SocketAddr::new(came.addr.ip().to_canonical(), came.addr.port());
-        let local = came.dst_ip.map(|ip| ip.to_canonical());
-        Some((from, local, &self.buffer[begin..begin + len]))
+        let from = SocketAddr::new(meta.addr.ip().to_canonical(), meta.addr.port());
+        let local = meta.dst_ip.map(|ip| ip.to_canonical());
+        Some((from, local, &self.buffer[start..start + len]))
     }
 }

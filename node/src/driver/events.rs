@@ -1,5 +1,4 @@
-//! Events for subscribers. Each subscriber has a bounded queue; one that is too slow learns how much it
-//! missed.
+//! Event delivery to subscribers. Each subscriber has a bounded queue, and a lagging subscriber is notified of how many events it missed.
 
 use crate::{limits::Limits, proto::Broadcast, types::event::Event};
 use std::{
@@ -11,15 +10,15 @@ use std::{
 
 /// An item that can be published.
 pub(crate) trait Publish: Clone {
-    /// Bytes that count towards [`Limits::event_bytes`].
+    /// Returns the number of bytes that count towards [`Limits::event_bytes`].
     fn bytes(&self) -> usize;
 
-    /// The item that stands for dropped ones.
+    /// Creates the item that reports `missed` dropped items.
     fn lagged(missed: u64) -> Self;
 }
 
 impl Publish for Event {
-    /// Their number is bounded, and so is a member's row: 1 kB.
+    /// Events are not counted: their number is bounded, and a member entry is at most 1 kB.
     fn bytes(&self) -> usize {
         0
     }
@@ -45,7 +44,7 @@ impl Publish for Broadcast {
 
 #[derive(Debug)]
 struct EventQueue<T> {
-    waiting: VecDeque<T>,
+    items: VecDeque<T>,
     bytes: usize,
     missed: u64,
     ended: bool,
@@ -55,7 +54,7 @@ struct EventQueue<T> {
 
 impl<T: Publish> EventQueue<T> {
     fn new(ended: bool, limits: Limits) -> Self {
-        Self { waiting: VecDeque::new(), bytes: 0, missed: 0, ended, reader: None, limits }
+        Self { items: VecDeque::new(), bytes: 0, missed: 0, ended, reader: None, limits }
     }
 
     fn next(&mut self) -> Option<T> {
@@ -66,22 +65,22 @@ impl<T: Publish> EventQueue<T> {
     }
 
     fn pop(&mut self) -> Option<T> {
-        let first = self.waiting.pop_front()?;
-        self.bytes -= first.bytes();
-        Some(first)
+        let item = self.items.pop_front()?;
+        self.bytes -= item.bytes();
+        Some(item)
     }
 
     fn push(&mut self, event: T) {
         self.bytes += event.bytes();
-        self.waiting.push_back(event);
-        while self.waiting.len() > self.limits.events.max(1) || self.bytes > self.limits.event_bytes {
+        self.items.push_back(event);
+        while self.items.len() > self.limits.events.max(1) || self.bytes > self.limits.event_bytes {
             self.pop();
             self.missed += 1;
         }
     }
 }
 
-/// The reading end of a subscriber's queue.
+/// The receiving end of a subscriber's queue.
 #[derive(Debug)]
 pub(crate) struct Subscription<T>(Arc<Mutex<EventQueue<T>>>);
 
@@ -108,7 +107,7 @@ impl<T: Publish> Subscription<T> {
     }
 }
 
-/// The queues of all subscribers. The loop publishes, clients subscribe.
+/// The queues of all subscribers. The event loop publishes, and clients subscribe.
 #[derive(Clone, Debug)]
 pub(crate) struct Publisher<T> {
     subscribers: Arc<Mutex<Subscribers<T>>>,
@@ -117,7 +116,7 @@ pub(crate) struct Publisher<T> {
 #[derive(Debug)]
 struct Subscribers<T> {
     queues: Vec<Weak<Mutex<EventQueue<T>>>>,
-    /// For the first who asks.
+    /// Subscription reserved for the first caller of [`Publisher::subscribe_first`].
     first: Option<Subscription<T>>,
     ended: bool,
     limits: Limits,
@@ -129,14 +128,14 @@ impl<T: Publish> Publisher<T> {
         Self { subscribers: Arc::new(Mutex::new(subscribers)) }
     }
 
-    /// Keeps everything from now on for the first caller of [`Publisher::subscribe_first`].
-    pub(crate) fn keep_first(&self) {
+    /// Starts buffering items for the first caller of [`Publisher::subscribe_first`].
+    pub(crate) fn reserve_first(&self) {
         let first = self.subscribe();
         lock(&self.subscribers).first = Some(first);
     }
 
-    /// Keeps nothing for a first subscriber any more.
-    pub(super) fn forget_first(&self) {
+    /// Drops the subscription reserved for the first subscriber, if it is still unclaimed.
+    pub(super) fn release_first(&self) {
         lock(&self.subscribers).first = None;
     }
 
@@ -154,16 +153,16 @@ impl<T: Publish> Publisher<T> {
     }
 
     pub(super) fn publish(&self, event: &T) {
-        self.each(|queue| queue.push(event.clone()));
+        self.for_each_queue(|queue| queue.push(event.clone()));
     }
 
-    /// No more events will follow.
+    /// Signals to all subscribers that no more events will follow.
     pub(super) fn end(&self) {
         lock(&self.subscribers).ended = true;
-        self.each(|queue| queue.ended = true);
+        self.for_each_queue(|queue| queue.ended = true);
     }
 
-    fn each(&self, mut change: impl FnMut(&mut EventQueue<T>)) {
+    fn for_each_queue(&self, mut change: impl FnMut(&mut EventQueue<T>)) {
         lock(&self.subscribers).queues.retain(|queue| {
             let Some(queue) = queue.upgrade() else { return false };
             let waker = {
@@ -179,7 +178,7 @@ impl<T: Publish> Publisher<T> {
     }
 }
 
-/// A poisoned lock is fine: no code here can panic halfway through a change.
+/// Locks `mutex`, ignoring poisoning: no code in this module can panic in the middle of an update.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -194,14 +193,14 @@ mod tests {
     const NOTICE: Event = Event::SeedsUnreachable;
 
     #[test]
-    fn a_slow_reader_is_told_how_much_it_missed_and_nothing_grows() {
+    fn full_queue_drops_events_and_reports_lag() {
         for limit in [Limits::default(), Limits { events: 5, ..Limits::default() }] {
             let publisher = Publisher::new(limit);
             let events = publisher.subscribe();
             for _ in 0..limit.events + 3 {
                 publisher.publish(&NOTICE);
             }
-            assert_eq!(lock(&events.0).waiting.len(), limit.events);
+            assert_eq!(lock(&events.0).items.len(), limit.events);
             assert_eq!(events.try_next(), Some(Event::Lagged { missed: 3 }));
             for _ in 0..limit.events {
                 assert_eq!(events.try_next(), Some(NOTICE));
@@ -211,26 +210,28 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_reader_of_broadcasts_is_told_how_many_it_missed_and_their_bytes_are_bounded() {
+    fn broadcast_queue_enforces_byte_limit_and_reports_lag() {
         let limits = Limits { event_bytes: 2 * 1024 * 1024, ..Limits::default() };
         let publisher = Publisher::new(limits);
         let broadcasts = publisher.subscribe();
         let author = MemberId([1; 32]);
         let body = Bytes::from(vec![7; 64 * 1024]);
-        let fit = (limits.event_bytes / body.len()) as u64;
-        for sequence in 0..fit + 3 {
+        let capacity = (limits.event_bytes / body.len()) as u64;
+        for sequence in 0..capacity + 3 {
             publisher.publish(&Broadcast::Message { author, run: 1, sequence, body: body.clone() });
         }
         assert_eq!(broadcasts.try_next(), Some(Broadcast::Lagged { missed: 3 }));
-        for expected in 3..fit + 3 {
-            let Some(Broadcast::Message { sequence, .. }) = broadcasts.try_next() else { panic!("it waits") };
+        for expected in 3..capacity + 3 {
+            let Some(Broadcast::Message { sequence, .. }) = broadcasts.try_next() else {
+                panic!("expected a queued message")
+            };
             assert_eq!(sequence, expected);
         }
         assert_eq!(broadcasts.try_next(), None);
     }
 
     #[test]
-    fn the_end_comes_after_what_waits_and_also_for_late_subscribers() {
+    fn subscription_ends_after_queue_is_drained() {
         let publisher = Publisher::new(Limits::default());
         let events = publisher.subscribe();
         assert_eq!(events.next().now_or_never(), None);
@@ -242,13 +243,13 @@ mod tests {
     }
 
     #[test]
-    fn the_first_subscriber_gets_what_was_kept_and_without_one_it_is_forgotten() {
+    fn first_subscriber_receives_backlog_unless_released() {
         for is_late in [false, true] {
             let publisher = Publisher::new(Limits::default());
-            publisher.keep_first();
+            publisher.reserve_first();
             publisher.publish(&NOTICE);
             if is_late {
-                publisher.forget_first();
+                publisher.release_first();
                 publisher.publish(&NOTICE);
                 assert!(lock(&publisher.subscribers).queues.is_empty());
             }
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_subscription_costs_nothing_more() {
+    fn dropped_subscription_is_removed() {
         let publisher = Publisher::new(Limits::default());
         drop(publisher.subscribe());
         publisher.publish(&NOTICE);

@@ -1,7 +1,7 @@
-//! The application's handlers, and the limits on how many run at a time.
+//! Application handlers and their concurrency limits.
 
 use super::{
-    inbox::{Answer, AnswerTo, StreamHalves, TaskResult},
+    inbox::{HandlerResult, RespondTo, StreamHalves, TaskResult},
     runtime::Runtime,
     tasks::Tasks,
 };
@@ -21,34 +21,33 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Stands for a time that no clock can show, like that of a program that sets no limit.
+/// Fallback timeout for durations that overflow the clock, as when the application sets no limit.
 const UNLIMITED: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-/// An async function from sender and body to an answer.
+/// An async function that maps a sender and a message body to a response.
 #[derive(Clone)]
-pub(crate) struct Handler(Arc<dyn Fn(MemberId, Bytes) -> BoxFuture<'static, Answer> + Send + Sync>);
+pub(crate) struct Handler(Arc<dyn Fn(MemberId, Bytes) -> BoxFuture<'static, HandlerResult> + Send + Sync>);
 
 impl Handler {
     pub(crate) fn new<F, Fut>(handler: F) -> Self
     where
         F: Fn(MemberId, Bytes) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Answer> + Send + 'static,
+        Fut: Future<Output = HandlerResult> + Send + 'static,
     {
         Self(Arc::new(move |from, body| handler(from, body).boxed()))
     }
 
-    /// Calls the handler. A panic becomes an error; its text is not sent, since the caller is on another
-    /// machine.
-    pub(crate) async fn answer(self, from: MemberId, body: Bytes) -> Answer {
-        let answer = async move { (self.0)(from, body).await };
-        AssertUnwindSafe(answer)
+    /// Calls the handler. A panic is converted into an error; the panic message is not sent, because the caller is remote.
+    pub(crate) async fn call(self, from: MemberId, body: Bytes) -> HandlerResult {
+        let future = async move { (self.0)(from, body).await };
+        AssertUnwindSafe(future)
             .catch_unwind()
             .await
             .unwrap_or_else(|_| Err(Failure::new(CODE_PANIC, "the handler panicked")))
     }
 }
 
-/// What a [`Handler`] handles.
+/// The kind of message that a [`Handler`] handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HandlerKind {
     Request,
@@ -56,7 +55,7 @@ pub(crate) enum HandlerKind {
     GossipReply,
 }
 
-/// The application's handlers, except that for streams.
+/// The application's handlers, except for the stream handler.
 #[derive(Clone, Default)]
 pub(crate) struct HandlerSet {
     pub(crate) request: Option<Handler>,
@@ -87,7 +86,7 @@ impl StreamHandler {
         Self(Arc::new(move |stream| handler(stream).boxed()))
     }
 
-    /// Runs the handler in the background until it returns or the loop ends.
+    /// Runs the handler in the background until it returns or the event loop exits.
     pub(super) fn spawn<R: Runtime>(self, tasks: &Tasks<R>, stream: StreamHalves) {
         let (results, from) = (tasks.results.clone(), stream.0.peer());
         tasks.spawn(async move {
@@ -101,14 +100,14 @@ impl StreamHandler {
         });
     }
 
-    /// Runs the handler. A panic drops the stream, and that informs the peer.
+    /// Runs the handler. A panic drops the stream, which notifies the peer.
     async fn handle(self, stream: StreamHalves) {
         let handling = async move { (self.0)(stream).await };
         let _ = AssertUnwindSafe(handling).catch_unwind().await;
     }
 }
 
-/// Runs handlers, with a limit in total and per member.
+/// Runs handlers, subject to global and per-member concurrency limits.
 pub(crate) struct HandlerPool {
     handlers: HandlerSet,
     limits: Limits,
@@ -121,33 +120,33 @@ impl HandlerPool {
         Self { handlers, limits, running: BTreeMap::new(), total: 0 }
     }
 
-    /// Starts a handler, which has `time` at most. Returns an answer at once if there is no handler or no room.
+    /// Starts a handler that may run for at most `timeout`. Returns a failure immediately if no handler is registered or a concurrency limit is reached.
     pub(crate) fn start<R: Runtime>(
         &mut self,
         tasks: &Tasks<R>,
         kind: HandlerKind,
-        to: AnswerTo,
+        to: RespondTo,
         from: MemberId,
         body: Bytes,
-        time: Duration,
-    ) -> Option<(AnswerTo, Failure)> {
+        timeout: Duration,
+    ) -> Option<(RespondTo, Failure)> {
         let Some(handler) = self.handlers.get(kind).cloned() else {
-            return Some((to, Failure::new(CODE_NO_HANDLER, "nothing of that kind is handled here")));
-        };
-        let of_member = self.running.get(&from).copied().unwrap_or(0);
-        let left = self.limits.handlers.saturating_sub(self.total);
-        if of_member >= fair_share(self.limits.handlers_per_member, left, 2) {
             return Some((
                 to,
-                Failure::new(CODE_BUSY, "too many requests are being answered: try again later"),
+                Failure::new(CODE_NO_HANDLER, "no handler is registered for this kind of message"),
             ));
+        };
+        let member_running = self.running.get(&from).copied().unwrap_or(0);
+        let available = self.limits.handlers.saturating_sub(self.total);
+        if member_running >= fair_share(self.limits.handlers_per_member, available, 2) {
+            return Some((to, Failure::new(CODE_BUSY, "too many concurrent requests: try again later")));
         }
-        self.running.insert(from, of_member + 1);
+        self.running.insert(from, member_running + 1);
         self.total += 1;
-        let (now, time) = (tasks.runtime.now(), self.limits.handler_time.min(time));
-        let limit = now.checked_add(time).unwrap_or(now + UNLIMITED);
+        let (now, timeout) = (tasks.runtime.now(), self.limits.handler_timeout.min(timeout));
+        let deadline = now.checked_add(timeout).unwrap_or(now + UNLIMITED);
         let results = tasks.results.clone();
-        tasks.spawn(answer(tasks.runtime.clone(), results, handler, limit, to, from, body));
+        tasks.spawn(run_handler(tasks.runtime.clone(), results, handler, deadline, to, from, body));
         None
     }
 
@@ -155,115 +154,119 @@ impl HandlerPool {
         self.total
     }
 
-    /// A handler has ended.
-    pub(crate) fn ended(&mut self, from: &MemberId) {
+    /// Records that a handler for a message from `from` has finished.
+    pub(crate) fn on_finished(&mut self, from: &MemberId) {
         self.total -= 1;
-        if let Some(of_member) = self.running.get_mut(from) {
-            *of_member -= 1;
-            if *of_member == 0 {
+        if let Some(member_running) = self.running.get_mut(from) {
+            *member_running -= 1;
+            if *member_running == 0 {
                 self.running.remove(from);
             }
         }
     }
 }
 
-/// Runs one handler until it answers, its time is up, or the loop ends.
-async fn answer<R: Runtime>(
+/// Runs a handler until it returns, its deadline passes or the event loop exits.
+async fn run_handler<R: Runtime>(
     runtime: R,
     results: Sender<TaskResult>,
     handler: Handler,
-    limit: Instant,
-    to: AnswerTo,
+    deadline: Instant,
+    to: RespondTo,
     from: MemberId,
     body: Bytes,
 ) {
-    let answering = handler.answer(from, body).fuse();
-    let limit = runtime.sleep_until(limit).fuse();
+    let handling = handler.call(from, body).fuse();
+    let timeout = runtime.sleep_until(deadline).fuse();
     let ended = results.closed().fuse();
-    pin_mut!(answering, limit, ended);
-    let answer = select_biased! {
-        answer = answering => answer,
-        () = limit => Err(Failure::new(CODE_TIMEOUT, "the handler took too long")),
+    pin_mut!(handling, timeout, ended);
+    let response = select_biased! {
+        answer = handling => answer,
+        () = timeout => Err(Failure::new(CODE_TIMEOUT, "the handler timed out")),
         () = ended => return,
     };
-    drop(results.send(TaskResult::Answered { to, from, answer }).await);
+    drop(results.send(TaskResult::Responded { to, from, response }).await);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::driver::testing::AtOnce;
+    use crate::driver::testing::ImmediateRuntime;
     use std::future::pending;
 
-    fn answer(handler: &Handler) -> Answer {
+    fn call_now(handler: &Handler) -> HandlerResult {
         futures_util::future::FutureExt::now_or_never(
-            handler.clone().answer(MemberId([1; 32]), Bytes::from_static(b"hi")),
+            handler.clone().call(MemberId([1; 32]), Bytes::from_static(b"hi")),
         )
-        .expect("these handlers wait for nothing")
+        .expect("handler completes immediately")
     }
 
     #[test]
-    fn a_panic_is_reported_and_not_passed_on() {
-        let inside = Handler::new(|_, _| async { panic!("in the future") });
-        let before = Handler::new(|_, _| -> std::future::Ready<Answer> { panic!("at once") });
+    fn handler_panic_is_converted_to_failure() {
+        let inside = Handler::new(|_, _| async { panic!("panic inside the future") });
+        let before = Handler::new(|_, _| -> std::future::Ready<HandlerResult> {
+            panic!("panic before returning the future")
+        });
         for handler in [inside, before] {
-            assert_eq!(answer(&handler).expect_err("it panicked").code, CODE_PANIC);
+            assert_eq!(call_now(&handler).expect_err("handler panics").code, CODE_PANIC);
         }
     }
 
     #[test]
-    fn a_handler_gets_sender_and_body() {
+    fn handler_receives_sender_and_body() {
         let echo = Handler::new(|from: MemberId, body| async move {
             assert_eq!(from, MemberId([1; 32]));
             Ok(body)
         });
-        assert_eq!(answer(&echo), Ok(Bytes::from_static(b"hi")));
+        assert_eq!(call_now(&echo), Ok(Bytes::from_static(b"hi")));
     }
 
     #[test]
-    fn one_member_cannot_take_all_handlers_and_one_that_ends_makes_room() {
-        let (tasks, _done) = Tasks::new(AtOnce);
+    fn per_member_limit_applies_until_handler_finishes() {
+        let (tasks, _done) = Tasks::new(ImmediateRuntime);
         let limits = Limits { handlers: 40, handlers_per_member: 10, ..Limits::default() };
-        let roles = HandlerSet { request: Some(Handler::new(|_, _| pending())), ..HandlerSet::default() };
-        let mut handlers = HandlerPool::new(roles, limits);
+        let handler_set =
+            HandlerSet { request: Some(Handler::new(|_, _| pending())), ..HandlerSet::default() };
+        let mut handlers = HandlerPool::new(handler_set, limits);
         let start = |handlers: &mut HandlerPool, from: u8| {
-            let answer = handlers.start(
+            let rejection = handlers.start(
                 &tasks,
                 HandlerKind::Request,
-                AnswerTo::Nobody,
+                RespondTo::Discard,
                 MemberId([from; 32]),
                 Bytes::new(),
                 Duration::MAX,
             );
-            answer.map(|(_, failure)| failure.code)
+            rejection.map(|(_, failure)| failure.code)
         };
         for _ in 0..limits.handlers_per_member {
             assert_eq!(start(&mut handlers, 0), None);
         }
         assert_eq!(start(&mut handlers, 0), Some(CODE_BUSY));
         assert_eq!(start(&mut handlers, 1), None);
-        handlers.ended(&MemberId([0; 32]));
+        handlers.on_finished(&MemberId([0; 32]));
         assert_eq!(start(&mut handlers, 0), None);
         assert_eq!(start(&mut handlers, 0), Some(CODE_BUSY));
     }
 
     #[test]
-    fn members_whose_handlers_never_end_leave_some_for_others() {
-        let (tasks, _done) = Tasks::new(AtOnce);
-        let roles = HandlerSet { request: Some(Handler::new(|_, _| pending())), ..HandlerSet::default() };
-        let mut handlers = HandlerPool::new(roles, Limits::default());
+    fn stuck_handlers_do_not_starve_other_members() {
+        let (tasks, _done) = Tasks::new(ImmediateRuntime);
+        let handler_set =
+            HandlerSet { request: Some(Handler::new(|_, _| pending())), ..HandlerSet::default() };
+        let mut handlers = HandlerPool::new(handler_set, Limits::default());
         for from in 0..20 {
             let mut start = || {
                 handlers.start(
                     &tasks,
                     HandlerKind::Request,
-                    AnswerTo::Nobody,
+                    RespondTo::Discard,
                     MemberId([from; 32]),
                     Bytes::new(),
                     Duration::MAX,
                 )
             };
-            assert!(start().is_none(), "{from} has one");
+            assert!(start().is_none(), "member {from} should get at least one handler");
             while start().is_none() {}
         }
     }

@@ -1,7 +1,7 @@
-//! Everything that is sent to the loop: calls of clients, and results of background tasks.
+//! Messages sent to the event loop: client calls and results of background tasks.
 
 use crate::{
-    enrol::{EnrolError, News},
+    enrol::{CheckInOutcome, EnrolError},
     proto::{
         BroadcastError, CODE_DROPPED, CODE_PANIC, Failure, Node, RequestError, RequestToken, Save,
         StreamError, StreamId, Target,
@@ -14,34 +14,34 @@ use futures_channel::oneshot;
 use ifrit_core::{Command, MemberId, Mono, Refused, certificate::Certificate};
 use std::{collections::VecDeque, net::SocketAddr, time::Duration};
 
-/// Calls of all clients that wait for the loop. Further callers wait until there is room.
+/// Maximum number of calls queued for the event loop, across all clients. Further callers wait for capacity.
 pub const CALLS_MAX: usize = 256;
 
-/// A caller's number for its request, assigned before the node assigns its own.
+/// Caller-side request identifier, assigned before the node assigns its own id.
 pub(crate) type Ticket = u64;
-/// Called with the time and the member until it returns true.
+/// Predicate over the current time and the node, evaluated until it returns `true`.
 pub(crate) type Condition = Box<dyn FnMut(Mono, &Node) -> bool + Send>;
-/// Returns the answer to a request, and the member that gave it.
+/// Reply channel for a request. Carries the responding member and its response.
 pub(crate) type RequestReply = oneshot::Sender<Result<(MemberId, Bytes), RequestError>>;
-/// Returns a broadcast's sequence number.
+/// Reply channel for the sequence number of a broadcast.
 pub(crate) type BroadcastReply = oneshot::Sender<Result<u64, BroadcastError>>;
-/// Returns the result of an operation on a stream.
+/// Reply channel for the result of a stream operation.
 pub(crate) type StreamReply<T> = oneshot::Sender<Result<T, StreamError>>;
-/// Returns the result of a command.
+/// Reply channel for the result of a command.
 pub(crate) type CommandReply = oneshot::Sender<Result<(), Refused>>;
-/// What a handler returns: the answer's bytes, or why there is none.
-pub(crate) type Answer = Result<Bytes, Failure>;
+/// Result of a handler: the response body or a failure.
+pub(crate) type HandlerResult = Result<Bytes, Failure>;
 
-/// Who waits for the answer of a handler.
-pub(crate) enum AnswerTo {
-    /// Gossip replies have no answer.
-    Nobody,
+/// Recipient of a handler's response.
+pub(crate) enum RespondTo {
+    /// The response is discarded. Used for gossip replies.
+    Discard,
     Peer(RequestToken),
-    /// A client of this member has asked it itself.
-    Myself(RequestReply),
+    /// A local client that sent a request to its own member.
+    Local(RequestReply),
 }
 
-/// What clients ask the loop to do.
+/// A call from a client to the event loop.
 pub(crate) enum Call {
     Command(Command, CommandReply),
     SetSeeds(Vec<String>),
@@ -62,29 +62,29 @@ pub(crate) enum Call {
     },
     Query(Box<dyn FnOnce(&Node) + Send>),
     #[cfg(feature = "fault-injection")]
-    SendAsIs(MemberId, Vec<u8>, oneshot::Sender<bool>),
+    SendRaw(MemberId, Vec<u8>, oneshot::Sender<bool>),
     Broadcast(Bytes, BroadcastReply),
-    /// Evaluates a condition after each notification, and at this interval.
+    /// Evaluates a condition after each notification and at the given interval.
     WaitFor(Condition, Duration, oneshot::Sender<()>),
     Shutdown {
-        how: Shutdown,
+        mode: Shutdown,
         done: oneshot::Sender<()>,
     },
 }
 
-/// What a program asks of half a stream: one thing at a time, so the number of these is bounded.
+/// An operation on one half of a stream. Each half has at most one outstanding operation, which bounds their number.
 pub(crate) enum StreamCall {
     Send(Bytes, StreamReply<()>),
     /// Sends bytes without a length prefix.
     #[cfg(feature = "fault-injection")]
-    SendAsIs(Bytes, StreamReply<()>),
+    SendRaw(Bytes, StreamReply<()>),
     Finish(StreamReply<()>),
     Receive(oneshot::Sender<Batch>),
-    /// The program has dropped the half. The peer gets the error code, unless the half had ended before.
+    /// The application dropped the half. The error code is sent to the peer, unless the half was already closed.
     Release(Side, Option<u32>),
 }
 
-/// How a member ends.
+/// How to shut down a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shutdown {
     Leave,
@@ -92,35 +92,34 @@ pub(crate) enum Shutdown {
     Abort,
 }
 
-/// The result of a background task. A `None` inside means that the task panicked.
+/// The result of a background task. An inner `None` means that the task panicked.
 pub(crate) enum TaskResult {
     Saved(Option<FinishedSave>),
-    /// Empty if the name has no address at the moment.
+    /// A DNS lookup finished. `addrs` is empty if the name did not resolve.
     Resolved {
         seed: u16,
         addrs: Vec<SocketAddr>,
     },
-    CaAnswered(CaAnswer),
-    /// A program uses a stream.
+    CaResponded(CaResponse),
+    /// The application performed an operation on a stream.
     Stream(StreamId, StreamCall),
-    /// The handler of a stream has returned.
+    /// A stream handler returned.
     StreamHandled {
         from: MemberId,
     },
-    /// The answer of a handler.
-    Answered {
-        to: AnswerTo,
+    /// A handler produced a response.
+    Responded {
+        to: RespondTo,
         from: MemberId,
-        answer: Answer,
+        response: HandlerResult,
     },
 }
 
-/// Something to save. It includes older saves of the same kind that it replaced.
+/// A pending save, which also covers the older saves of the same kind that it superseded.
 pub(crate) struct SaveRequest {
-    /// The node's numbers, to be confirmed. Of a record only the newest save counts; each epoch ceiling has
-    /// one number per block of epochs, so a disk that fails for a day costs a few kB.
+    /// Sequence numbers to confirm to the node. Only epoch ceilings accumulate numbers, one per block of epochs, so a day-long disk failure costs a few kB. Other kinds keep only the newest number.
     pub(super) seqs: Vec<u64>,
-    pub(super) what: Save,
+    pub(super) data: Save,
 }
 
 /// A finished save.
@@ -130,13 +129,13 @@ pub(crate) struct FinishedSave {
     pub(super) result: Result<(), StoreError>,
 }
 
-/// An answer of the CA. `None` if the task panicked.
-pub(crate) enum CaAnswer {
+/// A response from the CA. Contains `None` if the task panicked.
+pub(crate) enum CaResponse {
     Certificate(Option<Result<Certificate, EnrolError>>),
-    News(Option<Result<News, EnrolError>>),
+    CheckIn(Option<Result<CheckInOutcome, EnrolError>>),
 }
 
-/// Complete messages, and how the stream ended if nothing follows.
+/// A batch of complete messages, followed by the final status of the stream if it has ended.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     pub(crate) messages: VecDeque<Bytes>,
@@ -153,16 +152,16 @@ pub(crate) enum Side {
 /// The sending half and the receiving half of a stream.
 pub(crate) type StreamHalves = (StreamHalf, StreamHalf);
 
-/// A program's connection to one half of a stream. Dropping it releases the half.
+/// The application's handle to one half of a stream. Dropping the handle releases the half.
 pub(crate) struct StreamHalf {
     id: StreamId,
     peer: MemberId,
     side: Side,
-    /// Unbounded, so a drop always gets through. Does not keep the member running.
+    /// Unbounded, so the release on drop is never lost. Does not keep the member running.
     results: Sender<TaskResult>,
-    /// Whether it can still be used.
+    /// Whether the half is still usable.
     is_open: bool,
-    /// The error code for the peer, if the program chose one.
+    /// Error code to send to the peer, if the application set one.
     code: Option<u32>,
 }
 
@@ -176,7 +175,7 @@ impl StreamHalf {
         self.id
     }
 
-    /// The member at the other end.
+    /// Returns the id of the remote member.
     pub(crate) fn peer(&self) -> MemberId {
         self.peer
     }
@@ -185,17 +184,17 @@ impl StreamHalf {
         self.is_open
     }
 
-    /// Marks the half as ended: the peer needs no error code any more.
+    /// Marks the half as closed, so that no error code is sent to the peer on drop.
     pub(crate) fn close(&mut self) {
         self.is_open = false;
     }
 
-    /// Releases the half with an error code for the peer.
+    /// Releases the half and sends `code` to the peer.
     pub(crate) fn abandon(mut self, code: u32) {
         self.code = Some(code);
     }
 
-    /// If the loop has ended, the call is dropped: its reply never comes.
+    /// Sends `call` to the event loop. If the loop has exited, the call is dropped without a reply.
     pub(crate) fn call(&self, call: StreamCall) {
         drop(self.results.try_send(TaskResult::Stream(self.id, call)));
     }
@@ -203,8 +202,8 @@ impl StreamHalf {
 
 impl Drop for StreamHalf {
     fn drop(&mut self) {
-        let dropped = || if std::thread::panicking() { CODE_PANIC } else { CODE_DROPPED };
-        let code = self.is_open.then(|| self.code.unwrap_or_else(dropped));
+        let default_code = || if std::thread::panicking() { CODE_PANIC } else { CODE_DROPPED };
+        let code = self.is_open.then(|| self.code.unwrap_or_else(default_code));
         self.call(StreamCall::Release(self.side, code));
     }
 }

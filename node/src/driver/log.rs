@@ -1,7 +1,6 @@
-//! Logs what happens to members.
+//! Logging of membership events.
 //!
-//! At level info a quiet network logs nothing. It logs lasting changes (joined, left, down, expired) and accusations of this
-//! member. Level warn means that somebody should look. A [`LogThrottle`] limits what peers can cause at will.
+//! A quiet network logs nothing at info level, which covers lasting changes (joined, left, down, expired) and accusations against the local member. Warnings need an operator's attention. A [`LogThrottle`] rate-limits the lines that peers can trigger at will.
 
 use crate::{
     limits::log_throttle::LogThrottle,
@@ -11,19 +10,19 @@ use ifrit_core::MemberId;
 use std::{collections::BTreeMap, num::NonZeroU64, time::Instant};
 use tracing::{debug, field::display, info, warn};
 
-/// One gate for each kind of event, or for each kind and member: see [`gate_of`].
+/// Event logger with one throttle per event kind, or per kind and member; see [`throttle_key`].
 #[derive(Default)]
 pub(super) struct EventLog {
-    gates: BTreeMap<(&'static str, Option<MemberId>), LogThrottle>,
-    /// Lets the removal of unused gates pass.
+    throttles: BTreeMap<(&'static str, Option<MemberId>), LogThrottle>,
+    /// Limits how often idle throttles are removed.
     sweeps: LogThrottle,
 }
 
 impl EventLog {
     pub(super) fn write(&mut self, event: &Event, now: Instant) {
-        // By time only: a member that expires may be back at once.
-        if self.sweeps.pass(now).is_some() {
-            self.gates.retain(|_, gate| !gate.is_idle(now));
+        // Remove throttles only when idle, not when their member expires: an expired member may return immediately.
+        if self.sweeps.check(now).is_some() {
+            self.throttles.retain(|_, throttle| !throttle.is_idle(now));
         }
         let Some(suppressed) = self.pass(event, now) else { return };
         let kind = display(event.kind());
@@ -45,18 +44,17 @@ impl EventLog {
         }
     }
 
-    /// `None` if the event must not be logged now; else how many were suppressed before it, if any.
+    /// Returns `None` if the event is throttled. Otherwise returns the number of events suppressed before it, if any.
     fn pass(&mut self, event: &Event, now: Instant) -> Option<Option<NonZeroU64>> {
-        match gate_of(event) {
-            Some(member) => self.gates.entry((event.kind(), member)).or_default().pass(now),
+        match throttle_key(event) {
+            Some(member) => self.throttles.entry((event.kind(), member)).or_default().check(now),
             None => Some(None),
         }
     }
 }
 
-/// Events that a peer can cause again and again go through a gate: one for all members, or one for each
-/// member, so that a liar that comes and goes does not hide others.
-fn gate_of(event: &Event) -> Option<Option<MemberId>> {
+/// Returns the throttle key for events that a peer can trigger repeatedly. A throttle is either shared by all members or kept per member, so that a flapping Byzantine member cannot mask events about other members.
+fn throttle_key(event: &Event) -> Option<Option<MemberId>> {
     match event {
         Event::Misbehaviour { .. }
         | Event::Equivocation { .. }
@@ -80,8 +78,8 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    #[expect(clippy::disallowed_methods, reason = "an instant to count from")]
-    fn a_liar_cannot_flood_the_log_or_hide_others() {
+    #[expect(clippy::disallowed_methods, reason = "the test needs an arbitrary start time")]
+    fn attacker_cannot_flood_log_or_mask_other_members() {
         let (mut log, now) = (EventLog::default(), Instant::now());
         let member = |n: u8| {
             let (id, tags) = (MemberId([n; 32]), BTreeMap::new());
@@ -90,10 +88,10 @@ mod tests {
         let mut logged = |n: u8| log.pass(&Event::Degraded { member: member(n) }, now);
         assert_eq!([logged(1), logged(1), logged(1), logged(2)], [Some(None), None, None, Some(None)]);
         log.write(&Event::Expired { member: member(1) }, now);
-        for again in [Event::Degraded { member: member(1) }, Event::Expired { member: member(1) }] {
-            assert_eq!(log.pass(&again, now), None, "the limits outlive the member");
+        for repeated in [Event::Degraded { member: member(1) }, Event::Expired { member: member(1) }] {
+            assert_eq!(log.pass(&repeated, now), None, "throttles should outlive the member");
         }
         log.write(&Event::SeedsUnreachable, now + Duration::from_secs(3600));
-        assert!(log.gates.is_empty(), "but not for ever");
+        assert!(log.throttles.is_empty(), "idle throttles should be removed");
     }
 }

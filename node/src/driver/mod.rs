@@ -1,15 +1,13 @@
-//! The asynchronous loop around a [`Node`], one for every runtime.
+//! The runtime-independent event loop that drives a [`Node`].
 //!
 //! ```text
 //!   your code ── Client ──┐ calls (bounded)           ┌── handler tasks (bounded, timed)
 //!                         ▼                           │
 //!   UDP socket ◄──► the loop: owns the Node ──────────┼── saves: one at a time, the newest of each kind
-//!   (Runtime)        one timer, a budget per turn     └── name look-ups, questions to the CA
+//!   (Runtime)        one timer, a budget per turn     └── DNS lookups, requests to the CA
 //! ```
 //!
-//! The loop works with any runtime: a driver crate implements [`Runtime`], the only difference between tokio
-//! and smol. It never waits for a peer. Work that a peer causes is done at once, queued within a named limit,
-//! or dropped.
+//! The loop works with any runtime: the tokio and smol driver crates differ only in their implementation of [`Runtime`]. The loop never waits for a peer. Work triggered by a peer is done immediately, queued subject to a named limit, or dropped.
 
 pub(crate) mod clock;
 mod datagrams;
@@ -40,7 +38,7 @@ use self::{
     clock::Clock,
     events::Publisher,
     handler::{HandlerKind, HandlerPool, HandlerSet, StreamHandler},
-    inbox::{Answer, AnswerTo, Call, CommandReply, RequestReply, Shutdown, TaskResult},
+    inbox::{Call, CommandReply, HandlerResult, RequestReply, RespondTo, Shutdown, TaskResult},
     log::EventLog,
     pause::{Alarm, when, yield_now, yield_now_and_then},
     persister::Persister,
@@ -52,7 +50,7 @@ use self::{
     waits::{Conditions, PendingBroadcasts, Requests},
 };
 use crate::{
-    limits::{FIRST_EVENTS_KEPT, Limits, REQUEST_MAX},
+    limits::{Limits, REQUEST_MAX, STARTUP_EVENTS_RETENTION},
     proto::{Broadcast, CODE_TIMEOUT, Input, Node, NodeEvent, Output, RequestError, Target},
     store::Store,
     types::event::Event,
@@ -71,28 +69,27 @@ use std::{
     time::Duration,
 };
 
-/// Datagrams read per turn. With 64 signature checks of 40 µs each, a turn takes about 3 ms.
+/// Maximum number of datagrams read per turn. With 64 signature checks of 40 µs each, a turn takes about 3 ms.
 const DATAGRAMS_PER_TURN: usize = 64;
-/// Datagrams, or outputs of the node, handled between two readings of the clock: a fraction of a millisecond.
+/// Number of datagrams or node outputs handled between clock reads. Handling them takes a fraction of a millisecond.
 const DATAGRAMS_PER_CLOCK: usize = 8;
-/// Calls of clients handled per turn.
+/// Maximum number of client calls handled per turn.
 const CALLS_PER_TURN: usize = 32;
-/// Results of tasks, and uses of streams, handled per turn. A program may cause the next as soon as it has an
-/// answer.
+/// Maximum number of task results and stream operations handled per turn. The limit is needed because the application may issue another operation as soon as the previous one completes.
 const RESULTS_PER_TURN: usize = 256;
-/// Outputs of the node handled per turn.
+/// Maximum number of node outputs handled per turn.
 const OUTPUTS_PER_TURN: usize = 256;
-/// Wait before a command that the node refused for back-pressure is tried again.
-const REFUSED_RETRY: Duration = Duration::from_millis(5);
-/// Wait after an error while polling the socket, so that a broken one does not keep a core busy.
-const ERROR_PAUSE: Duration = Duration::from_millis(100);
+/// Delay before retrying a command that the node rejected because of back-pressure.
+const BACKPRESSURE_RETRY_DELAY: Duration = Duration::from_millis(5);
+/// Delay after a socket polling error, so that a broken socket does not cause a busy loop.
+const SOCKET_ERROR_DELAY: Duration = Duration::from_millis(100);
 
-/// The longest that leaving takes beyond Δ: the core keeps its links for Δ/2, then they are closed.
+/// Maximum time that leaving takes in addition to Δ. The core keeps its links open for Δ/2, after which they are closed.
 pub const LEAVE_MARGIN: Duration = Duration::from_secs(1);
-/// The longest that stopping takes, after leaving if that comes first: the disk may be slow.
-pub const STOP_LIMIT: Duration = Duration::from_secs(5);
+/// Maximum time that stopping takes, not counting any preceding leave phase. Allows for a slow disk.
+pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One member with its socket, its tasks and its waiting callers. Dropping it ends all waits of clients.
+/// Owns a member's node, socket, tasks and pending calls. Dropping the driver wakes all waiting clients.
 pub(crate) struct Driver<R: Runtime> {
     node: Node,
     udp: BufferedSocket<R::Socket>,
@@ -100,16 +97,16 @@ pub(crate) struct Driver<R: Runtime> {
     tasks: Tasks<R>,
     results: Pin<Box<Receiver<TaskResult>>>,
     calls: Pin<Box<Receiver<Call>>>,
-    /// A command that the node refused for back-pressure. Later calls wait behind it.
-    refused: Option<Call>,
+    /// A command that the node rejected because of back-pressure. Later calls queue behind it.
+    deferred_call: Option<Call>,
     events: Publisher<Event>,
-    /// Until when the events since the start are kept for the first subscriber.
-    first_events: Option<Mono>,
+    /// Time until which events since startup are buffered for the first subscriber.
+    backlog_until: Option<Mono>,
     log: EventLog,
     broadcasts: Publisher<Broadcast>,
     pending_broadcasts: PendingBroadcasts,
     requests: Requests,
-    /// Set if the queue had no room for the message that cancels a request.
+    /// Set when a request cancellation could not be sent because the call queue was full.
     has_cancelled_calls: Arc<AtomicBool>,
     conditions: Conditions,
     persister: Persister,
@@ -122,11 +119,11 @@ pub(crate) struct Driver<R: Runtime> {
     alarm: Alarm,
     node_state: NodeState,
     phase: Phase,
-    leave_limit: Duration,
-    stopping: Vec<oneshot::Sender<()>>,
+    leave_timeout: Duration,
+    shutdown_waiters: Vec<oneshot::Sender<()>>,
 }
 
-/// What a [`Driver`] needs.
+/// Configuration and resources for a [`Driver`].
 pub(crate) struct DriverConfig<R: Runtime> {
     pub(crate) runtime: R,
     pub(crate) udp: BufferedSocket<R::Socket>,
@@ -149,68 +146,68 @@ pub(crate) struct DriverConfig<R: Runtime> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Running,
-    /// The note of departure is being sent, until this time at the latest.
+    /// The departure note is being sent. Contains the deadline.
     Leaving(Mono),
-    /// The links are closed. Pending writes to the socket and the disk have until this time.
+    /// The links are closed. Pending socket and disk writes have until this deadline to complete.
     Stopping(Mono),
-    /// Aborted. A save in progress has until this time.
+    /// The member was aborted. An in-flight save has until this deadline to complete.
     Aborted(Mono),
 }
 
-/// The state in which the last turn left the node.
+/// State of the node after the last turn.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NodeState {
     /// The node may have more output, so the next turn must follow immediately.
     Busy,
-    /// The node waits for input, or for this deadline.
+    /// The node is waiting for input or for this deadline.
     Waiting(Option<Mono>),
 }
 
-/// What ended a wait.
+/// The reason why the event loop woke up.
 enum WakeReason {
     Ready,
-    Broken,
+    SocketError,
     TaskResult(TaskResult),
-    /// `None`: the last client was dropped.
+    /// A client call, or `None` if the last client was dropped.
     Call(Option<Call>),
 }
 
 impl<R: Runtime> Driver<R> {
-    pub(crate) fn new(parts: DriverConfig<R>) -> Self {
-        let (tasks, results) = Tasks::new(parts.runtime);
-        let mux = StreamMux::new(parts.streams, tasks.results.clone());
-        let first_events = Some(parts.clock.now().mono + FIRST_EVENTS_KEPT);
+    pub(crate) fn new(config: DriverConfig<R>) -> Self {
+        let (tasks, results) = Tasks::new(config.runtime);
+        let mux = StreamMux::new(config.streams, tasks.results.clone());
+        let backlog_until = Some(config.clock.now().mono + STARTUP_EVENTS_RETENTION);
         Self {
-            node: parts.node,
-            udp: parts.udp,
-            clock: parts.clock,
+            node: config.node,
+            udp: config.udp,
+            clock: config.clock,
             tasks,
             results: Box::pin(results),
-            calls: Box::pin(parts.calls),
-            refused: None,
-            events: parts.events,
-            first_events,
+            calls: Box::pin(config.calls),
+            deferred_call: None,
+            events: config.events,
+            backlog_until,
             log: EventLog::default(),
-            broadcasts: parts.broadcasts,
+            broadcasts: config.broadcasts,
             pending_broadcasts: PendingBroadcasts::default(),
             requests: Requests::default(),
-            has_cancelled_calls: parts.has_cancelled_calls,
+            has_cancelled_calls: config.has_cancelled_calls,
             conditions: Conditions::default(),
-            persister: Persister::new(parts.store),
-            renewer: parts.renewer,
+            persister: Persister::new(config.store),
+            renewer: config.renewer,
             lookups: Lookups::default(),
-            handlers: HandlerPool::new(parts.handlers, parts.limits),
+            handlers: HandlerPool::new(config.handlers, config.limits),
             mux,
-            trace: parts.trace,
+            trace: config.trace,
             alarm: Alarm::default(),
             node_state: NodeState::Waiting(Some(Mono(0))),
             phase: Phase::Running,
-            leave_limit: parts.delta + LEAVE_MARGIN,
-            stopping: Vec::new(),
+            leave_timeout: config.delta + LEAVE_MARGIN,
+            shutdown_waiters: Vec::new(),
         }
     }
 
-    /// Runs until a client stops it or the last client is dropped.
+    /// Runs the event loop until a client stops it or the last client is dropped.
     pub(crate) async fn run(mut self) {
         let mut reason = WakeReason::Ready;
         while !self.turn(reason) {
@@ -218,32 +215,32 @@ impl<R: Runtime> Driver<R> {
                 yield_now().await;
                 WakeReason::Ready
             } else {
-                // With several requests in progress, let every ready task send its call first, so that one
-                // turn serves all.
-                let several = self.requests.len() > 1 || self.handlers.len() > 1;
-                yield_now_and_then(self.wait(), several).await
+                // With multiple requests in flight, let all ready tasks submit their calls first, so that a single turn handles them all.
+                let is_concurrent = self.requests.len() > 1 || self.handlers.len() > 1;
+                yield_now_and_then(self.wait(), is_concurrent).await
             };
-            if matches!(reason, WakeReason::Broken) {
-                self.tasks.runtime.sleep_until(self.tasks.runtime.now() + ERROR_PAUSE).await;
+            if matches!(reason, WakeReason::SocketError) {
+                self.tasks.runtime.sleep_until(self.tasks.runtime.now() + SOCKET_ERROR_DELAY).await;
             }
         }
-        let stopping = std::mem::take(&mut self.stopping);
+        let shutdown_waiters = std::mem::take(&mut self.shutdown_waiters);
         let trace = self.trace.take().map(|trace| trace.end(self.node.recorder()));
         let runtime = self.tasks.runtime.clone();
-        // Free the socket and the directory, and finish the trace, before reporting the end.
+        // Release the socket and the directory and finish the trace before reporting that shutdown is complete.
         drop(self);
         if let Some(tail) = trace {
-            tail.write(&runtime, STOP_LIMIT).await;
+            tail.write(&runtime, STOP_TIMEOUT).await;
         }
-        stopping.into_iter().for_each(|done| _ = done.send(()));
+        for done in shutdown_waiters {
+            _ = done.send(());
+        }
     }
 
     fn now(&self) -> Now {
         self.clock.now()
     }
 
-    /// Takes input, within a budget for each source, then handles the node's output. Returns whether this was
-    /// the last turn.
+    /// Processes input, up to a budget per source, and then the node's output. Returns `true` if this was the last turn.
     fn turn(&mut self, reason: WakeReason) -> bool {
         let mut now = self.now();
         self.on_wake(now, reason);
@@ -252,10 +249,10 @@ impl<R: Runtime> Driver<R> {
             self.on_task_result(now, result);
         }
         if self.is_alive() {
-            // R4: an answer that has arrived counts before the timer that it stops.
+            // R4: process received responses before firing the timers that they cancel.
             now = self.receive(now);
             self.wake(now);
-            self.take_calls(now);
+            self.process_calls(now);
             self.cancel_abandoned(now);
             self.pending_broadcasts.send(now, &mut self.node);
         }
@@ -263,14 +260,14 @@ impl<R: Runtime> Driver<R> {
         if self.is_alive() {
             now = self.drain(now);
         }
-        if self.asks_ca()
+        if self.may_contact_ca()
             && let Some(renewer) = &mut self.renewer
         {
             renewer.ask(&self.tasks, now, &self.node);
         }
         self.write_trace();
-        if self.first_events.take_if(|until| *until <= now.mono).is_some() {
-            self.events.forget_first();
+        if self.backlog_until.take_if(|until| *until <= now.mono).is_some() {
+            self.events.release_first();
         }
         self.persister.retry(&self.tasks, now.mono);
         self.conditions.check(now.mono, &self.node);
@@ -281,9 +278,11 @@ impl<R: Runtime> Driver<R> {
         match reason {
             WakeReason::TaskResult(result) => self.on_task_result(now, result),
             WakeReason::Call(Some(call)) => self.on_call(now, call),
-            // If the member is leaving already, it goes on with that.
-            WakeReason::Call(None) if self.phase == Phase::Running => self.end(now, Shutdown::Stop),
-            WakeReason::Call(None) | WakeReason::Ready | WakeReason::Broken => {}
+            // A member that is already leaving continues to do so.
+            WakeReason::Call(None) if self.phase == Phase::Running => {
+                self.begin_shutdown(now, Shutdown::Stop)
+            }
+            WakeReason::Call(None) | WakeReason::Ready | WakeReason::SocketError => {}
         }
     }
 
@@ -291,7 +290,7 @@ impl<R: Runtime> Driver<R> {
         !matches!(self.phase, Phase::Aborted(_))
     }
 
-    fn asks_ca(&self) -> bool {
+    fn may_contact_ca(&self) -> bool {
         matches!(self.phase, Phase::Running | Phase::Leaving(_))
     }
 
@@ -308,7 +307,7 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Returns the time at the end.
+    /// Passes received datagrams to the node. Returns the updated time.
     fn receive(&mut self, mut now: Now) -> Now {
         for count in 1..=DATAGRAMS_PER_TURN {
             let Some((from, local, bytes)) = self.udp.receive() else { break };
@@ -316,30 +315,32 @@ impl<R: Runtime> Driver<R> {
                 now = self.clock.now();
             }
             if let Err(refused) = self.node.handle(now, Input::Datagram { from, local, ecn: None, bytes }) {
-                tracing::debug!(%from, %refused, "the node refused a datagram");
+                tracing::debug!(%from, %refused, "node rejected a datagram");
             }
         }
         now
     }
 
-    fn take_calls(&mut self, now: Now) {
+    fn process_calls(&mut self, now: Now) {
         for _ in 0..CALLS_PER_TURN {
-            let Some(call) = self.refused.take().or_else(|| self.calls.try_recv().ok()) else { return };
+            let Some(call) = self.deferred_call.take().or_else(|| self.calls.try_recv().ok()) else { return };
             self.on_call(now, call);
-            if self.refused.is_some() {
+            if self.deferred_call.is_some() {
                 return;
             }
         }
     }
 
-    /// Cancels the requests whose callers could not report that they are gone.
+    /// Cancels requests whose callers were dropped but could not queue a cancellation.
     fn cancel_abandoned(&mut self, now: Now) {
         if self.has_cancelled_calls.swap(false, Ordering::Relaxed) {
-            self.requests.gone().into_iter().for_each(|ticket| self.on_call(now, Call::Cancel(ticket)));
+            for ticket in self.requests.abandoned() {
+                self.on_call(now, Call::Cancel(ticket));
+            }
         }
     }
 
-    /// Handles the node's output. Returns the time at the end.
+    /// Handles the node's output. Returns the updated time.
     fn drain(&mut self, mut now: Now) -> Now {
         self.udp.flush();
         for count in 1..=OUTPUTS_PER_TURN {
@@ -350,7 +351,7 @@ impl<R: Runtime> Driver<R> {
                 Output::Datagram { to, local, segment, bytes, .. } => {
                     self.udp.send(Path { to, local }, bytes, segment);
                 }
-                Output::Resolve { seed, name } => self.lookups.ask(&self.tasks, seed, name.to_owned()),
+                Output::Resolve { seed, name } => self.lookups.resolve(&self.tasks, seed, name.to_owned()),
                 Output::Persist { seq, what } => {
                     if let Some(seq) = self.persister.save(&self.tasks, seq, what) {
                         self.feed(now, Input::Persisted { seq });
@@ -375,55 +376,56 @@ impl<R: Runtime> Driver<R> {
 
     fn on_event(&mut self, now: Now, event: NodeEvent) {
         match event {
-            NodeEvent::Member(notice) => {
-                self.conditions.look_again();
-                if let (Notification::RootRotated { .. }, Some(renewer)) = (&notice, &mut self.renewer) {
+            NodeEvent::Member(notification) => {
+                self.conditions.schedule_check();
+                if let (Notification::RootRotated { .. }, Some(renewer)) = (&notification, &mut self.renewer)
+                {
                     renewer.check_soon(now.mono);
                 }
-                if let Some(event) = Event::new(&notice, &self.node.view()) {
+                if let Some(event) = Event::new(&notification, &self.node.view()) {
                     self.log.write(&event, self.tasks.runtime.now());
                     self.events.publish(&event);
                 }
             }
-            NodeEvent::Reply { id, from, result } => self.requests.answer(id, from, result),
+            NodeEvent::Reply { id, from, result } => self.requests.complete(id, from, result),
             NodeEvent::Request { token, from, body } => {
-                self.start_handler(now, HandlerKind::Request, AnswerTo::Peer(token), from, body);
+                self.start_handler(now, HandlerKind::Request, RespondTo::Peer(token), from, body);
             }
             NodeEvent::Gossip { token, from, content } => {
-                self.start_handler(now, HandlerKind::Gossip, AnswerTo::Peer(token), from, content);
+                self.start_handler(now, HandlerKind::Gossip, RespondTo::Peer(token), from, content);
             }
             NodeEvent::GossipReply { from, body } => {
-                self.start_handler(now, HandlerKind::GossipReply, AnswerTo::Nobody, from, body)
+                self.start_handler(now, HandlerKind::GossipReply, RespondTo::Discard, from, body)
             }
             NodeEvent::Stream(event) => self.mux.on_event(now, &mut self.node, &self.tasks, event),
             NodeEvent::Broadcast(broadcast) => self.broadcasts.publish(&broadcast),
         }
     }
 
-    fn start_handler(&mut self, now: Now, kind: HandlerKind, to: AnswerTo, from: MemberId, body: Bytes) {
+    fn start_handler(&mut self, now: Now, kind: HandlerKind, to: RespondTo, from: MemberId, body: Bytes) {
         if let Some((to, failure)) = self.handlers.start(&self.tasks, kind, to, from, body, Duration::MAX) {
-            self.answer(now, to, Err(failure));
+            self.respond(now, to, Err(failure));
         }
     }
 
-    /// A client asks this member itself: its own handler answers, as it would answer others.
-    fn ask_myself(&mut self, now: Now, body: Bytes, timeout: Duration, reply: RequestReply) {
+    /// Handles a request addressed to the local member by invoking its handler, as for a remote request.
+    fn handle_local_request(&mut self, now: Now, body: Bytes, timeout: Duration, reply: RequestReply) {
         if body.len() > REQUEST_MAX {
             return drop(reply.send(Err(RequestError::TooLarge { limit: REQUEST_MAX })));
         }
-        let (to, me) = (AnswerTo::Myself(reply), self.node.view().me());
-        let refused = self.handlers.start(&self.tasks, HandlerKind::Request, to, me, body, timeout);
-        if let Some((to, failure)) = refused {
-            self.answer(now, to, Err(failure));
+        let (to, me) = (RespondTo::Local(reply), self.node.view().me());
+        let rejection = self.handlers.start(&self.tasks, HandlerKind::Request, to, me, body, timeout);
+        if let Some((to, failure)) = rejection {
+            self.respond(now, to, Err(failure));
         }
     }
 
-    fn answer(&mut self, now: Now, to: AnswerTo, answer: Answer) {
+    fn respond(&mut self, now: Now, to: RespondTo, respond: HandlerResult) {
         match to {
-            AnswerTo::Nobody => {}
-            AnswerTo::Peer(token) => self.node.requests(now).respond(token, answer),
-            AnswerTo::Myself(reply) => {
-                let answer = match answer {
+            RespondTo::Discard => {}
+            RespondTo::Peer(token) => self.node.requests(now).respond(token, respond),
+            RespondTo::Local(reply) => {
+                let result = match respond {
                     Ok(body) if body.len() > REQUEST_MAX => {
                         Err(RequestError::TooLarge { limit: REQUEST_MAX })
                     }
@@ -431,7 +433,7 @@ impl<R: Runtime> Driver<R> {
                     Err(failure) if failure.code == CODE_TIMEOUT => Err(RequestError::Timeout),
                     Err(failure) => Err(RequestError::Remote(failure)),
                 };
-                _ = reply.send(answer);
+                _ = reply.send(result);
             }
         }
     }
@@ -444,22 +446,21 @@ impl<R: Runtime> Driver<R> {
                 }
             }
             TaskResult::Resolved { seed, mut addrs } => {
-                self.lookups.ended(&self.tasks);
-                // An IPv4 socket would otherwise dial the IPv6 addresses of a name in vain, and wait for
-                // each.
-                addrs.retain(|addr| self.udp.reaches(addr));
+                self.lookups.on_finished(&self.tasks);
+                // Drop addresses that the socket cannot reach. Otherwise an IPv4 socket would dial each IPv6 address and wait for it to time out.
+                addrs.retain(|addr| self.udp.can_reach(addr));
                 self.feed(now, Input::Resolved { seed, addrs: &addrs });
             }
             TaskResult::Stream(id, call) => self.mux.on_call(now, &mut self.node, id, call),
             TaskResult::StreamHandled { from } => self.mux.handler_returned(&from),
-            TaskResult::CaAnswered(answer) => {
+            TaskResult::CaResponded(response) => {
                 if let Some(renewer) = &mut self.renewer {
-                    renewer.on_answer(now, &mut self.node, answer);
+                    renewer.on_answer(now, &mut self.node, response);
                 }
             }
-            TaskResult::Answered { to, from, answer } => {
-                self.handlers.ended(&from);
-                self.answer(now, to, answer);
+            TaskResult::Responded { to, from, response } => {
+                self.handlers.on_finished(&from);
+                self.respond(now, to, response);
             }
         }
     }
@@ -468,16 +469,16 @@ impl<R: Runtime> Driver<R> {
         match call {
             Call::Command(command, done) => self.command(now, command, done),
             Call::SetGossip(content, done) => {
-                let set = self.node.set_gossip(now, content);
-                _ = done.send(set);
+                let result = self.node.set_gossip(now, content);
+                _ = done.send(result);
             }
             Call::SetSeeds(seeds) => self.node.set_seeds(now, seeds),
-            Call::Moved => self.node.moved(now),
+            Call::Moved => self.node.local_address_changed(now),
             Call::Request { ticket, to, body, timeout, reply } => match to {
-                // The caller is gone, and its cancellation may not have fitted into the queue.
+                // The caller was dropped, and its cancellation may have been lost because the queue was full.
                 _ if reply.is_canceled() => {}
                 Target::Member(to) if to == self.node.view().me() => {
-                    self.ask_myself(now, body, timeout, reply)
+                    self.handle_local_request(now, body, timeout, reply)
                 }
                 Target::Echo(to) if to == self.node.view().me() => _ = reply.send(Ok((to, body))),
                 _ => self.requests.add(self.node.requests(now).send(to, body, timeout), ticket, reply),
@@ -490,55 +491,56 @@ impl<R: Runtime> Driver<R> {
             Call::OpenStream { to, timeout, reply } => {
                 self.mux.open(now, &mut self.node, to, timeout, reply);
             }
-            Call::Query(look) => look(&self.node),
+            Call::Query(query) => query(&self.node),
             #[cfg(feature = "fault-injection")]
-            Call::SendAsIs(to, frame, done) => {
-                _ = done.send(self.node.send_as_is(now, to, ifrit_core::Lane::Urgent, &frame));
+            Call::SendRaw(to, frame, done) => {
+                _ = done.send(self.node.send_raw(now, to, ifrit_core::Lane::Urgent, &frame));
             }
             Call::Broadcast(body, done) => {
                 self.pending_broadcasts.add(body, done);
                 self.pending_broadcasts.send(now, &mut self.node);
             }
-            Call::WaitFor(condition, every, met) => self.conditions.add(condition, every, met),
-            Call::Shutdown { how: Shutdown::Leave, done } if self.phase == Phase::Running => {
+            Call::WaitFor(condition, interval, met) => self.conditions.add(condition, interval, met),
+            Call::Shutdown { mode: Shutdown::Leave, done } if self.phase == Phase::Running => {
                 self.leave(now, done)
             }
-            Call::Shutdown { how, done } => {
-                self.stopping.push(done);
-                self.end(now, how);
+            Call::Shutdown { mode: how, done } => {
+                self.shutdown_waiters.push(done);
+                self.begin_shutdown(now, how);
             }
         }
     }
 
     fn command(&mut self, now: Now, command: Command, done: CommandReply) {
         match self.node.handle(now, Input::Command(command.clone())) {
-            Err(Refused::Backpressure) => self.refused = Some(Call::Command(command, done)),
+            Err(Refused::Backpressure) => self.deferred_call = Some(Call::Command(command, done)),
             result => drop(done.send(result)),
         }
     }
 
-    /// Passes an input that the node never refuses for back-pressure.
+    /// Feeds the node an input that is not subject to back-pressure.
     fn feed(&mut self, now: Now, input: Input<'_>) {
         if let Err(refused) = self.node.handle(now, input) {
-            tracing::debug!(%refused, "the node refused an input");
+            tracing::debug!(%refused, "node rejected an input");
         }
     }
 
     fn leave(&mut self, now: Now, done: oneshot::Sender<()>) {
         if self.node.handle(now, Input::Command(Command::Leave)) == Err(Refused::Backpressure) {
-            self.refused = Some(Call::Shutdown { how: Shutdown::Leave, done });
+            self.deferred_call = Some(Call::Shutdown { mode: Shutdown::Leave, done });
             return;
         }
-        self.stopping.push(done);
-        self.phase = Phase::Leaving(now.mono + self.leave_limit);
-        self.renewer.iter_mut().for_each(|renewer| renewer.leave(now.mono));
+        self.shutdown_waiters.push(done);
+        self.phase = Phase::Leaving(now.mono + self.leave_timeout);
+        if let Some(renewer) = &mut self.renewer {
+            renewer.leave(now.mono);
+        }
     }
 
-    /// Starts to end the member. A stop interrupts leaving, an abort interrupts everything, and the rest is
-    /// ignored.
-    fn end(&mut self, now: Now, how: Shutdown) {
-        match (how, self.phase) {
-            (Shutdown::Abort, _) => self.phase = Phase::Aborted(now.mono + STOP_LIMIT),
+    /// Begins shutting down. A stop interrupts leaving and an abort interrupts any phase; other requests are ignored.
+    fn begin_shutdown(&mut self, now: Now, mode: Shutdown) {
+        match (mode, self.phase) {
+            (Shutdown::Abort, _) => self.phase = Phase::Aborted(now.mono + STOP_TIMEOUT),
             (Shutdown::Stop, Phase::Running | Phase::Leaving(_)) => self.close(now),
             (Shutdown::Leave | Shutdown::Stop, _) => {}
         }
@@ -546,60 +548,61 @@ impl<R: Runtime> Driver<R> {
 
     fn close(&mut self, now: Now) {
         self.node.stop(now);
-        self.phase = Phase::Stopping(now.mono + STOP_LIMIT);
+        self.phase = Phase::Stopping(now.mono + STOP_TIMEOUT);
         self.node_state = NodeState::Busy;
     }
 
-    /// Moves to the next phase when it is time. Returns whether the member has ended.
+    /// Advances the shutdown phase if it is due. Returns `true` once shutdown is complete.
     fn advance(&mut self, now: Mono) -> bool {
         match self.phase {
             Phase::Running => false,
             Phase::Leaving(limit) => {
-                let said = self.node_state != NodeState::Busy && self.node.counters().transport.links == 0;
-                let ca_knows = self.renewer.as_ref().is_none_or(CertificateRenewer::has_left);
-                if said && ca_knows || now >= limit {
+                let links_closed =
+                    self.node_state != NodeState::Busy && self.node.counters().transport.links == 0;
+                let ca_notified = self.renewer.as_ref().is_none_or(CertificateRenewer::has_left);
+                if links_closed && ca_notified || now >= limit {
                     self.close(self.now());
                 }
                 false
             }
             Phase::Stopping(limit) => {
-                let quiet =
+                let is_idle =
                     self.node_state != NodeState::Busy && !self.udp.is_full() && !self.persister.is_busy();
-                quiet || now >= limit
+                is_idle || now >= limit
             }
             Phase::Aborted(limit) => !self.persister.is_busy() || now >= limit,
         }
     }
 
-    /// When the next turn is due if nothing arrives before.
+    /// Returns the time at which the next turn is due if no input arrives first.
     fn deadline(&self) -> Option<Mono> {
         let limit = match self.phase {
             Phase::Running => None,
             Phase::Aborted(limit) => return Some(limit),
             Phase::Leaving(limit) | Phase::Stopping(limit) => Some(limit),
         };
-        let again = self.refused.as_ref().map(|_| self.now().mono + REFUSED_RETRY);
-        let renewer = self.renewer.as_ref().filter(|_| self.asks_ca());
-        let waits =
+        let retry_at = self.deferred_call.as_ref().map(|_| self.now().mono + BACKPRESSURE_RETRY_DELAY);
+        let renewer = if self.may_contact_ca() { self.renewer.as_ref() } else { None };
+        let timers =
             [self.persister.deadline(), self.conditions.deadline(), self.pending_broadcasts.deadline()];
-        let waits = waits.into_iter().chain([renewer.and_then(CertificateRenewer::deadline)]);
-        let soonest = [self.node_deadline(), limit, again, self.first_events].into_iter().chain(waits);
-        soonest.flatten().min()
+        let timers = timers.into_iter().chain([renewer.and_then(CertificateRenewer::deadline)]);
+        let deadlines = [self.node_deadline(), limit, retry_at, self.backlog_until].into_iter().chain(timers);
+        deadlines.flatten().min()
     }
 
-    /// Waits for the first input. All branches are cancel-safe.
+    /// Waits for the next input or deadline. All branches are cancel-safe.
     async fn wait(&mut self) -> WakeReason {
         if let Some(at) = self.deadline().and_then(|at| self.clock.instant(at)) {
             self.alarm.set(&self.tasks.runtime, self.tasks.runtime.now(), at);
         }
         let alive = self.is_alive();
-        let gone = self.phase != Phase::Running && self.calls.is_closed();
+        let calls_closed = self.phase != Phase::Running && self.calls.is_closed();
         let socket = self.udp.socket();
         let readable = when(alive, socket.readable()).fuse();
         let writable = when(alive && self.udp.is_full(), socket.writable()).fuse();
-        let calls = when(alive && self.refused.is_none() && !gone, self.calls.next()).fuse();
+        let calls = when(alive && self.deferred_call.is_none() && !calls_closed, self.calls.next()).fuse();
         let results = self.results.next().fuse();
-        let alarm = self.alarm.ring().fuse();
+        let alarm = self.alarm.wait().fuse();
         pin_mut!(readable, writable, calls, results, alarm);
         select_biased! {
             result = readable => wake_reason(&result),
@@ -611,13 +614,13 @@ impl<R: Runtime> Driver<R> {
     }
 }
 
-/// Tells everyone who still waits that the member has ended, even if a panic ended the loop.
+/// Notifies all waiting clients that the member has stopped, even if the event loop panicked.
 impl<R: Runtime> Drop for Driver<R> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             // Include the event that caused the panic.
             self.write_trace();
-            tracing::error!("the member stops on a panic; unless your own query caused it, please report it");
+            tracing::error!("member stopped after a panic; please report this unless your query caused it");
         }
         self.calls.close();
         while let Ok(call) = self.calls.try_recv() {
@@ -636,8 +639,8 @@ fn wake_reason(result: &std::io::Result<()>) -> WakeReason {
     match result {
         Ok(()) => WakeReason::Ready,
         Err(error) => {
-            tracing::error!(%error, "the socket fails");
-            WakeReason::Broken
+            tracing::error!(%error, "failed to poll the socket");
+            WakeReason::SocketError
         }
     }
 }

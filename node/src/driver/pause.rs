@@ -1,4 +1,4 @@
-//! How the loop waits.
+//! Timer and yield helpers for the event loop.
 
 use super::runtime::Runtime;
 use futures_util::{FutureExt, future::BoxFuture, pin_mut};
@@ -8,29 +8,27 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often the alarm moves to a later time. Moving it costs as much as a small turn of the loop, so under load it
-/// may ring up to this much too often.
-const MOVE_EVERY: Duration = Duration::from_millis(1);
+/// Minimum interval between postponements of the alarm. Resetting the timer costs as much as a short turn of the loop, so under load the alarm may fire spuriously up to once per interval instead.
+const POSTPONE_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The loop's timer. Each early ring wakes an idle process for nothing, so the alarm follows the deadline in both
-/// directions.
+/// The event loop's timer. Firing early would wake an idle process needlessly, so the alarm tracks the deadline whether it moves earlier or later.
 #[derive(Default)]
 pub(crate) struct Alarm {
     sleep: Option<(Instant, BoxFuture<'static, ()>)>,
-    /// When it was last moved to a later time.
-    moved: Option<Instant>,
+    /// Time at which the alarm was last postponed.
+    postponed_at: Option<Instant>,
 }
 
 impl Alarm {
-    /// Rings at `at`, or earlier if it was moved just now.
+    /// Sets the alarm to fire at `at`. It may fire earlier if it was postponed very recently.
     pub(crate) fn set<R: Runtime>(&mut self, runtime: &R, now: Instant, at: Instant) {
         match &self.sleep {
-            Some((set, _)) if *set == at => return,
-            Some((set, _)) if *set < at => {
-                if self.moved.is_some_and(|moved| now < moved + MOVE_EVERY) {
+            Some((current, _)) if *current == at => return,
+            Some((current, _)) if *current < at => {
+                if self.postponed_at.is_some_and(|postponed_at| now < postponed_at + POSTPONE_INTERVAL) {
                     return;
                 }
-                self.moved = Some(now);
+                self.postponed_at = Some(now);
             }
             _ => {}
         }
@@ -38,7 +36,7 @@ impl Alarm {
         self.sleep = Some((at, async move { runtime.sleep_until(at).await }.boxed()));
     }
 
-    pub(crate) async fn ring(&mut self) {
+    pub(crate) async fn wait(&mut self) {
         match &mut self.sleep {
             Some((_, sleep)) => sleep.await,
             None => pending().await,
@@ -47,15 +45,13 @@ impl Alarm {
     }
 }
 
-/// Waits for `future` if it is wanted, or else forever.
-pub(crate) async fn when<T>(wanted: bool, future: impl Future<Output = T>) -> T {
-    if wanted { future.await } else { pending().await }
+/// Awaits `future` if `enabled` is `true`, and never completes otherwise.
+pub(crate) async fn when<T>(enabled: bool, future: impl Future<Output = T>) -> T {
+    if enabled { future.await } else { pending().await }
 }
 
-/// Waits for `future`, but lets the runtime's other tasks run at least once, so that a flood of datagrams
-/// cannot starve them. Most runtimes continue the task that was woken last; with `all`, the other ready tasks
-/// run first as well.
-pub(crate) async fn yield_now_and_then<T>(future: impl Future<Output = T>, all: bool) -> T {
+/// Awaits `future`, yielding to the runtime at least once so that a flood of datagrams cannot starve other tasks. Most runtimes run the most recently woken task next; `always_yield` lets the other ready tasks run first.
+pub(crate) async fn yield_now_and_then<T>(future: impl Future<Output = T>, always_yield: bool) -> T {
     pin_mut!(future);
     let mut waited = false;
     let output = poll_fn(|cx| {
@@ -64,13 +60,13 @@ pub(crate) async fn yield_now_and_then<T>(future: impl Future<Output = T>, all: 
         polled
     });
     let output = output.await;
-    if all || !waited {
+    if always_yield || !waited {
         yield_now().await;
     }
     output
 }
 
-/// Lets the runtime's other tasks run.
+/// Yields to the runtime so that other tasks can run.
 pub(crate) async fn yield_now() {
     let mut yielded = false;
     poll_fn(|cx| {
@@ -86,21 +82,21 @@ pub(crate) async fn yield_now() {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::driver::testing::AtOnce;
+    use crate::driver::testing::ImmediateRuntime;
 
     #[test]
-    fn the_alarm_follows_the_deadline_in_both_directions_and_under_load_once_per_ms() {
-        let (mut alarm, origin) = (Alarm::default(), AtOnce.now());
+    fn alarm_tracks_deadline_and_postpones_at_most_once_per_ms() {
+        let (mut alarm, origin) = (Alarm::default(), ImmediateRuntime.now());
         let ms = |ms| origin + Duration::from_millis(ms);
         let mut set = |now, at| {
-            alarm.set(&AtOnce, ms(now), ms(at));
+            alarm.set(&ImmediateRuntime, ms(now), ms(at));
             alarm.sleep.as_ref().map(|(at, _)| *at)
         };
         assert_eq!(set(10, 100), Some(ms(100)));
         assert_eq!(set(10, 50), Some(ms(50)));
-        assert_eq!(set(10, 200), Some(ms(200)), "an idle process is not woken for a deadline that is gone");
-        assert_eq!(set(10, 300), Some(ms(200)), "moved just now");
-        assert_eq!(set(10, 150), Some(ms(150)), "never too late");
+        assert_eq!(set(10, 200), Some(ms(200)), "a stale deadline should not wake an idle process");
+        assert_eq!(set(10, 300), Some(ms(200)), "postponing should be rate-limited");
+        assert_eq!(set(10, 150), Some(ms(150)), "the alarm must never fire late");
         assert_eq!(set(11, 300), Some(ms(300)));
     }
 }

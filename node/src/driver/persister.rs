@@ -1,4 +1,4 @@
-//! Saves the node's state: one save at a time, and only the newest of each kind.
+//! Persists the node's state. Only one save runs at a time, and only the newest pending save of each kind is kept.
 
 use super::{
     inbox::{FinishedSave, SaveRequest, TaskResult},
@@ -9,13 +9,12 @@ use crate::{proto::Save, store::Store};
 use ifrit_core::Mono;
 use std::{mem, time::Duration};
 
-/// Wait after a failed save. Epochs are reserved minutes ahead, so a full disk does not stop the member at
-/// once.
-const RETRY: Duration = Duration::from_secs(5);
-/// One in this many failures in a row is logged: one a minute.
-const TOLD_EVERY: u64 = 12;
+/// Delay before retrying a failed save. Epochs are reserved minutes in advance, so a full disk does not stop the member immediately.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Number of consecutive failures per log line, which amounts to one line per minute.
+const FAILURES_PER_LOG: u64 = 12;
 
-/// Without a store, everything counts as saved at once.
+/// Queue of pending saves. Without a store, every save is confirmed immediately.
 pub(crate) struct Persister {
     store: StoreState,
     ceiling: Option<SaveRequest>,
@@ -24,16 +23,16 @@ pub(crate) struct Persister {
     certificate: Option<SaveRequest>,
     wills: Option<SaveRequest>,
     retry_at: Option<Mono>,
-    /// Failures since the last successful save.
-    failed: u64,
+    /// Number of failures since the last successful save.
+    failures: u64,
 }
 
 enum StoreState {
-    /// Nothing is kept over restarts.
+    /// No state is persisted across restarts.
     None,
     Idle(Box<Store>),
     Saving,
-    /// Lost in a save that panicked.
+    /// The store was lost because a save panicked.
     Lost,
 }
 
@@ -41,16 +40,16 @@ impl Persister {
     pub(crate) fn new(store: Option<Store>) -> Self {
         let store = store.map_or(StoreState::None, |store| StoreState::Idle(Box::new(store)));
         let (ceiling, records, root, certificate, wills) = (None, None, None, None, None);
-        Self { store, ceiling, records, root, certificate, wills, retry_at: None, failed: 0 }
+        Self { store, ceiling, records, root, certificate, wills, retry_at: None, failures: 0 }
     }
 
-    /// Saves something. Returns its number if it counts as saved at once, because there is no store.
-    pub(crate) fn save<R: Runtime>(&mut self, tasks: &Tasks<R>, seq: Option<u64>, what: Save) -> Option<u64> {
+    /// Queues a save. If there is no store, returns `seq` so that it can be confirmed immediately.
+    pub(crate) fn save<R: Runtime>(&mut self, tasks: &Tasks<R>, seq: Option<u64>, data: Save) -> Option<u64> {
         match self.store {
             StoreState::None => return seq,
             StoreState::Lost => return None,
             StoreState::Idle(_) | StoreState::Saving => {
-                self.enqueue(SaveRequest { seqs: Vec::from_iter(seq), what })
+                self.enqueue(SaveRequest { seqs: Vec::from_iter(seq), data })
             }
         }
         if self.retry_at.is_none() {
@@ -59,7 +58,7 @@ impl Persister {
         None
     }
 
-    /// Handles a finished save. Returns the numbers to confirm to the node.
+    /// Handles a finished save. Returns the sequence numbers to confirm to the node.
     pub(crate) fn on_saved<R: Runtime>(
         &mut self,
         tasks: &Tasks<R>,
@@ -67,34 +66,34 @@ impl Persister {
         saved: Option<FinishedSave>,
     ) -> Vec<u64> {
         let Some(FinishedSave { store, request, result }) = saved else {
-            tracing::error!("a save panicked: nothing is saved any more");
+            tracing::error!("save task panicked; state will no longer be saved");
             self.store = StoreState::Lost;
             return Vec::new();
         };
         self.store = StoreState::Idle(store);
         if let Err(error) = result {
-            if self.failed.is_multiple_of(TOLD_EVERY) {
-                let tries = self.failed + 1;
-                tracing::error!(%error, tries, "not saved, trying again every {RETRY:?}: the member goes on without");
+            if self.failures.is_multiple_of(FAILURES_PER_LOG) {
+                let tries = self.failures + 1;
+                tracing::error!(%error, tries, "failed to save state, retrying every {RETRY_DELAY:?}; the member keeps running");
             }
-            self.failed += 1;
+            self.failures += 1;
             self.requeue(request);
-            self.retry_at = Some(now + RETRY);
+            self.retry_at = Some(now + RETRY_DELAY);
             return Vec::new();
         }
-        if mem::take(&mut self.failed) > 0 {
-            tracing::warn!("saved again");
+        if mem::take(&mut self.failures) > 0 {
+            tracing::warn!("state saved after earlier failures");
         }
         self.start(tasks);
         request.seqs
     }
 
-    /// When to call [`Persister::retry`].
+    /// Returns the time at which to call [`Persister::retry`].
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.retry_at
     }
 
-    /// Tries a failed save again when it is time.
+    /// Retries a failed save if the retry is due.
     pub(crate) fn retry<R: Runtime>(&mut self, tasks: &Tasks<R>, now: Mono) {
         if self.retry_at.is_some_and(|at| at <= now) {
             self.retry_at = None;
@@ -102,30 +101,30 @@ impl Persister {
         }
     }
 
-    /// Whether a save is running. Waiting saves follow at once.
+    /// Returns `true` if a save is in flight. Queued saves start as soon as it completes.
     pub(crate) fn is_busy(&self) -> bool {
         matches!(self.store, StoreState::Saving)
     }
 
-    /// Replaces a waiting save of the same kind.
+    /// Queues a save, superseding any pending save of the same kind.
     fn enqueue(&mut self, mut newer: SaveRequest) {
-        let slot = self.slot(&newer.what);
+        let slot = self.slot(&newer.data);
         if let Some(older) = slot.take() {
-            newer.replace(older);
+            newer.supersede(older);
         }
         *slot = Some(newer);
     }
 
-    /// Queues a failed save again, unless a newer one of its kind is waiting.
+    /// Requeues a failed save, unless a newer save of the same kind is pending.
     fn requeue(&mut self, failed: SaveRequest) {
-        match self.slot(&failed.what) {
-            Some(newer) => newer.replace(failed),
+        match self.slot(&failed.data) {
+            Some(newer) => newer.supersede(failed),
             empty => *empty = Some(failed),
         }
     }
 
-    fn slot(&mut self, what: &Save) -> &mut Option<SaveRequest> {
-        match what {
+    fn slot(&mut self, data: &Save) -> &mut Option<SaveRequest> {
+        match data {
             Save::EpochCeiling(_) => &mut self.ceiling,
             Save::Records(_) => &mut self.records,
             Save::Certificate(_) => &mut self.certificate,
@@ -134,8 +133,7 @@ impl Persister {
         }
     }
 
-    /// Starts the most urgent save. Epoch ceilings come first, because notes wait for them. A new root comes
-    /// before the certificate that it issued, which is useless without it.
+    /// Starts the most urgent pending save. Epoch ceilings come first because notes are blocked on them. A new root is saved before the certificate that it issued, which is unusable without the root.
     fn start<R: Runtime>(&mut self, tasks: &Tasks<R>) {
         if !matches!(self.store, StoreState::Idle(_)) {
             return;
@@ -146,7 +144,7 @@ impl Persister {
         let Some(request) = next else { return };
         let StoreState::Idle(mut store) = mem::replace(&mut self.store, StoreState::Saving) else { return };
         let save = move || {
-            let result = store.save(&request.what);
+            let result = store.save(&request.data);
             FinishedSave { store, request, result }
         };
         tasks.blocking(save, TaskResult::Saved);
@@ -154,8 +152,8 @@ impl Persister {
 }
 
 impl SaveRequest {
-    fn replace(&mut self, older: Self) {
-        if let Save::EpochCeiling(_) = self.what {
+    fn supersede(&mut self, older: Self) {
+        if let Save::EpochCeiling(_) = self.data {
             self.seqs.splice(0..0, older.seqs);
         }
     }
@@ -164,57 +162,57 @@ impl SaveRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{driver::testing::AtOnce, store::StoreError};
+    use crate::{driver::testing::ImmediateRuntime, store::StoreError};
 
     fn ceiling(dir: &tempfile::TempDir) -> u64 {
-        Store::open(dir.path()).expect("free").load().stored.epoch_ceiling
+        Store::open(dir.path()).expect("store is unlocked").load().stored.epoch_ceiling
     }
 
     #[test]
-    fn one_save_is_in_flight_and_the_newest_of_its_kind_wins() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let (tasks, done) = Tasks::new(AtOnce);
-        let mut persister = Persister::new(Some(Store::open(dir.path()).expect("new")));
+    fn saves_are_serialised_and_coalesced_by_kind() {
+        let dir = tempfile::tempdir().expect("create temp dir");
+        let (tasks, done) = Tasks::new(ImmediateRuntime);
+        let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
         for n in 1..=4 {
             assert_eq!(persister.save(&tasks, Some(n), Save::EpochCeiling(n * 1_000)), None);
         }
         assert!(persister.save(&tasks, Some(5), Save::Records(vec![1])).is_none() && persister.is_busy());
-        let mut told = Vec::new();
-        while let Ok(ended) = done.try_recv() {
-            assert!(done.is_empty(), "one at a time");
-            let TaskResult::Saved(saved) = ended else { panic!("nothing else was asked for") };
-            told.push(persister.on_saved(&tasks, Mono(0), saved));
+        let mut confirmed = Vec::new();
+        while let Ok(result) = done.try_recv() {
+            assert!(done.is_empty(), "only one save should be in flight");
+            let TaskResult::Saved(saved) = result else { panic!("expected a save result") };
+            confirmed.push(persister.on_saved(&tasks, Mono(0), saved));
         }
-        assert_eq!(told, [vec![1], vec![2, 3, 4], vec![5]]);
+        assert_eq!(confirmed, [vec![1], vec![2, 3, 4], vec![5]]);
         drop(persister);
         assert_eq!(ceiling(&dir), 4_000);
     }
 
     #[test]
-    fn r14_a_root_is_saved_before_a_certificate_of_it() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let (tasks, done) = Tasks::new(AtOnce);
-        let mut persister = Persister::new(Some(Store::open(dir.path()).expect("new")));
-        // While one is under way the others wait, in whatever order they came.
+    fn r14_root_is_saved_before_its_certificate() {
+        let dir = tempfile::tempdir().expect("create temp dir");
+        let (tasks, done) = Tasks::new(ImmediateRuntime);
+        let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
+        // The first save is in flight, so the other two are queued and their arrival order is irrelevant.
         assert_eq!(persister.save(&tasks, Some(1), Save::EpochCeiling(1_000)), None);
         assert_eq!(persister.save(&tasks, Some(2), Save::Certificate(vec![1])), None);
         assert_eq!(persister.save(&tasks, Some(3), Save::Root(vec![2])), None);
         let mut order = Vec::new();
         while let Ok(TaskResult::Saved(Some(saved))) = done.try_recv() {
             order.push(saved.request.seqs[0]);
-            // What is in them does not matter.
+            // The contents are dummies, so force the save to succeed.
             persister.on_saved(&tasks, Mono(0), Some(FinishedSave { result: Ok(()), ..saved }));
         }
-        assert_eq!(order, [1, 3, 2], "a certificate alone would fit nothing");
+        assert_eq!(order, [1, 3, 2], "a certificate is unusable without its root");
     }
 
     #[test]
-    fn a_failed_save_is_tried_again_and_told_only_when_it_is_on_disk() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let (tasks, done) = Tasks::new(AtOnce);
-        let mut persister = Persister::new(Some(Store::open(dir.path()).expect("new")));
+    fn failed_save_is_retried_and_confirmed_only_on_success() {
+        let dir = tempfile::tempdir().expect("create temp dir");
+        let (tasks, done) = Tasks::new(ImmediateRuntime);
+        let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
         assert_eq!(persister.save(&tasks, Some(1), Save::EpochCeiling(1_000)), None);
-        let Ok(TaskResult::Saved(Some(saved))) = done.try_recv() else { panic!("it was saved") };
+        let Ok(TaskResult::Saved(Some(saved))) = done.try_recv() else { panic!("expected a finished save") };
         let full = std::io::Error::from(std::io::ErrorKind::StorageFull);
         let failed = Err(StoreError::Io { path: dir.path().into(), source: full });
         assert!(
@@ -222,9 +220,9 @@ mod tests {
         );
         assert_eq!(persister.save(&tasks, Some(2), Save::EpochCeiling(2_000)), None);
         persister.retry(&tasks, Mono(0));
-        assert!(done.is_empty(), "not before its time");
-        persister.retry(&tasks, persister.deadline().expect("a retry"));
-        let Ok(TaskResult::Saved(saved)) = done.try_recv() else { panic!("it was tried again") };
+        assert!(done.is_empty(), "retry should wait for its deadline");
+        persister.retry(&tasks, persister.deadline().expect("retry is scheduled"));
+        let Ok(TaskResult::Saved(saved)) = done.try_recv() else { panic!("expected a retried save") };
         assert_eq!(persister.on_saved(&tasks, Mono(0), saved), [1, 2]);
         assert_eq!(persister.deadline(), None);
         drop(persister);
@@ -232,8 +230,8 @@ mod tests {
     }
 
     #[test]
-    fn without_a_store_everything_counts_as_saved() {
-        let (tasks, done) = Tasks::new(AtOnce);
+    fn save_without_store_is_confirmed_immediately() {
+        let (tasks, done) = Tasks::new(ImmediateRuntime);
         assert_eq!(Persister::new(None).save(&tasks, Some(7), Save::EpochCeiling(1)), Some(7));
         assert!(done.is_empty());
     }

@@ -15,12 +15,12 @@
 //! other contacts. A member that leaves calls once more, to say so.
 
 use super::{
-    inbox::{CaAnswer, TaskResult},
+    inbox::{CaResponse, TaskResult},
     runtime::Runtime,
     tasks::Tasks,
 };
 use crate::{
-    enrol::{self, EnrolError, News, protocol::FIRST_CALL},
+    enrol::{self, CheckInOutcome, EnrolError, protocol::FIRST_CHECK_IN_DELAY_MAX},
     pki::identity::Identity,
     proto::{Contacts, Input, Node},
 };
@@ -137,20 +137,20 @@ impl CertificateRenewer {
     }
 
     /// Handles an answer of the CA, and passes on to the node what it does not know.
-    pub(crate) fn on_answer(&mut self, now: Now, node: &mut Node, answer: CaAnswer) {
+    pub(crate) fn on_answer(&mut self, now: Now, node: &mut Node, answer: CaResponse) {
         if self.is_leaving {
             self.is_asking = false;
             return;
         }
         match answer {
-            CaAnswer::Certificate(answer) => {
+            CaResponse::Certificate(answer) => {
                 let renewed = self.on_renewal(now, answer).map(Command::SetCertificate);
                 let taken = renewed.map(|command| node.handle(now, Input::Command(command)));
                 if let Some(Err(refused)) = taken {
                     self.on_refused(now, &format!("the member does not accept it: {refused}"));
                 }
             }
-            CaAnswer::News(answer) => {
+            CaResponse::CheckIn(answer) => {
                 let Some(news) = self.on_call(answer, node.view().joined()) else { return };
                 self.log_reachability(&news);
                 let list = news.revocations.filter(|list| self.is_news(list, node.view().revocations()));
@@ -195,20 +195,21 @@ impl CertificateRenewer {
             let identity = self.identity.clone();
             // The answer brings nothing that the member still needs.
             let leave = move || enrol::leave(&ca, &identity, wall);
-            return tasks.blocking(leave, |_| TaskResult::CaAnswered(CaAnswer::News(None)));
+            return tasks.blocking(leave, |_| TaskResult::CaResponded(CaResponse::CheckIn(None)));
         }
         self.plan_succession(wall);
         if self.is_renewal_due(now) {
             self.is_asking = true;
             let identity = self.identity.clone();
             let ask = move || Ok(enrol::renew(&ca, &identity, wall)?.identity.certificate);
-            return tasks.blocking(ask, |answer| TaskResult::CaAnswered(CaAnswer::Certificate(answer)));
+            return tasks.blocking(ask, |answer| TaskResult::CaResponded(CaResponse::Certificate(answer)));
         }
         self.check_at = now.mono + self.next_check(now);
         if self.call_at <= now.mono && std::mem::take(&mut self.is_new) {
             if status.is_settled {
                 // Many members may have started at the same time.
-                self.call_at = now.mono + spread(usual_wait(status.live).min(FIRST_CALL / 2), &mut self.rng);
+                self.call_at = now.mono
+                    + spread(usual_wait(status.live).min(FIRST_CHECK_IN_DELAY_MAX / 2), &mut self.rng);
             } else if let Some(wait) = status.joins_within {
                 // New contacts would replace those that answer, and restart the wait for silent ones.
                 self.call_at = now.mono + wait;
@@ -220,8 +221,8 @@ impl CertificateRenewer {
             self.call_at = now.mono + again;
             self.addr = status.addr;
             let identity = self.identity.clone();
-            let ask = move || enrol::call(&ca, &identity, status.addr, again, wall);
-            tasks.blocking(ask, |answer| TaskResult::CaAnswered(CaAnswer::News(answer)));
+            let ask = move || enrol::check_in(&ca, &identity, status.addr, again, wall);
+            tasks.blocking(ask, |answer| TaskResult::CaResponded(CaResponse::CheckIn(answer)));
         }
     }
 
@@ -276,7 +277,11 @@ impl CertificateRenewer {
 
     /// Handles the result of a call. A member that has not joined may depend on it, so failures are logged
     /// louder.
-    fn on_call(&mut self, answer: Option<Result<News, EnrolError>>, is_joined: bool) -> Option<News> {
+    fn on_call(
+        &mut self,
+        answer: Option<Result<CheckInOutcome, EnrolError>>,
+        is_joined: bool,
+    ) -> Option<CheckInOutcome> {
         self.is_asking = false;
         let answer = answer?.map_err(|error| match is_joined {
             true => tracing::debug!(%error, "cannot call the CA"),
@@ -286,8 +291,8 @@ impl CertificateRenewer {
     }
 
     /// Logs whether the CA can reach this member, once per address.
-    fn log_reachability(&mut self, news: &News) {
-        let (Some(addr), Some(is_reached)) = (self.addr, news.is_reached) else { return };
+    fn log_reachability(&mut self, news: &CheckInOutcome) {
+        let (Some(addr), Some(is_reached)) = (self.addr, news.is_reachable) else { return };
         if is_reached {
             if self.unreached.take().is_some() {
                 tracing::info!("the CA reaches this member at {addr} now");
@@ -399,7 +404,7 @@ fn spread(wait: Duration, rng: &mut Rng) -> Duration {
 mod tests {
     use super::*;
     use crate::{
-        driver::testing::AtOnce,
+        driver::testing::ImmediateRuntime,
         pki::{authority::Authority, identity::generate_key},
     };
     use async_channel::Receiver;
@@ -433,7 +438,7 @@ mod tests {
         let (ca, key) = (ca.expect("defaults"), generate_key());
         let der = ca.issue(&key.public_key(), MemberId([9; 32]), ISSUED, ISSUED + LIFE * 90, 2);
         let identity = Identity::new(ca.root().der(), &der, key).expect("the CA's");
-        let next = ca.succeed(generate_key(), begin, end, ISSUED + FOLLOWED + overlap).expect("dates");
+        let next = ca.successor(generate_key(), begin, end, ISSUED + FOLLOWED + overlap).expect("dates");
         let mut renewer =
             CertificateRenewer::new("127.0.0.1:1".into(), identity, &RngSeed([seed; 32]), Mono(0));
         renewer.update_identity(next.root(), &der);
@@ -451,12 +456,16 @@ mod tests {
     }
 
     /// Lets time pass in steps until something was asked; what came of it, and when.
-    fn asked(renewer: &mut CertificateRenewer, from: Duration, status: MemberStatus) -> (Duration, CaAnswer) {
-        let (tasks, done): (_, Receiver<TaskResult>) = Tasks::new(AtOnce);
+    fn asked(
+        renewer: &mut CertificateRenewer,
+        from: Duration,
+        status: MemberStatus,
+    ) -> (Duration, CaResponse) {
+        let (tasks, done): (_, Receiver<TaskResult>) = Tasks::new(ImmediateRuntime);
         let mut now = from;
         loop {
             renewer.poll(&tasks, at(now), status);
-            if let Ok(TaskResult::CaAnswered(answer)) = done.try_recv() {
+            if let Ok(TaskResult::CaResponded(answer)) = done.try_recv() {
                 return (now, answer);
             }
             now = renewer.deadline().expect("it waits for nobody").since(Mono(0)).max(now);
@@ -478,7 +487,7 @@ mod tests {
         let mut tries = Vec::new();
         while tries.last().is_none_or(|last| *last < LIFE) {
             let (now, answer) = asked(&mut renewer, tries.last().copied().unwrap_or_default(), settled(1));
-            let CaAnswer::Certificate(answer) = answer else { panic!("nothing else is due") };
+            let CaResponse::Certificate(answer) = answer else { panic!("nothing else is due") };
             assert_eq!(renewer.on_renewal(at(now), answer), None);
             tries.push(now);
         }
@@ -507,7 +516,7 @@ mod tests {
         let (mut renewer, mut tries) = (followed(overlap, 1), Vec::new());
         while tries.last().is_none_or(|last| *last < FOLLOWED + overlap + HOUR * 12) {
             let (now, answer) = asked(&mut renewer, tries.last().copied().unwrap_or(FOLLOWED), settled(1));
-            let CaAnswer::Certificate(answer) = answer else { panic!("nothing else is due") };
+            let CaResponse::Certificate(answer) = answer else { panic!("nothing else is due") };
             assert_eq!(renewer.on_renewal(at(now), answer), None);
             tries.push(now);
         }
@@ -534,7 +543,7 @@ mod tests {
         let (mut renewer, mut now) = (renewer(LIFE * 90, 1), Duration::ZERO);
         let mut call = |_| {
             let (at, answer) = asked(&mut renewer, now, status);
-            let CaAnswer::News(answer) = answer else { panic!("nothing else is due") };
+            let CaResponse::CheckIn(answer) = answer else { panic!("nothing else is due") };
             assert!(renewer.on_call(answer, true).is_none());
             now = at;
             at
@@ -546,7 +555,7 @@ mod tests {
     fn members_call_the_ca_at_one_rate_however_many_they_are() {
         for members in [1, 30] {
             let calls = calls(settled(members), 40);
-            assert!(calls[0] <= FIRST_CALL, "so long a newcomer is believed to be there");
+            assert!(calls[0] <= FIRST_CHECK_IN_DELAY_MAX, "so long a newcomer is believed to be there");
             let each = calls[39] / 40 / members as u32;
             assert!((CALLS_TOGETHER / 2..CALLS_TOGETHER * 2).contains(&each), "{each:?}");
         }
@@ -554,7 +563,7 @@ mod tests {
 
     #[test]
     fn a_member_that_leaves_tells_the_ca_once_and_waits_for_a_call_in_progress() {
-        let (tasks, done) = Tasks::new(AtOnce);
+        let (tasks, done) = Tasks::new(ImmediateRuntime);
         let mut renewer = renewer(LIFE * 90, 1);
         renewer.poll(&tasks, at(SEEK_FIRST * 3), MemberStatus { is_settled: false, ..settled(1) });
         renewer.leave(at(SEEK_FIRST * 3).mono);

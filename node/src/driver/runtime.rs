@@ -1,4 +1,4 @@
-//! What the loop needs from an async runtime.
+//! Abstractions over the async runtime used by the event loop.
 
 use super::datagrams::{Datagrams, ReadBuffer};
 use crate::proto;
@@ -11,45 +11,43 @@ use std::{
     time::{Instant, SystemTime},
 };
 
-/// An async runtime. A driver crate implements this and [`Socket`], and nothing else.
+/// An async runtime. A driver crate only needs to implement this trait and [`Socket`].
 pub trait Runtime: Clone + Send + Sync + 'static {
-    /// Its UDP socket.
+    /// The runtime's UDP socket type.
     type Socket: Socket;
 
-    /// Whether the runtime runs here. Nothing else is called before this returns `true`.
+    /// Returns `true` if the runtime is available in the current context. No other method is called until this returns `true`.
     fn is_running(&self) -> bool {
         true
     }
 
-    /// Binds a UDP socket; for port 0 to a free port. A runtime on real sockets uses [`Udp`](super::Udp).
+    /// Binds a UDP socket to `addr`. Port 0 selects a free port. Implementations backed by OS sockets use [`Udp`](super::Udp).
     fn bind(&self, addr: SocketAddr) -> io::Result<Self::Socket>;
 
-    /// A monotonic clock.
+    /// Returns the current monotonic time.
     fn now(&self) -> Instant;
 
-    /// The wall clock.
-    #[expect(clippy::disallowed_methods, reason = "here time is asked for, to be handed in")]
+    /// Returns the current wall-clock time.
+    #[expect(clippy::disallowed_methods, reason = "this is the time source injected everywhere else")]
     fn wall(&self) -> SystemTime {
         SystemTime::now()
     }
 
-    /// Returns at `at` or soon after; at once if that has passed.
+    /// Completes at or shortly after `at`, or immediately if `at` is in the past.
     fn sleep_until(&self, at: Instant) -> impl Future<Output = ()> + Send;
 
-    /// Runs `task` in the background until it or the runtime ends.
+    /// Runs `task` in the background until it completes or the runtime shuts down.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
 
-    /// Runs `work` on a thread that may block. `None` if it panicked or the runtime is shutting down.
+    /// Runs `work` on a thread where blocking is acceptable. Returns `None` if it panicked or the runtime is shutting down.
     ///
-    /// Work that has begun runs to its end even if the future is dropped. The end of the runtime waits for it, so that
-    /// nothing writes to the member's directory after that.
+    /// Once started, the work runs to completion even if the future is dropped. Runtime shutdown waits for it, so that nothing writes to the member's directory afterwards.
     fn spawn_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = Option<T>> + Send;
 
-    /// The same for work that writes nothing, and for which the end of the runtime must not wait: a name server that does
-    /// not answer can take a minute.
+    /// Like [`Runtime::spawn_blocking`], but for read-only work that must not delay runtime shutdown. An unresponsive name server can block a lookup for a minute.
     fn spawn_lookup<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -57,16 +55,16 @@ pub trait Runtime: Clone + Send + Sync + 'static {
         self.spawn_blocking(work)
     }
 
-    /// Keys and random numbers: those of the operating system, except in the simulator, where they repeat.
+    /// Returns the provider of keys and random numbers. It is backed by the OS, except in the simulator, where it is deterministic.
     #[doc(hidden)]
     fn crypto(&self) -> Arc<CryptoProvider> {
         Arc::new(proto::provider())
     }
 }
 
-/// A bound UDP socket of a runtime. No method blocks, and all waits are cancel-safe.
+/// A bound UDP socket. No method blocks, and all returned futures are cancel-safe.
 pub trait Socket: Send + Sync + 'static {
-    /// The local address.
+    /// Returns the local address.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 
     /// Waits until [`Socket::try_receive`] may succeed.
@@ -75,13 +73,12 @@ pub trait Socket: Send + Sync + 'static {
     /// Waits until [`Socket::try_send`] may succeed.
     fn writable(&self) -> impl Future<Output = io::Result<()>> + Send;
 
-    /// Reads what has arrived, as far as there is room. After `WouldBlock` the socket is empty, even if
-    /// something was read: wait with [`Socket::readable`].
+    /// Reads as many pending datagrams as fit in the buffer. `WouldBlock` means that the socket is drained, even if some datagrams were read; wait with [`Socket::readable`] before retrying.
     fn try_receive(&mut self, into: &mut ReadBuffer) -> io::Result<()>;
 
-    /// Sends datagrams, all or none. After `WouldBlock`, wait with [`Socket::writable`].
+    /// Sends either all of the datagrams or none. After `WouldBlock`, wait with [`Socket::writable`] before retrying.
     fn try_send(&mut self, datagrams: &Datagrams<'_>) -> io::Result<()>;
 
-    /// The most datagrams that [`Socket::try_send`] takes at a time.
+    /// Returns the maximum number of datagrams that [`Socket::try_send`] accepts per call.
     fn batch_max(&self) -> usize;
 }

@@ -1,4 +1,4 @@
-//! A socket with small buffers for both directions.
+//! A socket wrapper with small send and receive buffers.
 
 use super::{
     datagrams::{Datagrams, ReadBuffer},
@@ -10,34 +10,32 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// Datagrams that wait for a full socket. Beyond that the newest is dropped, as a router would do; QUIC
-/// repeats it.
-pub(super) const WAITING_MAX: usize = 64;
+/// Maximum number of datagrams queued while the socket is not writable. Further datagrams are tail-dropped, as in a router, and QUIC retransmits their contents.
+pub(super) const SEND_QUEUE_MAX: usize = 64;
 
-/// The destination of a datagram, and the local address to send it from. `None` leaves that to the system.
+/// The destination and local source address of a datagram. If `local` is `None`, the OS chooses the source address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Path {
     pub(crate) to: SocketAddr,
     pub(crate) local: Option<IpAddr>,
 }
 
-/// A socket, datagrams that were read together, and datagrams that wait to be sent.
+/// A socket with a receive buffer and a send queue.
 pub(crate) struct BufferedSocket<S> {
     pub(super) socket: S,
     family: Family,
-    pub(super) waiting: VecDeque<(Path, Vec<u8>)>,
-    came: ReadBuffer,
-    /// Whether the last read emptied the socket.
-    dry: bool,
+    pub(super) send_queue: VecDeque<(Path, Vec<u8>)>,
+    recv_buffer: ReadBuffer,
+    /// Whether the last read drained the socket.
+    is_drained: bool,
 }
 
-/// The address families that a socket reaches.
+/// The address families that a socket can send to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Family {
     V4,
     V6,
-    /// Bound to `[::]`: also IPv4, through mapped addresses (RFC 4291, 2.5.5.2), which stay inside this
-    /// module.
+    /// Bound to `[::]`, which also reaches IPv4 through mapped addresses (RFC 4291, 2.5.5.2). Mapped addresses are not exposed outside this module.
     Both,
 }
 
@@ -48,11 +46,17 @@ impl<S: Socket> BufferedSocket<S> {
             Ok(SocketAddr::V6(_)) => Family::V6,
             Ok(SocketAddr::V4(_)) | Err(_) => Family::V4,
         };
-        Self { socket, family, waiting: VecDeque::new(), came: ReadBuffer::new(), dry: false }
+        Self {
+            socket,
+            family,
+            send_queue: VecDeque::new(),
+            recv_buffer: ReadBuffer::new(),
+            is_drained: false,
+        }
     }
 
-    /// Whether the socket can send to this address.
-    pub(crate) fn reaches(&self, addr: &SocketAddr) -> bool {
+    /// Returns `true` if the socket can send to `addr`.
+    pub(crate) fn can_reach(&self, addr: &SocketAddr) -> bool {
         match self.family {
             Family::V4 => addr.is_ipv4(),
             Family::V6 => addr.is_ipv6(),
@@ -64,55 +68,53 @@ impl<S: Socket> BufferedSocket<S> {
         &self.socket
     }
 
-    /// The next datagram: its sender, the local address it came to, and its bytes. `None` if there is none
-    /// now. An error other than `WouldBlock` concerns a datagram sent earlier, not the socket; the next turn
-    /// reads on.
+    /// Returns the source address, local address and payload of the next datagram, or `None` if none is available. Errors other than `WouldBlock` relate to a previously sent datagram rather than the socket, so reading resumes in the next turn.
     pub(crate) fn receive(&mut self) -> Option<(SocketAddr, Option<IpAddr>, &[u8])> {
-        if self.came.is_empty() {
-            self.came.clear();
-            if !std::mem::take(&mut self.dry) {
-                let read = self.socket.try_receive(&mut self.came);
-                self.dry = !self.came.is_empty() && read.is_err();
+        if self.recv_buffer.is_empty() {
+            self.recv_buffer.clear();
+            if !std::mem::take(&mut self.is_drained) {
+                let read = self.socket.try_receive(&mut self.recv_buffer);
+                self.is_drained = !self.recv_buffer.is_empty() && read.is_err();
             }
         }
-        self.came.next()
+        self.recv_buffer.next()
     }
 
-    /// Whether datagrams are left from the last read.
+    /// Returns `true` if datagrams from the last read are still buffered.
     pub(crate) fn has_more(&self) -> bool {
-        !self.came.is_empty()
+        !self.recv_buffer.is_empty()
     }
 
-    /// Sends `bytes` as datagrams of `segment` bytes. Never waits.
+    /// Sends `bytes` as datagrams of `segment` bytes each. Never blocks.
     pub(crate) fn send(&mut self, path: Path, bytes: &[u8], segment: Option<usize>) {
         let segment = segment.unwrap_or(bytes.len()).max(1);
         for batch in bytes.chunks(segment.saturating_mul(self.socket.batch_max())) {
-            if self.waiting.is_empty() && self.sent(path, batch, segment) {
+            if self.send_queue.is_empty() && self.try_send(path, batch, segment) {
                 continue;
             }
-            let room = WAITING_MAX - self.waiting.len();
-            self.waiting.extend(batch.chunks(segment).take(room).map(|datagram| (path, datagram.to_vec())));
+            let capacity = SEND_QUEUE_MAX - self.send_queue.len();
+            self.send_queue
+                .extend(batch.chunks(segment).take(capacity).map(|datagram| (path, datagram.to_vec())));
         }
     }
 
-    /// Sends what waits, as far as the socket accepts it.
+    /// Sends queued datagrams until the socket would block.
     pub(crate) fn flush(&mut self) {
-        while let Some((path, datagram)) = self.waiting.pop_front() {
-            if !self.sent(path, &datagram, datagram.len()) {
-                self.waiting.push_front((path, datagram));
+        while let Some((path, datagram)) = self.send_queue.pop_front() {
+            if !self.try_send(path, &datagram, datagram.len()) {
+                self.send_queue.push_front((path, datagram));
                 return;
             }
         }
     }
 
-    /// Whether datagrams wait for [`Socket::writable`].
+    /// Returns `true` if queued datagrams are waiting for [`Socket::writable`].
     pub(crate) fn is_full(&self) -> bool {
-        !self.waiting.is_empty()
+        !self.send_queue.is_empty()
     }
 
-    /// Returns `false` if the socket is full. After other errors (no route, too long) the datagrams are lost,
-    /// as they may be in the network.
-    fn sent(&mut self, Path { to, local }: Path, bytes: &[u8], segment: usize) -> bool {
+    /// Attempts to send a batch, and returns `false` if the socket would block. On other errors (no route, message too long) the datagrams are dropped, which is equivalent to packet loss.
+    fn try_send(&mut self, Path { to, local }: Path, bytes: &[u8], segment: usize) -> bool {
         let to = match to {
             SocketAddr::V4(v4) if self.family == Family::Both => {
                 SocketAddr::new(v4.ip().to_ipv6_mapped().into(), v4.port())
@@ -123,7 +125,7 @@ impl<S: Socket> BufferedSocket<S> {
             Ok(()) => true,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => false,
             Err(error) => {
-                tracing::debug!(%to, ?local, %error, "datagram not sent");
+                tracing::debug!(%to, ?local, %error, "failed to send datagram");
                 true
             }
         }

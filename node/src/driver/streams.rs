@@ -1,4 +1,4 @@
-//! Connects the tasks that use message streams to the node, and runs the handlers of incoming streams.
+//! Connects application tasks that use message streams to the node, and runs handlers for incoming streams.
 
 use super::{
     handler::StreamHandler,
@@ -15,20 +15,20 @@ use futures_channel::oneshot;
 use ifrit_core::{MemberId, Now};
 use std::{collections::BTreeMap, time::Duration};
 
-/// Maximum size of a batch of received messages. Each hand-over to a task costs two task switches.
+/// Maximum size of a batch of received messages. Each handoff to a task costs two task switches.
 const BATCH_BYTES: usize = 64 * 1024;
-/// Size that each message adds to a batch in addition to its body, so that a batch of empty messages is bounded too.
+/// Per-message overhead counted towards the batch size, so that a batch of empty messages is also bounded.
 const MESSAGE_OVERHEAD: usize = 4;
 
-/// The callers that wait on one stream.
+/// Pending operations on a stream.
 #[derive(Default)]
 struct Waiters {
     send: Option<StreamReply<()>>,
     finish: Option<StreamReply<()>>,
     receive: Option<oneshot::Sender<Batch>>,
-    /// The error for the next receive, after an eviction or the loss of the link.
+    /// Error to return from the next receive, after an eviction or link loss.
     receive_error: Option<StreamError>,
-    /// The error for the next send or finish, after the loss of the link.
+    /// Error to return from the next send or finish, after link loss.
     send_error: Option<StreamError>,
     /// Number of halves that the application has dropped.
     released: usize,
@@ -111,9 +111,9 @@ impl StreamMux {
                 waiters.on_sent(stream.send(message));
             }
             #[cfg(feature = "fault-injection")]
-            StreamCall::SendAsIs(bytes, done) => {
+            StreamCall::SendRaw(bytes, done) => {
                 waiters.send = Some(done);
-                waiters.on_sent(stream.send_as_is(bytes));
+                waiters.on_sent(stream.send_raw(bytes));
             }
             StreamCall::Finish(done) => match stream.finish() {
                 Ok(()) => waiters.finish = Some(done),
@@ -151,7 +151,7 @@ impl StreamMux {
         match event {
             StreamEvent::Connected { id, result } => {
                 let Some((peer, reply)) = self.opening.remove(&id) else { return };
-                // If the caller is gone, dropping the halves releases the stream.
+                // If the caller was dropped, the halves are dropped too, which releases the stream.
                 _ = reply.send(result.map(|()| self.register(id, peer)));
             }
             StreamEvent::Incoming { id, from } => {

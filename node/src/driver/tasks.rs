@@ -1,4 +1,4 @@
-//! Background tasks that report to the loop: blocking work, and the application's handlers.
+//! Background tasks that report to the event loop: blocking work and application handlers.
 
 use super::{inbox::TaskResult, runtime::Runtime};
 use crate::types::addr::dialable;
@@ -6,10 +6,10 @@ use async_channel::{Receiver, Sender};
 use std::{collections::BTreeMap, future::Future, net::ToSocketAddrs};
 use tracing::{Instrument, Span};
 
-/// Name look-ups at a time. An unresponsive name server blocks one thread for each.
+/// Maximum number of concurrent DNS lookups. If the name server is unresponsive, each lookup blocks a thread.
 const LOOKUPS_MAX: usize = 4;
 
-/// Starts tasks. Every kind of task has its own limit, so the channel needs none.
+/// Spawns background tasks. Each kind of task has its own limit, so the result channel can be unbounded.
 pub(crate) struct Tasks<R> {
     pub(crate) runtime: R,
     pub(crate) results: Sender<TaskResult>,
@@ -17,17 +17,16 @@ pub(crate) struct Tasks<R> {
 
 impl<R: Runtime> Tasks<R> {
     pub(crate) fn new(runtime: R) -> (Self, Receiver<TaskResult>) {
-        let (results, received) = async_channel::unbounded();
-        (Self { runtime, results }, received)
+        let (results, receiver) = async_channel::unbounded();
+        (Self { runtime, results }, receiver)
     }
 
-    /// Runs `task` in the background. Its log lines name the member.
+    /// Runs `task` in the background, in the current span so that its log lines identify the member.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.runtime.spawn(task.in_current_span());
     }
 
-    /// Runs `job` on a thread that may block, and sends the result of `finish`, which gets `None` if it
-    /// panicked.
+    /// Runs `job` on a blocking thread, maps its output with `finish` and sends the result to the event loop. `finish` receives `None` if the job panicked.
     pub(crate) fn blocking<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
@@ -36,48 +35,48 @@ impl<R: Runtime> Tasks<R> {
         let (runtime, results) = (self.runtime.clone(), self.results.clone());
         self.spawn(async move {
             let result = runtime.spawn_blocking(in_span(job)).await;
-            // If the loop has ended, nobody needs the result.
+            // The result is not needed if the event loop has exited.
             drop(results.send(finish(result)).await);
         });
     }
 }
 
-/// `job`, with the present span on whatever thread it runs.
+/// Wraps `job` so that it runs in the current span on any thread.
 pub(crate) fn in_span<T>(job: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let span = Span::current();
     move || span.in_scope(job)
 }
 
-/// Resolves the names of seeds.
+/// Resolves the host names of seeds.
 #[derive(Default)]
 pub(crate) struct Lookups {
-    waiting: BTreeMap<u16, String>,
+    pending: BTreeMap<u16, String>,
     running: usize,
 }
 
 impl Lookups {
-    /// Resolves `name`, and replaces an older name that still waits for the same seed.
-    pub(crate) fn ask<R: Runtime>(&mut self, tasks: &Tasks<R>, seed: u16, name: String) {
-        self.waiting.insert(seed, name);
+    /// Queues a lookup of `name`, replacing any pending lookup for the same seed.
+    pub(crate) fn resolve<R: Runtime>(&mut self, tasks: &Tasks<R>, seed: u16, name: String) {
+        self.pending.insert(seed, name);
         self.start(tasks);
     }
 
-    /// A look-up has ended.
-    pub(crate) fn ended<R: Runtime>(&mut self, tasks: &Tasks<R>) {
+    /// Records that a lookup has finished, and starts the next one.
+    pub(crate) fn on_finished<R: Runtime>(&mut self, tasks: &Tasks<R>) {
         self.running -= 1;
         self.start(tasks);
     }
 
     fn start<R: Runtime>(&mut self, tasks: &Tasks<R>) {
         while self.running < LOOKUPS_MAX {
-            let Some((seed, name)) = self.waiting.pop_first() else { return };
+            let Some((seed, name)) = self.pending.pop_first() else { return };
             self.running += 1;
             let look_up =
                 move || name.to_socket_addrs().map(|addrs| addrs.map(dialable).collect()).unwrap_or_default();
             let (runtime, results) = (tasks.runtime.clone(), tasks.results.clone());
             tasks.spawn(async move {
                 let addrs = runtime.spawn_lookup(in_span(look_up)).await.unwrap_or_default();
-                // If the loop has ended, nobody needs the result.
+                // The result is not needed if the event loop has exited.
                 drop(results.send(TaskResult::Resolved { seed, addrs }).await);
             });
         }
@@ -87,20 +86,20 @@ impl Lookups {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::driver::testing::AtOnce;
+    use crate::driver::testing::ImmediateRuntime;
 
     #[test]
-    fn lookups_are_bounded_and_the_newest_name_of_a_seed_wins() {
-        let (tasks, done) = Tasks::new(AtOnce);
+    fn lookups_are_bounded_and_use_latest_name_per_seed() {
+        let (tasks, done) = Tasks::new(ImmediateRuntime);
         let mut lookups = Lookups::default();
         for seed in 0..10 {
-            lookups.ask(&tasks, seed, "127.0.0.1:1".to_owned());
-            lookups.ask(&tasks, 9, "127.0.0.1:9".to_owned());
+            lookups.resolve(&tasks, seed, "127.0.0.1:1".to_owned());
+            lookups.resolve(&tasks, 9, "127.0.0.1:9".to_owned());
         }
         assert_eq!(done.len(), LOOKUPS_MAX);
         let mut seeds = Vec::new();
         while let Ok(TaskResult::Resolved { seed, addrs }) = done.try_recv() {
-            lookups.ended(&tasks);
+            lookups.on_finished(&tasks);
             assert!(done.len() <= LOOKUPS_MAX);
             seeds.push((seed, addrs[0].port()));
         }

@@ -1,4 +1,4 @@
-//! A runtime without threads or time: every task ends at once or never.
+//! A test runtime without threads or timers, in which every task completes immediately or never.
 
 use super::{
     datagrams::{Datagrams, ReadBuffer},
@@ -13,16 +13,16 @@ use std::{
 };
 
 #[derive(Clone, Copy)]
-pub(crate) struct AtOnce;
+pub(crate) struct ImmediateRuntime;
 
-impl Runtime for AtOnce {
+impl Runtime for ImmediateRuntime {
     type Socket = NoSocket;
 
     fn bind(&self, _addr: SocketAddr) -> io::Result<NoSocket> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    #[expect(clippy::disallowed_methods, reason = "a runtime has a clock")]
+    #[expect(clippy::disallowed_methods, reason = "the runtime is the time source")]
     fn now(&self) -> Instant {
         Instant::now()
     }
@@ -31,7 +31,7 @@ impl Runtime for AtOnce {
         pending().await
     }
 
-    /// A task that has to wait is dropped.
+    /// Polls `task` once, and drops it if it is not ready.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let _ = task.now_or_never();
     }

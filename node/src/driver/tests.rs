@@ -1,5 +1,4 @@
-//! How long a member takes to end when disk, socket and peers do not respond. The runtime's clock moves only
-//! when the loop waits.
+//! Tests that shutdown time is bounded when the disk, socket and peers are unresponsive. The runtime's clock advances only while the event loop sleeps.
 
 use super::*;
 use crate::proto::{
@@ -16,29 +15,29 @@ use std::{
     time::Instant,
 };
 
-/// A runtime whose disk never answers, whose socket accepts nothing, and whose tasks do not run.
+/// A runtime whose disk never responds, whose socket is never writable, and whose tasks never run.
 #[derive(Clone)]
 struct Stalled(Arc<Mutex<Instant>>);
 
 impl Stalled {
-    fn at(&self) -> std::sync::MutexGuard<'_, Instant> {
-        self.0.lock().expect("no test panics with it")
+    fn clock(&self) -> std::sync::MutexGuard<'_, Instant> {
+        self.0.lock().expect("lock is not poisoned")
     }
 }
 
 impl Runtime for Stalled {
-    type Socket = Full;
+    type Socket = FullSocket;
 
-    fn bind(&self, addr: SocketAddr) -> io::Result<Full> {
-        Ok(Full(addr))
+    fn bind(&self, addr: SocketAddr) -> io::Result<FullSocket> {
+        Ok(FullSocket(addr))
     }
 
     fn now(&self) -> Instant {
-        *self.at()
+        *self.clock()
     }
 
     async fn sleep_until(&self, at: Instant) {
-        let mut now = self.at();
+        let mut now = self.clock();
         *now = at.max(*now);
     }
 
@@ -54,9 +53,9 @@ impl Runtime for Stalled {
     }
 }
 
-struct Full(SocketAddr);
+struct FullSocket(SocketAddr);
 
-impl Socket for Full {
+impl Socket for FullSocket {
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.0)
     }
@@ -77,13 +76,13 @@ impl Socket for Full {
     }
 }
 
-/// The time that ending took, and Δ.
-#[expect(clippy::disallowed_methods, reason = "where virtual time begins")]
-fn ending(how: Shutdown) -> (Duration, Duration) {
-    let begin = Instant::now();
-    let runtime = Stalled(Arc::new(Mutex::new(begin)));
+/// Shuts down a member, and returns the elapsed time and Δ.
+#[expect(clippy::disallowed_methods, reason = "origin of the virtual clock")]
+fn measure_shutdown(mode: Shutdown) -> (Duration, Duration) {
+    let start = Instant::now();
+    let runtime = Stalled(Arc::new(Mutex::new(start)));
     let clock = Clock::new(runtime.clone());
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let identity = identity(&authority(0), 1);
     let delta = identity.root.params.delta();
     let config = NodeConfig {
@@ -98,17 +97,17 @@ fn ending(how: Shutdown) -> (Duration, Duration) {
         limits: Limits::default(),
     };
     let now = Now { wall: START + Duration::from_secs(60), ..clock.now() };
-    let node = Node::new(config, begin, now).expect("a good configuration");
-    let (calls, received) = async_channel::bounded(64);
-    let parts = DriverConfig {
-        udp: BufferedSocket::new(runtime.bind(addr(1)).expect("it takes any")),
+    let node = Node::new(config, start, now).expect("valid configuration");
+    let (calls, receiver) = async_channel::bounded(64);
+    let driver_config = DriverConfig {
+        udp: BufferedSocket::new(runtime.bind(addr(1)).expect("mock bind never fails")),
         runtime: runtime.clone(),
         node,
         clock,
-        calls: received,
+        calls: receiver,
         events: Publisher::new(Limits::default()),
         broadcasts: Publisher::new(Limits::default()),
-        store: Some(Store::open(dir.path()).expect("a new directory")),
+        store: Some(Store::open(dir.path()).expect("open store")),
         renewer: None,
         handlers: HandlerSet::default(),
         limits: Limits::default(),
@@ -117,8 +116,8 @@ fn ending(how: Shutdown) -> (Duration, Duration) {
         trace: None,
         delta,
     };
-    // A handshake that the socket does not accept, and a request without a time limit.
-    let (reply, _answer) = oneshot::channel();
+    // Send a request without a timeout. Its handshake gets stuck because the socket is never writable.
+    let (reply, _response) = oneshot::channel();
     let to = addr(9);
     let request = Call::Request {
         ticket: 0,
@@ -128,30 +127,30 @@ fn ending(how: Shutdown) -> (Duration, Duration) {
         reply,
     };
     let (done, mut ended) = oneshot::channel();
-    for call in [request, Call::Shutdown { how, done }] {
+    for call in [request, Call::Shutdown { mode, done }] {
         assert!(calls.try_send(call).is_ok());
     }
-    let run = Driver::new(parts).run();
+    let run = Driver::new(driver_config).run();
     pin_mut!(run);
     while run.as_mut().poll(&mut Context::from_waker(Waker::noop())) == Poll::Pending {}
-    assert_eq!(ended.try_recv(), Ok(Some(())), "whoever asked is told");
-    (runtime.now() - begin, delta)
+    assert_eq!(ended.try_recv(), Ok(Some(())), "the caller should be notified");
+    (runtime.now() - start, delta)
 }
 
 #[test]
-fn a_stop_takes_no_longer_than_it_says_if_disk_and_socket_take_nothing() {
-    let (took, _) = ending(Shutdown::Stop);
-    assert_eq!(took, STOP_LIMIT, "a disk is waited for, but no longer");
+fn stop_times_out_when_disk_and_socket_stall() {
+    let (elapsed, _) = measure_shutdown(Shutdown::Stop);
+    assert_eq!(elapsed, STOP_TIMEOUT, "stop should wait for the disk until the timeout");
 }
 
 #[test]
-fn an_abort_waits_for_nothing_but_a_save() {
-    let (took, _) = ending(Shutdown::Abort);
-    assert!(took <= STOP_LIMIT, "{took:?}");
+fn abort_waits_only_for_in_flight_save() {
+    let (elapsed, _) = measure_shutdown(Shutdown::Abort);
+    assert!(elapsed <= STOP_TIMEOUT, "{elapsed:?}");
 }
 
 #[test]
-fn a_goodbye_that_cannot_be_sent_is_given_up_in_time() {
-    let (took, delta) = ending(Shutdown::Leave);
-    assert!(took <= delta + LEAVE_MARGIN + STOP_LIMIT, "{took:?}");
+fn leave_times_out_when_note_cannot_be_sent() {
+    let (elapsed, delta) = measure_shutdown(Shutdown::Leave);
+    assert!(elapsed <= delta + LEAVE_MARGIN + STOP_TIMEOUT, "{elapsed:?}");
 }

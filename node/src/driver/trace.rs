@@ -1,4 +1,4 @@
-//! Writes a member's trace to its file, on a thread of its own, so that the loop never waits for the disk.
+//! Writes a member's trace to a file on a dedicated thread, so that the event loop never blocks on disk I/O.
 
 use super::{runtime::Runtime, tasks::in_span};
 use crate::store::file;
@@ -13,69 +13,66 @@ use std::{
     time::Duration,
 };
 
-/// Chunks that wait for the writer. Each has at most
-/// [`RECORD_WAITING_MAX`](crate::limits::RECORD_WAITING_MAX) bytes. The rest stays in the recorder, which has
-/// the same limit: 24 MiB in total.
-const PIECES_MAX: usize = 4;
+/// Maximum number of chunks queued for the writer thread. Each chunk holds at most [`RECORD_WAITING_MAX`](crate::limits::RECORD_WAITING_MAX) bytes. Further data stays in the recorder, which has the same limit, for a total of 24 MiB.
+const CHUNKS_MAX: usize = 4;
 
-/// The loop's end of the channel to the writer.
+/// The event loop's handle to the writer thread.
 pub(crate) struct TraceWriter {
-    /// `None` once the writer has ended because of an error.
-    pieces: Option<SyncSender<Vec<u8>>>,
-    /// Bytes for which the channel had no room.
-    waiting: Vec<u8>,
+    /// Channel to the writer thread, or `None` if the thread has exited with an error.
+    chunks: Option<SyncSender<Vec<u8>>>,
+    /// Bytes that could not be sent because the channel was full.
+    pending: Vec<u8>,
     writer: Option<JoinHandle<()>>,
     has_logged_gap: bool,
 }
 
-/// What is still unwritten at the end.
+/// Trace data that remains to be written at shutdown.
 pub(crate) struct TraceTail {
     trace: TraceWriter,
     last: Vec<u8>,
 }
 
 impl TraceWriter {
-    /// Creates the file; blocks. If a later step of the start fails, an empty file remains, which the next
-    /// start accepts.
+    /// Creates the trace file. This function blocks. If startup fails later, an empty file is left behind, which the next start reuses.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         Self::start(path.display().to_string(), file::create_private(path)?, File::sync_all)
     }
 
     fn start<W: Write + Send + 'static>(
         name: String,
-        to: W,
+        output: W,
         sync: impl FnOnce(&W) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
-        let (pieces, received) = sync_channel(PIECES_MAX);
+        let (chunks, receiver) = sync_channel(CHUNKS_MAX);
         let writer = thread::Builder::new().name("ifrit-record".into()).spawn(in_span(move || {
-            if let Err(error) = write(&received, to, sync) {
-                tracing::error!(%name, %error, "the trace ends here");
+            if let Err(error) = write(&receiver, output, sync) {
+                tracing::error!(%name, %error, "failed to write the trace; recording stopped");
             }
         }))?;
-        Ok(Self { pieces: Some(pieces), waiting: Vec::new(), writer: Some(writer), has_logged_gap: false })
+        Ok(Self { chunks: Some(chunks), pending: Vec::new(), writer: Some(writer), has_logged_gap: false })
     }
 
-    /// Passes on new recorder output, as far as there is room.
+    /// Forwards new recorder output to the writer thread, if the channel has capacity.
     pub(super) fn write(&mut self, recorder: &mut Recorder) {
-        if self.waiting.is_empty() {
-            self.waiting = recorder.take();
+        if self.pending.is_empty() {
+            self.pending = recorder.take();
         }
         if recorder.has_gap() && !self.has_logged_gap {
             self.has_logged_gap = true;
-            tracing::error!("the disk is too slow for the trace: the trace ends here");
+            tracing::error!("the disk cannot keep up with the trace; recording stopped");
         }
-        if self.waiting.is_empty() {
+        if self.pending.is_empty() {
             return;
         }
-        let piece = std::mem::take(&mut self.waiting);
-        match self.pieces.as_ref().map(|pieces| pieces.try_send(piece)) {
-            Some(Err(TrySendError::Full(piece))) => self.waiting = piece,
-            Some(Err(TrySendError::Disconnected(_))) => self.pieces = None,
+        let chunk = std::mem::take(&mut self.pending);
+        match self.chunks.as_ref().map(|chunks| chunks.try_send(chunk)) {
+            Some(Err(TrySendError::Full(chunk))) => self.pending = chunk,
+            Some(Err(TrySendError::Disconnected(_))) => self.chunks = None,
             Some(Ok(())) | None => {}
         }
     }
 
-    /// Ends the trace. Writing the rest blocks, so the caller does it later.
+    /// Finishes the trace. Writing the remaining data blocks, so it is left to the caller.
     pub(super) fn end(self, recorder: Option<&mut Recorder>) -> TraceTail {
         let mut last = Vec::new();
         if let Some(recorder) = recorder {
@@ -87,22 +84,22 @@ impl TraceWriter {
 }
 
 impl TraceTail {
-    /// Waits until everything is on disk, up to `limit`.
-    pub(super) async fn write<R: Runtime>(self, runtime: &R, limit: Duration) {
+    /// Waits until all data is on disk, or until `timeout` elapses.
+    pub(super) async fn write<R: Runtime>(self, runtime: &R, timeout: Duration) {
         let written = runtime.spawn_blocking(move || self.write_blocking()).fuse();
-        let limit = runtime.sleep_until(runtime.now() + limit).fuse();
-        pin_mut!(written, limit);
+        let timeout = runtime.sleep_until(runtime.now() + timeout).fuse();
+        pin_mut!(written, timeout);
         select_biased! {
             _ = written => {}
-            () = limit => tracing::warn!("the trace is still being written"),
+            () = timeout => tracing::warn!("timed out waiting for the trace to be written"),
         }
     }
 
     fn write_blocking(mut self) {
-        if let Some(pieces) = self.trace.pieces.take() {
-            for piece in [std::mem::take(&mut self.trace.waiting), self.last] {
-                // If the writer has ended, it has logged why.
-                drop(pieces.send(piece));
+        if let Some(chunks) = self.trace.chunks.take() {
+            for chunk in [std::mem::take(&mut self.trace.pending), self.last] {
+                // If the writer thread has exited, it has already logged the error.
+                drop(chunks.send(chunk));
             }
         }
         if let Some(writer) = self.trace.writer.take() {
@@ -112,15 +109,15 @@ impl TraceTail {
 }
 
 fn write<W: Write>(
-    pieces: &Receiver<Vec<u8>>,
-    mut to: W,
+    chunks: &Receiver<Vec<u8>>,
+    mut output: W,
     sync: impl FnOnce(&W) -> io::Result<()>,
 ) -> io::Result<()> {
-    for piece in pieces {
-        to.write_all(&piece)?;
+    for chunk in chunks {
+        output.write_all(&chunk)?;
     }
-    to.flush()?;
-    sync(&to)
+    output.flush()?;
+    sync(&output)
 }
 
 #[cfg(test)]
@@ -133,16 +130,16 @@ mod tests {
     };
     use std::sync::{Arc, Mutex, mpsc};
 
-    /// A disk that writes only when it is let, into a shared buffer.
-    struct Slow {
-        may: Receiver<()>,
+    /// A mock disk that appends to a shared buffer. Each write blocks until it receives a permit.
+    struct SlowDisk {
+        permits: Receiver<()>,
         written: Arc<Mutex<Vec<u8>>>,
     }
 
-    impl Write for Slow {
+    impl Write for SlowDisk {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.may.recv().map_err(|_| io::ErrorKind::StorageFull)?;
-            self.written.lock().expect("no panic").extend_from_slice(bytes);
+            self.permits.recv().map_err(|_| io::ErrorKind::StorageFull)?;
+            self.written.lock().expect("lock is not poisoned").extend_from_slice(bytes);
             Ok(bytes.len())
         }
 
@@ -155,7 +152,7 @@ mod tests {
         Now { mono: Mono(1), wall: network::START + std::time::Duration::from_secs(60) }
     }
 
-    fn recorded(waiting_max: usize) -> (Protocol, Recorder) {
+    fn recorded_member(waiting_max: usize) -> (Protocol, Recorder) {
         let me = network::identity(&network::authority(0), 1);
         let verifier = Arc::new(RingVerifier);
         let config = Config {
@@ -174,56 +171,60 @@ mod tests {
             now(),
             waiting_max,
         );
-        started.expect("a member")
+        started.expect("valid configuration")
     }
 
-    /// One event, with all that follows.
+    /// Handles one event and drains the resulting actions.
     fn step(member: &mut Protocol, recorder: &mut Recorder, n: u8) {
         let tags = Event::Command(Command::SetTags(vec![n; 100]));
-        recorder.handle(member, now(), tags).expect("not refused");
+        recorder.handle(member, now(), tags).expect("command is accepted");
         while !matches!(recorder.poll_action(member), Action::Wait { .. }) {}
     }
 
     #[test]
-    fn a_disk_that_stalls_makes_a_gap_and_the_member_goes_on() {
-        let (let_write, may) = mpsc::sync_channel(1_000);
+    fn stalled_disk_causes_gap_without_blocking_member() {
+        let (permit_tx, permits) = mpsc::sync_channel(1_000);
         let written = Arc::<Mutex<Vec<u8>>>::default();
-        let disk = Slow { may, written: Arc::clone(&written) };
-        let mut trace = TraceWriter::start("slow".into(), disk, |_| Ok(())).expect("a thread");
-        let (mut member, mut recorder) = recorded(4_000);
+        let disk = SlowDisk { permits, written: Arc::clone(&written) };
+        let mut trace = TraceWriter::start("slow".into(), disk, |_| Ok(())).expect("spawn writer thread");
+        let (mut member, mut recorder) = recorded_member(4_000);
         for n in 0..=250 {
             step(&mut member, &mut recorder, n);
             trace.write(&mut recorder);
         }
         assert!(recorder.has_gap() && trace.has_logged_gap);
-        (0..100).for_each(|_| let_write.send(()).expect("room"));
+        for _ in 0..100 {
+            permit_tx.send(()).expect("channel is open");
+        }
         trace.end(Some(&mut recorder)).write_blocking();
-        let replayed = replay(&written.lock().expect("no panic"), Arc::new(RingVerifier)).expect("equal");
+        let replayed =
+            replay(&written.lock().expect("lock is not poisoned"), Arc::new(RingVerifier)).expect("equal");
         assert_eq!(replayed.ended, Ended::Gap);
         assert!((5..100).contains(&replayed.events), "{replayed:?}");
     }
 
     #[test]
-    fn a_disk_that_fails_ends_the_record_and_nothing_else() {
-        let (let_write, may) = mpsc::sync_channel(1_000);
+    fn disk_failure_only_stops_recording() {
+        let (permit_tx, permits) = mpsc::sync_channel(1_000);
         let written = Arc::<Mutex<Vec<u8>>>::default();
-        let disk = Slow { may, written: Arc::clone(&written) };
-        let mut trace = TraceWriter::start("full".into(), disk, |_| Ok(())).expect("a thread");
-        let (mut member, mut recorder) = recorded(usize::MAX);
-        let_write.send(()).expect("room");
-        drop(let_write);
+        let disk = SlowDisk { permits, written: Arc::clone(&written) };
+        let mut trace = TraceWriter::start("full".into(), disk, |_| Ok(())).expect("spawn writer thread");
+        let (mut member, mut recorder) = recorded_member(usize::MAX);
+        permit_tx.send(()).expect("channel is open");
+        drop(permit_tx);
         for n in 0..=250 {
             step(&mut member, &mut recorder, n);
             trace.write(&mut recorder);
         }
         trace.end(Some(&mut recorder)).write_blocking();
-        let replayed = replay(&written.lock().expect("no panic"), Arc::new(RingVerifier)).expect("equal");
+        let replayed =
+            replay(&written.lock().expect("no panic"), Arc::new(RingVerifier)).expect("replay matches");
         assert_eq!(replayed.ended, Ended::Truncated { mid_record: false });
     }
 
     #[test]
-    fn only_an_empty_plain_file_is_written_over() {
-        let dir = tempfile::tempdir().expect("a directory");
+    fn only_empty_regular_file_is_overwritten() {
+        let dir = tempfile::tempdir().expect("create temp dir");
         let create = |name: &str| match TraceWriter::create(&dir.path().join(name)) {
             Ok(trace) => {
                 trace.end(None).write_blocking();
@@ -231,11 +232,11 @@ mod tests {
             }
             Err(error) => Some(error.kind()),
         };
-        assert_eq!((create("new"), create("new")), (None, None), "it is still empty");
-        std::fs::write(dir.path().join("full"), b"x").expect("written");
+        assert_eq!((create("new"), create("new")), (None, None), "an empty file should be reused");
+        std::fs::write(dir.path().join("full"), b"x").expect("write file");
         assert_eq!(create("full"), Some(io::ErrorKind::AlreadyExists));
-        assert_eq!(create(""), Some(io::ErrorKind::AlreadyExists), "a directory");
+        assert_eq!(create(""), Some(io::ErrorKind::AlreadyExists), "a directory should be rejected");
         assert_eq!(create("no/such"), Some(io::ErrorKind::NotFound));
-        assert!(!file::is_open_to_others(&dir.path().join("new")));
+        assert!(!file::is_accessible_to_others(&dir.path().join("new")));
     }
 }

@@ -1,7 +1,6 @@
-//! UDP sockets of the system, for any runtime.
+//! Runtime-independent access to OS UDP sockets.
 //!
-//! Where the system supports it (GSO and GRO), one system call sends or receives many datagrams of one peer.
-//! `quinn-udp` finds out.
+//! Where the OS supports GSO and GRO, a single system call sends or receives multiple datagrams for one peer. `quinn-udp` detects this support.
 
 use super::datagrams::{Datagrams, ReadBuffer};
 use quinn_udp::{Transmit, UdpSockRef, UdpSocketState};
@@ -11,47 +10,43 @@ use std::{
     net::{SocketAddr, UdpSocket},
 };
 
-/// Requested size of both socket buffers. Bursts during a join arrive faster than a busy loop reads. The
-/// system may give less.
-const BUFFER: usize = 1024 * 1024;
+/// Requested size of the send and receive buffers. Bursts during a join arrive faster than a busy event loop can read them. The OS may grant less.
+const SOCKET_BUFFER_SIZE: usize = 1024 * 1024;
 
-/// What the system can do with a UDP socket. A driver keeps it beside the socket, and implements
-/// [`Socket::try_receive`](super::Socket::try_receive) and [`Socket::try_send`](super::Socket::try_send) with
-/// it.
+/// Platform capabilities of a UDP socket. A driver stores this alongside the socket, and uses it to implement [`Socket::try_receive`](super::Socket::try_receive) and [`Socket::try_send`](super::Socket::try_send).
 #[derive(Debug)]
 pub struct Udp(UdpSocketState);
 
 impl Udp {
-    /// Binds a non-blocking socket, and finds out what the system supports.
+    /// Binds a non-blocking socket and detects its capabilities.
     pub fn bind(addr: SocketAddr) -> io::Result<(UdpSocket, Self)> {
         let socket = RawSocket::new(Domain::for_address(addr), Type::DGRAM, Some(Protocol::UDP))?;
         socket.set_nonblocking(true)?;
         if addr.is_ipv6() {
-            // Systems have different defaults. Only a socket bound to `[::]` serves both families.
+            // The default varies by platform. Only a socket bound to `[::]` is dual-stack.
             socket.set_only_v6(!addr.ip().is_unspecified())?;
         }
-        // With smaller buffers, more is lost under load.
-        drop(socket.set_recv_buffer_size(BUFFER));
-        drop(socket.set_send_buffer_size(BUFFER));
+        // Best effort: smaller buffers only increase packet loss under load.
+        drop(socket.set_recv_buffer_size(SOCKET_BUFFER_SIZE));
+        drop(socket.set_send_buffer_size(SOCKET_BUFFER_SIZE));
         socket.bind(&addr.into())?;
         let state = UdpSocketState::new(UdpSockRef::from(&socket))?;
         Ok((socket.into(), Self(state)))
     }
 
-    /// Reads from the socket, given as a reference.
+    /// Receives a batch of datagrams from the borrowed `socket`.
     pub fn receive<'s>(&self, socket: impl Into<UdpSockRef<'s>>, into: &mut ReadBuffer) -> io::Result<()> {
-        into.fill(|parts, came| self.0.recv(socket.into(), parts, came))
+        into.fill(|parts, meta| self.0.recv(socket.into(), parts, meta))
     }
 
-    /// Sends over the socket, given as a reference. If the system turns out not to support batches,
-    /// `quinn-udp` notices that here.
+    /// Sends a batch of datagrams on the borrowed `socket`. If batching turns out to be unsupported, `quinn-udp` detects it during this call.
     pub fn send<'s>(
         &mut self,
         socket: impl Into<UdpSockRef<'s>> + Copy,
         datagrams: &Datagrams<'_>,
     ) -> io::Result<()> {
         let Datagrams { to, local, bytes, segment } = *datagrams;
-        // The node gets no ECN information, so it sets none.
+        // The node receives no ECN information, so outgoing datagrams are not marked.
         let transmit = Transmit {
             destination: to,
             ecn: None,
@@ -60,9 +55,7 @@ impl Udp {
             src_ip: local,
         };
         let sent = self.0.try_send(socket.into(), &transmit);
-        // This is also the error for a local address that the machine has lost, or a broadcast address.
-        // `quinn-udp` then assumes an old kernel and permanently disables features, so its state is created
-        // again.
+        // `InvalidInput` is also returned if the source address is no longer assigned or is a broadcast address. `quinn-udp` then assumes an old kernel and permanently disables features, so recreate its state.
         if local.is_some()
             && sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidInput)
             && let Ok(state) = UdpSocketState::new(socket.into())
@@ -72,7 +65,7 @@ impl Udp {
         sent
     }
 
-    /// The most datagrams that [`Udp::send`] takes at a time.
+    /// Returns the maximum number of datagrams that [`Udp::send`] accepts per call.
     pub fn batch_max(&self) -> usize {
         self.0.max_gso_segments()
     }
@@ -83,18 +76,18 @@ mod tests {
     use super::*;
     use crate::driver::{
         Socket,
-        socket::{BufferedSocket, Path, WAITING_MAX},
+        socket::{BufferedSocket, Path, SEND_QUEUE_MAX},
     };
     use std::future;
 
-    /// A socket that takes so many sends before it is full.
-    struct Narrow {
+    /// A socket that returns `WouldBlock` after `capacity` sends.
+    struct LimitedSocket {
         inner: UdpSocket,
         udp: Udp,
-        room: usize,
+        capacity: usize,
     }
 
-    impl Socket for Narrow {
+    impl Socket for LimitedSocket {
         fn local_addr(&self) -> io::Result<SocketAddr> {
             self.inner.local_addr()
         }
@@ -108,7 +101,7 @@ mod tests {
             self.udp.receive(&self.inner, into)
         }
         fn try_send(&mut self, datagrams: &Datagrams<'_>) -> io::Result<()> {
-            self.room = self.room.checked_sub(1).ok_or(io::ErrorKind::WouldBlock)?;
+            self.capacity = self.capacity.checked_sub(1).ok_or(io::ErrorKind::WouldBlock)?;
             self.udp.send(&self.inner, datagrams)
         }
         fn batch_max(&self) -> usize {
@@ -116,27 +109,27 @@ mod tests {
         }
     }
 
-    fn bound(addr: &str, room: usize) -> BufferedSocket<Narrow> {
+    fn bound(addr: &str, capacity: usize) -> BufferedSocket<LimitedSocket> {
         let (inner, udp) = Udp::bind(addr.parse().unwrap()).unwrap();
-        BufferedSocket::new(Narrow { inner, udp, room })
+        BufferedSocket::new(LimitedSocket { inner, udp, capacity })
     }
 
-    fn local(room: usize) -> BufferedSocket<Narrow> {
-        bound("127.0.0.1:0", room)
+    fn local(capacity: usize) -> BufferedSocket<LimitedSocket> {
+        bound("127.0.0.1:0", capacity)
     }
 
-    /// So many datagrams that come on `at`.
-    fn receive(at: &mut BufferedSocket<Narrow>, count: usize) -> Vec<Vec<u8>> {
-        let mut got = Vec::new();
-        while got.len() < count {
-            got.extend(at.receive().map(|(_, _, bytes)| bytes.to_vec()));
+    /// Receives exactly `count` datagrams from `socket`.
+    fn receive(socket: &mut BufferedSocket<LimitedSocket>, count: usize) -> Vec<Vec<u8>> {
+        let mut received = Vec::new();
+        while received.len() < count {
+            received.extend(socket.receive().map(|(_, _, bytes)| bytes.to_vec()));
         }
-        assert!(!at.has_more(), "no more than that");
-        got
+        assert!(!socket.has_more(), "received more datagrams than expected");
+        received
     }
 
     #[test]
-    fn what_a_full_socket_refuses_waits_in_order_within_a_bound() {
+    fn send_queue_is_bounded_and_preserves_order() {
         let (mut udp, mut peer) = (local(1), local(0));
         let to = Path { to: peer.socket.local_addr().unwrap(), local: None };
         let bytes: Vec<u8> = (0..=u8::MAX).collect();
@@ -144,40 +137,40 @@ mod tests {
         assert!(!udp.is_full());
         udp.send(to, &bytes[1..], Some(1));
         assert!(udp.is_full());
-        assert_eq!(udp.waiting.len(), WAITING_MAX);
-        udp.socket.room = 1_000;
+        assert_eq!(udp.send_queue.len(), SEND_QUEUE_MAX);
+        udp.socket.capacity = 1_000;
         udp.flush();
         assert!(!udp.is_full());
-        assert_eq!(receive(&mut peer, WAITING_MAX + 1).concat(), bytes[..=WAITING_MAX]);
+        assert_eq!(receive(&mut peer, SEND_QUEUE_MAX + 1).concat(), bytes[..=SEND_QUEUE_MAX]);
     }
 
     #[test]
-    fn an_answer_leaves_from_the_address_that_was_asked() {
-        for every in ["0.0.0.0:0", "[::]:0"] {
-            let mut udp = bound(every, 1_000);
+    fn reply_is_sent_from_address_that_received_request() {
+        for wildcard in ["0.0.0.0:0", "[::]:0"] {
+            let mut udp = bound(wildcard, 1_000);
             let port = udp.socket.local_addr().unwrap().port();
             let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
-            // One that this machine does not have, or not any more, costs nothing but its own datagram.
+            // Sending from an address that is not assigned to this host only loses that datagram.
             let to = peer.local_addr().unwrap();
             udp.send(Path { to, local: Some([203, 0, 113, 1].into()) }, b"lost", None);
-            for asked in ["127.0.0.7", "127.0.0.8"] {
-                let asked = SocketAddr::new(asked.parse().unwrap(), port);
-                peer.send_to(b"question", asked).unwrap();
+            for target in ["127.0.0.7", "127.0.0.8"] {
+                let target = SocketAddr::new(target.parse().unwrap(), port);
+                peer.send_to(b"question", target).unwrap();
                 let (to, local) = loop {
                     if let Some((from, local, _)) = udp.receive() {
                         break (from, local);
                     }
                 };
-                assert_eq!((to, local), (peer.local_addr().unwrap(), Some(asked.ip())), "{every}");
+                assert_eq!((to, local), (peer.local_addr().unwrap(), Some(target.ip())), "{wildcard}");
                 udp.send(Path { to, local }, b"answer", None);
-                assert_eq!(peer.recv_from(&mut [0; 9]).unwrap(), (6, asked), "{every}");
+                assert_eq!(peer.recv_from(&mut [0; 9]).unwrap(), (6, target), "{wildcard}");
             }
-            assert!(udp.socket.batch_max() > 1 || !cfg!(target_os = "linux"), "{every}");
+            assert!(udp.socket.batch_max() > 1 || !cfg!(target_os = "linux"), "{wildcard}");
         }
     }
 
     #[test]
-    fn a_batch_goes_out_and_comes_in_datagram_by_datagram() {
+    fn batch_is_received_as_individual_datagrams() {
         let (mut udp, mut peer) = (local(1_000), local(0));
         let to = Path { to: peer.socket.local_addr().unwrap(), local: None };
         for (segment, len) in [(1_200, 12_000), (1_200, 11_001), (1_000, 999), (7, 8), (2_000, 1)] {

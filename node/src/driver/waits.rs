@@ -1,4 +1,4 @@
-//! Callers that wait, and what they wait for.
+//! Pending client calls: requests, conditions and broadcasts.
 
 use super::inbox::{BroadcastReply, Condition, RequestReply, Ticket};
 use crate::proto::{BroadcastError, Node, RequestError, RequestId};
@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-/// Callers that wait for answers from other members. The node limits how many requests are in flight.
+/// Callers waiting for responses from other members. The node limits the number of requests in flight.
 #[derive(Default)]
 pub(crate) struct Requests {
     callers: BTreeMap<RequestId, (Ticket, RequestReply)>,
@@ -27,8 +27,8 @@ impl Requests {
         self.callers.len()
     }
 
-    /// Passes on the answer. The caller may be gone.
-    pub(crate) fn answer(
+    /// Delivers the response to the caller, unless the caller was dropped.
+    pub(crate) fn complete(
         &mut self,
         id: RequestId,
         from: Option<MemberId>,
@@ -36,19 +36,19 @@ impl Requests {
     ) {
         if let Some((ticket, reply)) = self.callers.remove(&id) {
             self.ids.remove(&ticket);
-            // The sender of an answer is always known.
+            // `from` is always set for a successful response.
             let from = from.ok_or(RequestError::Unreachable);
             drop(reply.send(result.and_then(|body| Ok((from?, body)))));
         }
     }
 
-    /// The requests whose callers are gone.
-    pub(crate) fn gone(&self) -> Vec<Ticket> {
-        let gone = self.callers.values().filter(|(_, reply)| reply.is_canceled());
-        gone.map(|(ticket, _)| *ticket).collect()
+    /// Returns the tickets of requests whose callers were dropped.
+    pub(crate) fn abandoned(&self) -> Vec<Ticket> {
+        let abandoned = self.callers.values().filter(|(_, reply)| reply.is_canceled());
+        abandoned.map(|(ticket, _)| *ticket).collect()
     }
 
-    /// Removes a request whose caller is gone. Returns its id if it must still be cancelled.
+    /// Removes an abandoned request. Returns its id if it still needs to be cancelled in the node.
     pub(crate) fn cancel(&mut self, ticket: Ticket) -> Option<RequestId> {
         let id = self.ids.remove(&ticket)?;
         self.callers.remove(&id);
@@ -56,100 +56,99 @@ impl Requests {
     }
 }
 
-/// Callers that wait for a condition on the view.
+/// Callers waiting for a condition on the view.
 #[derive(Default)]
 pub(crate) struct Conditions {
-    waiting: Vec<Wait>,
-    /// When to check the next one; 0 to check all.
+    waiting: Vec<Waiter>,
+    /// Time at which the next check is due. Zero forces a check of all conditions.
     due: Mono,
 }
 
-struct Wait {
+struct Waiter {
     condition: Condition,
-    /// How often to check it without an event.
-    every: Duration,
+    /// Polling interval in the absence of events.
+    interval: Duration,
     due: Mono,
     met: oneshot::Sender<()>,
 }
 
 impl Conditions {
-    pub(crate) fn add(&mut self, condition: Condition, every: Duration, met: oneshot::Sender<()>) {
-        self.waiting.push(Wait { condition, every, due: Mono(0), met });
-        self.look_again();
+    pub(crate) fn add(&mut self, condition: Condition, interval: Duration, met: oneshot::Sender<()>) {
+        self.waiting.push(Waiter { condition, interval, due: Mono(0), met });
+        self.schedule_check();
     }
 
-    /// Checks in the next turn, because the view may have changed.
-    pub(crate) fn look_again(&mut self) {
+    /// Schedules a check of all conditions for the next turn, because the view may have changed.
+    pub(crate) fn schedule_check(&mut self) {
         self.due = Mono(0);
     }
 
-    /// When to call [`Conditions::check`].
+    /// Returns the time at which to call [`Conditions::check`].
     pub(crate) fn deadline(&self) -> Option<Mono> {
         (!self.waiting.is_empty()).then_some(self.due)
     }
 
-    /// Answers the callers whose condition is true, and forgets those that are gone.
+    /// Wakes callers whose condition is met, and removes callers that were dropped.
     pub(crate) fn check(&mut self, now: Mono, node: &Node) {
         if self.waiting.is_empty() || now < self.due {
             return;
         }
-        let all = self.due == Mono(0);
-        self.waiting.retain(|wait| !wait.met.is_canceled());
-        let is_met = |wait: &mut Wait| {
-            let is_due = all || wait.due <= now;
+        let check_all = self.due == Mono(0);
+        self.waiting.retain(|waiter| !waiter.met.is_canceled());
+        let is_met = |waiter: &mut Waiter| {
+            let is_due = check_all || waiter.due <= now;
             if is_due {
-                wait.due = now + wait.every;
+                waiter.due = now + waiter.interval;
             }
-            is_due && (wait.condition)(now, node)
+            is_due && (waiter.condition)(now, node)
         };
-        for wait in self.waiting.extract_if(.., is_met) {
-            _ = wait.met.send(());
+        for waiter in self.waiting.extract_if(.., is_met) {
+            _ = waiter.met.send(());
         }
-        self.due = self.waiting.iter().map(|wait| wait.due).min().unwrap_or_default();
+        self.due = self.waiting.iter().map(|waiter| waiter.due).min().unwrap_or_default();
     }
 }
 
-/// Broadcasts that wait until this member may send again. When [`PENDING_BROADCASTS_MAX`] are waiting,
-/// further callers get an error.
+/// Broadcasts queued until the local member is allowed to send again. Once [`PENDING_BROADCASTS_MAX`] are queued, further calls fail.
 #[derive(Default)]
 pub(crate) struct PendingBroadcasts {
-    waiting: VecDeque<(Bytes, BroadcastReply)>,
-    /// When to try again.
+    queue: VecDeque<(Bytes, BroadcastReply)>,
+    /// Time of the next attempt.
     due: Option<Mono>,
 }
 
-/// Waiting broadcasts: 16 MiB at most.
+/// Maximum number of queued broadcasts, which amounts to at most 16 MiB.
 const PENDING_BROADCASTS_MAX: usize = 256;
 
 impl PendingBroadcasts {
     pub(crate) fn add(&mut self, body: Bytes, done: BroadcastReply) {
-        if self.waiting.len() < PENDING_BROADCASTS_MAX {
-            self.waiting.push_back((body, done));
+        if self.queue.len() < PENDING_BROADCASTS_MAX {
+            self.queue.push_back((body, done));
         } else {
             _ = done.send(Err(BroadcastError::Busy { wait: Duration::from_secs(1) }));
         }
     }
 
-    /// When to call [`PendingBroadcasts::send`].
+    /// Returns the time at which to call [`PendingBroadcasts::send`].
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.due
     }
 
-    /// Sends as many as allowed, in the order of the calls. Those whose callers are gone are dropped.
+    /// Sends as many queued broadcasts as allowed, in FIFO order. Discards broadcasts whose callers were dropped.
     pub(crate) fn send(&mut self, now: Now, node: &mut Node) {
         if self.due.is_some_and(|due| due > now.mono) {
             return;
         }
         self.due = None;
-        self.waiting.retain(|(_, done)| !done.is_canceled());
-        while let Some((body, _)) = self.waiting.front() {
-            let said = node.broadcast(now, body);
-            if let Err(BroadcastError::Busy { wait }) = said {
+        self.queue.retain(|(_, done)| !done.is_canceled());
+        while let Some((body, _)) = self.queue.front() {
+            let result = node.broadcast(now, body);
+            if let Err(BroadcastError::Busy { wait }) = result {
                 self.due = Some(now.mono + wait);
                 return;
             }
-            if let Some((_, done)) = self.waiting.pop_front() {
-                _ = done.send(said);
+            if let Some((_, done)) = self.queue.pop_front() {
+                _ = done.send(result);
             }
         }
     }
@@ -160,20 +159,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_ends_once_by_its_answer_or_by_its_caller() {
+    fn request_is_either_completed_or_cancelled() {
         let mut requests = Requests::default();
-        let (reply, mut answer) = oneshot::channel();
+        let (reply, mut response) = oneshot::channel();
         requests.add(RequestId(1), 10, reply);
         let from = MemberId([1; 32]);
-        requests.answer(RequestId(1), Some(from), Ok(Bytes::from_static(&[7])));
-        assert_eq!(answer.try_recv(), Ok(Some(Ok((from, Bytes::from_static(&[7]))))));
-        assert_eq!(requests.cancel(10), None, "the caller's guard comes too late");
+        requests.complete(RequestId(1), Some(from), Ok(Bytes::from_static(&[7])));
+        assert_eq!(response.try_recv(), Ok(Some(Ok((from, Bytes::from_static(&[7]))))));
+        assert_eq!(requests.cancel(10), None, "cancelling a completed request is a no-op");
 
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         requests.add(RequestId(2), 11, reply);
-        drop(answer);
+        drop(response);
         assert_eq!(requests.cancel(11), Some(RequestId(2)));
-        requests.answer(RequestId(2), None, Err(RequestError::Cancelled));
+        requests.complete(RequestId(2), None, Err(RequestError::Cancelled));
         assert!(requests.callers.is_empty() && requests.ids.is_empty());
     }
 }

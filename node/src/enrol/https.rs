@@ -1,4 +1,4 @@
-//! Sends one request over TLS 1.3 to a server that is identified by the fingerprint of its root.
+//! Minimal HTTPS client that sends a single request over TLS 1.3 to a server pinned by its root fingerprint.
 
 use super::{DEADLINE, EnrolError};
 use crate::pki::authority::SERVICE_NAME;
@@ -22,15 +22,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Time limit for connecting to one address.
-const CONNECT: Duration = Duration::from_secs(5);
-/// How many addresses of a name are tried.
-const ADDRS_TRIED: usize = 4;
-/// Size of an answer, including the header. A full revocation list has 55 kB as base64, everything else about
-/// 3 kB.
-const ANSWER_MAX: usize = 64 * 1024;
+/// Connection timeout for each address.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of resolved addresses to try.
+const CONNECT_ATTEMPTS_MAX: usize = 4;
+/// Maximum size of a response, including headers. A full revocation list takes 55 kB in base64, and everything else about 3 kB.
+const RESPONSE_MAX: usize = 64 * 1024;
 
-/// Sends the request. Returns the answer's status and body.
+/// Sends a `POST` request, and returns the status and body of the response.
 pub(super) fn post(
     ca: &str,
     fingerprint: &Hash,
@@ -47,41 +46,41 @@ pub(super) fn post(
 }
 
 fn exchange(ca: &str, fingerprint: &Hash, request: &[u8], now: Wall) -> Result<(u16, Vec<u8>), EnrolError> {
-    let failed = |error: io::Error| explain(ca, error);
-    let mut stream = connect(ca).map_err(failed)?;
-    let mut tls = client(fingerprint, now).map_err(|error| failed(io::Error::other(error)))?;
+    let to_error = |error: io::Error| classify_error(ca, error);
+    let mut stream = connect(ca).map_err(to_error)?;
+    let mut tls = client(fingerprint, now).map_err(|error| to_error(io::Error::other(error)))?;
     let mut stream = rustls::Stream::new(&mut tls, &mut stream);
-    stream.write_all(request).and_then(|()| stream.flush()).map_err(failed)?;
-    read_answer(&mut stream).map_err(failed)
+    stream.write_all(request).and_then(|()| stream.flush()).map_err(to_error)?;
+    read_response(&mut stream).map_err(to_error)
 }
 
-/// A stream on which no call continues after the deadline, however slowly the other side sends.
+/// A TCP stream with an overall deadline that applies no matter how slowly the peer sends.
 pub(crate) struct TimedStream {
     stream: Arc<TcpStream>,
-    until: Instant,
+    deadline: Instant,
 }
 
 impl TimedStream {
-    pub(crate) fn new(stream: Arc<TcpStream>, limit: Duration) -> Self {
-        Self { stream, until: Instant::now() + limit }
+    pub(crate) fn new(stream: Arc<TcpStream>, timeout: Duration) -> Self {
+        Self { stream, deadline: Instant::now() + timeout }
     }
 
-    fn left(&self) -> io::Result<Duration> {
-        let left = self.until.saturating_duration_since(Instant::now());
-        if left.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(left) }
+    fn remaining(&self) -> io::Result<Duration> {
+        let remaining = self.deadline.saturating_duration_since(Instant::now());
+        if remaining.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(remaining) }
     }
 }
 
 impl Read for TimedStream {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        self.stream.set_read_timeout(Some(self.left()?))?;
+        self.stream.set_read_timeout(Some(self.remaining()?))?;
         (&*self.stream).read(bytes)
     }
 }
 
 impl Write for TimedStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.stream.set_write_timeout(Some(self.left()?))?;
+        self.stream.set_write_timeout(Some(self.remaining()?))?;
         (&*self.stream).write(bytes)
     }
 
@@ -91,14 +90,14 @@ impl Write for TimedStream {
 }
 
 fn connect(ca: &str) -> io::Result<TimedStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    for addr in ca.to_socket_addrs()?.take(ADDRS_TRIED) {
-        match TcpStream::connect_timeout(&addr, CONNECT) {
+    let mut last_error = io::Error::new(io::ErrorKind::NotFound, "host name did not resolve to any address");
+    for addr in ca.to_socket_addrs()?.take(CONNECT_ATTEMPTS_MAX) {
+        match TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT) {
             Ok(stream) => return Ok(TimedStream::new(stream.into(), DEADLINE)),
-            Err(error) => last = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 fn client(fingerprint: &Hash, now: Wall) -> Result<ClientConnection, rustls::Error> {
@@ -111,12 +110,11 @@ fn client(fingerprint: &Hash, now: Wall) -> Result<ClientConnection, rustls::Err
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
     config.resumption = Resumption::disabled();
-    let name = ServerName::try_from(SERVICE_NAME).expect("a DNS name");
+    let name = ServerName::try_from(SERVICE_NAME).expect("service name is a valid DNS name");
     ClientConnection::new(Arc::new(config), name)
 }
 
-/// Trusts only the root with the given fingerprint, which the server shows, and certificates that webpki
-/// accepts under it.
+/// Trusts only the root with the given fingerprint, which the server must present, and certificates that webpki validates against that root.
 #[derive(Debug)]
 struct PinnedRoot {
     fingerprint: Hash,
@@ -133,14 +131,14 @@ impl ServerCertVerifier for PinnedRoot {
         ocsp_response: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let root = intermediates.iter().find(|shown| hash(b"", &[shown]) == self.fingerprint);
+        let root = intermediates.iter().find(|cert| hash(b"", &[cert]) == self.fingerprint);
         let root = root.ok_or(CertificateError::UnknownIssuer)?;
         let mut roots = RootCertStore::empty();
         roots.add(root.clone().into_owned())?;
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), self.provider.clone())
             .build()
             .map_err(|error| rustls::Error::General(error.to_string()))?;
-        // If the root has a successor, the cross certificate links it to the service's certificate.
+        // If the root has been rotated, the cross-certificate chains the service's certificate to the pinned root.
         verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, self.now)
     }
 
@@ -150,7 +148,7 @@ impl ServerCertVerifier for PinnedRoot {
         _cert: &CertificateDer<'_>,
         _dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(rustls::Error::General("only TLS 1.3".into()))
+        Err(rustls::Error::General("only TLS 1.3 is supported".into()))
     }
 
     fn verify_tls13_signature(
@@ -168,47 +166,47 @@ impl ServerCertVerifier for PinnedRoot {
     }
 }
 
-/// Reads an answer with a `Content-Length`. Supports nothing else of HTTP.
-fn read_answer(stream: &mut impl Read) -> io::Result<(u16, Vec<u8>)> {
+/// Reads an HTTP response, which must have a `Content-Length`. No other HTTP features are supported.
+fn read_response(stream: &mut impl Read) -> io::Result<(u16, Vec<u8>)> {
     let mut bytes = Vec::new();
     let mut chunk = [0; 4096];
     loop {
-        if let Some(answer) = parse_answer(&bytes)? {
-            return Ok(answer);
+        if let Some(response) = parse_response(&bytes)? {
+            return Ok(response);
         }
-        if bytes.len() > ANSWER_MAX {
-            return Err(invalid("the answer is too long"));
+        if bytes.len() > RESPONSE_MAX {
+            return Err(invalid("response is too large"));
         }
         match stream.read(&mut chunk)? {
-            0 => return Err(invalid("the answer ends early")),
+            0 => return Err(invalid("response is truncated")),
             len => bytes.extend_from_slice(&chunk[..len]),
         }
     }
 }
 
-/// `None` while the answer is incomplete.
-fn parse_answer(bytes: &[u8]) -> io::Result<Option<(u16, Vec<u8>)>> {
+/// Parses an HTTP response. Returns `None` if it is incomplete.
+fn parse_response(bytes: &[u8]) -> io::Result<Option<(u16, Vec<u8>)>> {
     let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else { return Ok(None) };
-    let head = std::str::from_utf8(&bytes[..end]).map_err(|_| invalid("not HTTP"))?;
+    let head = std::str::from_utf8(&bytes[..end]).map_err(|_| invalid("invalid HTTP response"))?;
     let mut lines = head.split("\r\n");
     let status = lines.next().and_then(|line| line.strip_prefix("HTTP/1.")?.get(2..5)?.parse().ok());
-    let status = status.ok_or_else(|| invalid("not HTTP"))?;
+    let status = status.ok_or_else(|| invalid("invalid HTTP response"))?;
     let len = lines
         .filter_map(|line| line.split_once(':'))
         .find(|(name, _)| name.eq_ignore_ascii_case("content-length"))
         .and_then(|(_, len)| len.trim().parse::<usize>().ok())
-        .filter(|len| *len <= ANSWER_MAX)
-        .ok_or_else(|| invalid("no Content-Length"))?;
+        .filter(|len| *len <= RESPONSE_MAX)
+        .ok_or_else(|| invalid("missing or invalid Content-Length"))?;
     let body = &bytes[end + 4..];
     Ok(body.get(..len).map(|body| (status, body.to_vec())))
 }
 
-fn invalid(what: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+fn invalid(message: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-/// Converts errors of the socket and of TLS.
-fn explain(ca: &str, error: io::Error) -> EnrolError {
+/// Converts a socket or TLS error into an [`EnrolError`].
+fn classify_error(ca: &str, error: io::Error) -> EnrolError {
     let ca = ca.to_owned();
     let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     match tls {
@@ -218,7 +216,7 @@ fn explain(ca: &str, error: io::Error) -> EnrolError {
         Some(rustls::Error::InvalidCertificate(
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. },
         )) => {
-            EnrolError::Clock("the CA's certificate is not valid yet: this machine's clock is behind".into())
+            EnrolError::Clock("the CA's certificate is not yet valid: this machine's clock is behind".into())
         }
         Some(rustls::Error::InvalidCertificate(
             CertificateError::Expired | CertificateError::ExpiredContext { .. },
@@ -242,20 +240,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_read_whole_and_bounded() {
-        let whole = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}rest";
-        assert_eq!(read_answer(&mut &whole[..]).expect("an answer"), (200, b"{}".to_vec()));
-        for (bytes, what) in [
-            (&b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n{}"[..], "the answer ends early"),
-            (b"", "the answer ends early"),
-            (b"HTTP/1.1 200 OK\r\n\r\n", "no Content-Length"),
-            (b"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n", "no Content-Length"),
-            (b"SSH-2.0\r\n\r\n", "not HTTP"),
-            (b"HTTP/1.\xc3\xa4\xc3\xa4\xc3\xa4\r\n\r\n", "not HTTP"),
+    fn response_must_be_complete_and_within_size_limit() {
+        let complete = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}rest";
+        assert_eq!(read_response(&mut &complete[..]).expect("valid response"), (200, b"{}".to_vec()));
+        for (bytes, expected) in [
+            (&b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n{}"[..], "response is truncated"),
+            (b"", "response is truncated"),
+            (b"HTTP/1.1 200 OK\r\n\r\n", "missing or invalid Content-Length"),
+            (b"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n", "missing or invalid Content-Length"),
+            (b"SSH-2.0\r\n\r\n", "invalid HTTP response"),
+            (b"HTTP/1.\xc3\xa4\xc3\xa4\xc3\xa4\r\n\r\n", "invalid HTTP response"),
         ] {
-            assert_eq!(read_answer(&mut &bytes[..]).expect_err(what).to_string(), what);
+            assert_eq!(read_response(&mut &bytes[..]).expect_err(expected).to_string(), expected);
         }
         let endless = io::repeat(b'x');
-        assert_eq!(read_answer(&mut { endless }).expect_err("endless").to_string(), "the answer is too long");
+        assert_eq!(
+            read_response(&mut { endless }).expect_err("input is unbounded").to_string(),
+            "response is too large"
+        );
     }
 }

@@ -1,15 +1,12 @@
-//! Enrolment and renewal: gets certificates from the CA over HTTPS.
+//! Enrolment and renewal: obtaining certificates from the CA over HTTPS.
 //!
-//! All functions here block on name look-up, TCP and disk, with a time limit. Drivers call them on threads
-//! that may block.
+//! All functions in this module block on DNS, TCP and disk I/O, subject to a timeout. Drivers call them on blocking threads.
 //!
-//! The CA's service shows its root certificate in the TLS handshake. The root must have the fingerprint in
-//! the invite, and must have issued the service's certificate. Nothing is sent before that check, least of
-//! all the invite's secret.
+//! The CA presents its root certificate in the TLS handshake. The root must match the fingerprint in the invite, and must have issued the service's certificate. No data, and in particular not the invite's secret, is sent until this check has passed.
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "it waits on a socket, with a deadline; no protocol time is involved"
+    reason = "the clock is used only for socket deadlines, not for protocol time"
 )]
 pub(crate) mod https;
 mod open;
@@ -19,12 +16,12 @@ mod tests;
 
 pub use self::{
     open::{OpenError, create_open_network, join_open_network, join_open_network_in},
-    protocol::CALL_PATH,
+    protocol::CHECK_IN_PATH,
 };
 
 use self::protocol::{
-    Bytes, CallAnswer, CallRequest, CertificateAnswer, Code, ENROL_PATH, EnrolRequest, ErrorAnswer,
-    RENEW_PATH, RenewRequest,
+    Bytes, CertificateResponse, CheckInRequest, CheckInResponse, Code, ENROL_PATH, EnrolRequest,
+    ErrorResponse, RENEW_PATH, RenewRequest,
 };
 use crate::{
     limits::CONTACTS_MAX,
@@ -34,7 +31,7 @@ use crate::{
         invite::{Invite, InviteError, base32},
     },
     proto::Contacts,
-    store::{Store, StoreError, load_key_of, save_key},
+    store::{Store, StoreError, load_existing_key, save_key},
 };
 use ifrit_core::{
     Wall,
@@ -48,7 +45,7 @@ use std::{
     time::Duration,
 };
 
-/// Time limit for a whole exchange with the CA, except for the name look-up.
+/// Timeout for an exchange with the CA, measured from when the connection is established.
 pub const DEADLINE: Duration = Duration::from_secs(20);
 
 /// The result of an enrolment.
@@ -60,104 +57,101 @@ pub struct Enrolment {
     pub contacts: Contacts,
 }
 
-/// The CA's answer to a call.
+/// The CA's response to a check-in.
 #[derive(Clone, Debug)]
-pub struct News {
-    /// The latest revocation list as signed by the CA; `None` if no member was ever revoked. The core checks
-    /// its signature.
+pub struct CheckInOutcome {
+    /// The latest revocation list as signed by the CA, or `None` if no member has ever been revoked. The core verifies its signature.
     pub revocations: Option<Vec<u8>>,
-    /// Other members; `None` if this one is revoked.
+    /// Other members to contact, or `None` if the local member has been revoked.
     pub contacts: Option<Contacts>,
-    /// The source address of the call, as the CA sees it.
+    /// The source address of the check-in, as observed by the CA.
     pub source: Option<IpAddr>,
-    /// Whether the CA could reach this member at its advertised address, if it has tried.
-    pub is_reached: Option<bool>,
+    /// Whether the CA could reach this member at its advertised address, or `None` if it did not try.
+    pub is_reachable: Option<bool>,
 }
 
-/// Why enrolment failed. The generated key stays in the directory, so that a repeated request with the same
-/// invite gets the same certificate if the answer was lost.
+/// An error that occurred during enrolment. The generated key remains in the directory, so if the response was lost, retrying with the same invite yields the same certificate.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnrolError {
-    /// The text is not an invite.
+    /// The invite could not be parsed.
     #[error(transparent)]
     Invite(#[from] InviteError),
-    /// The CA does not answer, or not in time.
+    /// The CA is unreachable or timed out.
     #[error("cannot reach the CA at {ca}: {source}; is `ifrit ca serve` running there?")]
     Unreachable {
         /// The CA's address.
         ca: String,
-        /// The cause.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Another CA answers at this address.
+    /// The CA at this address has a different root.
     #[error(
-        "the CA at {ca} has another root than the invite: ask for a new invite; if this happens again, \
-             someone intercepts the connection to the CA"
+        "the root of the CA at {ca} does not match the invite: request a new invite; if the problem persists, \
+             the connection to the CA is being intercepted"
     )]
     WrongFingerprint {
         /// The CA's address.
         ca: String,
     },
-    /// According to this machine's clock, a certificate is not valid.
+    /// A certificate is not valid according to the local clock.
     #[error("{0}")]
     Clock(String),
-    /// The CA never issued this invite, or has forgotten it.
-    #[error("the CA does not know this invite: was it made for another CA, or long ago? Ask for a new one")]
+    /// The CA never issued this invite, or has since deleted it.
+    #[error("unknown invite (it may be too old or belong to another CA): request a new one")]
     UnknownInvite,
     /// The invite has expired.
-    #[error("the invite has expired: ask for a new one")]
+    #[error("the invite has expired: request a new one")]
     ExpiredInvite,
-    /// The invite was used as often as allowed.
-    #[error("the invite is used up: ask for a new one")]
-    UsedUpInvite,
+    /// The invite has reached its usage limit.
+    #[error("the invite has been used up: request a new one")]
+    ExhaustedInvite,
     /// The operator has withdrawn the invite.
-    #[error("the invite was withdrawn: ask for a new one")]
+    #[error("the invite has been withdrawn: request a new one")]
     WithdrawnInvite,
     /// This machine has sent too many invalid requests.
-    #[error("the CA limits requests from this machine: try again in a minute")]
-    TooMany,
-    /// Only a member's current certificate can be renewed.
+    #[error("the CA is rate-limiting requests from this machine: try again in a minute")]
+    RateLimited,
+    /// The certificate cannot be renewed, because it is not a member's current certificate.
     #[error(
-        "the CA does not renew this certificate (expired, or not one of its own): enrol again with an invite"
+        "the certificate cannot be renewed (expired or not issued by this CA): enrol again with an invite"
     )]
     NotRenewable,
     /// The CA has revoked this member.
-    #[error("the CA has revoked this member: enrol again, in another directory and with a new invite")]
+    #[error("the CA has revoked this member: enrol again with a new directory and a new invite")]
     Revoked,
-    /// The CA refuses for another reason.
-    #[error("the CA refuses: {0}")]
+    /// The CA rejected the request for another reason.
+    #[error("the CA rejected the request: {0}")]
     Refused(String),
     /// The server is not an Ifrit CA.
-    #[error("what answers at {ca} is not an Ifrit CA: {what}")]
+    #[error("the server at {ca} is not an Ifrit CA: {what}")]
     Malformed {
         /// The server's address.
         ca: String,
-        /// What is wrong.
+        /// Description of the problem.
         what: String,
     },
-    /// The CA's answer contains no valid identity.
-    #[error("the CA's answer: {0}")]
+    /// The CA's response does not contain a valid identity.
+    #[error("invalid identity in the CA's response: {0}")]
     Identity(IdentityError),
-    /// The directory cannot be written.
+    /// Writing to the directory failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
 impl EnrolError {
-    /// Whether the same call may succeed later without any change.
+    /// Returns `true` if the error is transient, so that retrying the same call may succeed.
     pub fn is_temporary(&self) -> bool {
-        matches!(self, Self::Unreachable { .. } | Self::TooMany)
+        matches!(self, Self::Unreachable { .. } | Self::RateLimited)
     }
 }
 
 /// Enrols with `invite`, and saves the key, certificate, root and contacts in the store's directory.
 ///
-/// `addrs` are the addresses where others will reach this member. The CA gives the first one to members that
-/// enrol later.
+/// `addrs` are the addresses at which peers will reach this member. The CA hands out the first address to members that enrol later.
 ///
 /// # Errors
-/// [`EnrolError`]. The key stays in the directory, and the next try uses it.
+/// Returns an [`EnrolError`] on failure. The key remains in the directory and is reused by the next attempt.
 pub fn enrol(
     invite: &str,
     store: &mut Store,
@@ -165,23 +159,23 @@ pub fn enrol(
     now: Wall,
 ) -> Result<Identity, EnrolError> {
     let invite: Invite = invite.parse()?;
-    let key = key_in(store)?;
+    let key = load_or_generate_key(store)?;
     let enrolment = request(&invite, &key, addrs.first().copied(), now)?;
     let mut contacts = enrolment.contacts;
     contacts.addrs.extend(invite.members.iter().filter(|member| !addrs.contains(member)));
-    let mut known = BTreeSet::new();
-    contacts.addrs.retain(|contact| known.insert(*contact));
+    let mut seen = BTreeSet::new();
+    contacts.addrs.retain(|contact| seen.insert(*contact));
     store.save_contacts(contacts)?;
     store.save_ca(&invite.ca)?;
     enrolment.identity.save(store.dir()).map_err(StoreError::from)?;
     Ok(enrolment.identity)
 }
 
-/// The key of an interrupted enrolment, or a new one, which is saved before it is used.
-pub(crate) fn key_in(store: &Store) -> Result<P256Signer, StoreError> {
-    match load_key_of(store.dir()) {
+/// Loads the key left by an interrupted enrolment, or generates a new key and saves it before use.
+pub(crate) fn load_or_generate_key(store: &Store) -> Result<P256Signer, StoreError> {
+    match load_existing_key(store.dir()) {
         Ok(Some(key)) => return Ok(key),
-        // No certificate was issued for it, so nothing is lost.
+        // No certificate has been issued for a damaged key at this point, so it is safe to replace.
         Ok(None) | Err(IdentityError::Damaged { .. }) => {}
         Err(error) => return Err(error.into()),
     }
@@ -193,7 +187,7 @@ pub(crate) fn key_in(store: &Store) -> Result<P256Signer, StoreError> {
 /// Requests a certificate for `key` from the invite's CA. Writes nothing to disk.
 ///
 /// # Errors
-/// [`EnrolError`].
+/// Returns an [`EnrolError`] if the CA is unreachable, rejects the request or sends an invalid response.
 pub fn request(
     invite: &Invite,
     key: &P256Signer,
@@ -201,83 +195,82 @@ pub fn request(
     now: Wall,
 ) -> Result<Enrolment, EnrolError> {
     let body = EnrolRequest { secret: base32(&invite.secret), csr: Bytes(generate_csr(key)), addr };
-    enrolment(&invite.ca, &invite.fingerprint, ENROL_PATH, &body, key, now)
+    request_certificate(&invite.ca, &invite.fingerprint, ENROL_PATH, &body, key, now)
 }
 
 /// Requests a renewed certificate with the same id and key from the CA at `ca` (`host:port`) (R14). Writes
 /// nothing to disk.
 ///
 /// # Errors
-/// [`EnrolError`].
+/// Returns an [`EnrolError`] if the CA is unreachable, rejects the request or sends an invalid response.
 pub fn renew(ca: &str, identity: &Identity, now: Wall) -> Result<Enrolment, EnrolError> {
     let csr = Bytes(generate_csr(&identity.signer));
     let body = RenewRequest { certificate: Bytes(identity.certificate.der().to_vec()), csr };
-    enrolment(ca, &identity.root.fingerprint, RENEW_PATH, &body, &identity.signer, now)
+    request_certificate(ca, &identity.root.fingerprint, RENEW_PATH, &body, &identity.signer, now)
 }
 
-/// Tells the CA at `ca` (`host:port`) that this member is running, that others reach it at `addr`, and that
-/// it calls again within `again`. The CA names such members to new ones.
+/// Checks in with the CA at `ca` (`host:port`), reporting that this member is running, is reachable at `addr` and will check in again within `interval`. The CA hands out such members as contacts to new members.
 ///
 /// # Errors
-/// [`EnrolError`].
-pub fn call(
+/// Returns an [`EnrolError`] if the check-in fails.
+pub fn check_in(
     ca: &str,
     identity: &Identity,
     addr: Option<SocketAddr>,
-    again: Duration,
+    interval: Duration,
     now: Wall,
-) -> Result<News, EnrolError> {
-    tell(ca, identity, addr, again.as_secs() + 1, now)
+) -> Result<CheckInOutcome, EnrolError> {
+    post_check_in(ca, identity, addr, interval.as_secs() + 1, now)
 }
 
-/// Tells the CA at `ca` (`host:port`) that this member leaves. The CA does not name it to new ones any more.
+/// Notifies the CA at `ca` (`host:port`) that this member is leaving, so that it is no longer handed out as a contact.
 ///
 /// # Errors
-/// [`EnrolError`].
+/// Returns an [`EnrolError`] if the request fails.
 pub fn leave(ca: &str, identity: &Identity, now: Wall) -> Result<(), EnrolError> {
-    tell(ca, identity, None, 0, now).map(drop)
+    post_check_in(ca, identity, None, 0, now).map(drop)
 }
 
-fn tell(
+fn post_check_in(
     ca: &str,
     identity: &Identity,
     addr: Option<SocketAddr>,
     again_s: u64,
     now: Wall,
-) -> Result<News, EnrolError> {
+) -> Result<CheckInOutcome, EnrolError> {
     let certificate = Bytes(identity.certificate.der().to_vec());
     let csr = Bytes(generate_csr(&identity.signer));
-    let body = CallRequest { certificate, csr, addr, again_s };
-    let CallAnswer { list, contacts, source, is_reached } =
-        ask(ca, &identity.root.fingerprint, CALL_PATH, &body, now)?;
-    Ok(News { revocations: list.map(|list| list.0), contacts, source, is_reached })
+    let body = CheckInRequest { certificate, csr, addr, again_s };
+    let CheckInResponse { list, contacts, source, is_reached } =
+        post_json(ca, &identity.root.fingerprint, CHECK_IN_PATH, &body, now)?;
+    Ok(CheckInOutcome { revocations: list.map(|list| list.0), contacts, source, is_reachable: is_reached })
 }
 
-/// The body of a successful answer.
-fn told(ca: &str, (status, answer): (u16, Vec<u8>)) -> Result<Vec<u8>, EnrolError> {
+/// Returns the body of a successful response, or the error that the CA reported.
+fn success_body(ca: &str, (status, response): (u16, Vec<u8>)) -> Result<Vec<u8>, EnrolError> {
     if status == 200 {
-        return Ok(answer);
+        return Ok(response);
     }
     let what = format!("HTTP status {status}");
     let malformed = |_| EnrolError::Malformed { ca: ca.to_owned(), what };
-    Err(refused(serde_json::from_slice(&answer).map_err(malformed)?))
+    Err(error_from_response(serde_json::from_slice(&response).map_err(malformed)?))
 }
 
-fn ask<T: DeserializeOwned>(
+fn post_json<T: DeserializeOwned>(
     ca: &str,
     fingerprint: &Hash,
     path: &str,
     body: &impl Serialize,
     now: Wall,
 ) -> Result<T, EnrolError> {
-    let body = serde_json::to_vec(body).expect("strings and numbers");
-    let answer = told(ca, https::post(ca, fingerprint, path, &body, now)?)?;
+    let body = serde_json::to_vec(body).expect("request types are always serialisable");
+    let response = success_body(ca, https::post(ca, fingerprint, path, &body, now)?)?;
     let malformed =
         |error: serde_json::Error| EnrolError::Malformed { ca: ca.to_owned(), what: error.to_string() };
-    serde_json::from_slice(&answer).map_err(malformed)
+    serde_json::from_slice(&response).map_err(malformed)
 }
 
-fn enrolment(
+fn request_certificate(
     ca: &str,
     fingerprint: &Hash,
     path: &str,
@@ -285,10 +278,10 @@ fn enrolment(
     key: &P256Signer,
     now: Wall,
 ) -> Result<Enrolment, EnrolError> {
-    let mut granted: CertificateAnswer = ask(ca, fingerprint, path, body, now)?;
+    let mut granted: CertificateResponse = post_json(ca, fingerprint, path, body, now)?;
     let identity =
         Identity::new(&granted.root.0, &granted.certificate.0, key.clone()).map_err(EnrolError::Identity)?;
-    // A successor of the known root is signed by the known root.
+    // A successor of the pinned root also matches, because it is signed by the pinned root.
     if !identity.root.matches_fingerprint(fingerprint) {
         return Err(EnrolError::WrongFingerprint { ca: ca.to_owned() });
     }
@@ -297,15 +290,15 @@ fn enrolment(
     Ok(Enrolment { identity, contacts: granted.contacts })
 }
 
-fn refused(problem: ErrorAnswer) -> EnrolError {
-    match problem.error {
+fn error_from_response(response: ErrorResponse) -> EnrolError {
+    match response.error {
         Code::UnknownInvite => EnrolError::UnknownInvite,
         Code::ExpiredInvite => EnrolError::ExpiredInvite,
-        Code::UsedUpInvite => EnrolError::UsedUpInvite,
+        Code::UsedUpInvite => EnrolError::ExhaustedInvite,
         Code::WithdrawnInvite => EnrolError::WithdrawnInvite,
-        Code::TooMany => EnrolError::TooMany,
+        Code::TooMany => EnrolError::RateLimited,
         Code::NotRenewable => EnrolError::NotRenewable,
         Code::Revoked => EnrolError::Revoked,
-        _ => EnrolError::Refused(problem.message.chars().take(200).filter(|c| !c.is_control()).collect()),
+        _ => EnrolError::Refused(response.message.chars().take(200).filter(|c| !c.is_control()).collect()),
     }
 }

@@ -1,6 +1,6 @@
-//! Open networks, which have no CA: everyone who has the root certificate can join.
+//! Open networks, which have no CA: anyone with the root certificate can join.
 
-use super::key_in;
+use super::load_or_generate_key;
 use crate::{
     pki::{
         authority::{Authority, AuthorityError, ROOT_VALIDITY, backdated},
@@ -17,74 +17,68 @@ use ifrit_core::{
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 
-/// Why there is no identity in an open network. Nothing was changed, unless noted.
+/// An error that occurred while joining an open network. Nothing is modified, unless noted otherwise.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The text is not PEM with a certificate.
-    #[error("the open network's root is not a PEM file with a certificate: {0}")]
+    /// The input is not a PEM-encoded certificate.
+    #[error("the open network's root is not a PEM file containing a certificate: {0}")]
     Pem(String),
-    /// The certificate is not a root.
-    #[error("the open network's root: {0}")]
+    /// The certificate is not a valid root.
+    #[error("invalid open network root: {0}")]
     Root(#[from] CertificateError),
     /// The network has a CA.
     #[error("network {0} is not open: join it with an invite from its CA")]
     NotOpen(NetworkId),
-    /// The directory cannot be written. A key may remain in it, and the next try uses it.
+    /// Writing to the directory failed. A key may be left behind, which the next attempt reuses.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// Creates an open network for `wish`, valid from ten minutes before `now`. Returns its root, also as PEM.
-/// The network ends when the root expires, after [`ROOT_VALIDITY`].
+/// Creates an open network from `spec`, valid from ten minutes before `now`. Returns the root and its PEM encoding. The network ceases to work when the root expires, after [`ROOT_VALIDITY`].
 ///
-/// One member creates the network ([`create_open_network`]) and gives its root certificate to the others, who [`join_open_network`]
-/// with it. There is no secret and no service. **An open network has no protection against lying members:**
-/// one machine can join as any number of members, and try keys until it has the positions on the rings that
-/// it wants. Use it among members that trust each other, for tests, or to migrate from a library without
-/// admission control. [`ifrit_core::certificate::open_signer`] explains what remains protected.
+/// One member creates the network and distributes its root certificate to the other members, which pass it to [`join_open_network`]. No secret or service is involved. **An open network offers no protection against Byzantine members:** a single machine can join as any number of members, and generate keys until it obtains the ring positions it wants. Use it among mutually trusting members, in tests, or to migrate from a library without admission control. See [`ifrit_core::certificate::open_signer`] for the guarantees that remain.
 ///
 /// # Errors
-/// [`AuthorityError::Params`] if `wish` is impossible.
-pub fn create_open_network(wish: &NetworkSpec, now: Wall) -> Result<(Root, String), AuthorityError> {
+/// Returns [`AuthorityError::Params`] if `spec` cannot be satisfied.
+pub fn create_open_network(spec: &NetworkSpec, now: Wall) -> Result<(Root, String), AuthorityError> {
     let mut network = NetworkId([0; 32]);
     fill_random(&mut network.0);
     let (begin, end) = (backdated(now, 600), now + ROOT_VALIDITY);
-    let authority = Authority::create(open_signer(&network), network, wish, begin, end)?;
+    let authority = Authority::create(open_signer(&network), network, spec, begin, end)?;
     let root = authority.root().clone();
     let text = pem("CERTIFICATE", root.der());
     Ok((root, text))
 }
 
-/// Creates a member of the open network with this root (PEM).
+/// Creates a new identity in the open network with the given PEM-encoded root.
 ///
 /// # Errors
-/// [`OpenError`].
+/// Returns an [`OpenError`] if `root` is invalid or the network is not open.
 pub fn join_open_network(root: &[u8]) -> Result<Identity, OpenError> {
-    with_key(root, generate_key())
+    identity_for_key(root, generate_key())
 }
 
-/// Creates a member and saves it in the store's directory. Uses the key that an interrupted try has left
-/// there.
+/// Creates an identity in an open network and saves it in the store's directory. Reuses any key left by an interrupted attempt.
 ///
 /// # Errors
-/// [`OpenError`].
+/// Returns an [`OpenError`] if `root` is invalid, the network is not open or the directory cannot be written.
 pub fn join_open_network_in(root: &[u8], store: &Store) -> Result<Identity, OpenError> {
-    let key = key_in(store)?;
-    let identity = with_key(root, key)?;
+    let key = load_or_generate_key(store)?;
+    let identity = identity_for_key(root, key)?;
     identity.save(store.dir()).map_err(StoreError::from)?;
     Ok(identity)
 }
 
-/// The member with `key`: the result is always the same.
-fn with_key(root: &[u8], key: P256Signer) -> Result<Identity, OpenError> {
+/// Derives the identity for `key`. The result is deterministic.
+fn identity_for_key(root: &[u8], key: P256Signer) -> Result<Identity, OpenError> {
     let der = CertificateDer::from_pem_slice(root).map_err(|error| OpenError::Pem(error.to_string()))?;
     let root = Root::parse(&der, &RingVerifier)?;
     let network = root.params.id;
-    let everybody = Authority::open(open_signer(&network), &der).map_err(|_| OpenError::NotOpen(network))?;
+    let authority = Authority::open(open_signer(&network), &der).map_err(|_| OpenError::NotOpen(network))?;
     let (public, begin, end) = (key.public_key(), root.not_before, root.not_after);
-    let certificate = everybody.issue(&public, open_id(&public), begin, end, OPEN_SERIAL.into());
-    Ok(Identity::new(&der, &certificate, key).expect("of the profile, and the key's"))
+    let certificate = authority.issue(&public, open_id(&public), begin, end, OPEN_SERIAL.into());
+    Ok(Identity::new(&der, &certificate, key).expect("certificate was just issued for this key"))
 }
 
 #[cfg(test)]

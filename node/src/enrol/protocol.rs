@@ -1,4 +1,4 @@
-//! The messages between a member and the CA: JSON over HTTPS. Keys of later versions are ignored.
+//! Messages exchanged between a member and the CA, as JSON over HTTPS. Unknown keys are ignored for forward compatibility.
 
 use crate::proto::Contacts;
 use data_encoding::BASE64;
@@ -9,77 +9,77 @@ use std::net::{IpAddr, SocketAddr};
 pub(crate) const ENROL_PATH: &str = "/v1/enrol";
 /// Path for renewal (`POST`).
 pub(crate) const RENEW_PATH: &str = "/v1/renew";
-/// Path for the regular calls of members (`POST`).
-pub const CALL_PATH: &str = "/v1/call";
+/// Path for periodic member check-ins (`POST`).
+pub const CHECK_IN_PATH: &str = "/v1/call";
 
-/// A new member makes its first call within this time.
+/// Maximum delay before a new member's first check-in.
 #[cfg(any(feature = "ca", feature = "client"))]
-pub(crate) const FIRST_CALL: std::time::Duration = std::time::Duration::from_secs(60);
+pub(crate) const FIRST_CHECK_IN_DELAY_MAX: std::time::Duration = std::time::Duration::from_secs(60);
 
-/// A call: the member is running, or leaves.
+/// A check-in, which reports that the member is running or leaving.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct CallRequest {
+pub(crate) struct CheckInRequest {
     pub(crate) certificate: Bytes,
     pub(crate) csr: Bytes,
-    /// Where others reach the member.
+    /// The member's advertised address.
     pub(crate) addr: Option<SocketAddr>,
-    /// Seconds until the next call, at most; 0 if the member leaves.
+    /// Maximum number of seconds until the next check-in, or 0 if the member is leaving.
     pub(crate) again_s: u64,
 }
 
-/// The answer to a call.
+/// The response to a check-in.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct CallAnswer {
-    /// The latest revocation list as signed; none if no member was ever revoked.
+pub(crate) struct CheckInResponse {
+    /// The latest signed revocation list, or `None` if no member has ever been revoked.
     pub(crate) list: Option<Bytes>,
-    /// None for a revoked member.
+    /// Contacts for the member, or `None` if it has been revoked.
     pub(crate) contacts: Option<Contacts>,
-    /// The source address of the call.
+    /// Source address of the check-in, as seen by the CA.
     #[serde(default)]
     pub(crate) source: Option<IpAddr>,
-    /// Whether the member responds at its address; none if the CA has not tried.
+    /// Whether the member is reachable at its address, or `None` if the CA has not probed it.
     #[serde(default)]
     pub(crate) is_reached: Option<bool>,
 }
 
-/// A request to enrol.
+/// An enrolment request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct EnrolRequest {
-    /// The invite's secret, base32.
+    /// The invite's secret, encoded as base32.
     pub(crate) secret: String,
     pub(crate) csr: Bytes,
-    /// Where others will reach the member.
+    /// The address that the member will advertise.
     #[serde(default)]
     pub(crate) addr: Option<SocketAddr>,
 }
 
-/// A request to renew a certificate.
+/// A certificate renewal request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RenewRequest {
     pub(crate) certificate: Bytes,
     pub(crate) csr: Bytes,
 }
 
-/// A successful answer with a certificate.
+/// A successful response carrying a certificate.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct CertificateAnswer {
+pub(crate) struct CertificateResponse {
     pub(crate) certificate: Bytes,
     /// The root's [bundle](ifrit_core::certificate::Root::bundle).
     pub(crate) root: Bytes,
     #[serde(flatten)]
     pub(crate) contacts: Contacts,
-    /// The time on the CA's clock.
+    /// Current time according to the CA's clock.
     pub(crate) now_ms: u64,
 }
 
-/// An error.
+/// An error response.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ErrorAnswer {
+pub(crate) struct ErrorResponse {
     pub(crate) error: Code,
     pub(crate) message: String,
 }
 
-/// The kind of an error.
+/// Machine-readable error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Code {
@@ -95,12 +95,12 @@ pub(crate) enum Code {
     TooMany,
     NotFound,
     Unavailable,
-    /// Added by a later version of the CA.
+    /// An unknown code from a newer version of the CA.
     #[serde(other)]
     Other,
 }
 
-/// Bytes, encoded as base64.
+/// A byte string that is serialised as base64.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Bytes(pub(crate) Vec<u8>);
 
@@ -113,6 +113,6 @@ impl Serialize for Bytes {
 impl<'de> Deserialize<'de> for Bytes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        BASE64.decode(text.as_bytes()).map(Self).map_err(|_| D::Error::custom("not base64"))
+        BASE64.decode(text.as_bytes()).map(Self).map_err(|_| D::Error::custom("invalid base64"))
     }
 }

@@ -1,4 +1,4 @@
-//! Against the CA's server on a socket.
+//! Enrolment tests against a real CA server listening on a socket.
 
 use super::*;
 use crate::{
@@ -17,20 +17,22 @@ use std::{
     thread,
 };
 
-/// When the tests began. Certificates know whole seconds only.
+/// Start time of the tests, truncated to whole seconds to match the resolution of certificates.
 static NOW: LazyLock<Wall> = LazyLock::new(|| Wall(wall().0 / 1000 * 1000));
 const HOUR: Duration = Duration::from_secs(3600);
 
-struct Host {
+struct TestCa {
     _dir: tempfile::TempDir,
     server: Server,
 }
 
-impl Host {
+impl TestCa {
     fn start() -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        let server =
-            ca::builder(dir.path()).network(NetworkSpec::default()).start_blocking().expect("it starts");
+        let dir = tempfile::tempdir().expect("failed to create temp dir");
+        let server = ca::builder(dir.path())
+            .network(NetworkSpec::default())
+            .start_blocking()
+            .expect("failed to start CA");
         Self { _dir: dir, server }
     }
 
@@ -39,13 +41,13 @@ impl Host {
     }
 
     fn invite(&self, uses: u32) -> Invite {
-        self.server.ca().invite(self.addr(), uses, HOUR, *NOW).expect("it is made")
+        self.server.ca().invite(self.addr(), uses, HOUR, *NOW).expect("failed to create invite")
     }
 }
 
-fn newcomer() -> (tempfile::TempDir, Store) {
-    let dir = tempfile::tempdir().expect("a directory");
-    let store = Store::open(dir.path()).expect("it opens");
+fn empty_store() -> (tempfile::TempDir, Store) {
+    let dir = tempfile::tempdir().expect("failed to create temp dir");
+    let store = Store::open(dir.path()).expect("failed to open store");
     (dir, store)
 }
 
@@ -54,52 +56,59 @@ fn addr(port: u16) -> SocketAddr {
 }
 
 #[test]
-fn an_invite_makes_an_identity_that_lasts() {
-    let host = Host::start();
-    let (_first_dir, mut first) = newcomer();
-    enrol(&host.invite(1).to_string(), &mut first, &[addr(1)], *NOW).expect("it enrols");
+fn enrolment_persists_identity_and_contacts() {
+    let host = TestCa::start();
+    let (_first_dir, mut first) = empty_store();
+    enrol(&host.invite(1).to_string(), &mut first, &[addr(1)], *NOW).expect("failed to enrol");
 
-    let (dir, mut store) = newcomer();
+    let (dir, mut store) = empty_store();
     let invite = host.invite(1);
     assert_eq!(invite.members, [addr(1)]);
-    let identity = enrol(&invite.to_string(), &mut store, &[addr(2)], *NOW).expect("it enrols");
+    let identity = enrol(&invite.to_string(), &mut store, &[addr(2)], *NOW).expect("failed to enrol");
     assert_eq!(identity.root, host.server.ca().root());
     drop(store);
-    let mut store = Store::open(dir.path()).expect("it opens");
-    assert_eq!(store.identity().expect("it loads").expect("enrolled").id(), identity.id());
+    let mut store = Store::open(dir.path()).expect("failed to reopen store");
+    assert_eq!(
+        store.identity().expect("failed to load identity").expect("identity should exist").id(),
+        identity.id()
+    );
     assert_eq!(store.load().contacts.addrs, [addr(1)]);
 }
 
 #[test]
-fn an_answer_that_was_lost_comes_again_for_the_same_invite() {
-    let host = Host::start();
+fn retry_after_lost_response_returns_same_certificate() {
+    let host = TestCa::start();
     let invite = host.invite(1).to_string();
-    let (dir, mut store) = newcomer();
-    let first = enrol(&invite, &mut store, &[], *NOW).expect("it enrols");
-    std::fs::remove_file(dir.path().join(crate::store::CERTIFICATE_FILE)).expect("as if it never came");
-    let again = enrol(&invite, &mut store, &[], *NOW).expect("it enrols");
+    let (dir, mut store) = empty_store();
+    let first = enrol(&invite, &mut store, &[], *NOW).expect("failed to enrol");
+    std::fs::remove_file(dir.path().join(crate::store::CERTIFICATE_FILE))
+        .expect("failed to remove certificate");
+    let again = enrol(&invite, &mut store, &[], *NOW).expect("failed to enrol again");
     assert_eq!(first.certificate, again.certificate);
 }
 
 #[test]
-fn bad_invites_have_errors_of_their_own_and_leave_no_identity() {
-    let host = Host::start();
-    let (dir, mut store) = newcomer();
+fn bad_invites_give_distinct_errors_and_no_identity() {
+    let host = TestCa::start();
+    let (dir, mut store) = empty_store();
     let mut enrol = |invite: &str, now| {
-        let error = enrol(invite, &mut store, &[], now).expect_err("it is bad");
-        assert!(store.identity().expect("readable").is_none());
+        let error = enrol(invite, &mut store, &[], now).expect_err("enrolment should fail");
+        assert!(store.identity().expect("failed to load identity").is_none());
         error
     };
     let good = host.invite(1);
     let used_up = host.invite(1);
-    request(&used_up, &generate_key(), None, *NOW).expect("it enrols");
-    let expired =
-        host.server.ca().invite(host.addr(), 1, Duration::ZERO, Wall(NOW.0 - 1)).expect("it is made");
+    request(&used_up, &generate_key(), None, *NOW).expect("failed to enrol");
+    let expired = host
+        .server
+        .ca()
+        .invite(host.addr(), 1, Duration::ZERO, Wall(NOW.0 - 1))
+        .expect("failed to create invite");
     let wrong = Invite { secret: [1; 16], ..good.clone() };
     let foreign = Invite { fingerprint: [1; 32], ..good.clone() };
 
     assert!(matches!(enrol("hello", *NOW), EnrolError::Invite(InviteError::NotAnInvite)));
-    assert!(matches!(enrol(&used_up.to_string(), *NOW), EnrolError::UsedUpInvite));
+    assert!(matches!(enrol(&used_up.to_string(), *NOW), EnrolError::ExhaustedInvite));
     assert!(matches!(enrol(&expired.to_string(), *NOW), EnrolError::ExpiredInvite));
     assert!(matches!(enrol(&wrong.to_string(), *NOW), EnrolError::UnknownInvite));
     assert!(matches!(enrol(&foreign.to_string(), *NOW), EnrolError::WrongFingerprint { .. }));
@@ -107,18 +116,18 @@ fn bad_invites_have_errors_of_their_own_and_leave_no_identity() {
     assert!(matches!(&behind, EnrolError::Clock(text) if text.contains("behind")), "{behind}");
     let ahead = enrol(&good.to_string(), *NOW + ROOT_VALIDITY * 2);
     assert!(matches!(&ahead, EnrolError::Clock(text) if text.contains("ahead")), "{ahead}");
-    assert!(dir.path().join(crate::store::KEY_FILE).exists(), "the key is kept for the next try");
-    request(&good, &generate_key(), None, *NOW).expect("none of it took a use");
+    assert!(dir.path().join(crate::store::KEY_FILE).exists(), "key should be kept for the next attempt");
+    request(&good, &generate_key(), None, *NOW).expect("failed attempts should not consume the invite");
 }
 
-/// The secret must not reach a CA that is not the invite's, even one that shows the right root beside an own leaf.
+/// The secret must only be sent to the invite's CA, not to an impostor that presents the genuine root with its own leaf certificate.
 #[test]
-fn a_thief_that_shows_the_right_root_is_refused() {
-    let host = Host::start();
-    let thief = Host::start();
+fn impostor_presenting_genuine_root_is_rejected() {
+    let host = TestCa::start();
+    let impostor = TestCa::start();
     let leaf_and_root = {
         let key = generate_key();
-        let authority = thief.server.ca().authority();
+        let authority = impostor.server.ca().authority();
         let public = ifrit_core::crypto::Signer::public_key(&key);
         let leaf = authority.issue_service(&public, Wall(NOW.0 - 1000), *NOW + HOUR, 1);
         let chain = vec![leaf.into(), host.server.ca().root().der().to_vec().into()];
@@ -128,131 +137,145 @@ fn a_thief_that_shows_the_right_root_is_refused() {
     let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map(|builder| builder.with_no_client_auth().with_single_cert(leaf_and_root.0, leaf_and_root.1))
-        .expect("TLS 1.3")
-        .expect("a key and its certificate");
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let ca = listener.local_addr().expect("bound").to_string();
+        .expect("provider should support TLS 1.3")
+        .expect("key should match certificate");
+    let listener = TcpListener::bind("127.0.0.1:0").expect("failed to bind");
+    let ca = listener.local_addr().expect("listener is bound").to_string();
     let read = thread::spawn(move || {
-        let (stream, _) = listener.accept().expect("somebody comes");
-        let mut stream =
-            StreamOwned::new(ServerConnection::new(Arc::new(config)).expect("it starts"), stream);
+        let (stream, _) = listener.accept().expect("failed to accept");
+        let mut stream = StreamOwned::new(
+            ServerConnection::new(Arc::new(config)).expect("failed to create TLS connection"),
+            stream,
+        );
         let mut byte = [0];
         stream.read(&mut byte)
     });
-    let error = request(&Invite { ca, ..host.invite(1) }, &generate_key(), None, *NOW).expect_err("a thief");
+    let error = request(&Invite { ca, ..host.invite(1) }, &generate_key(), None, *NOW)
+        .expect_err("impostor should be rejected");
     assert!(matches!(error, EnrolError::Malformed { .. } | EnrolError::WrongFingerprint { .. }), "{error}");
     assert!(
-        !matches!(read.join().expect("no panic"), Ok(len) if len > 0),
-        "not a byte of the request was sent"
+        !matches!(read.join().expect("server thread panicked"), Ok(len) if len > 0),
+        "request data was sent to the impostor"
     );
 }
 
 #[test]
-fn a_ca_that_is_down_or_no_ca_is_told_apart() {
-    let host = Host::start();
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let ca = listener.local_addr().expect("bound").to_string();
+fn unreachable_ca_is_distinguished_from_other_service() {
+    let host = TestCa::start();
+    let listener = TcpListener::bind("127.0.0.1:0").expect("failed to bind");
+    let ca = listener.local_addr().expect("listener is bound").to_string();
     let invite = Invite { ca, ..host.invite(1) };
-    let ask = || request(&invite, &generate_key(), None, *NOW).expect_err("nobody is there");
-    let talker = thread::spawn(move || {
-        let (mut stream, _) = listener.accept().expect("somebody comes");
-        stream.write_all(b"SSH-2.0-OpenSSH_9.9\r\n").expect("it writes");
+    let attempt =
+        || request(&invite, &generate_key(), None, *NOW).expect_err("request should fail without a CA");
+    let ssh_server = thread::spawn(move || {
+        let (mut stream, _) = listener.accept().expect("failed to accept");
+        stream.write_all(b"SSH-2.0-OpenSSH_9.9\r\n").expect("failed to write banner");
         let _ = stream.read_to_end(&mut Vec::new());
     });
-    let error = ask();
+    let error = attempt();
     assert!(matches!(&error, EnrolError::Malformed { .. }), "{error}");
-    talker.join().expect("no panic");
-    // The listener is gone.
-    let error = ask();
+    ssh_server.join().expect("server thread panicked");
+    // The listener is now closed.
+    let error = attempt();
     assert!(matches!(&error, EnrolError::Unreachable { .. }) && error.is_temporary(), "{error}");
     assert!(error.to_string().contains("ifrit ca serve"), "{error}");
 }
 
 #[test]
-fn a_member_renews_with_its_certificate() {
-    let host = Host::start();
-    let identity = request(&host.invite(1), &generate_key(), None, *NOW).expect("it enrols").identity;
-    let renewed = renew(host.addr(), &identity, *NOW).expect("it renews").identity;
+fn renewal_keeps_id_and_key_and_rejects_other_ca() {
+    let host = TestCa::start();
+    let identity = request(&host.invite(1), &generate_key(), None, *NOW).expect("failed to enrol").identity;
+    let renewed = renew(host.addr(), &identity, *NOW).expect("failed to renew").identity;
     assert_eq!((renewed.id(), renewed.certificate.key()), (identity.id(), identity.certificate.key()));
-    let stranger = Host::start();
-    let error = renew(stranger.addr(), &identity, *NOW).expect_err("another CA");
+    let other_ca = TestCa::start();
+    let error = renew(other_ca.addr(), &identity, *NOW).expect_err("foreign CA should be rejected");
     assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");
 }
 
 #[test]
-fn a_half_written_key_of_an_enrolment_that_never_ended_is_made_anew() {
-    let host = Host::start();
-    let (dir, mut store) = newcomer();
-    std::fs::write(dir.path().join(crate::store::KEY_FILE), b"-----BEGIN PRIV").expect("writable");
-    enrol(&host.invite(1).to_string(), &mut store, &[], *NOW).expect("it enrols");
-    Identity::load(Path::new(dir.path())).expect("all there");
+fn partial_key_from_interrupted_enrolment_is_regenerated() {
+    let host = TestCa::start();
+    let (dir, mut store) = empty_store();
+    std::fs::write(dir.path().join(crate::store::KEY_FILE), b"-----BEGIN PRIV").expect("failed to write key");
+    enrol(&host.invite(1).to_string(), &mut store, &[], *NOW).expect("failed to enrol");
+    Identity::load(Path::new(dir.path())).expect("identity should be complete");
 }
 
 #[test]
-fn r14_revoked_members_are_not_renewed_and_the_list_is_there_for_all() {
-    let host = Host::start();
+fn r14_revoked_member_gets_list_but_cannot_renew() {
+    let host = TestCa::start();
     let ca = host.server.ca();
-    let identity = request(&host.invite(1), &generate_key(), None, *NOW).expect("it enrols").identity;
-    let news = || call(host.addr(), &identity, Some(addr(1)), HOUR, *NOW).expect("it is answered");
-    let before = news();
-    assert!(before.revocations.is_none() && before.contacts.is_some(), "nobody was ever revoked");
-    let signed = ca.revoke(&identity.id(), "stolen", *NOW).expect("it is a member");
-    let after = news();
+    let identity = request(&host.invite(1), &generate_key(), None, *NOW).expect("failed to enrol").identity;
+    let fetch_updates =
+        || check_in(host.addr(), &identity, Some(addr(1)), HOUR, *NOW).expect("failed to check in");
+    let before = fetch_updates();
+    assert!(before.revocations.is_none() && before.contacts.is_some(), "no member has been revoked yet");
+    let signed = ca.revoke(&identity.id(), "stolen", *NOW).expect("failed to revoke");
+    let after = fetch_updates();
     assert_eq!(after.revocations.as_deref(), Some(signed.signed().bytes()));
-    assert_eq!(after.contacts, None, "it is a member no more");
-    let error = renew(host.addr(), &identity, *NOW + HOUR).expect_err("it is a member no more");
+    assert_eq!(after.contacts, None, "revoked member should get no contacts");
+    let error = renew(host.addr(), &identity, *NOW + HOUR).expect_err("revoked member should not renew");
     assert!(matches!(error, EnrolError::Revoked), "{error}");
-    let error = request(&host.invite(1), &identity.signer, None, *NOW).expect_err("nor with a new invite");
+    let error = request(&host.invite(1), &identity.signer, None, *NOW)
+        .expect_err("revoked key should not enrol again");
     assert!(matches!(error, EnrolError::Revoked), "{error}");
-    let stranger = call(Host::start().addr(), &identity, Some(addr(1)), HOUR, *NOW).expect_err("not its CA");
-    assert!(matches!(stranger, EnrolError::WrongFingerprint { .. }), "{stranger}");
+    let error = check_in(TestCa::start().addr(), &identity, Some(addr(1)), HOUR, *NOW)
+        .expect_err("foreign CA should be rejected");
+    assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");
 }
 
 #[test]
-fn r14_whoever_knows_the_former_root_renews_and_enrols_under_the_next() {
-    let host = Host::start();
+fn r14_former_root_pin_allows_renewal_and_enrolment() {
+    let host = TestCa::start();
     let ca = host.server.ca();
     let (old_invite, old_root) = (host.invite(3), ca.root());
-    let (dir, mut store) = newcomer();
-    let identity = enrol(&old_invite.to_string(), &mut store, &[], *NOW).expect("it enrols");
-    let rotated = ca.rotate(HOUR, *NOW).expect("the first time");
+    let (dir, mut store) = empty_store();
+    let identity = enrol(&old_invite.to_string(), &mut store, &[], *NOW).expect("failed to enrol");
+    let rotated = ca.rotate(HOUR, *NOW).expect("failed to rotate root");
     assert!(rotated.root == ca.root() && rotated.root.matches_fingerprint(&old_root.fingerprint));
     assert_eq!(rotated.until, *NOW + HOUR);
 
-    // Both pin the root that they know.
-    let news = call(host.addr(), &identity, Some(addr(1)), HOUR, *NOW).expect("it is answered");
-    assert_eq!(news.revocations.as_deref(), Some(rotated.list.signed().bytes()));
-    let renewed = renew(host.addr(), &identity, *NOW).expect("at once").identity;
+    // Both the identity and the old invite still pin the former root.
+    let updates = check_in(host.addr(), &identity, Some(addr(1)), HOUR, *NOW).expect("failed to check in");
+    assert_eq!(updates.revocations.as_deref(), Some(rotated.list.signed().bytes()));
+    let renewed = renew(host.addr(), &identity, *NOW).expect("renewal should succeed immediately").identity;
     assert_eq!((renewed.id(), &renewed.root), (identity.id(), &ca.root()));
     assert!(!renewed.certificate.is_issued_by_former() && renewed.certificate.not_after > *NOW + HOUR);
-    let again = renew(host.addr(), &renewed, *NOW).expect("with the root that it knows now").identity;
-    assert_eq!(again.certificate, renewed.certificate, "nothing new");
-    let late = request(&old_invite, &generate_key(), None, *NOW).expect("an invite of before").identity;
+    let again = renew(host.addr(), &renewed, *NOW).expect("failed to renew under the new root").identity;
+    assert_eq!(again.certificate, renewed.certificate, "certificate should not be reissued");
+    let late =
+        request(&old_invite, &generate_key(), None, *NOW).expect("old invite should remain valid").identity;
     assert!(late.root == ca.root() && !late.certificate.is_issued_by_former());
-    // Who lost the answer asks again, and takes no second use.
-    let lost = request(&old_invite, &identity.signer, None, *NOW).expect("the same key").identity;
+    // Retrying after a lost response does not consume another use of the invite.
+    let lost = request(&old_invite, &identity.signer, None, *NOW)
+        .expect("retry with the same key should succeed")
+        .identity;
     assert_eq!((lost.id(), lost.certificate.is_issued_by_former()), (identity.id(), false));
-    assert_eq!(ca.invites(0, 9, *NOW).expect("it reads")[0].left, 1);
+    assert_eq!(ca.invites(0, 9, *NOW).expect("failed to list invites")[0].left, 1);
     let new_invite = host.invite(1);
     assert_eq!(new_invite.fingerprint, ca.root().fingerprint);
-    request(&new_invite, &generate_key(), None, *NOW).expect("an invite of now");
+    request(&new_invite, &generate_key(), None, *NOW).expect("new invite should be valid");
 
-    // What it has on disk fits, whichever of the two came there first.
-    let pems = |root: &Root| fs::write(dir.path().join(ROOT_FILE), root_pem(root)).expect("writable");
-    pems(&renewed.root);
-    let held = Identity::load(dir.path()).expect("the old certificate, under the new root");
-    assert!(held.certificate.is_issued_by_former() && held.certificate.not_after == *NOW + HOUR);
-    renewed.save(dir.path()).expect("writable");
-    assert_eq!(Identity::load(dir.path()).expect("both new").root, ca.root());
-    pems(&old_root);
-    assert!(matches!(Identity::load(dir.path()), Err(IdentityError::Certificate(_))), "not the other way");
+    // The files on disk stay consistent as long as the new root is written before the new certificate.
+    let write_root =
+        |root: &Root| fs::write(dir.path().join(ROOT_FILE), root_pem(root)).expect("failed to write root");
+    write_root(&renewed.root);
+    let stored = Identity::load(dir.path()).expect("old certificate should load under the new root");
+    assert!(stored.certificate.is_issued_by_former() && stored.certificate.not_after == *NOW + HOUR);
+    renewed.save(dir.path()).expect("failed to save identity");
+    assert_eq!(Identity::load(dir.path()).expect("failed to load renewed identity").root, ca.root());
+    write_root(&old_root);
+    assert!(
+        matches!(Identity::load(dir.path()), Err(IdentityError::Certificate(_))),
+        "new certificate should not load under the old root"
+    );
 }
 
 #[test]
-fn r14_a_thief_s_ca_is_not_believed_to_follow() {
-    let (host, thief) = (Host::start(), Host::start());
-    let identity = request(&host.invite(1), &generate_key(), None, *NOW).expect("it enrols").identity;
-    thief.server.ca().rotate(HOUR, *NOW).expect("the first time");
-    let error = renew(thief.addr(), &identity, *NOW).expect_err("another CA");
+fn r14_rotated_foreign_ca_is_not_accepted_as_successor() {
+    let (host, impostor) = (TestCa::start(), TestCa::start());
+    let identity = request(&host.invite(1), &generate_key(), None, *NOW).expect("failed to enrol").identity;
+    impostor.server.ca().rotate(HOUR, *NOW).expect("failed to rotate root");
+    let error = renew(impostor.addr(), &identity, *NOW).expect_err("foreign CA should be rejected");
     assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");
 }

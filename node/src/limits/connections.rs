@@ -1,7 +1,6 @@
-//! A limited number of connections. If there are too many, the oldest idle one is closed.
+//! Limits the number of open connections by evicting the oldest idle one.
 //!
-//! Anybody can open connections and send nothing. So the host with the most connections loses one, and only
-//! while that one waits for the peer. Work in progress is finished. No host takes a place from one that has fewer.
+//! Anyone can open connections and then send nothing. At the limit, a connection of the host with the most connections is therefore evicted, but only while it is waiting for the peer: work in progress always completes. A host never displaces a connection of a host that has fewer.
 
 use crate::types::addr::host_of;
 use std::{
@@ -13,75 +12,75 @@ use std::{
     time::Duration,
 };
 
-/// The places of a server.
+/// Limits the number of connections that a server keeps open.
 #[derive(Debug)]
 pub struct ConnectionLimiter {
     max: usize,
     table: Mutex<Table>,
-    /// A connection has ended or become idle.
+    /// Signalled when a connection closes or becomes idle.
     changed: Condvar,
 }
 
 #[derive(Debug, Default)]
 struct Table {
-    /// By number, the oldest first.
-    open: BTreeMap<u64, Open>,
+    /// Open connections by sequence number, oldest first.
+    open: BTreeMap<u64, Entry>,
     next: u64,
 }
 
-struct Open {
+struct Entry {
     host: IpAddr,
-    works: bool,
+    is_busy: bool,
     close: Box<dyn FnOnce() + Send>,
 }
 
-/// The place of one connection, until it is dropped.
+/// A slot for one connection, released on drop.
 #[derive(Debug)]
 pub struct ConnectionPermit {
-    places: Arc<ConnectionLimiter>,
+    limiter: Arc<ConnectionLimiter>,
     number: u64,
 }
 
-/// The connection keeps its place until this is dropped.
+/// A guard that protects a connection from eviction until it is dropped.
 #[derive(Debug)]
-pub struct Work<'a>(&'a ConnectionPermit);
+pub struct BusyGuard<'a>(&'a ConnectionPermit);
 
 impl ConnectionLimiter {
-    /// Room for `max` connections.
+    /// Creates a limiter with a capacity of `max` connections.
     pub fn new(max: usize) -> Arc<Self> {
         Arc::new(Self { max, table: Mutex::default(), changed: Condvar::new() })
     }
 
-    /// A place for a connection from `from`, unless all others are at work, or of hosts with fewer connections. If the connection loses the
-    /// place, `close` is called, once.
+    /// Admits a connection from `from`. Returns `None` if the limiter is full and every open connection is busy or belongs to a host with fewer connections. If the connection is later evicted, `close` is called once.
     pub fn admit(
         self: &Arc<Self>,
         from: IpAddr,
         close: impl FnOnce() + Send + 'static,
     ) -> Option<ConnectionPermit> {
-        let (mut table, newcomer) = (self.table(), host_of(from));
-        let mut loser = None;
+        let (mut table, new_host) = (self.table(), host_of(from));
+        let mut evicted = None;
         if table.open.len() >= self.max {
             let (host, count, oldest) = table.oldest_idle()?;
-            let own = table.open.values().filter(|open| open.host == newcomer).count();
-            if host != newcomer && count <= own {
+            let new_host_count = table.open.values().filter(|open| open.host == new_host).count();
+            if host != new_host && count <= new_host_count {
                 return None;
             }
-            loser = table.open.remove(&oldest);
+            evicted = table.open.remove(&oldest);
         }
         let number = table.next;
         table.next += 1;
-        table.open.insert(number, Open { host: newcomer, works: false, close: Box::new(close) });
+        table.open.insert(number, Entry { host: new_host, is_busy: false, close: Box::new(close) });
         drop(table);
-        loser.into_iter().for_each(|open| (open.close)());
-        Some(ConnectionPermit { places: self.clone(), number })
+        if let Some(open) = evicted {
+            (open.close)();
+        }
+        Some(ConnectionPermit { limiter: self.clone(), number })
     }
 
-    /// Waits until all connections have ended. After `patience`, it closes them as soon as they are idle.
-    /// Blocks.
-    pub fn end(&self, patience: Duration) {
+    /// Blocks until all connections have closed. Once `grace` has elapsed, the remaining connections are closed as soon as they are idle.
+    pub fn drain(&self, grace: Duration) {
         let table = self.table();
-        let waited = self.changed.wait_timeout_while(table, patience, |table| !table.open.is_empty());
+        let waited = self.changed.wait_timeout_while(table, grace, |table| !table.open.is_empty());
         let (mut table, _) = waited.unwrap_or_else(PoisonError::into_inner);
         while !table.open.is_empty() {
             let Some((.., idle)) = table.oldest_idle() else {
@@ -90,7 +89,9 @@ impl ConnectionLimiter {
             };
             let open = table.open.remove(&idle);
             drop(table);
-            open.into_iter().for_each(|open| (open.close)());
+            if let Some(open) = open {
+                (open.close)();
+            }
             table = self.table();
         }
     }
@@ -101,13 +102,13 @@ impl ConnectionLimiter {
 }
 
 impl Table {
-    /// The host that has the most connections among those with an idle one, how many, and its oldest idle one.
+    /// Among hosts with an idle connection, returns the one with the most connections, its connection count and its oldest idle connection.
     fn oldest_idle(&self) -> Option<(IpAddr, usize, u64)> {
         let mut hosts: BTreeMap<IpAddr, (usize, Option<u64>)> = BTreeMap::new();
         for (number, open) in &self.open {
             let (count, oldest) = hosts.entry(open.host).or_default();
             *count += 1;
-            *oldest = oldest.or((!open.works).then_some(*number));
+            *oldest = oldest.or((!open.is_busy).then_some(*number));
         }
         let idle =
             hosts.into_iter().filter_map(|(host, (count, oldest))| Some((count, Reverse(oldest?), host)));
@@ -115,32 +116,37 @@ impl Table {
     }
 }
 
-impl fmt::Debug for Open {
+impl fmt::Debug for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Open").field("host", &self.host).field("works", &self.works).finish_non_exhaustive()
+        f.debug_struct("Entry")
+            .field("host", &self.host)
+            .field("is_busy", &self.is_busy)
+            .finish_non_exhaustive()
     }
 }
 
 impl ConnectionPermit {
-    /// Begins work that does not wait for the peer. `None` if the connection has lost its place.
-    pub fn work(&self) -> Option<Work<'_>> {
-        self.places.table().open.get_mut(&self.number)?.works = true;
-        Some(Work(self))
+    /// Marks the connection as busy, for work that does not wait for the peer. Returns `None` if it has already been evicted.
+    pub fn mark_busy(&self) -> Option<BusyGuard<'_>> {
+        self.limiter.table().open.get_mut(&self.number)?.is_busy = true;
+        Some(BusyGuard(self))
     }
 }
 
-impl Drop for Work<'_> {
+impl Drop for BusyGuard<'_> {
     fn drop(&mut self) {
-        let places = &self.0.places;
-        places.table().open.get_mut(&self.0.number).into_iter().for_each(|open| open.works = false);
-        places.changed.notify_all();
+        let limiter = &self.0.limiter;
+        if let Some(open) = limiter.table().open.get_mut(&self.0.number) {
+            open.is_busy = false;
+        }
+        limiter.changed.notify_all();
     }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.places.table().open.remove(&self.number);
-        self.places.changed.notify_all();
+        self.limiter.table().open.remove(&self.number);
+        self.limiter.changed.notify_all();
     }
 }
 
@@ -152,58 +158,58 @@ mod tests {
         IpAddr::from([10, 0, 0, n])
     }
 
-    fn admit(places: &Arc<ConnectionLimiter>, from: IpAddr) -> ConnectionPermit {
-        places.admit(from, || ()).expect("there is room, or one gives way")
+    fn admit(limiter: &Arc<ConnectionLimiter>, from: IpAddr) -> ConnectionPermit {
+        limiter.admit(from, || ()).expect("connection should be admitted")
     }
 
-    /// Whether another connection has taken the place.
-    fn is_lost(place: &ConnectionPermit) -> bool {
-        !place.places.table().open.contains_key(&place.number)
+    /// Returns `true` if the connection has been evicted.
+    fn is_evicted(permit: &ConnectionPermit) -> bool {
+        !permit.limiter.table().open.contains_key(&permit.number)
     }
 
     #[test]
-    fn the_busiest_host_loses_its_oldest_idle_connection() {
-        let places = ConnectionLimiter::new(4);
-        let [one, first, second, third] = [1, 2, 2, 2].map(|n| admit(&places, host(n)));
-        let newcomer = admit(&places, host(3));
-        assert_eq!([&one, &first, &second, &third].map(is_lost), [false, true, false, false]);
-        assert_eq!(places.table().open.len(), 4);
+    fn oldest_idle_connection_of_busiest_host_is_evicted() {
+        let limiter = ConnectionLimiter::new(4);
+        let [one, first, second, third] = [1, 2, 2, 2].map(|n| admit(&limiter, host(n)));
+        let newcomer = admit(&limiter, host(3));
+        assert_eq!([&one, &first, &second, &third].map(is_evicted), [false, true, false, false]);
+        assert_eq!(limiter.table().open.len(), 4);
         drop(first);
-        assert_eq!(places.table().open.len(), 4, "it had lost its place");
-        let _again = admit(&places, host(2));
-        assert!(is_lost(&second) && !is_lost(&newcomer));
+        assert_eq!(limiter.table().open.len(), 4, "dropping an evicted permit should not free a slot");
+        let _again = admit(&limiter, host(2));
+        assert!(is_evicted(&second) && !is_evicted(&newcomer));
         drop(newcomer);
-        assert_eq!(places.table().open.len(), 3);
+        assert_eq!(limiter.table().open.len(), 3);
     }
 
     #[test]
     fn busy_connections_stay_open() {
-        let places = ConnectionLimiter::new(1);
-        let place = admit(&places, host(1));
-        let work = place.work();
-        assert!(places.admit(host(2), || ()).is_none());
+        let limiter = ConnectionLimiter::new(1);
+        let permit = admit(&limiter, host(1));
+        let work = permit.mark_busy();
+        assert!(limiter.admit(host(2), || ()).is_none());
         drop(work);
-        let _other = admit(&places, host(2));
-        assert!(is_lost(&place) && place.work().is_none());
+        let _other = admit(&limiter, host(2));
+        assert!(is_evicted(&permit) && permit.mark_busy().is_none());
     }
 
     #[test]
-    fn a_host_whose_connections_all_work_takes_no_place_from_others() {
-        let places = ConnectionLimiter::new(3);
+    fn host_with_only_busy_connections_does_not_evict_others() {
+        let limiter = ConnectionLimiter::new(3);
         let (first, second, probe) =
-            (admit(&places, host(1)), admit(&places, host(1)), admit(&places, host(2)));
-        let _work = [first.work(), second.work()];
-        assert!(places.admit(host(1), || ()).is_none() && !is_lost(&probe));
-        let _newcomer = admit(&places, host(3));
-        assert!(is_lost(&probe), "somebody who has none yet gets one");
+            (admit(&limiter, host(1)), admit(&limiter, host(1)), admit(&limiter, host(2)));
+        let _work = [first.mark_busy(), second.mark_busy()];
+        assert!(limiter.admit(host(1), || ()).is_none() && !is_evicted(&probe));
+        let _newcomer = admit(&limiter, host(3));
+        assert!(is_evicted(&probe), "a host without connections should be admitted");
     }
 
     #[test]
-    fn addresses_of_one_host_count_together() {
-        let places = ConnectionLimiter::new(3);
-        let of_one_host = |n| IpAddr::from([0x2001, 0xdb8, 0, 1, 0, 0, 0, n]);
-        let other = admit(&places, host(1));
-        let held: Vec<_> = (0..100).map(|n| admit(&places, of_one_host(n))).collect();
-        assert!(!is_lost(&other) && held.iter().filter(|place| !is_lost(place)).count() == 2);
+    fn addresses_in_one_ipv6_subnet_count_as_one_host() {
+        let limiter = ConnectionLimiter::new(3);
+        let subnet_addr = |n| IpAddr::from([0x2001, 0xdb8, 0, 1, 0, 0, 0, n]);
+        let other = admit(&limiter, host(1));
+        let permits: Vec<_> = (0..100).map(|n| admit(&limiter, subnet_addr(n))).collect();
+        assert!(!is_evicted(&other) && permits.iter().filter(|permit| !is_evicted(permit)).count() == 2);
     }
 }

@@ -1,331 +1,283 @@
-//! All limits on the resources that links, requests and streams can use, each with its reason.
+//! Resource limits for links, requests and streams, each with its rationale.
 
 pub(crate) mod connections;
 pub(crate) mod log_throttle;
 pub(crate) mod rate;
 
 pub use self::{
-    connections::{ConnectionLimiter, ConnectionPermit, Work},
+    connections::{BusyGuard, ConnectionLimiter, ConnectionPermit},
     log_throttle::LogThrottle,
 };
 
 use std::time::Duration;
 
-/// Size of a request's or an answer's body. Use a stream for more.
+/// Maximum size of a request or response body. Use a stream for larger payloads.
 pub const REQUEST_MAX: usize = 1024 * 1024;
-/// Requests of this member that have not ended: enough for ten thousand at once, at 300 bytes each. Their
-/// bodies are limited by [`REQUEST_BYTES_TOTAL`].
+/// Maximum number of outstanding outgoing requests: enough for ten thousand concurrent requests, at 300 bytes each. Their bodies are limited by [`REQUEST_BYTES_TOTAL`].
 pub const REQUESTS_OUT_MAX: usize = 16 * 1024;
-/// Requests of this member being sent to one peer at a time. Further ones wait.
+/// Maximum number of requests in flight to one peer. Further requests are queued.
 pub const REQUESTS_PER_PEER: usize = 1024;
-/// Requests that one peer may have open here: a quarter more than it sends, because cancellations may arrive
-/// late.
+/// Maximum number of open incoming requests per peer. This is 25 % above the sender's limit, because cancellations may arrive late.
 pub const REQUESTS_FROM_PEER: usize = REQUESTS_PER_PEER + REQUESTS_PER_PEER / 4;
-/// Message streams from this member to one peer. Further ones are refused. If nobody reads them they hold 80
-/// MiB (five quarters of [`STREAM_FIRST`] each), plus 20 MiB for [`STREAM_WIDE_PER_PEER`].
+/// Maximum number of outgoing message streams per peer. Further streams are refused. If left unread, they buffer 80 MiB (1.25 × [`STREAM_INITIAL_WINDOW`] each), plus 20 MiB for [`STREAM_EXTRA_WINDOW_PER_PEER`].
 pub const STREAMS_PER_PEER: usize = 1024;
-/// Message streams that one peer may have open here (see [`REQUESTS_FROM_PEER`]). It also gets at most half
-/// of what is left of [`STREAMS_TOTAL`], so that four peers cannot lock out all others.
+/// Maximum number of open incoming message streams per peer (see [`REQUESTS_FROM_PEER`]). A peer is also limited to half of what remains of [`STREAMS_TOTAL`], so that four peers cannot lock out all others.
 pub const STREAMS_FROM_PEER: usize = STREAMS_PER_PEER + STREAMS_PER_PEER / 4;
-/// Message streams in total, in each direction. If nobody reads them they hold 320 MiB, plus 80 MiB for
-/// [`STREAM_WIDE_TOTAL`].
+/// Maximum total number of message streams in each direction. If left unread, they buffer 320 MiB, plus 80 MiB for [`STREAM_EXTRA_WINDOW_TOTAL`].
 pub const STREAMS_TOTAL: usize = 4096;
-/// Size of one message on a stream.
+/// Maximum size of a stream message.
 pub const STREAM_MESSAGE_MAX: usize = 1024 * 1024;
-/// Bytes of incomplete messages from one peer: 16 of the largest. Its other streams wait until one is
-/// complete.
+/// Maximum bytes of incomplete messages per peer: 16 messages of the maximum size. At the limit, the peer's other streams wait until a message is complete.
 pub const STREAM_BYTES_PER_PEER: usize = 16 * STREAM_MESSAGE_MAX;
-/// The same for all peers together. Above it, the largest message of the peer with the most bytes is dropped.
+/// Maximum bytes of incomplete messages across all peers. Beyond this, the largest message of the peer with the most buffered data is dropped.
 pub const STREAM_BYTES_TOTAL: usize = 128 * STREAM_MESSAGE_MAX;
-/// Bytes of incomplete or unanswered requests that one peer may have here.
+/// Maximum bytes of incomplete or unanswered incoming requests per peer.
 pub const REQUEST_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
-/// Bytes of answers that one peer may leave unread. Further ones are refused.
-pub const ANSWER_BYTES_PER_PEER: usize = 16 * 1024 * 1024;
-/// Bytes of incomplete or unanswered requests in total, in each direction.
+/// Maximum bytes of responses that one peer may leave unread. Further responses are refused.
+pub const RESPONSE_BYTES_PER_PEER: usize = 16 * 1024 * 1024;
+/// Maximum total bytes of incomplete or unanswered requests in each direction.
 pub const REQUEST_BYTES_TOTAL: usize = 64 * 1024 * 1024;
-/// Bytes of incomplete answers from one peer: what it may leave unread on its side, plus one answer in
-/// transit. A peer that respects its own limit stays below.
-pub const ANSWERS_FROM_PEER: usize = ANSWER_BYTES_PER_PEER + REQUEST_MAX;
-/// The same for all peers together. Above it, the largest answer of the peer with the most bytes is dropped.
-pub const ANSWERS_TOTAL: usize = 128 * REQUEST_MAX;
-/// Size of a failure's text. Longer texts are cut.
+/// Maximum bytes of incomplete responses received from one peer: the peer's own limit on unread responses, plus one response in transit. A peer that enforces its limit never exceeds this.
+pub const RESPONSE_BYTES_FROM_PEER: usize = RESPONSE_BYTES_PER_PEER + REQUEST_MAX;
+/// Maximum bytes of incomplete responses across all peers. Beyond this, the largest response of the peer with the most buffered data is dropped.
+pub const RESPONSE_BYTES_TOTAL: usize = 128 * REQUEST_MAX;
+/// Maximum size of a failure's text. Longer text is truncated.
 pub const FAILURE_TEXT_MAX: usize = 1024;
-/// For how long requests to a member fail at once after it could not be reached.
-pub const REDIAL_WAIT: Duration = Duration::from_secs(1);
-/// Unreachable members that are remembered.
-pub const DEAD_MAX: usize = 1024;
-/// The longest time limit of a request. Longer ones are reduced to it.
+/// Period after a failed dial during which requests to that member fail immediately.
+pub const REDIAL_BACKOFF: Duration = Duration::from_secs(1);
+/// Maximum number of members tracked as unreachable.
+pub const UNREACHABLE_MEMBERS_MAX: usize = 1024;
+/// Maximum request timeout. Longer timeouts are clamped to this value.
 pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
-/// Transitions kept in the history: an hour of severe trouble in a network of 1000 members.
+/// Maximum number of transitions in the history: enough for an hour of severe disruption in a network of 1000 members.
 pub const HISTORY_MAX: usize = 4096;
 
-/// Requests answered at a time. Further ones are refused as busy. A waiting task costs about 1 kB.
+/// Maximum number of requests handled concurrently. Further requests are rejected as busy. A waiting task costs about 1 kB.
 pub const HANDLERS_MAX: usize = 8192;
-/// Requests of one member answered at a time: as many as one member sends at a time. One member also gets at
-/// most half of what is left, so that a few members with slow requests cannot lock out the others.
+/// Maximum number of requests from one member handled concurrently, which matches the sender's limit. A member is also limited to half of the remaining capacity, so that a few members with slow requests cannot lock out all others.
 pub const HANDLERS_PER_MEMBER: usize = REQUESTS_PER_PEER;
-/// Time for one answer. After that the caller gets an error, and the handler's future is dropped.
-pub const HANDLER_LIMIT: Duration = Duration::from_secs(30);
-/// Events buffered for one subscriber. Above it the oldest are dropped. A thousand members may come up at
-/// once.
+/// Timeout for handling a request. On expiry, the caller receives an error and the handler's future is dropped.
+pub const HANDLER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of events buffered per subscriber, sized for a thousand members coming up at once. Beyond this, the oldest events are dropped.
 pub const EVENTS_MAX: usize = 4_096;
-/// How long the events since the start are kept for the first subscriber: longer than joining takes. A program
-/// without one needs no memory for them.
-pub const FIRST_EVENTS_KEPT: Duration = Duration::from_secs(60);
-/// Bytes of broadcasts buffered for one subscriber: four times what a member accepts from one author at once.
+/// Period for which events since startup are retained for the first subscriber. It is longer than a join takes, and frees the memory in programs that never subscribe.
+pub const STARTUP_EVENTS_RETENTION: Duration = Duration::from_secs(60);
+/// Maximum bytes of broadcasts buffered per subscriber: eight times [`BROADCAST_BURST`].
 pub const EVENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Size of the application's gossip, and of an answer to it. It is sent twice per Δ.
+/// Maximum size of an application gossip message or its response. Gossip is sent twice per Δ.
 pub const GOSSIP_MAX: usize = 64 * 1024;
-/// Bytes added to the size of each broadcast in all quotas, for the cost of keeping, checking and announcing
-/// it.
+/// Bytes added to the size of each broadcast in all quotas, to account for storing, verifying and announcing it.
 pub const BROADCAST_OVERHEAD: usize = 512;
-/// Bytes per second that a member accepts from one author. A flooding author can cause this much traffic at
-/// every member.
+/// Bytes per second that a member accepts from one author. This bounds the traffic that a flooding author can cause at each member.
 pub const BROADCAST_RATE: u64 = 1024 * 1024;
-/// Bytes that a member accepts from one author at once. Half of what is kept, so that broadcasts within the
-/// quota are always fetched before they are dropped.
-pub const BROADCAST_BURST: u64 = BROADCAST_KEPT_PER_AUTHOR as u64 / 2;
-/// Bytes of one author's broadcasts kept for others. The oldest are dropped first.
-pub const BROADCAST_KEPT_PER_AUTHOR: usize = 4 * 1024 * 1024;
-/// Bytes of broadcasts kept in total. Above it, the author with the most bytes loses its oldest.
-pub const BROADCAST_KEPT_BYTES: usize = 64 * 1024 * 1024;
-/// How long a broadcast is kept: longer than a restart or a short partition.
-pub const BROADCAST_KEPT_TIME: Duration = Duration::from_secs(600);
-/// Runs of one author followed at a time, for an author that restarts before everybody has caught up.
+/// Burst size, in bytes, that a member accepts from one author. It is half of the per-author storage limit, so that broadcasts within the quota are always fetched before they are evicted.
+pub const BROADCAST_BURST: u64 = BROADCAST_STORED_PER_AUTHOR as u64 / 2;
+/// Maximum bytes of broadcasts stored per author for relaying. The oldest are evicted first.
+pub const BROADCAST_STORED_PER_AUTHOR: usize = 4 * 1024 * 1024;
+/// Maximum total bytes of stored broadcasts. Beyond this, the oldest broadcast of the author with the most stored data is evicted.
+pub const BROADCAST_STORED_BYTES: usize = 64 * 1024 * 1024;
+/// Retention period of a broadcast, long enough to cover a restart or a short partition.
+pub const BROADCAST_RETENTION: Duration = Duration::from_secs(600);
+/// Maximum number of runs tracked per author, in case an author restarts before all members have caught up.
 pub const BROADCAST_RUNS_MAX: usize = 4;
-/// Broadcasts of one run that are requested or wait for earlier ones.
+/// Maximum number of broadcasts per run that have been requested or are waiting for earlier ones.
 pub const BROADCAST_WINDOW: usize = 32;
-/// Bytes of broadcasts that wait for earlier ones. Above it, only the next one of each run is requested.
+/// Maximum bytes of broadcasts buffered out of order. Beyond this, only the next broadcast of each run is requested.
 pub const BROADCAST_WAITING_BYTES: usize = 16 * 1024 * 1024;
-/// Requests for broadcasts in progress.
+/// Maximum number of broadcast requests in flight.
 pub const BROADCAST_PULLS_MAX: usize = 512;
-/// Requests for broadcasts to one neighbour, and from it.
+/// Maximum number of broadcast requests per neighbour, in each direction.
 pub const BROADCAST_PULLS_PER_PEER: usize = 64;
-/// Runs of which one neighbour may offer more than this member has. It is asked again for those that had no
-/// room.
+/// Maximum number of runs for which one neighbour's offers of missing broadcasts are tracked. Offers that do not fit are requested again later.
 pub const BROADCAST_OFFERS_PER_PEER: usize = 512;
-/// Bytes of a turn's budget added for each broadcast: its signature check takes as long as reading this many
-/// bytes.
+/// Bytes charged to a turn's budget for each broadcast. Verifying its signature takes as long as reading this many bytes.
 pub const BROADCAST_CHECK_COST: usize = 4 * 1024;
-/// Broadcasts requested from one neighbour, over the life of its link, only to check whether an author has
-/// signed two with one number.
-pub const BROADCAST_DOUBTS_MAX: u32 = 8;
-/// Bytes of broadcasts sent to one neighbour per second. The burst is twice of all that is kept.
-pub const BROADCAST_GIVEN_RATE: u64 = 4 * 1024 * 1024;
-/// See [`BROADCAST_GIVEN_RATE`].
-pub const BROADCAST_GIVEN_BURST: u64 = 2 * BROADCAST_KEPT_BYTES as u64;
-/// How long a neighbour is ignored after it sent an invalid signature. Doubles up to [`BROADCAST_DEAF_MAX`].
-pub const BROADCAST_DEAF: Duration = Duration::from_secs(1);
-/// See [`BROADCAST_DEAF`].
-pub const BROADCAST_DEAF_MAX: Duration = Duration::from_secs(60);
+/// Maximum number of broadcasts requested from one neighbour, over the lifetime of the link, solely to check for equivocation (two broadcasts signed with the same sequence number).
+pub const BROADCAST_EQUIVOCATION_CHECKS_MAX: u32 = 8;
+/// Bytes of broadcasts sent to one neighbour per second. The burst size is twice the total storage limit.
+pub const BROADCAST_UPLOAD_RATE: u64 = 4 * 1024 * 1024;
+/// Burst size for [`BROADCAST_UPLOAD_RATE`].
+pub const BROADCAST_UPLOAD_BURST: u64 = 2 * BROADCAST_STORED_BYTES as u64;
+/// Initial period for which a neighbour is ignored after sending an invalid signature. Doubles up to [`BROADCAST_PENALTY_MAX`].
+pub const BROADCAST_PENALTY: Duration = Duration::from_secs(1);
+/// Upper bound for [`BROADCAST_PENALTY`].
+pub const BROADCAST_PENALTY_MAX: Duration = Duration::from_secs(60);
 
-/// Links of all kinds: at 20 kB each, 40 MB. The core needs far fewer, and closes those that it does not
-/// need.
+/// Maximum number of links of any kind: 40 MB at 20 kB each. The core needs far fewer, and closes links that it does not need.
 pub const LINKS_MAX: usize = 2048;
-/// Incoming handshakes, in progress or failed recently, above which others have to prove their address
-/// (Retry). A handshake costs 140 µs and 28 kB, a Retry 5 µs and no memory.
+/// Number of pending or recently failed incoming handshakes above which peers must validate their address with a Retry. A handshake costs 140 µs and 28 kB, a Retry 5 µs and no memory.
 pub const HALF_OPEN_RETRY: usize = 16;
-/// Handshakes at once with hosts that have not proved their address; after that, one per [`UNPROVED_REFILL`]. The others
-/// prove it first, which costs them a round trip. The address may be forged, so these handshakes count for no host.
-pub const UNPROVED_BURST: u32 = 16;
-/// See [`UNPROVED_BURST`].
-pub const UNPROVED_REFILL: Duration = Duration::from_millis(200);
-/// Incoming handshakes. Further ones are refused.
+/// Burst size for handshakes from unvalidated addresses, refilled at one per [`UNVALIDATED_REFILL`]. Further peers must validate their address first, which costs a round trip. These handshakes are not charged to any host, since the address may be spoofed.
+pub const UNVALIDATED_BURST: u32 = 16;
+/// Refill interval for [`UNVALIDATED_BURST`].
+pub const UNVALIDATED_REFILL: Duration = Duration::from_millis(200);
+/// Maximum number of pending incoming handshakes. Further handshakes are refused.
 pub const HALF_OPEN_MAX: usize = 64;
-/// When there is no room, the oldest handshake of the host that has the most gives way to one of a host that
-/// has fewer. It gives way to one of the same host only after this time, since an honest handshake takes two
-/// round trips and some work. Otherwise a stranger could lock out everyone with 64 handshakes per
-/// [`HANDSHAKE_TIMEOUT`].
-pub const HALF_OPEN_PATIENCE: Duration = Duration::from_secs(1);
-/// Incoming handshakes accepted at once; after that, one per [`ACCEPT_REFILL`]. Each costs 0.9 ms of CPU, so
-/// a flood uses a quarter of a core. Others wait, and are repeated by their sender after a second. This is
-/// enough for 128 members that start at once on 2 cores (each accepts about 20 per second), and for all ring
-/// neighbours returning together.
+/// Minimum age at which a pending handshake can be evicted by another from the same host. A legitimate handshake needs two round trips and some processing time.
+///
+/// At capacity, a host with fewer handshakes evicts the oldest handshake of the host with the most, regardless of age. Without eviction, an attacker could lock out all peers with 64 handshakes per [`HANDSHAKE_TIMEOUT`].
+pub const HALF_OPEN_GRACE: Duration = Duration::from_secs(1);
+/// Burst size for incoming handshakes, refilled at one per [`ACCEPT_REFILL`]. Each costs 0.9 ms of CPU time, so a flood uses a quarter of a core. Excess handshakes are delayed until the sender retransmits after a second. This is enough for 128 members starting concurrently on 2 cores (each accepts about 20 per second), and for all ring neighbours reconnecting together.
 pub const ACCEPTS_BURST: u32 = 512;
-/// See [`ACCEPTS_BURST`].
+/// Refill interval for [`ACCEPTS_BURST`].
 pub const ACCEPT_REFILL: Duration = Duration::from_millis(5);
-/// The first handshakes of each host have a budget of their own. Otherwise a flood from a dozen hosts, each within
-/// [`ACCEPTS_PER_HOST`], delays every newcomer by seconds.
+/// Burst size of a separate budget for the first handshakes of each host. Without it, a flood from a dozen hosts, each within [`ACCEPTS_PER_HOST`], would delay every joining member by seconds.
 pub const FIRST_ACCEPTS_BURST: u32 = 64;
-/// See [`FIRST_ACCEPTS_BURST`]. Together with [`ACCEPT_REFILL`] it is a quarter of a core.
+/// Refill interval for [`FIRST_ACCEPTS_BURST`]. Together with [`ACCEPT_REFILL`], it allows a quarter of a core.
 pub const FIRST_ACCEPT_REFILL: Duration = Duration::from_millis(20);
-/// How many handshakes of one host are its first ones.
+/// Number of handshakes per host that are charged to [`FIRST_ACCEPTS_BURST`].
 pub const FIRST_ACCEPTS_PER_HOST: u32 = 1;
-/// After so much time, a host has one of them again. So 500 hosts use up that budget, not a dozen.
+/// Refill interval for [`FIRST_ACCEPTS_PER_HOST`]. Exhausting the first-handshake budget thus takes 500 hosts rather than a dozen.
 pub const FIRST_ACCEPT_REFILL_PER_HOST: Duration = Duration::from_secs(10);
-/// The same for one host: a tenth of the total rate, so that a few hosts cannot lock out the others. 128
-/// members may run on one host and connect twice.
+/// Burst size for incoming handshakes from one host, enough for 128 members on that host to connect twice. It refills at a tenth of the total rate, so that a few hosts cannot lock out all others.
 pub const ACCEPTS_PER_HOST: u32 = 256;
-/// See [`ACCEPTS_PER_HOST`].
+/// Refill interval for [`ACCEPTS_PER_HOST`].
 pub const ACCEPT_REFILL_PER_HOST: Duration = Duration::from_millis(40);
-/// An IPv6 /64 may be one host or a whole cluster. It gets the budget of this many addresses, so one cannot use it up.
+/// Budget of an IPv6 /64, as a multiple of the per-address budget. A /64 may be one host or a whole cluster, so a single address must not be able to exhaust it.
 pub const ADDRS_PER_SUBNET: u32 = 2;
-/// Handshakes at once from an address in a member's note, before it competes with outsiders; after that, one per
-/// [`ACCEPT_REFILL_PER_MEMBER`]. A correct member dials once in 5 s.
+/// Burst size for handshakes from an address in a member's note, refilled at one per [`ACCEPT_REFILL_PER_MEMBER`]. Further handshakes compete with those of non-members. A correct member dials once every 5 s.
 pub const ACCEPTS_PER_MEMBER: u32 = 4;
-/// See [`ACCEPTS_PER_MEMBER`].
+/// Refill interval for [`ACCEPTS_PER_MEMBER`].
 pub const ACCEPT_REFILL_PER_MEMBER: Duration = Duration::from_secs(2);
-/// The same for all members together, enough for all ring neighbours twice; after that, one per [`MEMBER_ACCEPT_REFILL`].
+/// Burst size for handshakes from all members combined, refilled at one per [`MEMBER_ACCEPT_REFILL`]. This is enough for all ring neighbours to connect twice.
 pub const MEMBER_ACCEPTS_BURST: u32 = 128;
-/// See [`MEMBER_ACCEPTS_BURST`]. A tenth of a core.
+/// Refill interval for [`MEMBER_ACCEPTS_BURST`], which allows a tenth of a core.
 pub const MEMBER_ACCEPT_REFILL: Duration = Duration::from_millis(10);
-/// A timer that fires this late shows that the member is short of CPU time: it has missed a ping by then.
+/// Timer lag above which the member is considered overloaded. With this much lag, it has already missed a ping.
 pub const OVERLOAD_LAG: Duration = Duration::from_millis(150);
-/// For this long after such a timer, handshakes of outsiders are accepted in batches. Longer than
-/// [`OVERLOAD_BATCH_PERIOD`], so that load shedding does not end in the idle time between two batches.
-pub const OVERLOAD_MEMORY: Duration = Duration::from_secs(3);
-/// Handshakes of outsiders in one batch. Newcomers that are admitted together can share their announcements.
+/// Period after a lagging timer during which handshakes from non-members are accepted in batches. It is longer than [`OVERLOAD_BATCH_PERIOD`], so that load shedding does not end in the idle time between two batches.
+pub const OVERLOAD_COOLDOWN: Duration = Duration::from_secs(3);
+/// Maximum number of non-member handshakes per batch. Joining members that are admitted together can share their announcements.
 pub const OVERLOAD_BATCH: u32 = 32;
-/// Of those, from one IPv4 address or IPv6 /64: half. So it cannot starve others, but two of them can, and hosts that share it
-/// can starve each other.
+/// Maximum number of handshakes per batch from one IPv4 address or IPv6 /64. A single source cannot starve the rest, but two sources can, and hosts that share a source can starve each other.
 pub const OVERLOAD_BATCH_PER_HOST: u32 = OVERLOAD_BATCH / 2;
-/// The time from the start of one batch to the next.
+/// Interval between the starts of consecutive batches.
 pub const OVERLOAD_BATCH_PERIOD: Duration = Duration::from_secs(2);
-/// How long a Retry token is valid: quinn's default. A used one is remembered for as long.
+/// Lifetime of a Retry token (quinn's default). Used tokens are remembered for the same period.
 pub const RETRY_TOKEN_LIFETIME: Duration = Duration::from_secs(15);
-/// Time for a handshake, in both directions, and for the peer's first byte after it.
+/// Timeout for an incoming or outgoing handshake, and for the peer's first byte after it.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Dials in progress. More would overflow the receive buffers when a whole cluster starts.
+/// Maximum number of concurrent dials. More would overflow the receive buffers when a whole cluster starts.
 pub const DIALS_MAX: usize = 4;
-/// A pending dial no longer counts towards [`DIALS_MAX`] after this time, so that dead addresses and peers that stall
-/// their handshake do not delay others.
-pub const DIAL_PATIENCE: Duration = Duration::from_secs(1);
-/// The same for a seed. A newcomer waits only 4Δ for all its contacts (R16), so dead ones must not keep the others queued.
-/// Where a handshake takes longer than this, more than [`DIALS_MAX`] seeds are dialled at once.
-pub const SEED_DIAL_PATIENCE: Duration = Duration::from_millis(50);
-/// Dials, including those that no longer count towards [`DIALS_MAX`].
-pub const DIALS_SILENT_MAX: usize = 64;
-/// How often a dial knocks at an address to which the last dial failed. If a tenth of all packets is lost, one
-/// of 150 such dials does not reach a member that is there.
-pub const KNOCKS: u32 = 3;
-/// The wait after the first knock, longer than any round trip. It doubles with each further one.
-pub const KNOCK_WAIT: Duration = Duration::from_millis(500);
-/// In this time, one dial to such an address does not knock: something on the way may let only QUIC pass.
-pub const DIAL_WITHOUT_KNOCK: Duration = Duration::from_secs(1800);
-/// Addresses to which the last dial failed. A further one takes the place of another.
-pub const DOUBTFUL_MAX: usize = 4096;
-/// Dials in the queue. Further ones fail at once.
+/// Time after which a pending dial no longer counts towards [`DIALS_MAX`], so that dead addresses and peers that stall their handshake do not delay other dials.
+pub const DIAL_SLOT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Like [`DIAL_SLOT_TIMEOUT`], but for seeds. A joining member waits only 4Δ for all its contacts (R16), so dead seeds must not hold up the queue. If handshakes take longer than this, more than [`DIALS_MAX`] seeds are dialled concurrently.
+pub const SEED_DIAL_SLOT_TIMEOUT: Duration = Duration::from_millis(50);
+/// Maximum number of pending dials, including those that no longer count towards [`DIALS_MAX`].
+pub const DIALS_PENDING_MAX: usize = 64;
+/// Number of probes sent when dialling an address whose last dial failed. At 10 % packet loss, one in 150 such dials fails to reach a running member.
+pub const DIAL_PROBES: u32 = 3;
+/// Timeout of the first dial probe, longer than any round trip. It doubles with each further probe.
+pub const DIAL_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Interval at which one dial to an unreachable address skips probing, in case a middlebox only lets QUIC through.
+pub const DIAL_PROBE_BYPASS_INTERVAL: Duration = Duration::from_secs(1800);
+/// Maximum number of tracked addresses whose last dial failed. At the limit, a new entry replaces an existing one.
+pub const UNREACHABLE_ADDRS_MAX: usize = 4096;
+/// Maximum number of queued dials. Further dials fail immediately.
 pub const DIALS_WAITING_MAX: usize = 1024;
-/// How long a second link to a member waits for a sign of life on the first one, before it replaces it.
-pub const SPARE_WAIT: Duration = Duration::from_secs(2);
-/// A silent link is closed after this time: at least three ping intervals.
+/// Time that a second link to a member waits for activity on the first link before replacing it.
+pub const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time after which an idle link is closed. It spans at least three ping intervals.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval of the pings that keep a link with open requests alive: a third of [`IDLE_TIMEOUT`].
+/// Keep-alive interval for links with open requests: a third of [`IDLE_TIMEOUT`].
 pub const KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// Minimum interval between stateless resets, to prevent loops.
 pub const RESET_INTERVAL: Duration = Duration::from_millis(20);
-/// Minimum of the congestion window. At 40 % packet loss it halves the delay of gossip.
+/// Minimum congestion window. At 40 % packet loss, this floor halves gossip latency.
 pub const WINDOW_FLOOR: u64 = 16 * 1024;
-/// QUIC's receive window of a stream, which is the same for all streams of a link. A quarter more than
-/// [`STREAM_WIDE`], because quinn announces new room only once it is an eighth of the whole.
+/// QUIC receive window of each stream; all streams of a link use the same value. It is 25 % larger than [`STREAM_WINDOW_MAX`], because quinn only sends a window update once an eighth of the window has been freed.
 pub const STREAM_WINDOW: u32 = 1280 * 1024;
-/// The first window of a message stream. An unread stream holds no more than this.
-pub const STREAM_FIRST: u64 = 64 * 1024;
-/// The largest window of a message stream, reached once the program has read as much. Allows 10 MB/s at a
-/// round trip of 100 ms.
-pub const STREAM_WIDE: u64 = 1024 * 1024;
-/// Bytes beyond [`STREAM_FIRST`] granted to all message streams of one peer.
-pub const STREAM_WIDE_PER_PEER: u64 = 16 * STREAM_WIDE;
-/// The same for all peers together. When it is used up, windows stop growing.
-pub const STREAM_WIDE_TOTAL: u64 = 64 * STREAM_WIDE;
-/// Lanes that have a [`STREAM_WINDOW`] of their own while the core does not read them: 80 MiB. Otherwise a
-/// blocked lane would block the other lanes of its link.
-pub const LANES_WIDE_MAX: usize = 64;
-/// The receive window of a link, without [`LANES_WIDE_MAX`] and without the grants of message streams. More
-/// than [`SEND_WINDOW`] plus three times [`LANE_RESERVE`], so that less important lanes cannot fill it.
+/// Initial window of a message stream. An unread stream buffers no more than this.
+pub const STREAM_INITIAL_WINDOW: u64 = 64 * 1024;
+/// Maximum window of a message stream, reached once the application has read that many bytes. Allows 10 MB/s at a round-trip time of 100 ms.
+pub const STREAM_WINDOW_MAX: u64 = 1024 * 1024;
+/// Maximum bytes granted beyond [`STREAM_INITIAL_WINDOW`] across all message streams of one peer.
+pub const STREAM_EXTRA_WINDOW_PER_PEER: u64 = 16 * STREAM_WINDOW_MAX;
+/// Maximum bytes granted beyond [`STREAM_INITIAL_WINDOW`] across all peers. Once this is exhausted, windows stop growing.
+pub const STREAM_EXTRA_WINDOW_TOTAL: u64 = 64 * STREAM_WINDOW_MAX;
+/// Maximum number of lanes that get a dedicated [`STREAM_WINDOW`] while the core is not reading them (80 MiB in total). Without it, a blocked lane would stall the other lanes of its link.
+pub const LANE_EXTRA_WINDOWS_MAX: usize = 64;
+/// Base receive window of a link, excluding [`LANE_EXTRA_WINDOWS_MAX`] and the credit granted to message streams. It exceeds [`SEND_WINDOW`] plus three times [`LANE_RESERVE`], so that lower-priority lanes cannot fill it.
 pub const LINK_WINDOW: u32 = 512 * 1024;
-/// Unacknowledged bytes on the streams of a link.
+/// Maximum unacknowledged bytes across the streams of a link.
 pub const SEND_WINDOW: u64 = 256 * 1024;
-/// Additional unacknowledged bytes for message streams whose window has grown beyond [`STREAM_FIRST`].
-pub const SEND_WIDE: u64 = 4 * STREAM_WIDE;
-/// Additional unacknowledged bytes for each lane over the less important ones. So neither requests and
-/// streams that fill [`SEND_WINDOW`] nor other lanes can delay an accusation.
+/// Additional unacknowledged bytes allowed for message streams whose window has grown beyond [`STREAM_INITIAL_WINDOW`].
+pub const SEND_WINDOW_EXTRA: u64 = 4 * STREAM_WINDOW_MAX;
+/// Additional unacknowledged bytes that each lane is allowed over lower-priority lanes. This keeps other lanes, and requests and streams that fill [`SEND_WINDOW`], from delaying an accusation.
 pub const LANE_RESERVE: u64 = 64 * 1024;
-/// Streams that a peer may open as lanes: three, and some for lanes of later versions, which are refused.
+/// Maximum number of streams that a peer may open as lanes: three, plus headroom for lanes of future versions, which are refused.
 pub const LANE_STREAMS_MAX: u32 = 8;
-/// Streams that a peer may open at first. Each costs 100 bytes, even if it is never opened. A peer that uses
-/// half of its credit gets twice as much, up to [`PEER_STREAMS_MAX`].
+/// Initial number of streams that a peer may open. Each costs 100 bytes, even if it is never opened. The credit doubles whenever the peer uses half of it, up to [`PEER_STREAMS_MAX`].
 pub const STREAMS_IDLE: u32 = 8;
-/// Streams that a peer may open once it has opened [`STREAMS_TURNS`] times its credit, even if few at a time.
-/// New credit is announced in steps of an eighth of this.
+/// Stream credit that a peer can reach with little concurrency, by opening [`STREAMS_TURNOVER`] times its current credit. New credit is announced in steps of an eighth of this value.
 pub const STREAMS_BUSY: u64 = 64;
-/// See [`STREAMS_BUSY`].
-pub const STREAMS_TURNS: u64 = 4;
-/// Streams of all types that a peer may have open: the sum of the limits for each type.
-pub const PEER_STREAMS_MAX: usize = REQUESTS_FROM_PEER + STREAMS_FROM_PEER + PLUMBING_STREAMS;
-/// Streams for gossip and broadcast, one or two each, and for streams whose type is not known yet.
-pub const PLUMBING_STREAMS: usize = 64;
-/// Bytes queued on one lane to one peer. The core stops much earlier, at its own `LANE_QUEUE_MAX`. If it does
-/// not, the link is closed.
+/// Multiple of its stream credit that a peer must open before the credit grows towards [`STREAMS_BUSY`].
+pub const STREAMS_TURNOVER: u64 = 4;
+/// Maximum number of open streams of all types per peer: the sum of the per-type limits.
+pub const PEER_STREAMS_MAX: usize = REQUESTS_FROM_PEER + STREAMS_FROM_PEER + INTERNAL_STREAMS;
+/// Number of streams reserved for gossip and broadcast (one or two each) and for streams whose type is not yet known.
+pub const INTERNAL_STREAMS: usize = 64;
+/// Maximum bytes queued on one lane to one peer. Exceeding it closes the link, but the core normally stops much earlier, at its own `LANE_QUEUE_MAX`.
 pub const LANE_BYTES_MAX: usize = 2 * ifrit_core::limits::LANE_QUEUE_MAX;
-/// Received pings that wait for the core. Further ones are dropped, as in a network.
+/// Maximum number of received pings queued for the core. Further pings are dropped, like lost packets.
 pub const PINGS_WAITING_MAX: usize = 4096;
-/// Pings and pongs accepted from one link at once, and per second after that. A monitor sends 10 per second
-/// and gets as many answers. One UDP packet can carry 40 pings, each of which needs an answer of its own.
+/// Burst size for pings and pongs accepted from one link. A monitor sends 10 pings per second and receives as many pongs. One UDP packet can carry 40 pings, each of which needs its own pong.
 pub const PINGS_BURST: u32 = 128;
-/// See [`PINGS_BURST`].
+/// Refill rate for [`PINGS_BURST`].
 pub const PINGS_PER_SECOND: u32 = 64;
-/// How long quinn delays an acknowledgement: the default of RFC 9000, section 18.2.
+/// Time by which quinn delays an acknowledgement: the default from RFC 9000, section 18.2.
 pub const ACK_DELAY: Duration = Duration::from_millis(25);
-/// UDP datagrams waiting to be sent. Above it, strangers get no answers.
+/// Maximum number of UDP datagrams queued for sending. Beyond this, unknown peers get no response.
 pub const PACKETS_WAITING_MAX: usize = 1024;
-/// UDP datagrams sent for one link before the next one has its turn.
+/// Maximum number of UDP datagram batches sent on one link before the next link is serviced.
 pub const BATCHES_PER_SERVICE: usize = 16;
-/// UDP datagrams in one batch. All systems that support segmentation offload accept this many.
+/// Maximum number of UDP datagrams per batch. Every system that supports segmentation offload accepts this many.
 pub const BATCH_SEGMENTS: usize = 10;
 
-/// Work for received stream data in one turn, in [units of the core](ifrit_core::limits::FRAME_WORK), of
-/// which a byte of an application's stream is one: about 5 ms. Pings, pongs and timers come first in each
-/// turn, so this is the longest that they wait.
+/// Budget for processing received stream data in one turn (about 5 ms), in the core's [work units](ifrit_core::limits::FRAME_WORK). One byte of an application stream costs one unit. Pings, pongs and timers are handled first in each turn, so this bounds their delay.
 pub const TURN_WORK: usize = 256 * 1024;
-/// When to offer frames again that the core has refused.
+/// Delay before retrying frames that the core has refused.
 pub const REFUSED_RETRY: Duration = Duration::from_millis(5);
-/// Member addresses that the CA gives to a new member. If a share p of all members lies, all n addresses are
-/// bad with probability pⁿ; and some members may have gone.
+/// Maximum number of member addresses that the CA gives to a new member. If a fraction p of members is Byzantine, all n addresses are bad with probability pⁿ. Some members may also have left.
 pub const CONTACTS_MAX: usize = 16;
-/// Members that are told when this member's process ends (R25). One correct one that gets the will is enough.
+/// Number of members notified when this member's process exits (R25). It is enough for one correct member to receive the will.
 pub const WILL_CONTACTS: usize = 8;
-/// Addresses of one seed that are tried.
+/// Maximum number of addresses tried per seed.
 pub const SEED_ADDRS_MAX: usize = 8;
-/// Interval at which log lines that others can cause are written, with the number of those left out. So a
-/// flood cannot fill the disk.
-pub const LOG_EVERY: Duration = Duration::from_secs(10);
-/// Size of a ping's payload, enough to distinguish pings.
+/// Minimum interval between log lines that peers can trigger, so that a flood cannot fill the disk. Each line reports how many were suppressed.
+pub const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum size of a ping payload, which only has to distinguish pings.
 pub const ECHO_MAX: usize = 64;
-/// Peers whose offences are counted individually. More would be too much to read, and too many series in the
-/// metrics of every member.
+/// Maximum number of peers whose offences are counted individually. More would be hard to read and would add too many series to every member's metrics.
 pub const OFFENDERS_MAX: usize = 32;
-/// Bytes of a trace that wait to be written: a disk that stalls for seconds under full traffic. Beyond it the
-/// trace has a gap.
+/// Maximum bytes of trace data waiting to be written: enough for a disk that stalls for seconds under full load. Exceeding it leaves a gap in the trace.
 pub const RECORD_WAITING_MAX: usize = 4 * 1024 * 1024;
 
-/// One peer's share of a common resource: its own limit, but at most a part of what is left. So a few peers
-/// at their limits cannot use up everything.
-pub(crate) fn fair_share(own: usize, left: usize, parts: usize) -> usize {
-    own.min(left.div_ceil(parts))
+/// Returns one peer's share of a common resource: its own limit, capped at a fraction of the remaining capacity. This prevents a few peers at their limits from exhausting the resource.
+pub(crate) fn fair_share(per_peer: usize, remaining: usize, parts: usize) -> usize {
+    per_peer.min(remaining.div_ceil(parts))
 }
 
-/// The limits that each member may choose for itself, because no other member relies on them.
+/// Limits that each member can configure independently, because no other member relies on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
-    /// Requests of this member that have not ended: [`REQUESTS_OUT_MAX`]. Further ones fail with
-    /// [`Busy`](crate::RequestError::Busy).
+    /// Maximum number of outstanding outgoing requests. Further requests fail with [`Busy`](crate::RequestError::Busy). Defaults to [`REQUESTS_OUT_MAX`].
     pub requests: usize,
-    /// Transitions kept in the history: [`HISTORY_MAX`].
+    /// Maximum number of transitions in the history. Defaults to [`HISTORY_MAX`].
     pub history: usize,
-    /// Bytes of broadcasts kept for others: [`BROADCAST_KEPT_BYTES`].
+    /// Maximum bytes of broadcasts stored for relaying. Defaults to [`BROADCAST_STORED_BYTES`].
     pub broadcast_kept: usize,
-    /// Requests answered at a time: [`HANDLERS_MAX`]. With 0, none are answered.
+    /// Maximum number of requests handled concurrently; 0 disables request handling. Defaults to [`HANDLERS_MAX`].
     pub handlers: usize,
-    /// Requests of one member answered at a time: [`HANDLERS_PER_MEMBER`].
+    /// Maximum number of requests from one member handled concurrently. Defaults to [`HANDLERS_PER_MEMBER`].
     pub handlers_per_member: usize,
-    /// Time for one answer: [`HANDLER_LIMIT`].
-    pub handler_time: Duration,
-    /// Events, and broadcasts, buffered for one subscriber: [`EVENTS_MAX`]. At least one.
+    /// Timeout for handling a request. Defaults to [`HANDLER_TIMEOUT`].
+    pub handler_timeout: Duration,
+    /// Maximum number of events, and of broadcasts, buffered per subscriber (at least one). Defaults to [`EVENTS_MAX`].
     pub events: usize,
-    /// Bytes of broadcasts buffered for one subscriber: [`EVENT_BYTES_MAX`].
+    /// Maximum bytes of broadcasts buffered per subscriber. Defaults to [`EVENT_BYTES_MAX`].
     pub event_bytes: usize,
 }
 
@@ -334,10 +286,10 @@ impl Default for Limits {
         Self {
             requests: REQUESTS_OUT_MAX,
             history: HISTORY_MAX,
-            broadcast_kept: BROADCAST_KEPT_BYTES,
+            broadcast_kept: BROADCAST_STORED_BYTES,
             handlers: HANDLERS_MAX,
             handlers_per_member: HANDLERS_PER_MEMBER,
-            handler_time: HANDLER_LIMIT,
+            handler_timeout: HANDLER_TIMEOUT,
             events: EVENTS_MAX,
             event_bytes: EVENT_BYTES_MAX,
         }

@@ -1,4 +1,4 @@
-//! Rate limits per client, in bounded memory.
+//! Per-client rate limiting in bounded memory.
 
 use ifrit_core::{
     Mono,
@@ -6,40 +6,39 @@ use ifrit_core::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// Clients remembered. Beyond that, all unknown ones share one bucket, so a flood of addresses costs no
-/// memory.
+/// Maximum number of tracked clients. Further clients share one bucket, so a flood of addresses uses no additional memory.
 const SOURCES_MAX: usize = 4096;
 
-/// Each client has `burst` requests at once, and one more per `refill`.
+/// A rate limiter that allows each client a burst of `burst` requests, refilled at one per `refill`.
 #[derive(Debug)]
-pub(crate) struct KeyedRateLimiter<Asker> {
+pub(crate) struct KeyedRateLimiter<K> {
     limit: RateLimit,
-    askers: BTreeMap<Asker, TokenBucket>,
-    others: TokenBucket,
+    buckets: BTreeMap<K, TokenBucket>,
+    overflow: TokenBucket,
 }
 
-impl<Asker: Ord> KeyedRateLimiter<Asker> {
+impl<K: Ord> KeyedRateLimiter<K> {
     pub(crate) fn new(burst: u32, refill: Duration) -> Self {
         Self {
             limit: RateLimit::every(burst.into(), refill),
-            askers: BTreeMap::new(),
-            others: TokenBucket::default(),
+            buckets: BTreeMap::new(),
+            overflow: TokenBucket::default(),
         }
     }
 
-    /// Whether this client may send a request now.
-    pub(crate) fn admits(&self, asker: &Asker, now: Mono) -> bool {
-        let shared = (self.askers.len() >= SOURCES_MAX).then_some(&self.others);
-        self.askers.get(asker).or(shared).is_none_or(|bucket| bucket.has(1, self.limit, now))
+    /// Returns `true` if the client may send a request now.
+    pub(crate) fn admits(&self, key: &K, now: Mono) -> bool {
+        let shared = (self.buckets.len() >= SOURCES_MAX).then_some(&self.overflow);
+        self.buckets.get(key).or(shared).is_none_or(|bucket| bucket.has(1, self.limit, now))
     }
 
-    /// Counts a request.
-    pub(crate) fn charge(&mut self, asker: Asker, now: Mono) {
-        if !self.askers.contains_key(&asker) && self.askers.len() >= SOURCES_MAX {
-            self.askers.retain(|_, bucket| !bucket.is_full(now));
+    /// Charges one request to the client.
+    pub(crate) fn charge(&mut self, key: K, now: Mono) {
+        if !self.buckets.contains_key(&key) && self.buckets.len() >= SOURCES_MAX {
+            self.buckets.retain(|_, bucket| !bucket.is_full(now));
         }
-        let room = self.askers.len() < SOURCES_MAX || self.askers.contains_key(&asker);
-        let bucket = if room { self.askers.entry(asker).or_default() } else { &mut self.others };
+        let fits = self.buckets.len() < SOURCES_MAX || self.buckets.contains_key(&key);
+        let bucket = if fits { self.buckets.entry(key).or_default() } else { &mut self.overflow };
         bucket.take(1, self.limit, now);
     }
 }
@@ -52,7 +51,7 @@ mod tests {
     const REFILL: Duration = Duration::from_secs(1);
 
     #[test]
-    fn useless_requests_run_out_and_come_back() {
+    fn bucket_is_exhausted_and_refills() {
         let mut limiter = KeyedRateLimiter::new(BURST, REFILL);
         let start = Mono(5_000_000_000);
         for _ in 0..BURST {
@@ -60,7 +59,7 @@ mod tests {
             limiter.charge(1, start);
         }
         assert!(!limiter.admits(&1, start));
-        assert!(limiter.admits(&2, start), "others are not concerned");
+        assert!(limiter.admits(&2, start), "other clients should be unaffected");
         assert!(!limiter.admits(&1, start + REFILL / 2));
         assert!(limiter.admits(&1, start + REFILL));
         limiter.charge(1, start + REFILL);
@@ -69,14 +68,14 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_whatever_the_number_of_sources() {
+    fn memory_is_bounded_for_any_number_of_sources() {
         let mut limiter = KeyedRateLimiter::new(BURST, REFILL);
         for n in 0..2 * SOURCES_MAX as u32 {
             limiter.charge(n, Mono(0));
         }
-        assert_eq!(limiter.askers.len(), SOURCES_MAX);
-        assert!(!limiter.admits(&u32::MAX, Mono(0)), "unknown ones share a bucket");
+        assert_eq!(limiter.buckets.len(), SOURCES_MAX);
+        assert!(!limiter.admits(&u32::MAX, Mono(0)), "untracked clients should share a bucket");
         limiter.charge(u32::MAX, Mono(0) + REFILL * 2);
-        assert_eq!(limiter.askers.len(), 1, "those that wait for nothing are forgotten");
+        assert_eq!(limiter.buckets.len(), 1, "full buckets should be evicted");
     }
 }

@@ -1,32 +1,32 @@
-//! The list of all metrics. The command's METRICS.md is generated from it, and tests compare both with a running member.
+//! Definitions of all metrics. The CLI's METRICS.md is generated from this list, and tests check both against a running member.
 
 use super::sample::MetricsSample;
 use ifrit_core::view::{RoundTrips, State};
 use prometheus_client::metrics::MetricType;
 
-/// One metric.
+/// The definition of a metric.
 #[derive(Clone, Copy, Debug)]
 pub struct Metric {
-    /// Without the prefix `ifrit_`, the unit, and `_total`.
+    /// Base name, without the `ifrit_` prefix or the unit and `_total` suffixes.
     name: &'static str,
-    /// A counter begins with 0 when the member starts, and its name ends in `_total`.
+    /// Metric type. Counters start at 0 when the member starts, and their names end in `_total`.
     pub kind: MetricType,
-    /// `bytes`, `seconds` or nothing.
+    /// Unit: `bytes`, `seconds` or empty.
     pub unit: &'static str,
-    /// The names of its labels, separated by commas.
+    /// Comma-separated label names.
     pub labels: &'static str,
-    /// What it means.
+    /// Help text.
     pub help: &'static str,
     pub(super) read: fn(&MetricsSample) -> Vec<Point>,
 }
 
 impl Metric {
-    /// Its name without unit and `_total`, which `prometheus-client` adds.
+    /// Returns the name without the unit and `_total` suffixes, which `prometheus-client` appends.
     pub(super) fn stem(&self) -> String {
         format!("ifrit_{}", self.name)
     }
 
-    /// Its name in Prometheus.
+    /// Returns the full Prometheus name.
     pub fn name(&self) -> String {
         let unit = if self.unit.is_empty() { String::new() } else { format!("_{}", self.unit) };
         let total = if self.kind == MetricType::Counter { "_total" } else { "" };
@@ -34,7 +34,7 @@ impl Metric {
     }
 }
 
-/// One value of a metric, with the values of its labels in the order of their names.
+/// A data point of a metric. Label values are in the same order as the label names.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Point {
     pub(super) labels: Vec<String>,
@@ -45,8 +45,8 @@ pub(super) struct Point {
 pub(super) enum Value {
     Count(u64),
     Number(f64),
-    /// The sum of a histogram, and the upper bound and count of each bucket.
-    Spread(f64, Vec<(f64, u64)>),
+    /// A histogram's sum, and the upper bound and count of each bucket.
+    Histogram(f64, Vec<(f64, u64)>),
 }
 
 fn count(value: u64) -> Vec<Point> {
@@ -57,19 +57,19 @@ fn number(value: f64) -> Vec<Point> {
     vec![Point { labels: Vec::new(), value: Value::Number(value) }]
 }
 
-fn each<'a>(values: impl IntoIterator<Item = (&'a str, u64)>) -> Vec<Point> {
+fn labelled<'a>(values: impl IntoIterator<Item = (&'a str, u64)>) -> Vec<Point> {
     let point = |(label, value): (&str, u64)| Point {
-        // A label must be one word.
+        // Label values must be single words.
         labels: vec![label.replace(' ', "_")],
         value: Value::Count(value),
     };
     values.into_iter().map(point).collect()
 }
 
-fn spread(trips: &RoundTrips) -> Vec<Point> {
+fn histogram(trips: &RoundTrips) -> Vec<Point> {
     let bounds = RoundTrips::BOUNDS.iter().map(|bound| bound.as_secs_f64()).chain([f64::INFINITY]);
     let buckets = bounds.zip(trips.counts).collect();
-    vec![Point { labels: Vec::new(), value: Value::Spread(trips.total.as_secs_f64(), buckets) }]
+    vec![Point { labels: Vec::new(), value: Value::Histogram(trips.total.as_secs_f64(), buckets) }]
 }
 
 const fn counter(
@@ -91,112 +91,133 @@ const fn gauge(
 }
 
 impl Metric {
-    const fn in_unit(self, unit: &'static str) -> Self {
+    const fn with_unit(self, unit: &'static str) -> Self {
         Self { unit, ..self }
     }
 }
 
-/// All of them, in the order in which they are served.
+/// All metrics, in the order in which they are served.
 pub const METRICS: &[Metric] = &[
-    gauge("build_info", "version,id", "Always 1; the labels are this member's version and id", |s| {
+    gauge("build_info", "version,id", "Always 1, labelled with this member's version and id", |s| {
         let labels = vec![env!("CARGO_PKG_VERSION").to_owned(), s.me.to_string()];
         vec![Point { labels, value: Value::Number(1.0) }]
     }),
     gauge("uptime", "", "Time since this member started", |s| number(s.uptime.as_secs_f64()))
-        .in_unit("seconds"),
-    gauge("joined", "", "1 if this member has joined the network, else 0", |s| number(f64::from(s.joined))),
+        .with_unit("seconds"),
+    gauge("joined", "", "1 if this member has joined the network, 0 otherwise", |s| {
+        number(f64::from(s.joined))
+    }),
     gauge(
         "unconfirmed",
         "",
-        "1 if it joined with too few contacts to be sure that one is honest, else 0",
+        "1 if this member joined with too few contacts to be sure that one is correct, 0 otherwise",
         |s| number(f64::from(s.unconfirmed)),
     ),
-    gauge("members", "state", "Members that this one knows, itself included, by state", |s| {
-        each(State::ALL.map(State::as_str).into_iter().zip(s.states.map(|count| count as u64)))
+    gauge("members", "state", "Known members by state, including this member", |s| {
+        labelled(State::ALL.map(State::as_str).into_iter().zip(s.states.map(|count| count as u64)))
     }),
-    gauge("view_age", "", "Time since this member's view of the members last changed", |s| {
+    gauge("view_age", "", "Time since this member's view last changed", |s| {
         number(s.digest_age.as_secs_f64())
     })
-    .in_unit("seconds"),
-    gauge("neighbours", "", "Ring neighbours: members with which this member exchanges news", |s| {
+    .with_unit("seconds"),
+    gauge("neighbours", "", "Ring neighbours with which this member exchanges updates", |s| {
         number(s.neighbours as f64)
     }),
     gauge("neighbours_agreeing", "", "Ring neighbours that had the same view at the last ping", |s| {
         number(s.agreeing as f64)
     }),
-    gauge("watched", "", "Members that this one watches with pings", |s| number(s.watched.len() as f64)),
-    gauge("certificate_expiry_timestamp", "", "When this member's certificate expires, since 1970", |s| {
-        number(s.certificate_end_s as f64)
+    gauge("monitored", "", "Members that this member monitors with pings", |s| {
+        number(s.monitored.len() as f64)
+    }),
+    gauge("certificate_expiry_timestamp", "", "Expiry of this member's certificate, as Unix time", |s| {
+        number(s.certificate_expiry_s as f64)
     })
-    .in_unit("seconds"),
-    gauge("message_delay_bound", "", "Delta: within it, each message must reach all correct members", |s| {
-        number(s.delta.as_secs_f64())
-    })
-    .in_unit("seconds"),
-    counter("accusations_made", "", "Accusations that this member signed", |s| count(s.core.accusations)),
+    .with_unit("seconds"),
+    gauge(
+        "message_delay_bound",
+        "",
+        "Delta, the time within which a message must reach all correct members",
+        |s| number(s.delta.as_secs_f64()),
+    )
+    .with_unit("seconds"),
+    counter("accusations_made", "", "Accusations signed by this member", |s| count(s.core.accusations)),
     counter(
         "accusations_received",
         "outcome",
-        "Accusations received; all but `accepted` and `of_self` were rejected, for this reason",
-        |s| each(s.core.accusations_received.each()),
+        "Accusations received; outcomes other than `accepted` and `of_self` are reasons for rejection",
+        |s| labelled(s.core.accusations_received.each()),
     ),
-    counter("rebuttals_made", "", "Rebuttals that this member signed, because somebody accused it", |s| {
+    counter("rebuttals_made", "", "Rebuttals signed by this member in response to accusations", |s| {
         count(s.core.rebuttals)
     }),
-    counter("rebuttals_seen", "", "Rebuttals of other members", |s| count(s.core.notifications.rebutted)),
-    counter("removals", "reason", "Members that are no longer live for this member", |s| {
-        let told = s.core.notifications;
-        each([
-            ("down", told.down),
-            ("degraded", told.degraded),
-            ("left", told.left),
-            ("expired", told.expired),
-            ("revoked", told.revoked),
+    counter("rebuttals_seen", "", "Rebuttals seen from other members", |s| {
+        count(s.core.notifications.rebutted)
+    }),
+    counter("removals", "reason", "Members that ceased to be live in this member's view", |s| {
+        let reported = s.core.notifications;
+        labelled([
+            ("down", reported.down),
+            ("degraded", reported.degraded),
+            ("left", reported.left),
+            ("expired", reported.expired),
+            ("revoked", reported.revoked),
         ])
     }),
-    counter("events", "kind", "Events, as `ifrit monitor` prints them", |s| {
-        each(s.core.notifications.each())
+    counter("events", "kind", "Events, as printed by `ifrit monitor`", |s| {
+        labelled(s.core.notifications.each())
     }),
-    counter("links_closed", "reason", "Links that this member closed", |s| each(s.core.disconnects.each())),
+    counter("links_closed", "reason", "Links closed by this member", |s| labelled(s.core.disconnects.each())),
     counter(
         "self_degraded",
         "",
-        "Times that this member reported itself degraded, since its own links were bad",
+        "Number of times this member reported itself degraded because of poor connectivity",
         |s| count(s.core.degradations),
     ),
-    counter("misbehaviour", "peer,kind", "Broken rules by peer: the 32 worst, all others as `other`", |s| {
-        let worst = s.offences.iter().map(|(peer, what, count)| (peer.to_string(), what.name(), *count));
-        let others = (s.other_offences > 0).then(|| ("other".to_owned(), "any", s.other_offences));
-        let point = |(peer, what, count): (String, &str, u64)| Point {
-            labels: vec![peer, what.to_owned()],
-            value: Value::Count(count),
-        };
-        worst.chain(others).map(point).collect()
-    }),
+    counter(
+        "misbehaviour",
+        "peer,kind",
+        "Protocol violations by peer: the 32 worst offenders, and the rest as `other`",
+        |s| {
+            let worst = s.offences.iter().map(|(peer, kind, count)| (peer.to_string(), kind.name(), *count));
+            let others = (s.other_offences > 0).then(|| ("other".to_owned(), "any", s.other_offences));
+            let point = |(peer, kind, count): (String, &str, u64)| Point {
+                labels: vec![peer, kind.to_owned()],
+                value: Value::Count(count),
+            };
+            worst.chain(others).map(point).collect()
+        },
+    ),
     counter("pings_sent", "", "Pings sent", |s| count(s.core.pings)),
-    counter("pings_missed", "", "Pings that were not answered in time", |s| count(s.core.pings_missed)),
-    counter("probe_failures", "", "Times that a member missed enough pings in a row to be accused", |s| {
-        count(s.core.probe_failures)
-    }),
+    counter("pings_missed", "", "Pings that timed out", |s| count(s.core.pings_missed)),
+    counter(
+        "probe_failures",
+        "",
+        "Number of times a member missed enough consecutive pings to be accused",
+        |s| count(s.core.probe_failures),
+    ),
     Metric {
         kind: MetricType::Histogram,
-        ..gauge("round_trip", "", "Time from a ping to its answer", |s| spread(&s.core.round_trips))
+        ..gauge("round_trip", "", "Round-trip time of pings", |s| histogram(&s.core.round_trips))
     }
-    .in_unit("seconds"),
-    counter("signatures_verified", "result", "Signatures checked", |s| {
-        each([("good", s.core.verified - s.core.failed), ("bad", s.core.failed)])
+    .with_unit("seconds"),
+    counter("signatures_verified", "result", "Signatures verified", |s| {
+        labelled([("good", s.core.verified - s.core.failed), ("bad", s.core.failed)])
     }),
-    counter("signatures_made", "", "Signatures made", |s| count(s.core.signed)),
+    counter("signatures_made", "", "Signatures created", |s| count(s.core.signed)),
     counter("records", "outcome", "Certificates, notes and accusations received", |s| {
-        each([("new", s.core.new_records), ("duplicate", s.core.duplicates), ("refused", s.core.refusals)])
+        labelled([
+            ("new", s.core.new_records),
+            ("duplicate", s.core.duplicates),
+            ("refused", s.core.refusals),
+        ])
     }),
-    counter("sync_rounds", "", "Comparisons of the whole view with a neighbour's (anti-entropy)", |s| {
+    counter("sync_rounds", "", "Anti-entropy rounds, which compare the full view with a neighbour's", |s| {
         count(s.core.syncs)
     }),
     counter(
         "event_loop_stalls",
         "",
-        "Times that this member's loop ran late: the machine is overloaded",
+        "Number of times the event loop ran late, which indicates an overloaded machine",
         |s| count(s.core.stalls),
     ),
     counter("sent", "purpose", "Bytes sent to members, by purpose", |s| {
@@ -205,42 +226,42 @@ pub const METRICS: &[Metric] = &[
             ("streams", s.node.app.stream_bytes_out),
             ("broadcasts", s.node.app.broadcast_bytes_out),
         ];
-        each(s.core.sent.each().into_iter().chain(application))
+        labelled(s.core.sent.each().into_iter().chain(application))
     })
-    .in_unit("bytes"),
+    .with_unit("bytes"),
     counter("received", "purpose", "Bytes received from members, by purpose", |s| {
         let application = [
             ("requests", s.node.app.request_bytes_in),
             ("streams", s.node.app.stream_bytes_in),
             ("broadcasts", s.node.app.broadcast_bytes_in),
         ];
-        each(s.core.received.each().into_iter().chain(application))
+        labelled(s.core.received.each().into_iter().chain(application))
     })
-    .in_unit("bytes"),
-    counter("udp", "direction", "All UDP payload, with what QUIC and TLS add", |s| {
-        each([("sent", s.node.transport.bytes_out), ("received", s.node.transport.bytes_in)])
+    .with_unit("bytes"),
+    counter("udp", "direction", "Total UDP payload, including QUIC and TLS overhead", |s| {
+        labelled([("sent", s.node.transport.bytes_out), ("received", s.node.transport.bytes_in)])
     })
-    .in_unit("bytes"),
+    .with_unit("bytes"),
     counter(
         "udp_datagrams",
         "direction",
         "UDP datagrams; IP and UDP headers add 28 or 48 bytes to each",
-        |s| each([("sent", s.node.transport.datagrams_out), ("received", s.node.transport.datagrams_in)]),
+        |s| labelled([("sent", s.node.transport.datagrams_out), ("received", s.node.transport.datagrams_in)]),
     ),
     gauge("links", "", "Open links to members", |s| number(s.node.transport.links as f64)),
-    counter("links_lost", "", "Open links that broke", |s| count(s.node.transport.links_lost)),
-    counter("handshakes", "outcome", "Handshakes that this member started, and those of others", |s| {
+    counter("links_lost", "", "Established links that were lost", |s| count(s.node.transport.links_lost)),
+    counter("handshakes", "outcome", "Outgoing and incoming handshakes", |s| {
         let n = &s.node;
-        each([
+        labelled([
             ("dialled", n.transport.dials),
             ("dial_failed", n.transport.dials_failed),
             ("accepted", n.transport.accepts),
             ("accept_failed", n.transport.accepts_failed),
         ])
     }),
-    counter("inputs_refused", "reason", "Input from the network that this member refused", |s| {
+    counter("inputs_refused", "reason", "Network input rejected by this member", |s| {
         let n = &s.node;
-        each([
+        labelled([
             ("backpressure", s.core.refused),
             ("queue_full", s.core.dropped),
             ("unknown", s.core.unknown),
@@ -257,18 +278,18 @@ pub const METRICS: &[Metric] = &[
             ("quic_panic", n.transport.panics),
         ])
     }),
-    counter("requests", "direction", "Requests between applications", |s| {
-        each([("sent", s.node.app.requests_out), ("received", s.node.app.requests_in)])
+    counter("requests", "direction", "Application requests", |s| {
+        labelled([("sent", s.node.app.requests_out), ("received", s.node.app.requests_in)])
     }),
     counter("streams", "direction", "Message streams opened", |s| {
-        each([("sent", s.node.app.streams_out), ("received", s.node.app.streams_in)])
+        labelled([("sent", s.node.app.streams_out), ("received", s.node.app.streams_in)])
     }),
     counter("broadcasts_received", "", "Broadcasts received", |s| count(s.node.app.broadcasts_in)),
     gauge("queue", "queue", "Length of the longest queue of each kind", |s| {
-        each(s.queues.iter().map(|queue| (queue.name, queue.depth as u64)))
+        labelled(s.queues.iter().map(|queue| (queue.name, queue.depth as u64)))
     }),
-    gauge("queue_limit", "queue", "Upper limit of each queue", |s| {
-        each(s.queues.iter().map(|queue| (queue.name, queue.limit as u64)))
+    gauge("queue_limit", "queue", "Capacity of each queue", |s| {
+        labelled(s.queues.iter().map(|queue| (queue.name, queue.limit as u64)))
     }),
 ];
 
@@ -284,7 +305,11 @@ mod tests {
         let is_name = |text: &str| text.bytes().all(|c| c.is_ascii_lowercase() || c == b'_');
         for metric in METRICS {
             assert!(is_name(metric.name) && metric.labels.split(',').all(is_name), "{}", metric.name);
-            assert!(["", "bytes", "seconds"].contains(&metric.unit), "{}: a base unit", metric.name);
+            assert!(
+                ["", "bytes", "seconds"].contains(&metric.unit),
+                "{} should use a base unit",
+                metric.name
+            );
         }
     }
 }

@@ -1,7 +1,6 @@
-//! A member's metrics, for Prometheus or any other monitoring: the same as those of `ifrit agent`.
+//! Member metrics for Prometheus and other monitoring systems. `ifrit agent` exports the same set.
 //!
-//! [`Client::metrics`](crate::client::Client::metrics) gives a collector for a registry of your own. With a loop of your own, register a
-//! [`Sample`], which is a collector too. Tools of another kind can read its [`figures`](Sample::figures).
+//! [`Client::metrics`](crate::client::Client::metrics) returns a collector to add to your registry. If you run your own event loop, register a [`MetricsSample`], which is also a collector. Other tools can read its [`values`](MetricsSample::values).
 
 mod list;
 mod sample;
@@ -10,7 +9,7 @@ pub use self::{
     list::{METRICS, Metric},
     sample::MetricsSample,
 };
-/// The version whose registries take the collectors.
+/// The version of `prometheus-client` that the collectors are compatible with.
 pub use prometheus_client;
 
 use self::list::Value;
@@ -23,12 +22,12 @@ use prometheus_client::{
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
-/// One value of a metric.
+/// A single value of a metric.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MetricValue {
-    /// The metric's name in Prometheus.
+    /// Full Prometheus name of the metric.
     pub name: String,
-    /// Its labels by name.
+    /// Label values by label name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
     /// The value.
@@ -65,7 +64,7 @@ fn write(encoder: &mut MetricEncoder<'_>, kind: MetricType, value: &Value) -> fm
         }
         (_, Value::Count(value)) => encoder.encode_gauge(&(*value as f64)),
         (_, Value::Number(value)) => encoder.encode_gauge(value),
-        (_, Value::Spread(sum, buckets)) => {
+        (_, Value::Histogram(sum, buckets)) => {
             let count = buckets.iter().map(|(_, count)| count).sum();
             encoder.encode_histogram::<NoLabelSet>(*sum, count, buckets, None)
         }
@@ -73,7 +72,7 @@ fn write(encoder: &mut MetricEncoder<'_>, kind: MetricType, value: &Value) -> fm
 }
 
 impl MetricsSample {
-    /// The values of all metrics. A histogram has one for each bucket, the sum and the count.
+    /// Returns the values of all metrics. A histogram yields one value per bucket, plus its sum and count.
     pub fn values(&self) -> Vec<MetricValue> {
         let mut values = Vec::new();
         for metric in METRICS {
@@ -91,15 +90,15 @@ impl MetricsSample {
                 match point.value {
                     Value::Count(value) => add("", &labels, value as f64),
                     Value::Number(value) => add("", &labels, value),
-                    Value::Spread(sum, buckets) => {
-                        let mut below = 0;
+                    Value::Histogram(sum, buckets) => {
+                        let mut cumulative = 0;
                         for (bound, count) in buckets {
-                            below += count;
+                            cumulative += count;
                             let bound = if bound.is_finite() { bound.to_string() } else { "+Inf".to_owned() };
-                            add("_bucket", &BTreeMap::from([("le".to_owned(), bound)]), below as f64);
+                            add("_bucket", &BTreeMap::from([("le".to_owned(), bound)]), cumulative as f64);
                         }
                         add("_sum", &labels, sum);
-                        add("_count", &labels, below as f64);
+                        add("_count", &labels, cumulative as f64);
                     }
                 }
             }

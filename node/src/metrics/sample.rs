@@ -1,4 +1,4 @@
-//! The numbers of a running member at one moment.
+//! A point-in-time snapshot of a running member's stats.
 
 use crate::proto::{Counters, Node, Offence, Queue};
 use ifrit_core::{
@@ -7,46 +7,46 @@ use ifrit_core::{
 };
 use std::time::Duration;
 
-/// All numbers from which the [`METRICS`](crate::METRICS) are made.
+/// A snapshot of the stats from which the [`METRICS`](crate::METRICS) are derived.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct MetricsSample {
-    /// This member.
+    /// Id of the local member.
     pub me: MemberId,
-    /// Time since it started.
+    /// Time since the member started.
     pub uptime: Duration,
-    /// Whether it has joined.
+    /// Whether the member has joined the network.
     pub joined: bool,
-    /// Whether it joined with too few contacts to be sure that one is honest.
+    /// Whether the member joined with too few contacts to be sure that one is correct.
     pub unconfirmed: bool,
-    /// How many members are in each of [`State::ALL`].
+    /// Number of members in each state, in the order of [`State::ALL`].
     pub states: [usize; State::ALL.len()],
-    /// Time since its view last changed.
+    /// Time since the view last changed.
     pub digest_age: Duration,
-    /// Its ring neighbours.
+    /// Number of ring neighbours.
     pub neighbours: usize,
-    /// Those of them that have the same view.
+    /// Number of ring neighbours that have the same view.
     pub agreeing: usize,
-    /// The members that it pings.
-    pub watched: Vec<Monitored>,
+    /// Members monitored with pings.
+    pub monitored: Vec<Monitored>,
     /// The network's Δ.
     pub delta: Duration,
-    /// When its certificate expires: seconds since 1970.
-    pub certificate_end_s: u64,
-    /// Counters of the protocol.
+    /// Expiry of the member's certificate, in seconds since the Unix epoch.
+    pub certificate_expiry_s: u64,
+    /// Protocol counters.
     pub core: CoreCounters,
-    /// Counters of links and requests.
+    /// Link and request counters.
     pub node: Counters,
-    /// Its queues.
+    /// Depth and limit of each queue.
     pub queues: Vec<Queue>,
-    /// Peers that broke the rules, how, and how often: the worst.
+    /// The worst offenders, each with the kind and number of offences.
     pub offences: Vec<(MemberId, Offence, u64)>,
-    /// The same for all others together.
+    /// Total number of offences by all other peers.
     pub other_offences: u64,
 }
 
 impl MetricsSample {
-    /// Looks at a member whose monotonic clock has begun at 0. O(members).
+    /// Takes a snapshot of `node`, whose monotonic clock must have started at 0. Runs in O(members).
     pub fn of(node: &Node, now: Mono) -> Self {
         let view = node.view();
         let me = view.me();
@@ -59,13 +59,13 @@ impl MetricsSample {
             digest_age: now.since(view.digest_since()),
             neighbours: view.neighbours().count(),
             agreeing: view.neighbours().filter(|id| view.agrees_with(id) == Some(true)).count(),
-            watched: view.monitored().collect(),
+            monitored: view.monitored().collect(),
             delta: view.params().delta,
-            certificate_end_s: view.certificate_expiry(&me).map_or(0, |end| end.0 / 1000),
+            certificate_expiry_s: view.certificate_expiry(&me).map_or(0, |end| end.0 / 1000),
             core: node.core_counters(),
             node: node.counters(),
             queues: node.queues(),
-            offences: node.offenders().iter().map(|(peer, what, count)| (*peer, what, count)).collect(),
+            offences: node.offenders().iter().map(|(peer, kind, count)| (*peer, kind, count)).collect(),
             other_offences: node.offenders().others(),
         }
     }

@@ -11,10 +11,10 @@ use p256::{SecretKey, pkcs8::EncodePrivateKey};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::{io, path::PathBuf, time::Duration};
 
-/// A member's identity. Creating it checks that root, certificate and key belong together, but not the dates.
+/// A member's identity. Construction checks that the root, certificate and key match, but does not check the validity period.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// The network's root.
+    /// The network's root certificate.
     pub root: Root,
     /// The member's certificate.
     pub certificate: Certificate,
@@ -22,60 +22,59 @@ pub struct Identity {
     pub signer: P256Signer,
 }
 
-/// Why an identity cannot be used. Every message names the file or the remedy.
+/// An error loading or validating an identity. Every message names the file or the remedy.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
-    /// There is no identity yet.
+    /// No identity exists yet.
     #[error("{} is missing: this directory was never enrolled; join with an invite (`ifrit agent --join`) \
              or have the CA issue it (`ifrit ca issue`)", .0.display())]
     Missing(PathBuf),
-    /// The file cannot be read or written.
+    /// A file could not be read or written.
     #[error("{}: {source}", path.display())]
     Io {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// The cause.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The file's content is invalid.
+    /// A file has invalid contents.
     #[error("{} is damaged: {what}; restore it from a backup, or remove the directory and enrol again", path.display())]
     Damaged {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the problem.
         what: String,
     },
     /// The certificate was not issued by this root.
-    #[error("the certificate does not fit the root: {0}; root.pem and cert.pem must come from one CA")]
+    #[error("the certificate does not match the root: {0}; root.pem and cert.pem must come from the same CA")]
     Certificate(#[from] CertificateError),
-    /// The key does not belong to the certificate.
-    #[error("the key does not belong to the certificate of {0}: key.pem and cert.pem must come together")]
+    /// The key does not match the certificate.
+    #[error("the key does not match the certificate of {0}: key.pem and cert.pem must be a matching pair")]
     WrongKey(MemberId),
     /// The certificate has expired.
     #[error("the certificate of {id} expired {ago:?} ago: renew it at the CA, or check this machine's clock")]
     Expired {
-        /// The member.
+        /// Id of the member.
         id: MemberId,
-        /// The time since then.
+        /// Time since the certificate expired.
         ago: Duration,
     },
-    /// The certificate is not valid yet.
+    /// The certificate is not yet valid.
     #[error("the certificate of {id} becomes valid in {ahead:?}: is this machine's clock behind?")]
     NotYetValid {
-        /// The member.
+        /// Id of the member.
         id: MemberId,
-        /// The time until then.
+        /// Time until the certificate becomes valid.
         ahead: Duration,
     },
 }
 
 impl Identity {
-    /// Creates an identity from DER and a key. `root` is a [bundle](Root::bundle): the root alone, or with
-    /// the one that it replaced.
+    /// Creates an identity from DER-encoded certificates and a key. `root` is a [bundle](Root::bundle): either the root alone, or the root together with the root it replaced.
     ///
     /// # Errors
-    /// [`IdentityError::Certificate`] and [`IdentityError::WrongKey`].
+    /// Returns [`IdentityError::Certificate`] or [`IdentityError::WrongKey`] if the parts are invalid or do not match.
     pub fn new(root: &[u8], certificate: &[u8], signer: P256Signer) -> Result<Self, IdentityError> {
         let root = Root::from_bundle(root, &RingVerifier)?;
         let certificate = Certificate::parse(certificate, &root)?;
@@ -88,18 +87,18 @@ impl Identity {
         Ok(Self { root, certificate, signer })
     }
 
-    /// The member's id.
+    /// Returns the member's id.
     pub fn id(&self) -> MemberId {
         self.certificate.id
     }
 
-    /// Checks that the certificate is valid at `now`, with the network's tolerance for wrong clocks.
+    /// Checks that the certificate is valid at `now`, allowing for the network's maximum clock skew.
     ///
     /// # Errors
-    /// [`IdentityError::Expired`] and [`IdentityError::NotYetValid`].
+    /// Returns [`IdentityError::Expired`] or [`IdentityError::NotYetValid`] if `now` is outside the validity period.
     pub fn check_dates(&self, now: Wall) -> Result<(), IdentityError> {
-        let allowance = Duration::from_secs(u64::from(self.root.params.max_clock_skew_s));
-        if self.certificate.is_current(now, allowance) {
+        let max_clock_skew = Duration::from_secs(u64::from(self.root.params.max_clock_skew_s));
+        if self.certificate.is_current(now, max_clock_skew) {
             return Ok(());
         }
         let id = self.id();
@@ -110,16 +109,16 @@ impl Identity {
         })
     }
 
-    /// The identity in the form that the core needs.
+    /// Returns the identity in the form used by the core.
     pub fn local(&self) -> LocalIdentity {
         LocalIdentity { certificate: self.certificate.der().to_vec(), signer: Box::new(self.signer.clone()) }
     }
 }
 
-/// Generates a key from the system's randomness.
+/// Generates a key using the system's random number generator.
 ///
 /// # Panics
-/// If the system provides no randomness.
+/// Panics if the system's random number generator fails.
 pub fn generate_key() -> P256Signer {
     loop {
         let mut scalar = [0; 32];
@@ -130,36 +129,36 @@ pub fn generate_key() -> P256Signer {
     }
 }
 
-/// Random bytes from the system.
+/// Returns bytes from the system's random number generator.
 ///
 /// # Panics
-/// If the system provides none.
+/// Panics if the generator fails.
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     fill_random(&mut bytes);
     bytes
 }
 
-/// Fills `bytes` with randomness from the system.
+/// Fills `bytes` from the system's random number generator.
 ///
 /// # Panics
-/// If the system provides none.
+/// Panics if the generator fails.
 pub(crate) fn fill_random(bytes: &mut [u8]) {
-    SystemRandom::new().fill(bytes).expect("the system has randomness");
+    SystemRandom::new().fill(bytes).expect("system random number generator failed");
 }
 
-/// The root as PEM text, in the format of [`load_root`].
+/// Encodes the root as PEM, in the format read by [`load_root`](crate::store::load_root).
 pub fn root_pem(root: &Root) -> String {
     root.parts().into_iter().map(|part| pem("CERTIFICATE", part)).collect()
 }
 
-/// The key as PKCS #8, DER.
+/// Encodes the key as PKCS #8 DER.
 pub(crate) fn pkcs8(key: &P256Signer) -> Vec<u8> {
     let secret = SecretKey::from_slice(&key.scalar()).expect("a signer's scalar is in range");
-    secret.to_pkcs8_der().expect("a P-256 key has a PKCS #8 form").as_bytes().to_vec()
+    secret.to_pkcs8_der().expect("a P-256 key is encodable as PKCS #8").as_bytes().to_vec()
 }
 
-/// PEM (RFC 7468), with 64 characters per line.
+/// Encodes `der` as PEM (RFC 7468), with 64 characters per line.
 pub fn pem(label: &str, der: &[u8]) -> String {
     let mut text = format!("-----BEGIN {label}-----\n");
     for line in der.chunks(48) {

@@ -1,22 +1,21 @@
-//! Invites: one line of text that lets a new member enrol.
+//! Invites: single-line tokens that allow a new member to enrol.
 
 use data_encoding::BASE32_NOPAD;
 use ifrit_core::crypto::{Hash, hash};
 use std::{fmt, net::SocketAddr, str::FromStr};
 
-/// Size of an invite's secret, which cannot be guessed.
+/// Length of an invite's secret in bytes, enough to make it unguessable.
 pub const SECRET_LEN: usize = 16;
-/// Member addresses in an invite. The network's c (R16) may be larger, but the line must be short enough to
-/// copy.
+/// Maximum number of member addresses in an invite. The network's c (R16) may be larger, but the invite must stay short enough to copy.
 pub const INVITE_MEMBERS_MAX: usize = 16;
-/// Length of an invite. Longer text is rejected unread.
+/// Maximum length of an invite. Longer input is rejected without being parsed.
 pub const INVITE_MAX: usize = 2048;
 
 const VERSION: &str = "ifrit1";
 const HASH_CHECK: &[u8] = b"ifrit invite check 1";
 const CHECK_LEN: usize = 4;
 
-/// Printed by `ifrit ca invite`, and used by `ifrit agent --join`. Everyone who has it can become a member.
+/// An invite, as printed by `ifrit ca invite` and passed to `ifrit agent --join`. Anyone who has it can become a member.
 ///
 /// ```text
 /// ifrit1/192.0.2.1:8300/FINGERPRINT/SECRET[/MEMBER,MEMBER…]/CHECK
@@ -26,33 +25,33 @@ const CHECK_LEN: usize = 4;
 /// characters), addresses of members to contact first, and a checksum of 4 characters that detects copying errors.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Invite {
-    /// Address of the CA: `host:port`.
+    /// Address of the CA, as `host:port`.
     pub ca: String,
     /// SHA-256 of the network's root certificate.
     pub fingerprint: Hash,
-    /// The secret that the CA checks.
+    /// The secret that authorises enrolment with the CA.
     pub secret: [u8; SECRET_LEN],
-    /// Members to contact first; at most [`INVITE_MEMBERS_MAX`].
+    /// Addresses of up to [`INVITE_MEMBERS_MAX`] members to contact first.
     pub members: Vec<SocketAddr>,
 }
 
-/// Why a text is not a valid invite.
+/// An error parsing an [`Invite`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InviteError {
     /// The text is not an invite.
-    #[error("not an invite: it begins with `{VERSION}/` (`ifrit ca invite` prints one)")]
+    #[error("not an invite: invites start with `{VERSION}/` (create one with `ifrit ca invite`)")]
     NotAnInvite,
-    /// A later version wrote it.
-    #[error("the invite has another version ({0}): this program understands `{VERSION}`")]
+    /// The invite was created by a newer version.
+    #[error("unsupported invite version {0}: expected `{VERSION}`")]
     Version(String),
-    /// It is incomplete, or something is in it twice.
+    /// The invite is incomplete or contains duplicated parts.
     #[error("the invite has {0} parts instead of 5 or 6: was the whole line copied?")]
     Parts(usize),
-    /// A part is invalid, although the checksum is right.
-    #[error("the invite's {0} is wrong")]
+    /// A part is invalid even though the checksum matches.
+    #[error("invalid {0} in the invite")]
     Part(&'static str),
-    /// The checksum is wrong.
+    /// The checksum does not match.
     #[error("the invite is damaged: copy the whole line again")]
     Damaged,
 }
@@ -73,11 +72,11 @@ impl Invite {
 impl fmt::Display for Invite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let body = self.body();
-        write!(f, "{body}/{}", check(&body))
+        write!(f, "{body}/{}", checksum(&body))
     }
 }
 
-/// Leaves out the secret, which must not appear in logs.
+/// Omits the secret, which must not appear in logs.
 impl fmt::Debug for Invite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Invite").field("ca", &self.ca).field("members", &self.members).finish_non_exhaustive()
@@ -102,15 +101,15 @@ impl FromStr for Invite {
             [_, ca, fingerprint, secret, members, _] => (ca, fingerprint, secret, members),
             _ => return Err(InviteError::Parts(parts.len())),
         };
-        let (body, found) = text.rsplit_once('/').expect("it has five parts");
-        if !found.eq_ignore_ascii_case(&check(body)) {
+        let (body, found) = text.rsplit_once('/').expect("number of parts was checked above");
+        if !found.eq_ignore_ascii_case(&checksum(body)) {
             return Err(InviteError::Damaged);
         }
         let invite = Self {
-            ca: host_port(ca).ok_or(InviteError::Part("address of the CA"))?.to_owned(),
+            ca: host_port(ca).ok_or(InviteError::Part("CA address"))?.to_owned(),
             fingerprint: parse_base32(fingerprint).ok_or(InviteError::Part("fingerprint"))?,
             secret: parse_base32(secret).ok_or(InviteError::Part("secret"))?,
-            members: parse_members(members).ok_or(InviteError::Part("list of members"))?,
+            members: parse_members(members).ok_or(InviteError::Part("member list"))?,
         };
         Ok(invite)
     }
@@ -132,14 +131,14 @@ pub(crate) fn base32(bytes: &[u8]) -> String {
 }
 
 pub(crate) fn parse_base32<const N: usize>(text: &str) -> Option<[u8; N]> {
-    // Checked before decoding, so that a long text costs nothing.
+    // Check the length first to avoid decoding oversized input.
     if text.len() != BASE32_NOPAD.encode_len(N) {
         return None;
     }
     BASE32_NOPAD.decode(text.to_ascii_uppercase().as_bytes()).ok()?.try_into().ok()
 }
 
-fn check(body: &str) -> String {
+fn checksum(body: &str) -> String {
     let mut text = base32(&hash(HASH_CHECK, &[body.as_bytes()]));
     text.truncate(CHECK_LEN);
     text
@@ -155,14 +154,17 @@ mod tests {
             ca: "ca.example:8300".into(),
             fingerprint: [7; 32],
             secret: [9; 16],
-            members: vec!["[::1]:1".parse().expect("an address"), "10.0.0.1:2".parse().expect("an address")],
+            members: vec![
+                "[::1]:1".parse().expect("valid address"),
+                "10.0.0.1:2".parse().expect("valid address"),
+            ],
         }
     }
 
     #[test]
     fn text_round_trips() {
-        let alone = Invite { members: vec![], ca: "[::1]:8300".into(), ..invite() };
-        for invite in [invite(), alone] {
+        let without_members = Invite { members: vec![], ca: "[::1]:8300".into(), ..invite() };
+        for invite in [invite(), without_members] {
             let text = invite.to_string();
             assert_eq!(text.parse(), Ok(invite.clone()), "{text}");
             assert_eq!(format!("  {text}\n").parse(), Ok(invite));
@@ -171,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_what_is_wrong() {
+    fn parse_errors_identify_cause() {
         let good = invite().to_string();
         let parse = |text: &str| text.parse::<Invite>().expect_err(text);
         assert_eq!(parse("hello"), InviteError::NotAnInvite);
@@ -179,31 +181,31 @@ mod tests {
         assert_eq!(parse(&good.replace("ifrit1", "ifrit2")), InviteError::Version("ifrit2".into()));
         assert_eq!(parse(&good[..good.len() - 2]), InviteError::Damaged);
         assert_eq!(parse(&good.replace("ca.example", "cb.example")), InviteError::Damaged);
-        let (two, _) = good.split_at(40);
-        assert_eq!(parse(two), InviteError::Parts(3));
-        let reseal = |body: String| format!("{body}/{}", check(&body));
+        let (truncated, _) = good.split_at(40);
+        assert_eq!(parse(truncated), InviteError::Parts(3));
+        let with_checksum = |body: String| format!("{body}/{}", checksum(&body));
         let body = invite().body();
-        for (body, what) in [
-            (body.replace(":8300", ""), "address of the CA"),
+        for (body, part) in [
+            (body.replace(":8300", ""), "CA address"),
             (body.replace(&base32(&[7; 32]), "abc"), "fingerprint"),
             (body.replace(&base32(&[9; 16]), "abc"), "secret"),
-            (body.replace("10.0.0.1", "10.0.0"), "list of members"),
+            (body.replace("10.0.0.1", "10.0.0"), "member list"),
         ] {
-            assert_eq!(parse(&reseal(body)), InviteError::Part(what));
+            assert_eq!(parse(&with_checksum(body)), InviteError::Part(part));
         }
     }
 
     #[test]
-    fn the_secret_is_not_in_debug_output() {
+    fn debug_output_omits_secret() {
         assert!(!format!("{:?}", invite()).contains(&base32(&[9; 16])[..8]));
     }
 
     proptest! {
         #[test]
-        fn no_text_panics(text in ".{0,200}", place in 0usize..120, byte in any::<char>()) {
+        fn arbitrary_text_does_not_panic(text in ".{0,200}", index in 0usize..120, byte in any::<char>()) {
             let _ = text.parse::<Invite>();
             let mut damaged: Vec<char> = invite().to_string().chars().collect();
-            damaged[place] = byte;
+            damaged[index] = byte;
             let _ = damaged.iter().collect::<String>().parse::<Invite>();
         }
     }

@@ -3,9 +3,9 @@
 use ifrit_core::crypto::{PublicKey, Signature, Verifier};
 use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 
-/// Verifies with ring, four times as fast as the core's [`P256Verifier`](ifrit_core::crypto::P256Verifier).
-/// Both must accept exactly the same signatures, or views differ: uncompressed points on the curve, r and s
-/// in range, low s only.
+/// A verifier backed by `ring`, four times as fast as the core's [`P256Verifier`](ifrit_core::crypto::P256Verifier).
+///
+/// The two verifiers must accept exactly the same signatures, or views would diverge. Both require an uncompressed point on the curve, r and s in range, and a low s.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RingVerifier;
 
@@ -22,7 +22,7 @@ mod tests {
     use ifrit_core::crypto::{P256Signer, P256Verifier, Signer};
     use proptest::prelude::*;
 
-    fn both(key: &PublicKey, message: &[u8], signature: &Signature) -> bool {
+    fn verify_both(key: &PublicKey, message: &[u8], signature: &Signature) -> bool {
         let pure = P256Verifier.verify(key, message, signature);
         assert_eq!(
             pure,
@@ -40,7 +40,7 @@ mod tests {
         0xe6, 0xfa, 0xad, 0xa7, 0x17, 0x9e, 0x84, 0xf3, 0xb9, 0xca, 0xc2, 0xfc, 0x63, 0x25, 0x51,
     ];
 
-    /// n − s, byte by byte.
+    /// Replaces s with n − s, subtracting byte by byte.
     fn flipped(signature: &Signature) -> Signature {
         let mut high = signature.0;
         let mut borrow = 0i16;
@@ -53,12 +53,12 @@ mod tests {
     }
 
     #[test]
-    fn both_verifiers_agree_at_the_edges() {
-        let mut signer = P256Signer::from_scalar(&[7; 32]).expect("in range");
+    fn verifiers_agree_on_edge_cases() {
+        let mut signer = P256Signer::from_scalar(&[7; 32]).expect("scalar is in range");
         let key = signer.public_key();
         let good = signer.sign(b"message");
-        assert!(both(&key, b"message", &good));
-        assert!(!both(&key, b"message", &flipped(&good)), "high s");
+        assert!(verify_both(&key, b"message", &good));
+        assert!(!verify_both(&key, b"message", &flipped(&good)), "high s should be rejected");
         assert_eq!(flipped(&flipped(&good)), good);
         let edges = [[0; 32], [0xff; 32], ORDER, {
             let mut one = [0; 32];
@@ -70,16 +70,23 @@ mod tests {
                 let mut bytes = [0; 64];
                 bytes[..32].copy_from_slice(&r);
                 bytes[32..].copy_from_slice(&s);
-                both(&key, b"message", &Signature(bytes));
+                verify_both(&key, b"message", &Signature(bytes));
             }
         }
         for first in 0..=255 {
             let mut other = key;
             other.0[0] = first;
-            assert_eq!(both(&other, b"message", &good), first == 4, "only uncompressed points: {first}");
+            assert_eq!(
+                verify_both(&other, b"message", &good),
+                first == 4,
+                "only uncompressed points are valid (tag {first})"
+            );
         }
         for point in [[0; 65], [4; 65], [0xff; 65]] {
-            assert!(!both(&PublicKey(point), b"message", &good), "not on the curve");
+            assert!(
+                !verify_both(&PublicKey(point), b"message", &good),
+                "point off the curve should be rejected"
+            );
         }
     }
 
@@ -87,25 +94,25 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(128))]
 
         #[test]
-        fn both_verifiers_agree_on_mutations(
+        fn verifiers_agree_on_mutated_input(
             scalar in any::<[u8; 32]>(),
             message in proptest::collection::vec(any::<u8>(), 0..200),
-            place in 0usize..(65 + 64),
+            index in 0usize..(65 + 64),
             xor in any::<u8>(),
             flip in any::<bool>(),
         ) {
             let Some(mut signer) = P256Signer::from_scalar(&scalar) else { return Ok(()) };
             let mut key = signer.public_key();
             let mut signature = signer.sign(&message);
-            prop_assert!(both(&key, &message, &signature));
+            prop_assert!(verify_both(&key, &message, &signature));
             if flip {
                 signature = flipped(&signature);
             }
-            match place.checked_sub(65) {
-                None => key.0[place] ^= xor,
-                Some(place) => signature.0[place] ^= xor,
+            match index.checked_sub(65) {
+                None => key.0[index] ^= xor,
+                Some(index) => signature.0[index] ^= xor,
             }
-            prop_assert_eq!(both(&key, &message, &signature), xor == 0 && !flip);
+            prop_assert_eq!(verify_both(&key, &message, &signature), xor == 0 && !flip);
         }
     }
 }

@@ -1,124 +1,120 @@
-//! What goes into a [`Node`](crate::Node), and what comes out of it.
+//! Inputs and outputs of a [`Node`](crate::Node).
 
 use super::{app::NodeEvent, wills::Wills};
 use ifrit_core::{Command, Mono, WaitReason};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 
-/// What goes in.
+/// An input to a node.
 #[derive(Clone, Debug)]
 pub enum Input<'a> {
-    /// One UDP datagram. If the system delivers several at once, split them first.
+    /// A single UDP datagram. If the OS delivers several coalesced datagrams, split them first.
     Datagram {
-        /// Its source.
+        /// Source address.
         from: SocketAddr,
-        /// The local address that it was sent to, if known.
+        /// Local address on which the datagram was received, if known.
         local: Option<IpAddr>,
-        /// The two ECN bits of its IP header, if known.
+        /// The two ECN bits of the IP header, if known.
         ecn: Option<u8>,
-        /// Its payload.
+        /// The payload.
         bytes: &'a [u8],
     },
-    /// The answer to [`Output::Resolve`].
+    /// The result of an [`Output::Resolve`].
     Resolved {
-        /// The seed's number.
+        /// Index of the seed.
         seed: u16,
-        /// Its addresses, which are tried in this order; empty if the look-up failed.
+        /// Resolved addresses, in the order in which to try them. Empty if the lookup failed.
         addrs: &'a [SocketAddr],
     },
-    /// What [`Output::Persist`] asked for is on disk.
+    /// Confirms that the write requested by an [`Output::Persist`] is durable.
     Persisted {
-        /// The number of that output.
+        /// Sequence number of that output.
         seq: u64,
     },
-    /// The time that [`Output::Wait`] gave has come. Waking a node too early does nothing.
+    /// The deadline from [`Output::Wait`] has been reached. Waking a node early has no effect.
     Wake,
-    /// A command of the application or the operator.
+    /// A command from the application or the operator.
     Command(Command),
 }
 
-/// What the CA says of other members.
+/// Information about other members, provided by the CA.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Contacts {
-    /// Addresses of some of them: at most [`CONTACTS_MAX`](crate::limits::CONTACTS_MAX), drawn at random for each answer.
+    /// Addresses of up to [`CONTACTS_MAX`](crate::limits::CONTACTS_MAX) members, sampled at random for each response.
     #[serde(rename = "contacts")]
     pub addrs: Vec<SocketAddr>,
-    /// How many other members have called the CA lately. If there are none, this member is the first, or the only one left.
-    /// `None` if the CA was not asked in this run.
+    /// Number of other members that have recently checked in with the CA. Zero means that this member is the first or the only one left. `None` if the CA has not been queried in this run.
     pub others: Option<u32>,
 }
 
-/// What to put on disk.
+/// State to write to disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Save {
-    /// The member may use epochs below this one from now on (R15).
+    /// Exclusive upper bound on the epochs that the member may use from now on (R15).
     EpochCeiling(u64),
     /// The view, for [`PersistedState::records`](ifrit_core::PersistedState::records).
     Records(Vec<u8>),
-    /// The member's renewed certificate, DER.
+    /// The member's renewed certificate, DER-encoded.
     Certificate(Vec<u8>),
-    /// What the others are told if this process ends without a goodbye (R25).
+    /// Wills to send to other members if this process exits without leaving gracefully (R25).
     Wills(Wills),
-    /// The [bundle](ifrit_core::certificate::Root::bundle) of the root that succeeded the network's. Save it before any certificate of
-    /// that root.
+    /// The [bundle](ifrit_core::certificate::Root::bundle) of the network's successor root. It must be saved before any certificate issued by that root.
     Root(Vec<u8>),
 }
 
-/// One thing to do.
+/// An action that the caller must perform on behalf of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Output<'a> {
     /// Send UDP datagrams.
     Datagram {
-        /// Where to.
+        /// Destination address.
         to: SocketAddr,
-        /// The local address to send from. If this is an answer, it is the address that was asked: the peer accepts answers from no
-        /// other.
+        /// Local address to send from. For a response, this is the address on which the request arrived, since the peer accepts responses from no other address.
         local: Option<IpAddr>,
         /// The two ECN bits for the IP header.
         ecn: Option<u8>,
-        /// If given, `bytes` are several datagrams of this length, the last one perhaps shorter. Use GSO, or send them one by one.
+        /// Segment size. If set, `bytes` holds several datagrams of this length, of which the last may be shorter. Use GSO, or send them individually.
         segment: Option<usize>,
         /// The payload.
         bytes: &'a [u8],
     },
-    /// Look up a seed's name and answer with [`Input::Resolved`].
+    /// Resolve a seed's name and report the result with [`Input::Resolved`].
     Resolve {
-        /// The seed's number.
+        /// Index of the seed.
         seed: u16,
-        /// `host:port`.
+        /// Name to resolve, as `host:port`.
         name: &'a str,
     },
     /// Write state to disk.
     Persist {
-        /// The number to confirm with [`Input::Persisted`] once the write is durable. `None` if the node does not wait
-        /// for this write.
+        /// Sequence number to confirm with [`Input::Persisted`] once the write is durable, or `None` if the node does not wait for this write.
         seq: Option<u64>,
-        /// What to save.
+        /// The state to save.
         what: Save,
     },
-    /// Tell the application.
+    /// Deliver an event to the application.
     Notify(NodeEvent),
-    /// Nothing more to do before `until`, or before the next input.
+    /// Wait until `until` or the next input, whichever comes first.
     Wait {
-        /// When to send [`Input::Wake`]; `None` if only an input can bring work.
+        /// Time at which to send [`Input::Wake`], or `None` if only an input can create more work.
         until: Option<Mono>,
-        /// What the node waits for.
+        /// Reason for waiting.
         why: WaitFor,
     },
 }
 
-/// What a node waits for.
+/// The reason that a node is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum WaitFor {
-    /// Only inputs.
+    /// No timer is pending, so only an input can create more work.
     Input,
-    /// The next turn: this one's budget is used up, or the core refused something.
+    /// Work is left for the next turn, because this turn's budget is exhausted or the core refused an input.
     Backlog,
-    /// The core.
+    /// A timer of the core.
     Core(WaitReason),
-    /// A link: a retransmission, an acknowledgement, the idle timeout.
+    /// A link timer: a retransmission, an acknowledgement or the idle timeout.
     Link,
     /// A request's deadline.
     Request,

@@ -53,7 +53,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// An [`Output`] without borrows, to be returned by the next [`Node::poll`].
+/// An owned [`Output`], queued for the next [`Node::poll`].
 #[derive(Debug)]
 enum PendingOutput {
     Resolve(u16),
@@ -61,14 +61,12 @@ enum PendingOutput {
     Notify(NodeEvent),
 }
 
-/// A core and its recorder.
-type Made = (Protocol, Option<Box<Recorder>>);
+/// The protocol core and its optional recorder.
+type CoreParts = (Protocol, Option<Box<Recorder>>);
 
-/// One member of the network. It does no I/O.
+/// A network member, implemented as a state machine that performs no I/O.
 ///
-/// Give it every input through [`Node::handle`], then call [`Node::poll`] until it returns [`Output::Wait`],
-/// and wake it at the time given there. Every call takes the time of both clocks. If the monotonic clock goes
-/// back, it counts as standing still.
+/// Pass every input to [`Node::handle`], then call [`Node::poll`] until it returns [`Output::Wait`], and wake the node at the returned deadline. Every call takes the current time on both clocks. If the monotonic clock goes backwards, it is treated as not having advanced.
 #[derive(Debug)]
 pub struct Node {
     protocol: Protocol,
@@ -80,42 +78,41 @@ pub struct Node {
     history: History,
     offenders: Offenders,
     pending: VecDeque<PendingOutput>,
-    /// The last datagram that was returned: the output borrows it.
+    /// The most recently returned datagram, which the output borrows.
     packet: Option<Packet>,
     now: Now,
-    /// When the core wants to be woken, and why.
-    core_until: Option<Mono>,
+    /// Time at which the core must next be woken, for the reason in `core_reason`.
+    core_deadline: Option<Mono>,
     core_reason: WaitReason,
     /// Whether the core may have new actions.
-    undrained: bool,
-    /// Whether the core refused a link event in this turn: all later ones wait.
+    needs_drain: bool,
+    /// Whether the core rejected a link event in this turn, in which case all later events wait.
     is_blocked: bool,
-    /// When to offer frames again that the core refused.
+    /// Time at which to retry frames that the core rejected.
     retry_at: Mono,
-    /// Work that streams may still cause in this turn.
+    /// Remaining work budget for streams in this turn.
     budget: usize,
-    /// Members whose link only open requests need: the core has hung up.
+    /// Members that the core has disconnected from, but whose link is kept open for pending requests.
     lingering: BTreeSet<MemberId>,
-    /// Members found at a seed's address, until their link is checked.
-    strays: BTreeSet<MemberId>,
-    /// Whether the core still has to learn that the seeds have changed.
+    /// Members reached through a seed address whose link has not been checked against their advertised addresses yet.
+    seed_links: BTreeSet<MemberId>,
+    /// Whether the core has yet to be notified that the seeds have changed.
     has_new_seeds: bool,
     stopped: bool,
-    /// For which epoch, and for how many contacts, wills were last signed (R25).
-    willed: Option<(u64, usize)>,
+    /// Epoch and number of contacts for which wills were last signed (R25).
+    wills_signed_for: Option<(u64, usize)>,
 }
 
 impl Node {
-    /// Makes a node. `origin` is the instant of [`Mono`]`(0)`.
+    /// Creates a node. `origin` is the instant that corresponds to [`Mono`]`(0)`.
     ///
     /// # Errors
-    /// [`NodeError`]; then there is no node.
+    /// Returns a [`NodeError`] if the configuration is invalid.
     pub fn new(config: NodeConfig, origin: Instant, now: Now) -> Result<Self, NodeError> {
         Self::with_provider(config, origin, now, Arc::new(provider()))
     }
 
-    /// The same with another source of keys and randomness for TLS: the simulator's is repeatable. It must
-    /// offer TLS 1.3 with AES-128-GCM.
+    /// Like [`Node::new`], but with a custom TLS crypto provider, such as the simulator's deterministic one. The provider must support TLS 1.3 with AES-128-GCM.
     #[doc(hidden)]
     pub fn with_provider(
         config: NodeConfig,
@@ -123,17 +120,15 @@ impl Node {
         now: Now,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, NodeError> {
-        Self::make(config, origin, now, provider, |core, me, stored, seed| {
+        Self::build(config, origin, now, provider, |core, me, stored, seed| {
             Ok((Protocol::new(core, me, stored, seed, now)?, None))
         })
     }
 
-    /// The same, but the run of the core is recorded for [`replay`](ifrit_core::recorder::replay): take the
-    /// bytes from [`Node::recorder`] and keep them. If more than [`RECORD_WAITING_MAX`] wait there, the
-    /// record has a gap and ends.
+    /// Like [`Node::new`], but records the core's run for [`replay`](ifrit_core::recorder::replay). The caller must drain the bytes from [`Node::recorder`] and store them. If more than [`RECORD_WAITING_MAX`] bytes accumulate, the recording ends with a gap.
     ///
     /// # Errors
-    /// [`NodeError`]; then there is no node.
+    /// Returns a [`NodeError`] if the configuration is invalid.
     pub fn recorded(config: NodeConfig, origin: Instant, now: Now) -> Result<Self, NodeError> {
         Self::recorded_with_provider(config, origin, now, Arc::new(provider()))
     }
@@ -144,23 +139,28 @@ impl Node {
         now: Now,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, NodeError> {
-        Self::make(config, origin, now, provider, |core, me, stored, seed| {
-            let (member, recorder) = Recorder::start(core, me, stored, seed, now, RECORD_WAITING_MAX)?;
-            Ok((member, Some(Box::new(recorder))))
+        Self::build(config, origin, now, provider, |core, me, stored, seed| {
+            let (protocol, recorder) = Recorder::start(core, me, stored, seed, now, RECORD_WAITING_MAX)?;
+            Ok((protocol, Some(Box::new(recorder))))
         })
     }
 
-    /// The recorder, if the run is recorded.
+    /// Returns the recorder, if the run is being recorded.
     pub fn recorder(&mut self) -> Option<&mut Recorder> {
         self.recorder.as_deref_mut()
     }
 
-    fn make(
+    fn build(
         config: NodeConfig,
         origin: Instant,
         now: Now,
         provider: Arc<CryptoProvider>,
-        member: impl FnOnce(Config, LocalIdentity, PersistedState, RngSeed) -> Result<Made, ConfigError>,
+        new_protocol: impl FnOnce(
+            Config,
+            LocalIdentity,
+            PersistedState,
+            RngSeed,
+        ) -> Result<CoreParts, ConfigError>,
     ) -> Result<Self, NodeError> {
         if config.seeds.len() > SEEDS_MAX {
             return Err(NodeError::TooManySeeds);
@@ -178,10 +178,10 @@ impl Node {
             recovery: config.recovery,
             verifier: Arc::new(RingVerifier),
         };
-        let (member, recorder) =
-            member(core, config.identity.local(), config.stored, config.seed.child("core"))?;
+        let (protocol, recorder) =
+            new_protocol(core, config.identity.local(), config.stored, config.seed.child("core"))?;
         let mut node = Self {
-            protocol: member,
+            protocol: protocol,
             recorder,
             transport,
             offenders: Offenders::default(),
@@ -191,41 +191,40 @@ impl Node {
             pending: VecDeque::new(),
             packet: None,
             now,
-            core_until: None,
+            core_deadline: None,
             core_reason: WaitReason::Idle,
-            undrained: true,
+            needs_drain: true,
             is_blocked: false,
             retry_at: Mono(0),
             budget: TURN_WORK,
             lingering: BTreeSet::new(),
-            strays: BTreeSet::new(),
+            seed_links: BTreeSet::new(),
             has_new_seeds: false,
             stopped: false,
-            willed: None,
+            wills_signed_for: None,
         };
         node.index_member_addrs();
         Ok(node)
     }
 
-    /// Tells the links the addresses of all known members, whose handshakes have a budget of their own.
+    /// Registers the addresses of all known members with the transport, which gives their handshakes a separate budget.
     fn index_member_addrs(&mut self) {
         for member in self.protocol.view().members() {
             self.transport.acceptor().set_member_addrs(member.id, member.addrs);
         }
     }
 
-    /// Takes one input and begins a new turn.
+    /// Handles one input and begins a new turn.
     ///
     /// # Errors
-    /// Only commands are refused, and a refused command has changed nothing. After [`Refused::Backpressure`]
-    /// offer it again when the node has returned [`Output::Wait`].
+    /// Only commands can be rejected, and a rejected command has no effect. After [`Refused::Backpressure`], retry the command once the node has returned [`Output::Wait`].
     pub fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
         let now = self.begin_turn(now);
         match input {
             Input::Datagram { bytes, .. } if Note::has_header(bytes, self.app.signer().network()) => {
                 self.transport.counters_mut().datagrams_in += 1;
                 self.transport.counters_mut().bytes_in += bytes.len() as u64;
-                // A datagram may get lost, so a refused one may too.
+                // Datagrams are unreliable anyway, so a rejected will can be dropped.
                 let _ = self.core(now, Event::Will { bytes });
             }
             Input::Datagram { from, local, ecn, bytes } => {
@@ -239,12 +238,12 @@ impl Node {
         Ok(())
     }
 
-    /// What to do next. Call this until it returns [`Output::Wait`]: only that gives the next deadline.
+    /// Returns the next output. Call this until it returns [`Output::Wait`], which carries the next deadline.
     pub fn poll(&mut self, now: Now) -> Output<'_> {
         let now = self.advance(now);
         loop {
             if let Some(pending) = self.pending.pop_front() {
-                return self.tell(pending);
+                return self.to_output(pending);
             }
             if let Some(event) = self.app.next_event() {
                 return Output::Notify(event);
@@ -254,22 +253,22 @@ impl Node {
                 return Output::Datagram { to: *to, local: *local, ecn: *ecn, segment: *segment, bytes };
             }
             if !self.step(now) {
-                // Last, so that no rebuttal waits for these signatures.
+                // Wills come last, so that signing them never delays a rebuttal.
                 if let Some(wills) = self.next_wills() {
                     return Output::Persist { seq: None, what: Save::Wills(wills) };
                 }
-                let (until, why) = self.wait(now);
+                let (until, why) = self.next_wakeup(now);
                 return Output::Wait { until, why };
             }
         }
     }
 
-    /// Read-only queries on the core.
+    /// Returns a read-only view of the core's state.
     pub fn view(&self) -> View<'_> {
         self.protocol.view()
     }
 
-    /// The core itself, for the simulator's checks.
+    /// Returns the protocol core, for use by the simulator's checks.
     #[doc(hidden)]
     pub fn protocol(&self) -> &Protocol {
         &self.protocol
@@ -297,7 +296,7 @@ impl Node {
         core.into_iter().chain(self.transport.queues()).chain(self.app.queues()).collect()
     }
 
-    /// The last transitions with their evidence.
+    /// Returns the most recent transitions with their evidence.
     pub fn history(&self) -> &History {
         &self.history
     }
@@ -322,7 +321,7 @@ impl Node {
         self.session(now).open_stream(to, timeout)
     }
 
-    /// Returns a handle on a message stream.
+    /// Returns a handle to a message stream.
     pub fn stream(&mut self, now: Now, id: StreamId) -> Stream<'_> {
         let now = self.advance(now);
         self.app
@@ -335,82 +334,68 @@ impl Node {
         self.app.session(now, &mut self.transport, &self.protocol, &mut self.offenders)
     }
 
-    /// Signs bytes of the application with this member's key. The 64 bytes can be checked with
-    /// [`Node::verify`] of any member. What is signed is never the bytes alone
-    /// ([`application`](ifrit_core::records)), so they may come from a stranger.
+    /// Signs application data with this member's key. Any member can verify the 64-byte signature with [`Node::verify`]. The data is always signed together with a prefix (see [`application`](ifrit_core::records)), so it is safe to sign untrusted input.
     pub fn sign(&self, bytes: &[u8]) -> Signature {
         self.app.signer().sign(bytes)
     }
 
-    /// Whether the application of `id` signed `bytes`. Costs a signature check; asks no other member.
+    /// Verifies that the application of member `id` signed `bytes`. Costs one signature check and no network traffic.
     pub fn verify(&self, id: &MemberId, bytes: &[u8], signature: &Signature) -> Verdict {
         self.app.signer().verify(id, self.view().key(id), bytes, signature)
     }
 
-    /// Sends `body` to all members and returns its number in this run. Each member receives it once, and this
-    /// member's broadcasts in their order, as long as a path of correct members leads there. Members that
-    /// come later or were cut off get what is still kept. At most
-    /// [`BROADCAST_MAX`](ifrit_core::limits::BROADCAST_MAX) bytes. This member itself gets no event.
+    /// Broadcasts `body` to all members and returns its sequence number within this run. Each member receives this member's broadcasts once and in order, provided that a path of correct members connects the two. Members that join later or were partitioned receive the broadcasts that are still retained. `body` is limited to [`BROADCAST_MAX`](ifrit_core::limits::BROADCAST_MAX) bytes. The sender receives no event for its own broadcast.
     ///
     /// # Errors
-    /// Nothing was sent.
+    /// If an error is returned, nothing was sent.
     pub fn broadcast(&mut self, now: Now, body: &[u8]) -> Result<u64, BroadcastError> {
         self.session(now).broadcast(body)
     }
 
-    /// Sets the gossip of this member's application; `None` ends it. Once per Δ it goes to the closest live
-    /// members on both sides on one ring, and the rings take turns. They get [`NodeEvent::Gossip`], this
-    /// member gets their answers as [`NodeEvent::GossipReply`]. Lost gossip is not repeated, and a neighbour
-    /// that does not answer delays nobody.
+    /// Sets the application's gossip payload, or stops gossiping if `content` is `None`. Once per Δ, the payload is sent to the closest live member in each direction on one ring, cycling through the rings. The recipients get [`NodeEvent::Gossip`], and their responses are reported as [`NodeEvent::GossipReply`]. Lost gossip is not retransmitted, and an unresponsive neighbour does not delay gossip to other members.
     ///
     /// # Errors
-    /// The content is over [`GOSSIP_MAX`]; the previous one stays.
+    /// Fails if `content` exceeds [`GOSSIP_MAX`]. The previous payload then remains in effect.
     pub fn set_gossip(&mut self, now: Now, content: Option<Bytes>) -> Result<(), Refused> {
         self.advance(now);
         if self.app.set_gossip(content) { Ok(()) } else { Err(Refused::TooLarge { limit: GOSSIP_MAX }) }
     }
 
-    /// Replaces the operator's seeds. Only the first [`SEEDS_MAX`] count.
+    /// Replaces the configured seeds. Only the first [`SEEDS_MAX`] are used.
     pub fn set_seeds(&mut self, now: Now, seeds: Vec<String>) {
-        self.seeds.set_named(seeds);
-        self.take_seeds(now);
+        self.seeds.set_configured(seeds);
+        self.on_seeds_changed(now);
     }
 
-    /// Replaces what the CA said of other members. Useful while this member has not joined, is
-    /// [unconfirmed](View::unconfirmed), or does not know one of them.
+    /// Replaces the contacts provided by the CA. Useful while this member has not joined, is [unconfirmed](View::unconfirmed), or does not know one of the contacts.
     pub fn set_contacts(&mut self, now: Now, contacts: Contacts) {
         self.seeds.set_contacts(contacts);
-        self.take_seeds(now);
+        self.on_seeds_changed(now);
     }
 
-    fn take_seeds(&mut self, now: Now) {
+    fn on_seeds_changed(&mut self, now: Now) {
         let now = self.advance(now);
-        // If the core refuses this for back-pressure, the next turn repeats it.
+        // If the core rejects the update because of backpressure, the next turn retries it.
         self.has_new_seeds = true;
-        self.tell_seeds(now);
+        self.update_seeds(now);
     }
 
-    /// Sends `frame` over the link to a member as if the core had sent it. False if there is no link, or no
-    /// room on its lane.
+    /// Sends `frame` to a member as if the core had produced it. Returns `false` if there is no link or the lane is full.
     ///
-    /// For demonstrations and tests of lying members. No peer can trigger this, and an attacker with this
-    /// member's key could do the same anyway.
+    /// Intended for demonstrations and tests of Byzantine members. Peers cannot trigger this, and an attacker with this member's key could do the same anyway.
     #[cfg(any(test, feature = "fault-injection"))]
-    pub fn send_as_is(&mut self, now: Now, to: MemberId, lane: ifrit_core::Lane, frame: &[u8]) -> bool {
+    pub fn send_raw(&mut self, now: Now, to: MemberId, lane: ifrit_core::Lane, frame: &[u8]) -> bool {
         let now = self.advance(now);
         self.transport.has_capacity(&to, lane) && self.transport.send_frame(now, to, lane, frame)
     }
 
-    /// Call this when datagrams leave from another address: the socket was bound anew, or the machine has
-    /// moved. Links that this member dialed go on; links that it accepted end and are dialed anew. To tell
-    /// the others the new address, use [`Command::SetAddrs`](ifrit_core::Command::SetAddrs).
-    pub fn moved(&mut self, now: Now) {
+    /// Notifies the node that its local address has changed, because the socket was rebound or the host has moved. Outgoing links survive the change; incoming links are lost and dialled again. To advertise the new address, use [`Command::SetAddrs`](ifrit_core::Command::SetAddrs).
+    pub fn local_address_changed(&mut self, now: Now) {
         let now = self.advance(now);
         self.transport.on_local_address_changed(now);
     }
 
-    /// Closes all links and ends all requests. The view is saved, so that the next start finds other members
-    /// without seeds. Call [`Node::poll`] until it returns [`Output::Wait`], then drop the node.
+    /// Closes all links and cancels all requests. The view is saved, so that the next run can find other members without seeds. Call [`Node::poll`] until it returns [`Output::Wait`], then drop the node.
     pub fn stop(&mut self, now: Now) {
         let now = self.advance(now);
         if !self.stopped {
@@ -421,7 +406,7 @@ impl Node {
         self.transport.close_all(now);
     }
 
-    fn tell(&self, pending: PendingOutput) -> Output<'_> {
+    fn to_output(&self, pending: PendingOutput) -> Output<'_> {
         match pending {
             PendingOutput::Resolve(seed) => Output::Resolve { seed, name: self.seeds.name(seed) },
             PendingOutput::Persist(seq, what) => Output::Persist { seq, what },

@@ -1,23 +1,23 @@
-//! Counts protocol violations by peer, so that operators find out which certificate to revoke.
+//! Counts protocol violations per peer, so that operators can determine which certificate to revoke.
 
 use crate::limits::OFFENDERS_MAX;
 use ifrit_core::{MemberId, Misbehaviour};
 use std::collections::BTreeMap;
 
-/// A kind of violation.
+/// A kind of protocol violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Offence {
-    /// Misbehaviour that the core reports.
+    /// Misbehaviour reported by the core.
     Core(Misbehaviour),
     /// Invalid frames on a link.
     Framing,
-    /// A relayed broadcast that is invalid, or has no valid signature.
+    /// A relayed broadcast that is invalid or lacks a valid signature.
     Broadcast,
 }
 
 impl Offence {
-    /// A short name.
+    /// Returns a short name for the offence.
     pub fn name(self) -> &'static str {
         match self {
             Self::Core(Misbehaviour::Malformed) => "malformed",
@@ -32,9 +32,7 @@ impl Offence {
     }
 }
 
-/// Violations of at most [`OFFENDERS_MAX`] peers. A further peer replaces the one with the fewest, whose
-/// violations are then counted together with others. So a peer that continues is never lost, however many
-/// others start.
+/// Violation counts for up to [`OFFENDERS_MAX`] peers. When the table is full, a new peer evicts the peer with the fewest violations, whose count is added to [`others`](Self::others). A persistent offender therefore stays listed, however many new offenders appear.
 #[derive(Clone, Debug, Default)]
 pub struct Offenders {
     peers: BTreeMap<MemberId, BTreeMap<Offence, u64>>,
@@ -42,26 +40,32 @@ pub struct Offenders {
 }
 
 impl Offenders {
-    /// The violations of each peer, by id.
+    /// Returns the violation counts of each peer, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = (&MemberId, Offence, u64)> {
-        self.peers.iter().flat_map(|(peer, by)| by.iter().map(move |(what, count)| (peer, *what, *count)))
+        self.peers
+            .iter()
+            .flat_map(|(peer, counts)| counts.iter().map(move |(offence, count)| (peer, *offence, *count)))
     }
 
-    /// Violations of peers that are no longer listed individually.
+    /// Returns the number of violations by peers that are no longer listed individually.
     pub fn others(&self) -> u64 {
         self.others
     }
 
-    pub(crate) fn record(&mut self, peer: MemberId, what: Offence) {
+    pub(crate) fn record(&mut self, peer: MemberId, offence: Offence) {
         if !self.peers.contains_key(&peer) && self.peers.len() >= OFFENDERS_MAX {
-            let sum = |by: &BTreeMap<Offence, u64>| by.values().sum::<u64>();
-            let least = self.peers.iter().min_by_key(|(_, by)| sum(by)).map(|(peer, by)| (*peer, sum(by)));
+            let sum = |counts: &BTreeMap<Offence, u64>| counts.values().sum::<u64>();
+            let least = self
+                .peers
+                .iter()
+                .min_by_key(|(_, counts)| sum(counts))
+                .map(|(peer, counts)| (*peer, sum(counts)));
             if let Some((least, count)) = least {
                 self.peers.remove(&least);
                 self.others += count;
             }
         }
-        *self.peers.entry(peer).or_default().entry(what).or_default() += 1;
+        *self.peers.entry(peer).or_default().entry(offence).or_default() += 1;
     }
 }
 
@@ -70,19 +74,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crowd_of_offenders_hides_nobody_who_goes_on_and_nothing_grows() {
+    fn table_is_bounded_and_keeps_persistent_offender() {
         let mut offenders = Offenders::default();
-        let liar = MemberId([255; 32]);
+        let attacker = MemberId([255; 32]);
         let bad = Offence::Core(Misbehaviour::BadSignature);
-        (0..9).for_each(|_| offenders.record(liar, bad));
+        for _ in 0..9 {
+            offenders.record(attacker, bad);
+        }
         for n in 0..1_000u16 {
             let mut id = [0; 32];
             id[..2].copy_from_slice(&n.to_be_bytes());
             offenders.record(MemberId(id), Offence::Framing);
         }
         assert_eq!(offenders.iter().count(), OFFENDERS_MAX);
-        assert!(offenders.iter().any(|(peer, what, count)| (*peer, what, count) == (liar, bad, 9)));
+        assert!(offenders.iter().any(|(peer, offence, count)| (*peer, offence, count) == (attacker, bad, 9)));
         let all: u64 = offenders.iter().map(|(.., count)| count).sum();
-        assert_eq!(all + offenders.others(), 1_009, "none is forgotten");
+        assert_eq!(all + offenders.others(), 1_009, "every violation should be counted");
     }
 }

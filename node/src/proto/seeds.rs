@@ -1,4 +1,4 @@
-//! Seeds: names to look up, and addresses to try one after the other.
+//! Seeds: names to resolve, and the resulting addresses to try in sequence.
 
 use super::{api::Contacts, transport::DialToken};
 use crate::limits::SEED_ADDRS_MAX;
@@ -8,48 +8,48 @@ use std::{collections::VecDeque, net::SocketAddr};
 #[derive(Debug)]
 struct Seed {
     name: String,
-    /// Addresses that were not tried yet.
+    /// Addresses that have not been tried yet.
     addrs: VecDeque<SocketAddr>,
-    /// Whether the core waits for the outcome.
-    asked: bool,
+    /// Whether the core is waiting for the result of dialling this seed.
+    is_pending: bool,
 }
 
-/// The seeds, by number: first the operator's, then members that the CA named.
+/// The indexed list of seeds: the configured seeds, followed by the contacts provided by the CA.
 #[derive(Debug)]
 pub(super) struct Seeds {
     list: Vec<Seed>,
-    named: Vec<String>,
+    configured: Vec<String>,
     contacts: Option<Contacts>,
-    /// Grows whenever the numbers get new meanings.
+    /// Incremented whenever the list is rebuilt, which invalidates earlier indices.
     generation: u32,
 }
 
 impl Seeds {
-    pub(super) fn new(named: Vec<String>, contacts: Option<Contacts>) -> Self {
-        let mut seeds = Self { list: Vec::new(), named, contacts, generation: 0 };
-        seeds.number_anew();
+    pub(super) fn new(configured: Vec<String>, contacts: Option<Contacts>) -> Self {
+        let mut seeds = Self { list: Vec::new(), configured, contacts, generation: 0 };
+        seeds.rebuild();
         seeds
     }
 
-    pub(super) fn set_named(&mut self, named: Vec<String>) {
-        self.named = named;
-        self.number_anew();
+    pub(super) fn set_configured(&mut self, configured: Vec<String>) {
+        self.configured = configured;
+        self.rebuild();
     }
 
     pub(super) fn set_contacts(&mut self, contacts: Contacts) {
         self.contacts = Some(contacts);
-        self.number_anew();
+        self.rebuild();
     }
 
-    fn number_anew(&mut self) {
+    fn rebuild(&mut self) {
         self.generation = self.generation.wrapping_add(1);
         let contacts = self.contacts.iter().flat_map(|contacts| &contacts.addrs).map(SocketAddr::to_string);
-        let contacts = contacts.filter(|contact| !self.named.contains(contact));
-        let seed = |name| Seed { name, addrs: VecDeque::new(), asked: false };
-        self.list = self.named.iter().cloned().chain(contacts).take(SEEDS_MAX).map(seed).collect();
+        let contacts = contacts.filter(|contact| !self.configured.contains(contact));
+        let seed = |name| Seed { name, addrs: VecDeque::new(), is_pending: false };
+        self.list = self.configured.iter().cloned().chain(contacts).take(SEEDS_MAX).map(seed).collect();
     }
 
-    /// What the core has to know of them.
+    /// Returns the summary of the seeds that the core needs.
     pub(super) fn count(&self) -> CoreSeeds {
         let count = self.list.len() as u16;
         let named = CoreSeeds::named(count);
@@ -60,14 +60,14 @@ impl Seeds {
         self.list.get(usize::from(seed)).map_or("", |seed| &seed.name)
     }
 
-    /// The core asks for a seed; whether its name has to be looked up.
-    pub(super) fn ask(&mut self, seed: u16) -> bool {
-        self.get(seed).is_some_and(|seed| !std::mem::replace(&mut seed.asked, true))
+    /// Marks a seed as requested by the core. Returns `true` if its name must be resolved.
+    pub(super) fn request(&mut self, seed: u16) -> bool {
+        self.get(seed).is_some_and(|seed| !std::mem::replace(&mut seed.is_pending, true))
     }
 
-    /// The name was looked up.
+    /// Stores the resolved addresses of a pending seed.
     pub(super) fn resolved(&mut self, seed: u16, addrs: &[SocketAddr]) {
-        if let Some(seed) = self.get(seed).filter(|seed| seed.asked) {
+        if let Some(seed) = self.get(seed).filter(|seed| seed.is_pending) {
             seed.addrs = addrs.iter().copied().take(SEED_ADDRS_MAX).collect();
         }
     }
@@ -81,9 +81,9 @@ impl Seeds {
         DialToken::Seed { generation: self.generation, index }
     }
 
-    /// Whether the core waits for the outcome.
-    pub(super) fn is_asked(&self, seed: u16) -> bool {
-        self.list.get(usize::from(seed)).is_some_and(|seed| seed.asked)
+    /// Returns `true` if the core is waiting for the result of dialling this seed.
+    pub(super) fn is_pending(&self, seed: u16) -> bool {
+        self.list.get(usize::from(seed)).is_some_and(|seed| seed.is_pending)
     }
 
     /// Returns the seed that a token refers to, unless the list has been replaced since.
@@ -94,11 +94,11 @@ impl Seeds {
         }
     }
 
-    /// The core knows the outcome.
-    pub(super) fn done(&mut self, seed: u16) {
+    /// Resets a seed after its result has been reported to the core.
+    pub(super) fn finish(&mut self, seed: u16) {
         if let Some(seed) = self.get(seed) {
             seed.addrs.clear();
-            seed.asked = false;
+            seed.is_pending = false;
         }
     }
 

@@ -1,8 +1,8 @@
-//! Counters of a node's work.
+//! Node activity counters.
 
 use serde::{Deserialize, Serialize};
 
-/// Counters of a [`Node`](crate::Node), since its start. They serialize as one flat object.
+/// Counters of a [`Node`](crate::Node) since it started. Serialised as a single flat object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Counters {
@@ -14,36 +14,35 @@ pub struct Counters {
     pub app: AppCounters,
 }
 
-/// Counters of the QUIC transport. All are totals, except [`links`](Self::links).
+/// Counters of the QUIC transport. All are cumulative, except [`links`](Self::links).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TransportCounters {
     /// UDP datagrams received.
     pub datagrams_in: u64,
-    /// Their payload bytes.
+    /// UDP payload bytes received.
     pub bytes_in: u64,
     /// UDP datagrams sent.
     pub datagrams_out: u64,
-    /// Their payload bytes. IPv4 and UDP headers add 28 bytes each.
+    /// UDP payload bytes sent. The IPv4 and UDP headers add 28 bytes per datagram.
     pub bytes_out: u64,
-    /// UDP datagrams that belong to no link and start none.
+    /// UDP datagrams that neither belong to a link nor initiate one.
     pub strays: u64,
     /// Dials started.
     pub dials: u64,
-    /// Dials that failed: no answer, wrong id, or a foreign or expired certificate.
+    /// Dials that failed because of a missing response, a wrong id, or a foreign or expired certificate.
     pub dials_failed: u64,
     /// Incoming handshakes that succeeded.
     pub accepts: u64,
     /// Incoming handshakes that failed.
     pub accepts_failed: u64,
-    /// Handshakes answered with Retry.
+    /// Handshakes answered with a QUIC Retry packet.
     pub retries: u64,
-    /// Handshakes refused because there was no room, or no time
-    /// ([`ACCEPTS_BURST`](crate::limits::ACCEPTS_BURST)).
+    /// Handshakes refused because of the capacity limit or the rate limit ([`ACCEPTS_BURST`](crate::limits::ACCEPTS_BURST)).
     pub refusals: u64,
-    /// Incoming handshakes ended early to make room for others.
+    /// Incoming handshakes evicted in favour of other handshakes.
     pub accepts_displaced: u64,
-    /// Active links now.
+    /// Number of currently active links.
     pub links: u64,
     /// Active links that were lost.
     pub links_lost: u64,
@@ -55,15 +54,15 @@ pub struct TransportCounters {
     pub frames_in: u64,
     /// Gossip frames sent.
     pub frames_out: u64,
-    /// Frames that the core could not take at once.
+    /// Frames deferred because the core could not accept them immediately.
     pub frames_deferred: u64,
     /// Pings and pongs received.
     pub pings_in: u64,
-    /// Pings and pongs that were sent.
+    /// Pings and pongs sent.
     pub pings_out: u64,
     /// Pings and pongs that could not be sent.
     pub pings_unsent: u64,
-    /// Pings and pongs dropped on arrival because too many were waiting.
+    /// Pings and pongs dropped on arrival because too many were queued.
     pub pings_dropped: u64,
 }
 
@@ -71,11 +70,11 @@ pub struct TransportCounters {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AppCounters {
-    /// Streams of peers that were refused: unknown type, sender not live, or too many.
+    /// Incoming streams refused because the type was unknown, the sender was not live, or a limit was reached.
     pub streams_refused: u64,
-    /// Message streams opened to others.
+    /// Outgoing message streams opened.
     pub streams_out: u64,
-    /// Message streams of others passed to the application.
+    /// Incoming message streams passed to the application.
     pub streams_in: u64,
     /// Requests sent.
     pub requests_out: u64,
@@ -83,31 +82,31 @@ pub struct AppCounters {
     pub requests_in: u64,
     /// Requests received and refused.
     pub requests_refused: u64,
-    /// Broadcasts of others passed to the application.
+    /// Broadcasts from other members passed to the application.
     pub broadcasts_in: u64,
-    /// Invalid broadcasts received, including those with a wrong signature.
+    /// Invalid broadcasts received, including those with a bad signature.
     pub broadcast_garbage: u64,
-    /// Bytes received of requests, application gossip, and answers to both.
+    /// Bytes received for requests, application gossip and their responses.
     pub request_bytes_in: u64,
-    /// The same, sent.
+    /// Bytes sent for requests, application gossip and their responses.
     pub request_bytes_out: u64,
-    /// Bytes of message streams received.
+    /// Bytes received on message streams.
     pub stream_bytes_in: u64,
-    /// The same, sent.
+    /// Bytes sent on message streams.
     pub stream_bytes_out: u64,
-    /// Bytes received of broadcasts, announcements and requests for them.
+    /// Bytes received for broadcasts, including announcements and fetch requests.
     pub broadcast_bytes_in: u64,
-    /// The same, sent.
+    /// Bytes sent for broadcasts, including announcements and fetch requests.
     pub broadcast_bytes_out: u64,
 }
 
-/// The length of a queue, and its limit.
+/// The current and maximum length of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Queue {
-    /// The queue's name.
+    /// Name of the queue.
     pub name: &'static str,
-    /// Its current length.
+    /// Current length of the queue.
     pub depth: usize,
-    /// Its limit.
+    /// Maximum length of the queue.
     pub limit: usize,
 }

@@ -1,4 +1,4 @@
-//! One turn: passes events between links and core, the important ones first.
+//! A single turn of the node: passes events between the transport and the core in priority order.
 
 use super::{
     Node, NodeEvent, PendingOutput, Save, WaitFor, Wills,
@@ -12,7 +12,7 @@ use ifrit_core::{
 };
 use std::net::SocketAddr;
 
-/// What the core asks of links, without borrows.
+/// An owned request from the core to the transport.
 enum LinkRequest {
     Dial(MemberId, SocketAddr),
     Seed(u16),
@@ -20,25 +20,25 @@ enum LinkRequest {
     Ping { to: MemberId, token: u64, bytes: Vec<u8> },
 }
 
-/// Every action of the core comes through here.
-fn next_action<'m>(member: &'m mut Protocol, recorder: Option<&mut Recorder>) -> Action<'m> {
+/// Polls the core for its next action, through the recorder if there is one. All actions pass through here.
+fn next_action<'m>(protocol: &'m mut Protocol, recorder: Option<&mut Recorder>) -> Action<'m> {
     match recorder {
-        Some(recorder) => recorder.poll_action(member),
-        None => member.poll_action(),
+        Some(recorder) => recorder.poll_action(protocol),
+        None => protocol.poll_action(),
     }
 }
 
 impl Node {
-    /// The monotonic clock never goes back; the wall clock is taken as it is.
+    /// Updates the current time. The monotonic clock never goes backwards; the wall clock is used as is.
     pub(super) fn advance(&mut self, now: Now) -> Now {
         self.now = Now { mono: self.now.mono.max(now.mono), wall: now.wall };
         self.now
     }
 
-    /// Begins a turn: a fresh budget, another try for what was refused, and all timers that are due.
+    /// Begins a turn: resets the work budget, retries deferred input and fires all expired timers.
     pub(super) fn begin_turn(&mut self, now: Now) -> Now {
         let now = self.advance(now);
-        if let Some(due) = self.core_until.into_iter().chain(self.transport.deadline()).min() {
+        if let Some(due) = self.core_deadline.into_iter().chain(self.transport.deadline()).min() {
             self.transport.acceptor().on_lag(now.mono.since(due), now.mono);
         }
         self.budget = TURN_WORK;
@@ -48,20 +48,19 @@ impl Node {
         }
         self.transport.wake(now);
         self.session(now).wake();
-        self.end_lingering(now);
-        self.move_strays(now);
-        self.tell_seeds(now);
-        if !self.stopped && self.core_until.take_if(|until| *until <= now.mono).is_some() {
-            // Never refused. One wake-up is enough for everything that is due: the core says when there is
-            // more to do.
+        self.close_lingering(now);
+        self.migrate_seed_links(now);
+        self.update_seeds(now);
+        if !self.stopped && self.core_deadline.take_if(|until| *until <= now.mono).is_some() {
+            // `Wake` is never rejected. A single wake-up covers all expired timers, and the core signals if work remains.
             let _ = self.core(now, Event::Wake);
         }
         now
     }
 
-    /// Every event for the core goes through here.
+    /// Passes an event to the core, through the recorder if there is one. All events pass through here.
     pub(super) fn core(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
-        self.undrained = true;
+        self.needs_drain = true;
         match &mut self.recorder {
             Some(recorder) => recorder.handle(&mut self.protocol, now, event),
             None => self.protocol.handle(now, event),
@@ -74,30 +73,28 @@ impl Node {
             _ => None,
         };
         if certificate.is_some() {
-            // The certificate may be of a root that the core has just learned: that root is saved and shown
-            // first.
+            // The certificate may be issued by a root that the core has only just learned. That root must be saved and installed first.
             self.drain(now);
         }
         self.core(now, Event::Command(command))?;
         if let Some(der) = certificate {
             self.pending.push_back(PendingOutput::Persist(None, Save::Certificate(der.clone())));
-            // The core has accepted it: same key, same id. If TLS refuses it all the same, links go on with
-            // the old one.
-            let shown = self.transport.endpoint().set_certificate(&der);
-            shown.map_err(|error| tracing::error!(%error, "TLS refuses the new certificate")).ok();
+            // The core accepted the certificate, so the key and id are unchanged. If TLS still rejects it, links keep using the old certificate.
+            let result = self.transport.endpoint().set_certificate(&der);
+            result.map_err(|error| tracing::error!(%error, "TLS rejected the new certificate")).ok();
         }
         Ok(())
     }
 
-    /// Tells the core the number of seeds, as soon as it accepts that.
-    pub(super) fn tell_seeds(&mut self, now: Now) {
+    /// Reports a changed seed count to the core. Under backpressure, the update stays pending.
+    pub(super) fn update_seeds(&mut self, now: Now) {
         let command = Command::SetSeeds(self.seeds.count());
         if self.has_new_seeds && self.core(now, Event::Command(command)) != Err(Refused::Backpressure) {
             self.has_new_seeds = false;
         }
     }
 
-    /// Does one piece of work; false if none is left in this turn.
+    /// Performs one unit of work. Returns `false` if no work remains in this turn.
     pub(super) fn step(&mut self, now: Now) -> bool {
         if self.transport.work(now) {
             return true;
@@ -105,15 +102,15 @@ impl Node {
         if self.stopped {
             return self.transport.events().pop().is_some() || self.transport.transmit(now);
         }
-        self.link_event(now)
+        self.dispatch_link_event(now)
             || self.drain(now)
-            || (!self.is_blocked && self.streams(now))
-            // Last, so that one packet carries everything of this turn.
+            || (!self.is_blocked && self.read_streams(now))
+            // Transmit last, so that this turn's output is coalesced into a single packet.
             || self.transport.transmit(now)
     }
 
-    /// When to be woken, and for what.
-    pub(super) fn wait(&self, now: Now) -> (Option<Mono>, WaitFor) {
+    /// Returns the next wake-up time and the reason for it.
+    pub(super) fn next_wakeup(&self, now: Now) -> (Option<Mono>, WaitFor) {
         let backlog = self.transport.lanes().has_readable() || self.app.has_backlog();
         if self.stopped {
             return (None, WaitFor::Input);
@@ -121,25 +118,25 @@ impl Node {
         if backlog && !self.is_blocked {
             return (Some(now.mono), WaitFor::Backlog);
         }
-        let refused = self.is_blocked || self.has_new_seeds;
-        let again = refused.then_some(now.mono + REFUSED_RETRY);
-        let again = again.or_else(|| self.transport.lanes().has_deferred().then_some(self.retry_at));
-        let again = again.map(|at| (at, WaitFor::Backlog));
-        let core = self.core_until.map(|at| (at, WaitFor::Core(self.core_reason)));
+        let needs_retry = self.is_blocked || self.has_new_seeds;
+        let retry = needs_retry.then_some(now.mono + REFUSED_RETRY);
+        let retry = retry.or_else(|| self.transport.lanes().has_deferred().then_some(self.retry_at));
+        let retry = retry.map(|at| (at, WaitFor::Backlog));
+        let core = self.core_deadline.map(|at| (at, WaitFor::Core(self.core_reason)));
         let links = self.transport.deadline().map(|at| (at, WaitFor::Link));
         let requests = self.app.deadline().map(|at| (at, WaitFor::Request));
-        let first = [again, core, links, requests].into_iter().flatten().min_by_key(|(at, _)| *at);
+        let first = [retry, core, links, requests].into_iter().flatten().min_by_key(|(at, _)| *at);
         first.map_or((None, WaitFor::Input), |(at, reason)| (Some(at), reason))
     }
 
-    /// Passes on one event of the links.
-    fn link_event(&mut self, now: Now) -> bool {
+    /// Dispatches one transport event. Returns `false` if there is none or dispatch is blocked.
+    fn dispatch_link_event(&mut self, now: Now) -> bool {
         if self.is_blocked {
             return false;
         }
         let Some(event) = self.transport.events().pop() else { return false };
-        if self.tell_core(now, &event) == Err(Refused::Backpressure) {
-            // Pings may be lost, as on any network. All other events must arrive, in their order.
+        if self.forward_to_core(now, &event) == Err(Refused::Backpressure) {
+            // Pings may be dropped, as on any network. All other events must be delivered in order.
             if matches!(event, LinkEvent::Datagram { .. }) {
                 self.transport.counters_mut().pings_dropped += 1;
             } else {
@@ -152,14 +149,14 @@ impl Node {
         true
     }
 
-    /// Passes on what concerns the core.
-    fn tell_core(&mut self, now: Now, event: &LinkEvent) -> Result<(), Refused> {
-        if self.is_of_lingering(event) {
+    /// Forwards `event` to the core if it is relevant to the protocol.
+    fn forward_to_core(&mut self, now: Now, event: &LinkEvent) -> Result<(), Refused> {
+        if self.is_from_lingering_link(event) {
             return Ok(());
         }
         let event = match event {
             LinkEvent::Up { member, certificate } => {
-                self.tell_root(now)?;
+                self.report_learned_root(now)?;
                 Event::LinkUp { member: *member, certificate }
             }
             LinkEvent::Dialing { member } => Event::Dialing { member: *member },
@@ -184,22 +181,21 @@ impl Node {
         self.core(now, event)
     }
 
-    /// Tells the core of a root that a peer has shown, unless the core knows it.
-    fn tell_root(&mut self, now: Now) -> Result<(), Refused> {
+    /// Reports a root presented by a peer to the core, unless the core already has it.
+    fn report_learned_root(&mut self, now: Now) -> Result<(), Refused> {
         let Some(root) = self.transport.endpoint().learned_root() else { return Ok(()) };
         if root == *self.protocol.view().root() {
             return Ok(());
         }
         match self.core(now, Event::Command(Command::SetRoot(root.bundle()))) {
             Err(Refused::Backpressure) => Err(Refused::Backpressure),
-            // It has learned another one meanwhile, or it is leaving.
+            // The core may have learned a different root in the meantime, or the member may be leaving.
             _ => Ok(()),
         }
     }
 
-    /// Whether an event belongs to a link that the core has hung up. This ends with the link, or with a new
-    /// one.
-    fn is_of_lingering(&mut self, event: &LinkEvent) -> bool {
+    /// Returns `true` if `event` belongs to a link that the core has already disconnected. A link stops lingering when it goes down or is replaced.
+    fn is_from_lingering_link(&mut self, event: &LinkEvent) -> bool {
         match event {
             LinkEvent::Down { member } => self.lingering.remove(member),
             LinkEvent::Up { member, .. } => {
@@ -216,27 +212,30 @@ impl Node {
     fn seed_up(&mut self, now: Now, token: DialToken, member: MemberId) -> Result<(), Refused> {
         let Some(seed) = self.seeds.index(token) else { return Ok(()) };
         self.core(now, Event::SeedUp { seed, member })?;
-        self.seeds.done(seed);
-        self.strays.insert(member);
+        self.seeds.finish(seed);
+        self.seed_links.insert(member);
         Ok(())
     }
 
-    /// The address of a seed may belong to an attacker that relays to the real member and drops what it likes.
-    /// So once this member has joined, a link whose address is none of its member's own moves to one that is.
-    fn move_strays(&mut self, now: Now) {
-        if self.strays.is_empty() || !self.protocol.view().joined() {
+    /// Once this member has joined, moves each link opened through a seed to an address that the peer advertises, unless it already uses one. A seed address may belong to an attacker that relays to the real member and selectively drops traffic.
+    fn migrate_seed_links(&mut self, now: Now) {
+        if self.seed_links.is_empty() || !self.protocol.view().joined() {
             return;
         }
-        for member in std::mem::take(&mut self.strays) {
+        for member in std::mem::take(&mut self.seed_links) {
             let known = self.protocol.view().member(&member);
-            let (Some(at), Some(known)) = (self.transport.addr_of(&member), known) else { continue };
-            if let Some(home) = known.addrs.first().filter(|_| !known.addrs.contains(&at)) {
-                self.transport.move_link(now, member, *home);
+            let (Some(current_addr), Some(known)) = (self.transport.addr_of(&member), known) else {
+                continue;
+            };
+            if let Some(advertised) = known.addrs.first()
+                && !known.addrs.contains(&current_addr)
+            {
+                self.transport.move_link(now, member, *advertised);
             }
         }
     }
 
-    /// A seed did not answer at one address: try the next, or give up.
+    /// Handles a failed dial to a seed by trying its next address, or giving up if none is left.
     fn seed_down(&mut self, now: Now, token: DialToken) -> Result<(), Refused> {
         match self.seeds.index(token) {
             Some(seed) => self.try_seed(now, seed),
@@ -247,7 +246,7 @@ impl Node {
     pub(super) fn resolved(&mut self, now: Now, seed: u16, addrs: &[SocketAddr]) {
         self.seeds.resolved(seed, addrs);
         if self.try_seed(now, seed) == Err(Refused::Backpressure) {
-            // The next turn repeats this, as if an address had failed.
+            // Retry in the next turn by queueing a synthetic dial failure.
             self.transport.events().push_front(LinkEvent::AddrDown { token: self.seeds.token(seed) });
         }
     }
@@ -260,16 +259,16 @@ impl Node {
             }
             return Ok(());
         }
-        if self.seeds.is_asked(seed) {
+        if self.seeds.is_pending(seed) {
             self.core(now, Event::SeedDown { seed })?;
-            self.seeds.done(seed);
+            self.seeds.finish(seed);
         }
         Ok(())
     }
 
-    /// Carries out the core's actions; false if there were none.
+    /// Executes the core's pending actions. Returns `false` if there were none.
     fn drain(&mut self, now: Now) -> bool {
-        if !std::mem::take(&mut self.undrained) {
+        if !std::mem::take(&mut self.needs_drain) {
             return false;
         }
         let mut requests = Vec::new();
@@ -293,7 +292,7 @@ impl Node {
                     let what = match what {
                         Persist::EpochCeiling(ceiling) => Save::EpochCeiling(ceiling),
                         Persist::Records => {
-                            self.willed = None; // the contacts may have changed too
+                            self.wills_signed_for = None; // the contacts may have changed too
                             Save::Records(self.snapshot())
                         }
                     };
@@ -308,7 +307,7 @@ impl Node {
                             .set_member_addrs(id, member.map(|member| member.addrs).unwrap_or_default());
                     }
                     if let Notification::Joined { .. } = notice {
-                        // There is no notification about members that were down before.
+                        // Members that were already down produce no notification.
                         self.index_member_addrs();
                     }
                     self.history.record(now, &notice, epoch);
@@ -317,37 +316,40 @@ impl Node {
                         self.offenders.record(peer, Offence::Core(kind));
                     }
                     if let Notification::RootRotated { .. } = notice {
-                        self.root_succeeded();
+                        self.on_root_rotated();
                     }
                     self.pending.push_back(PendingOutput::Notify(NodeEvent::Member(notice)));
                 }
                 Action::Wait { until, reason } => {
-                    (self.core_until, self.core_reason) = (until, reason);
+                    self.core_deadline = until;
+                    self.core_reason = reason;
                     break;
                 }
             }
-            requests.drain(..).for_each(|request| self.carry_out(now, request));
+            for request in requests.drain(..) {
+                self.execute_link_request(now, request);
+            }
         }
         true
     }
 
-    /// The network has a new root: use it for links, and save it for the next run.
-    fn root_succeeded(&mut self) {
+    /// Handles a root rotation: uses the new root for links and saves it for the next run.
+    fn on_root_rotated(&mut self) {
         let view = self.protocol.view();
-        let Some(shown) = view.certificate(&view.me()) else { return };
-        let trusted = self.transport.endpoint().trust(view.root(), shown);
-        trusted.map_err(|error| tracing::error!(%error, "TLS refuses the new root")).ok();
+        let Some(certificate) = view.certificate(&view.me()) else { return };
+        let result = self.transport.endpoint().trust(view.root(), certificate);
+        result.map_err(|error| tracing::error!(%error, "TLS rejected the new root")).ok();
         self.pending.push_back(PendingOutput::Persist(None, Save::Root(view.root().bundle())));
     }
 
-    /// Wills for the present note, once each. A member that has not joined or is leaving needs none.
+    /// Returns the wills for the current note, unless they were already returned. A member that has not joined or is leaving needs no wills.
     pub(super) fn next_wills(&mut self) -> Option<Wills> {
         let view = self.protocol.view();
-        let present = Some((view.epoch(), view.neighbours().take(WILL_CONTACTS).count()));
-        if self.stopped || present == self.willed || !view.joined() {
+        let current = Some((view.epoch(), view.neighbours().take(WILL_CONTACTS).count()));
+        if self.stopped || current == self.wills_signed_for || !view.joined() {
             return None;
         }
-        self.willed = present;
+        self.wills_signed_for = current;
         let signer = self.app.signer();
         let note = Note::parse(view.note(&view.me())?, signer.network()).ok()?;
         let addrs = view.neighbours().filter_map(|id| view.member(id)?.addrs.first().copied());
@@ -361,16 +363,16 @@ impl Node {
         records
     }
 
-    fn carry_out(&mut self, now: Now, request: LinkRequest) {
+    fn execute_link_request(&mut self, now: Now, request: LinkRequest) {
         match request {
             LinkRequest::Dial(member, addr) => {
                 if self.lingering.remove(&member) {
-                    // The core wants a new link; the old one only served requests.
+                    // The core wants a new link. The old link was only kept open for requests.
                     self.transport.close(now, member, DisconnectReason::Idle);
                 }
                 self.transport.dial(now, member, addr);
             }
-            LinkRequest::Seed(seed) if self.seeds.ask(seed) => {
+            LinkRequest::Seed(seed) if self.seeds.request(seed) => {
                 self.pending.push_back(PendingOutput::Resolve(seed))
             }
             LinkRequest::Seed(_) => {}
@@ -384,22 +386,20 @@ impl Node {
             LinkRequest::Ping { to, token, bytes } => {
                 self.session(now).on_ping(to);
                 if !self.transport.send_ping(now, to, &bytes) {
-                    // Not a missed ping. If the core is too busy for this event it counts one, which other
-                    // members outvote.
+                    // A send failure must not count as a missed ping. If the core rejects this event because of backpressure, it does count a miss, but other members outvote it.
                     let _ = self.core(now, Event::SendFailed { token });
                 }
             }
         }
     }
 
-    /// Reads streams while the turn's budget lasts. Urgent frames come first, but leave half of the budget to
-    /// the others.
-    fn streams(&mut self, now: Now) -> bool {
-        for (lane, left) in [(Lane::Urgent, TURN_WORK / 2), (Lane::Records, 0), (Lane::Sync, 0)] {
-            if self.budget > left
+    /// Reads from streams while the turn's budget lasts. Urgent frames take priority, but may use only half of the budget.
+    fn read_streams(&mut self, now: Now) -> bool {
+        for (lane, reserved) in [(Lane::Urgent, TURN_WORK / 2), (Lane::Records, 0), (Lane::Sync, 0)] {
+            if self.budget > reserved
                 && let Some(frame) = self.transport.next_frame(now, lane)
             {
-                self.frame(now, frame);
+                self.dispatch_frame(now, frame);
                 return true;
             }
         }
@@ -412,15 +412,19 @@ impl Node {
         read.is_some()
     }
 
-    /// Passes a frame to the core, which knows what the frame costs.
-    fn frame(&mut self, now: Now, frame: Frame) {
+    /// Passes a frame to the core and charges the work that the core reports to the turn's budget.
+    fn dispatch_frame(&mut self, now: Now, dispatch_frame: Frame) {
         let before = self.protocol.work_done();
-        let event = Event::Frame { from: frame.from, lane: frame.lane, bytes: &frame.bytes };
+        let event = Event::Frame {
+            from: dispatch_frame.from,
+            lane: dispatch_frame.lane,
+            bytes: &dispatch_frame.bytes,
+        };
         if self.core(now, event) == Err(Refused::Backpressure) {
             if !self.transport.lanes().has_deferred() {
                 self.retry_at = now.mono + REFUSED_RETRY;
             }
-            self.transport.defer_frame(frame);
+            self.transport.defer_frame(dispatch_frame);
         }
         self.spend((self.protocol.work_done() - before) as usize);
     }
@@ -433,11 +437,11 @@ impl Node {
         self.transport.link_to(member).is_some_and(|link| self.app.uses(link))
     }
 
-    /// Hangs up links that only requests and streams needed, once these have ended.
-    fn end_lingering(&mut self, now: Now) {
-        let over = self.lingering.iter().copied().filter(|member| !self.is_used_by_app(member));
-        let over: Vec<_> = over.collect();
-        for member in over {
+    /// Closes links that were kept open only for requests and streams, once those have finished.
+    fn close_lingering(&mut self, now: Now) {
+        let unused = self.lingering.iter().copied().filter(|member| !self.is_used_by_app(member));
+        let unused: Vec<_> = unused.collect();
+        for member in unused {
             self.lingering.remove(&member);
             self.transport.close(now, member, DisconnectReason::Idle);
         }

@@ -7,7 +7,7 @@ use ifrit_core::{
 };
 use std::net::SocketAddr;
 
-/// The wills that follow a member's current note. [`Store::save`](crate::store::Store::save) signs and saves them.
+/// The wills that supersede a member's current note. [`Store::save`](crate::store::Store::save) signs and saves them.
 #[derive(Clone, Debug)]
 pub struct Wills {
     signer: AppSigner,
@@ -29,7 +29,7 @@ impl Wills {
         &self.to
     }
 
-    /// Signs one will for each cause. This is too slow to do in the node's loop.
+    /// Signs one will for each cause. This is too slow to run in the node's event loop.
     pub(crate) fn sign(&self) -> impl Iterator<Item = (Cause, Signed)> {
         self.signer.wills(&self.note).into_iter()
     }

@@ -1,4 +1,4 @@
-//! Atomic file writes: after a crash a file has either its old or its new content.
+//! Atomic file writes: after a crash, a file has either its old or its new contents.
 
 use std::{
     fs::{self, File},
@@ -6,25 +6,24 @@ use std::{
     path::Path,
 };
 
-/// Mode of files with private keys and state.
+/// Permissions of files that contain private keys or state.
 const PRIVATE: u32 = 0o600;
-/// Mode of directories with such files.
+/// Permissions of directories that contain private files.
 const PRIVATE_DIR: u32 = 0o700;
-/// Name prefix of files that are being written.
-const UNFINISHED: &str = ".unfinished-";
+/// Name prefix of temporary files that are still being written.
+const TEMP_PREFIX: &str = ".unfinished-";
 
-/// Replaces `path` by `bytes`, mode 0600: writes a temporary file in the same directory, syncs and renames
-/// it, and syncs the directory.
+/// Atomically replaces the contents of `path` with `bytes`, using mode 0600. Writes a temporary file in the same directory, syncs and renames it, then syncs the directory.
 ///
-/// On an error the old file remains, and the temporary one is removed.
+/// On error, the old file is left intact and the temporary file is removed.
 pub(crate) fn write_atomic(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(path, bytes, None)
 }
 
-/// The same, but the old file is first renamed to `previous`. Between the two renames only that one exists.
+/// Like [`write_atomic`], but first renames the old file to `previous`. Between the two renames, only `previous` exists.
 pub(crate) fn replace(path: &Path, bytes: &[u8], previous: Option<&Path>) -> io::Result<()> {
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
-    let mut file = tempfile::Builder::new().prefix(UNFINISHED).tempfile_in(dir)?;
+    let mut file = tempfile::Builder::new().prefix(TEMP_PREFIX).tempfile_in(dir)?;
     set_mode(file.as_file(), PRIVATE)?;
     file.write_all(bytes)?;
     file.as_file().sync_all()?;
@@ -35,11 +34,11 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], previous: Option<&Path>) -> io:
     sync_dir(dir)
 }
 
-/// Removes temporary files that killed processes left in `dir`. No other process may be writing there.
-pub(crate) fn remove_unfinished(dir: &Path) -> io::Result<()> {
+/// Removes temporary files left in `dir` by killed processes. No other process may be writing to `dir`.
+pub(crate) fn remove_temp_files(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with(UNFINISHED) {
+        if entry.file_name().to_string_lossy().starts_with(TEMP_PREFIX) {
             fs::remove_file(entry.path())?;
         }
     }
@@ -65,8 +64,8 @@ pub(crate) fn create_private(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Creates the directory and its parents if missing, with mode 0700.
-pub(crate) fn private_dir(dir: &Path) -> io::Result<()> {
+/// Creates `dir` and any missing parents with mode 0700.
+pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
@@ -77,8 +76,8 @@ pub(crate) fn private_dir(dir: &Path) -> io::Result<()> {
     builder.create(dir)
 }
 
-/// Whether other users may read or write the file.
-pub(crate) fn is_open_to_others(path: &Path) -> bool {
+/// Returns `true` if other users can read or write the file.
+pub(crate) fn is_accessible_to_others(path: &Path) -> bool {
     #[cfg(unix)]
     {
         use std::os::unix::fs::PermissionsExt;

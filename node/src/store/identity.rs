@@ -1,4 +1,4 @@
-//! The files that store a member's identity.
+//! On-disk storage of a member's identity.
 
 use super::file;
 use crate::pki::{
@@ -13,18 +13,18 @@ use rustls_pki_types::{
 };
 use std::{fs, io, path::Path};
 
-/// The network's root certificate, PEM.
+/// Name of the file containing the network's root certificate (PEM).
 pub const ROOT_FILE: &str = "root.pem";
-/// The member's certificate, PEM.
+/// Name of the file containing the member's certificate (PEM).
 pub const CERTIFICATE_FILE: &str = "cert.pem";
-/// The member's private key, PKCS #8 PEM, mode 0600.
+/// Name of the file containing the member's private key (PKCS #8 PEM, mode 0600).
 pub const KEY_FILE: &str = "key.pem";
 
 impl Identity {
-    /// Reads the three files from `dir`.
+    /// Loads the root, certificate and key from `dir`.
     ///
     /// # Errors
-    /// [`IdentityError`].
+    /// Returns [`IdentityError`] if a file is missing, unreadable or invalid.
     pub fn load(dir: &Path) -> Result<Self, IdentityError> {
         let root = load_certificates(&dir.join(ROOT_FILE))?;
         let certificate = load_certificate(&dir.join(CERTIFICATE_FILE))?;
@@ -32,11 +32,10 @@ impl Identity {
         Self::new(&root, &certificate, signer)
     }
 
-    /// Writes the three files to `dir`, which is created with mode 0700 if missing. Each file is replaced
-    /// atomically. The certificate comes last, because its presence means that the enrolment is complete.
+    /// Writes the root, certificate and key to `dir`, which is created with mode 0700 if missing. Each file is replaced atomically. The certificate is written last, because its presence marks the enrolment as complete.
     ///
     /// # Errors
-    /// [`IdentityError::Io`]. Files written before the error stay.
+    /// Returns [`IdentityError::Io`] if a write fails. Files that were already written are kept.
     pub fn save(&self, dir: &Path) -> Result<(), IdentityError> {
         save_key(&self.signer, dir)?;
         write(&dir.join(ROOT_FILE), &root_pem(&self.root))?;
@@ -44,11 +43,11 @@ impl Identity {
     }
 }
 
-/// Reads the key in `dir`, if there is one. An interrupted enrolment continues with it.
+/// Loads the key in `dir`, if any. This allows an interrupted enrolment to resume with the same key.
 ///
 /// # Errors
-/// [`IdentityError`], except for a missing file.
-pub fn load_key_of(dir: &Path) -> Result<Option<P256Signer>, IdentityError> {
+/// Returns [`IdentityError`] if the file is unreadable or invalid. A missing file is not an error.
+pub fn load_existing_key(dir: &Path) -> Result<Option<P256Signer>, IdentityError> {
     match load_key(&dir.join(KEY_FILE)) {
         Ok(key) => Ok(Some(key)),
         Err(IdentityError::Missing(_)) => Ok(None),
@@ -56,16 +55,15 @@ pub fn load_key_of(dir: &Path) -> Result<Option<P256Signer>, IdentityError> {
     }
 }
 
-/// Reads a network's root certificate from a PEM file such as [`ROOT_FILE`]. After a change of root, the file
-/// also contains the former root and the cross certificate.
+/// Loads a network's root certificate from a PEM file such as [`ROOT_FILE`]. After a root rotation, the file also contains the former root and the cross certificate.
 ///
 /// # Errors
-/// [`IdentityError`].
+/// Returns [`IdentityError`] if the file is missing, unreadable or invalid.
 pub fn load_root(path: &Path) -> Result<Root, IdentityError> {
     Ok(Root::from_bundle(&load_certificates(path)?, &RingVerifier)?)
 }
 
-/// Replaces the root in `dir` by the one in a [bundle](Root::bundle).
+/// Replaces the root in `dir` with the root from a [bundle](Root::bundle).
 pub(crate) fn save_root(dir: &Path, bundle: &[u8]) -> Result<(), IdentityError> {
     write(&dir.join(ROOT_FILE), &root_pem(&Root::from_bundle(bundle, &RingVerifier)?))
 }
@@ -73,14 +71,14 @@ pub(crate) fn save_root(dir: &Path, bundle: &[u8]) -> Result<(), IdentityError> 
 /// Writes the key to `dir`, which is created with mode 0700 if missing.
 ///
 /// # Errors
-/// [`IdentityError::Io`]. An old key then remains.
+/// Returns [`IdentityError::Io`] if the write fails. Any existing key is left intact.
 pub fn save_key(key: &P256Signer, dir: &Path) -> Result<(), IdentityError> {
     let path = dir.join(KEY_FILE);
-    file::private_dir(dir).map_err(|source| IdentityError::Io { path: dir.into(), source })?;
+    file::create_private_dir(dir).map_err(|source| IdentityError::Io { path: dir.into(), source })?;
     write(&path, &pem("PRIVATE KEY", &pkcs8(key)))
 }
 
-/// Replaces the certificate in `dir` by a renewed one (DER).
+/// Replaces the certificate in `dir` with a renewed, DER-encoded certificate.
 pub(crate) fn save_certificate(dir: &Path, certificate: &[u8]) -> Result<(), IdentityError> {
     write(&dir.join(CERTIFICATE_FILE), &pem("CERTIFICATE", certificate))
 }
@@ -88,12 +86,12 @@ pub(crate) fn save_certificate(dir: &Path, certificate: &[u8]) -> Result<(), Ide
 fn load_key(path: &Path) -> Result<P256Signer, IdentityError> {
     let damaged = |what: String| IdentityError::Damaged { path: path.into(), what };
     let pem = read(path)?;
-    if file::is_open_to_others(path) {
-        tracing::warn!(path = %path.display(), "others may read this private key: chmod 600 it");
+    if file::is_accessible_to_others(path) {
+        tracing::warn!(path = %path.display(), "private key is accessible to other users: run chmod 600 on it");
     }
     let der = PrivatePkcs8KeyDer::from_pem_slice(&pem).map_err(|error| damaged(error.to_string()))?;
     let secret = SecretKey::from_pkcs8_der(der.secret_pkcs8_der())
-        .map_err(|_| damaged("not a PKCS #8 key of P-256".into()))?;
+        .map_err(|_| damaged("not a PKCS #8 P-256 key".into()))?;
     P256Signer::from_scalar(&secret.to_bytes().into()).ok_or_else(|| damaged("the key is zero".into()))
 }
 
@@ -102,7 +100,7 @@ fn load_certificate(path: &Path) -> Result<Vec<u8>, IdentityError> {
     Ok(der.map_err(|error| damaged(path, &error))?.to_vec())
 }
 
-/// Reads one or more certificates, and joins their DER.
+/// Loads one or more certificates and concatenates their DER encodings.
 fn load_certificates(path: &Path) -> Result<Vec<u8>, IdentityError> {
     let pem = read(path)?;
     let ders: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();

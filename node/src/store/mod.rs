@@ -1,18 +1,17 @@
-//! A member's data directory: its identity and state, which survive crashes at any moment.
+//! A member's data directory, which stores its identity and state in a crash-safe way.
 //!
 //! ```text
 //! root.pem cert.pem key.pem   the identity (see [`crate::pki`])
-//! lock                        locked while a process uses the directory; contains its id
+//! lock                        locked while the directory is in use; contains the process id
 //! epoch   epoch.old           epochs below this may have been used (R15)
-//! records records.old         the last view
-//! contacts                    addresses that the CA named at enrolment
-//! version                     of the directory; older programs do not use a newer one
+//! records records.old         the last saved view
+//! contacts                    addresses provided by the CA at enrolment
+//! version                     directory format version; older programs reject newer formats
 //! ca                          address of the CA, for renewals
-//! wills                       what the others are told if this process ends: see [`crate::store`]
+//! wills                       notes sent to peers if this process exits (see `publish_will`)
 //! ```
 //!
-//! State files contain a magic number, version, kind, length and SHA-256. They are replaced atomically, and the previous
-//! version is kept. If a file is damaged, the previous one is used and a [`Warning`] reports it.
+//! State files contain a magic number, version, kind, length and SHA-256 checksum. They are replaced atomically, and the previous version is kept. If a file is corrupt, the previous version is used and a [`Warning`] is reported.
 
 pub(crate) mod file;
 mod identity;
@@ -22,7 +21,7 @@ mod tests;
 mod wills;
 
 pub use self::{
-    identity::{CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, load_key_of, load_root, save_key},
+    identity::{CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, load_existing_key, load_root, save_key},
     wills::{exit_cause, publish_will},
 };
 
@@ -44,12 +43,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The version in the file `version`. It grows when files change their names or meanings. State files have
-/// versions of their own.
+/// Directory format version, stored in the `version` file. Incremented when files are renamed or change meaning. State files are versioned separately.
 const DIRECTORY_VERSION: u32 = 1;
 const VERSION_FILE: &str = "version";
 
-/// A member's directory, locked for this process until dropped.
+/// A member's data directory, locked by this process until dropped.
 #[derive(Debug)]
 pub struct Store {
     dir: PathBuf,
@@ -58,65 +56,64 @@ pub struct Store {
     contacts: StateFile,
     ca: StateFile,
     wills: WillFile,
-    /// The highest ceiling on disk. It never decreases.
+    /// Highest epoch ceiling on disk. Never decreases.
     ceiling: u64,
-    /// Whether this run has written it. Otherwise it may come from the previous generation.
+    /// Whether this run has written the ceiling. If not, the value may come from the previous version of the file.
     is_ceiling_written: bool,
     loaded: SavedState,
     /// Released when dropped.
     _lock: Lock,
 }
 
-/// The state that an earlier run left.
+/// State saved by an earlier run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SavedState {
-    /// The state for the core.
+    /// Persisted state of the core.
     pub stored: PersistedState,
-    /// Members that the CA named at enrolment. They are used in addition to the configured seeds.
+    /// Members provided by the CA at enrolment, used in addition to the configured seeds.
     pub contacts: Contacts,
     /// The CA's address (`host:port`), if known.
     pub ca: Option<String>,
-    /// Damage that was found. Show it to the operator.
+    /// Problems found in the directory. These should be shown to the operator.
     pub warnings: Vec<Warning>,
 }
 
-/// Damage found in the directory.
+/// A non-fatal problem with the data directory.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Warning {
-    /// The file is damaged, or an earlier run ended while replacing it. The previous version is used.
-    #[error("{}: {why}; the previous good state is used", path.display())]
+    /// The file is corrupt, or an earlier run exited while replacing it. The previous version is used instead.
+    #[error("{}: {reason}; falling back to the previous version", path.display())]
     PreviousUsed {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// What is wrong.
-        why: &'static str,
+        /// Description of the problem.
+        reason: &'static str,
     },
-    /// The file and its previous version are damaged. The member starts without that state.
-    #[error("{}: {why}, and so is the previous one; {}", path.display(), without(path))]
+    /// Both the file and its previous version are corrupt. The member starts without that state.
+    #[error("{}: {reason}, and there is no usable previous version; {}", path.display(), loss_consequence(path))]
     Lost {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// What is wrong.
-        why: &'static str,
+        /// Description of the problem.
+        reason: &'static str,
     },
-    /// The directory cannot be written, probably because the disk is full. The member runs with the state
-    /// that was read.
-    #[error("{}: {why}; until it can be written, the clock alone keeps this member's epochs apart", path.display())]
+    /// The directory is not writable, probably because the disk is full. The member runs with the state that was loaded.
+    #[error("{}: {reason}; relying on the clock to prevent epoch reuse until the file is writable", path.display())]
     NotWritable {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// The cause.
-        why: String,
+        /// Description of the underlying error.
+        reason: String,
     },
 }
 
-/// Rejects a directory of a later version.
+/// Rejects a directory with a newer format version.
 fn check_version(dir: &Path) -> Result<(), StoreError> {
     let path = dir.join(VERSION_FILE);
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
-        // Not UTF-8: the file is damaged, and will be written again.
+        // Invalid UTF-8 means that the file is corrupt. It is rewritten later.
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) => {
             return Ok(());
         }
@@ -136,46 +133,46 @@ fn write_version(dir: &Path) -> io::Result<()> {
     }
 }
 
-fn without(path: &Path) -> &'static str {
+fn loss_consequence(path: &Path) -> &'static str {
     match path.file_name().and_then(|name| name.to_str()) {
-        Some("epoch") => "the clock alone decides the next epoch: make sure that it is right",
-        Some("records") => "the view is learned anew from the seeds",
-        Some("ca") => "the certificate is not renewed until it is said again where the CA is",
-        _ => "name a seed if no member is found",
+        Some("epoch") => "the next epoch depends only on the clock: make sure the clock is correct",
+        Some("records") => "the view will be rebuilt from the seeds",
+        Some("ca") => "the certificate cannot be renewed until the CA's address is configured again",
+        _ => "specify a seed if no member is found",
     }
 }
 
-/// Why the directory cannot be used. Nothing was changed, unless noted.
+/// Error accessing the data directory. Unless noted otherwise, nothing was changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// Another process uses the directory.
-    #[error("{} is in use by another process{}: stop it, or give this member a directory of its own",
+    /// The directory is in use by another process.
+    #[error("{} is in use by another process{}: stop it, or use a separate directory for this member",
             dir.display(), pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default())]
     Locked {
-        /// The directory.
+        /// Path of the directory.
         dir: PathBuf,
-        /// The process's id, if known.
+        /// Id of the other process, if known.
         pid: Option<u32>,
     },
-    /// A file cannot be read or written. After a failed write the old state remains.
+    /// Reading or writing a file failed. A failed write leaves the old state intact.
     #[error("{}: {source}", path.display())]
     Io {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// The cause.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A later version of this program wrote the file, in a format that this one does not know.
-    #[error("{} was written by a newer Ifrit (its format is {version}, this program knows {DIRECTORY_VERSION}): run that one \
-             again, or give this member another directory; nothing was changed", path.display())]
+    /// The file was written by a newer version of Ifrit, in an unsupported format.
+    #[error("{} was written by a newer version of Ifrit (format {version}, expected {DIRECTORY_VERSION}): run the newer \
+             version, or use a different directory for this member; nothing was changed", path.display())]
     Newer {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// Its version.
+        /// Format version of the file.
         version: u32,
     },
-    /// The files of the identity are invalid.
+    /// The identity files are invalid.
     #[error(transparent)]
     Identity(#[from] IdentityError),
 }
@@ -190,13 +187,12 @@ impl StoreError {
 impl Store {
     /// Creates the directory (mode 0700) if missing, locks it and reads its state.
     ///
-    /// Damaged state is not an error: see [`SavedState::warnings`].
+    /// Corrupt state is not an error; see [`SavedState::warnings`].
     ///
     /// # Errors
-    /// [`StoreError::Locked`] while another process, or another `Store` in this one, uses the directory;
-    /// [`StoreError::Newer`]; [`StoreError::Io`].
+    /// Returns [`StoreError::Locked`] if another process, or another `Store` in this process, is using the directory, [`StoreError::Newer`] if its format is too new, or [`StoreError::Io`] on I/O failure.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
-        file::private_dir(dir).map_err(StoreError::io(dir))?;
+        file::create_private_dir(dir).map_err(StoreError::io(dir))?;
         let lock = lock(dir)?;
         check_version(dir)?;
         let mut store = Self {
@@ -212,57 +208,52 @@ impl Store {
             _lock: lock,
         };
         store.read()?;
-        // If this fails, the next run does it.
-        let tidied = file::remove_unfinished(dir).and_then(|()| write_version(dir));
-        if let Err(error) = tidied {
-            tracing::warn!(%error, dir = %dir.display(), "cannot remove old files from the directory");
+        // If cleanup fails, the next run retries it.
+        let cleanup = file::remove_temp_files(dir).and_then(|()| write_version(dir));
+        if let Err(error) = cleanup {
+            tracing::warn!(%error, dir = %dir.display(), "failed to clean up the data directory");
         }
         Ok(store)
     }
 
-    /// The directory.
+    /// Returns the path of the directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The member's identity; `None` if it was never enrolled, or enrolment was interrupted.
+    /// Loads the member's identity. Returns `None` if the member was never enrolled or enrolment was interrupted.
     ///
     /// # Errors
-    /// [`StoreError::Identity`] if the files are invalid.
+    /// Returns [`StoreError::Identity`] if the files are invalid.
     pub fn identity(&self) -> Result<Option<Identity>, StoreError> {
-        // The certificate is written last: without it there was no enrolment.
+        // The certificate is written last, so enrolment is incomplete without it.
         match fs::exists(self.dir.join(CERTIFICATE_FILE)) {
             Ok(false) => Ok(None),
             _ => Ok(Some(Identity::load(&self.dir)?)),
         }
     }
 
-    /// Returns the state that [`Store::open`] has read. A second call returns nothing.
+    /// Takes the state read by [`Store::open`]. Subsequent calls return an empty state.
     pub fn load(&mut self) -> SavedState {
         std::mem::take(&mut self.loaded)
     }
 
-    /// The CA's address, before [`Store::load`].
+    /// Returns the CA's address. Must be called before [`Store::load`].
     #[cfg(feature = "client")]
     pub(crate) fn ca(&self) -> Option<&String> {
         self.loaded.ca.as_ref()
     }
 
-    /// Reserves the first epochs of a run that starts at `now`. If you save beside your loop, call this
-    /// before the member sends anything. Otherwise the member could use an epoch that is not on disk, be
-    /// killed, and restart within a second, before the clock has passed the ceiling. It would then use the
-    /// same epoch for something else (R15).
+    /// Reserves the first epochs for a run that starts at `now`. If you save state concurrently with your event loop, call this before the member sends anything. Otherwise, the member could use an epoch that is not yet on disk, be killed, and restart within a second, before the clock has passed the ceiling. It would then reuse that epoch for a different note (R15).
     ///
     /// # Errors
-    /// [`StoreError::Io`] if the disk cannot be written and the clock has not passed all epochs that may have
-    /// been used. If it has, the clock alone keeps the epochs apart, and [`SavedState::warnings`] contains
-    /// [`Warning::NotWritable`].
+    /// Returns [`StoreError::Io`] if the disk is not writable and the clock has not passed every epoch that may have been used. If the clock has passed them, it is enough to prevent epoch reuse, and [`Warning::NotWritable`] is added to [`SavedState::warnings`] instead.
     pub fn reserve(&mut self, now: Wall) -> Result<(), StoreError> {
         let first = self.ceiling.max(now.0);
         match self.save(&Save::EpochCeiling(first.saturating_add(EPOCH_BLOCK))) {
             Err(StoreError::Io { path, source }) if self.ceiling < now.0 => {
-                let warning = Warning::NotWritable { path, why: source.to_string() };
-                tracing::error!(%warning, "state");
+                let warning = Warning::NotWritable { path, reason: source.to_string() };
+                tracing::error!(%warning, "failed to reserve epochs");
                 self.loaded.warnings.push(warning);
                 Ok(())
             }
@@ -270,11 +261,10 @@ impl Store {
         }
     }
 
-    /// Writes something to disk. When this returns, it survives a crash of the machine. A ceiling never
-    /// decreases.
+    /// Durably writes `what` to disk: once this returns, the data survives a system crash. The epoch ceiling never decreases.
     ///
     /// # Errors
-    /// [`StoreError::Io`]. The old state remains, and the call can be repeated.
+    /// Returns [`StoreError::Io`] if the write fails. The old state is left intact, and the call can be retried.
     pub fn save(&mut self, what: &Save) -> Result<(), StoreError> {
         match what {
             Save::EpochCeiling(ceiling) => {
@@ -282,7 +272,8 @@ impl Store {
                 if !self.is_ceiling_written || ceiling > self.ceiling {
                     self.epoch.write(&ceiling.to_be_bytes())?;
                 }
-                (self.ceiling, self.is_ceiling_written) = (ceiling, true);
+                self.ceiling = ceiling;
+                self.is_ceiling_written = true;
                 Ok(())
             }
             Save::Records(records) => self.records.write(records),
@@ -295,7 +286,7 @@ impl Store {
     /// Saves the address of the CA (`host:port`).
     ///
     /// # Errors
-    /// [`StoreError::Io`]. The old one remains.
+    /// Returns [`StoreError::Io`] if the write fails. The old address is left intact.
     pub fn save_ca(&mut self, ca: &str) -> Result<(), StoreError> {
         self.ca.write(ca.as_bytes())?;
         self.loaded.ca = Some(ca.to_owned());
@@ -305,7 +296,7 @@ impl Store {
     /// Saves the first [`CONTACTS_MAX`] addresses from the CA.
     ///
     /// # Errors
-    /// [`StoreError::Io`]. The old ones remain.
+    /// Returns [`StoreError::Io`] if the write fails. The old contacts are left intact.
     pub fn save_contacts(&mut self, mut contacts: Contacts) -> Result<(), StoreError> {
         contacts.addrs.truncate(CONTACTS_MAX);
         let lines: Vec<String> = contacts.addrs.iter().map(SocketAddr::to_string).collect();
@@ -318,56 +309,55 @@ impl Store {
         let epoch = self.epoch.read()?;
         // The lost ceiling was at least one block above the previous one.
         let lost = if matches!(epoch, StateRead::Previous(..)) { EPOCH_BLOCK } else { 0 };
-        let ceiling = self.keep(epoch, |path| path.epoch.path.clone());
+        let ceiling = self.extract_payload(epoch, |path| path.epoch.path.clone());
         self.ceiling = u64::from_be_bytes(ceiling.try_into().unwrap_or_default()).saturating_add(lost);
         self.loaded.stored.epoch_ceiling = self.ceiling;
         let records = self.records.read()?;
-        self.loaded.stored.records = self.keep(records, |path| path.records.path.clone());
+        self.loaded.stored.records = self.extract_payload(records, |path| path.records.path.clone());
         let contacts = self.contacts.read()?;
-        let contacts = self.keep(contacts, |path| path.contacts.path.clone());
+        let contacts = self.extract_payload(contacts, |path| path.contacts.path.clone());
         let lines = String::from_utf8_lossy(&contacts);
         self.loaded.contacts.addrs =
             lines.lines().filter_map(|line| line.parse().ok()).take(CONTACTS_MAX).collect();
         let ca = self.ca.read()?;
-        let ca = self.keep(ca, |path| path.ca.path.clone());
+        let ca = self.extract_payload(ca, |path| path.ca.path.clone());
         self.loaded.ca = String::from_utf8(ca).ok().filter(|ca| !ca.is_empty());
         Ok(())
     }
 
-    /// Returns the content, and adds a warning if something was wrong.
-    fn keep(&mut self, found: StateRead, path: impl Fn(&Self) -> PathBuf) -> Vec<u8> {
+    /// Extracts the payload from a read result, recording a warning if the file was not intact.
+    fn extract_payload(&mut self, found: StateRead, path: impl Fn(&Self) -> PathBuf) -> Vec<u8> {
         let (payload, warning) = match found {
-            StateRead::Nothing => (Vec::new(), None),
+            StateRead::Missing => (Vec::new(), None),
             StateRead::Current(payload) => (payload, None),
-            StateRead::Previous(payload, why) => {
-                (payload, Some(Warning::PreviousUsed { path: path(self), why }))
+            StateRead::Previous(payload, reason) => {
+                (payload, Some(Warning::PreviousUsed { path: path(self), reason }))
             }
-            StateRead::Damaged(why) => (Vec::new(), Some(Warning::Lost { path: path(self), why })),
+            StateRead::Damaged(reason) => (Vec::new(), Some(Warning::Lost { path: path(self), reason })),
         };
         if let Some(warning) = &warning {
-            tracing::warn!(%warning, "state");
+            tracing::warn!(%warning, "state file is corrupt or missing");
         }
         self.loaded.warnings.extend(warning);
         payload
     }
 }
 
-/// Checks that no process uses the member's directory `dir`, which may be missing.
+/// Checks that no process is using the data directory `dir`. The directory need not exist.
 ///
 /// # Errors
-/// [`StoreError::Locked`]; [`StoreError::Io`].
+/// Returns [`StoreError::Locked`] if the directory is in use, or [`StoreError::Io`] on I/O failure.
 pub fn check_unused(dir: &Path) -> Result<(), StoreError> {
     if dir.exists() { lock(dir).map(drop) } else { Ok(()) }
 }
 
-/// Held until dropped. Dropping unlocks explicitly, because closing the file is not enough: a child process
-/// that another thread is starting shares it until it runs its own program.
+/// Guard for the directory lock. It unlocks explicitly on drop, because closing the file is not enough: a child process being spawned by another thread shares the descriptor until it calls `exec`.
 #[derive(Debug)]
 struct Lock(File);
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // If this fails, closing the file still releases it.
+        // If this fails, closing the file still releases the lock.
         let _ = self.0.unlock();
     }
 }
@@ -380,7 +370,7 @@ fn lock(dir: &Path) -> Result<Lock, StoreError> {
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let opened = match options.open(&path) {
-        // An enrolled member also runs on a read-only disk.
+        // An enrolled member must be able to run on a read-only file system.
         Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => File::open(&path),
         opened => opened,
     };
@@ -393,7 +383,7 @@ fn lock(dir: &Path) -> Result<Lock, StoreError> {
             return Err(StoreError::Locked { dir: dir.into(), pid });
         }
     }
-    // The id only serves the error message above, so a failure does not matter.
+    // The process id is only used in the error above, so failures can be ignored.
     let _ = lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id()));
     Ok(Lock(lock))
 }

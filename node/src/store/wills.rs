@@ -1,4 +1,4 @@
-//! Saves wills, and sends one after the process has exited (R25).
+//! Saving wills, and publishing one after the process has exited (R25).
 
 use super::{StoreError, check_unused, file};
 use crate::proto::Wills;
@@ -15,27 +15,27 @@ use std::{
     time::Duration,
 };
 
-/// The file in the member's directory.
+/// Name of the wills file in the member's data directory.
 const FILE: &str = "wills";
-/// The pauses before each copy of a will that a contact gets. Copies may get lost, most likely several in a row.
-const PAUSES: [Duration; 3] = [Duration::ZERO, Duration::from_millis(20), Duration::from_millis(60)];
+/// Delay before each copy of a will is sent to a contact. The copies are spaced out because packet loss tends to be bursty.
+const SEND_DELAYS: [Duration; 3] = [Duration::ZERO, Duration::from_millis(20), Duration::from_millis(60)];
 
-/// The content of the file.
+/// Contents of the wills file.
 #[derive(Debug, Serialize, Deserialize)]
 struct Content {
-    /// The process that wrote it. Otherwise the end of another one, which never became a member, would be reported.
+    /// Id of the process that wrote the file. Prevents reporting the exit of a different process that never became a member.
     pid: u32,
     to: Vec<SocketAddr>,
     wills: ByCause,
 }
 
-/// Signed wills in hex, by the cause in words.
+/// Hex-encoded signed wills, keyed by the cause's string representation.
 type ByCause = BTreeMap<String, String>;
 
-/// Writes the file of wills.
+/// Writer for the wills file.
 #[derive(Debug, Default)]
 pub(super) struct WillFile {
-    /// The last note and its signed wills. Often only the contacts change between two saves.
+    /// The last note and its signed wills, cached because often only the contacts change between saves.
     signed: Option<(Note, ByCause)>,
 }
 
@@ -53,7 +53,7 @@ impl WillFile {
     }
 }
 
-/// Why a process ended. `None` after success: it has said goodbye, or will be back soon.
+/// Converts an exit status to a [`Cause`]. Returns `None` on success, since the member has either left gracefully or will restart shortly.
 pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
     #[cfg(unix)]
     let signal = std::os::unix::process::ExitStatusExt::signal(&status);
@@ -68,12 +68,9 @@ pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
     }
 }
 
-/// Tells the others that process `pid`, which was the member in `dir`, has ended. Blocks for 80 ms, because it tells each
-/// contact three times; the first time at once.
+/// Notifies peers that process `pid`, which ran the member in `dir`, has exited. The will is sent to each contact three times, starting immediately, so this blocks for 80 ms.
 ///
-/// A member signs its goodbye in advance, one for each [`Cause`]. They are in the file `wills` of its directory, with the
-/// addresses of some other members. Whoever outlives the process sends the one that fits, and needs no key for it.
-/// `ifrit agent` has a parent process for that. If your program has a supervisor of its own, let it call this function:
+/// A member signs one will for each [`Cause`] in advance and stores them in the `wills` file in its directory, along with the addresses of some peers. Any process that outlives the member can send the matching will without needing the key. `ifrit agent` uses a parent process for this. If your program has its own supervisor, call this function from there:
 ///
 /// ```no_run
 /// use ifrit_node::store::{exit_cause, publish_will};
@@ -86,28 +83,26 @@ pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
 /// # Ok::<(), std::io::Error>(())
 /// ```
 ///
-/// A member that lives all the same answers its will and stays. So whoever reads the file can have the member shown as down
-/// for a moment: the file is as private as the key. If nothing outlives the process, because its machine or its whole
-/// container has ended, the others find out by themselves, as without a will.
+/// A member that is in fact still alive rebuts its will and remains in the network. Anyone who can read the file can still make the member appear down briefly, so the file is kept as private as the key. If nothing outlives the process, because the whole machine or container has stopped, peers detect the failure as they would without a will.
 ///
 /// # Errors
-/// The process left no wills, because it never joined; another one is this member now; or nothing could be sent.
+/// Fails if the process left no wills because it never joined, if another process is now running this member, or if nothing could be sent.
 pub fn publish_will(dir: &Path, pid: u32, cause: Cause) -> io::Result<()> {
     let content: Content = serde_json::from_slice(&fs::read(dir.join(FILE))?)?;
     if content.pid != pid {
-        return Err(io::Error::new(io::ErrorKind::NotFound, format!("process {pid} has left no wills")));
+        return Err(io::Error::new(io::ErrorKind::NotFound, format!("process {pid} left no wills")));
     }
-    // Processes in different containers can have the same id. Whoever holds the lock is alive.
+    // Processes in different containers can have the same id, but the lock holder is certainly alive.
     if let Err(StoreError::Locked { .. }) = check_unused(dir) {
-        return Err(io::Error::new(io::ErrorKind::ResourceBusy, "another process is this member"));
+        return Err(io::Error::new(io::ErrorKind::ResourceBusy, "another process is running this member"));
     }
     let will = content.wills.get(&cause.signed().to_string());
     let will = will.and_then(|will| HEXLOWER.decode(will.as_bytes()).ok());
     let will = will.ok_or(io::ErrorKind::InvalidData)?;
     let mut result = Ok(());
-    for pause in PAUSES {
+    for delay in SEND_DELAYS {
         #[expect(clippy::disallowed_methods, reason = "the caller is a supervisor, not a runtime")]
-        thread::sleep(pause);
+        thread::sleep(delay);
         let sent: Vec<_> = content.to.iter().map(|to| send(&will, *to)).collect();
         result = sent.into_iter().reduce(Result::or).unwrap_or(Ok(()));
     }
@@ -128,14 +123,19 @@ mod tests {
     use crate::store::Store;
 
     #[test]
-    fn r25_nobody_publishes_the_will_of_a_member_that_runs() {
-        let dir = tempfile::tempdir().expect("there is room");
+    fn r25_will_of_running_member_is_not_published() {
+        let dir = tempfile::tempdir().expect("failed to create temp dir");
         let wills = ByCause::from([(Cause::Other.to_string(), "00".to_owned())]);
         let content = Content { pid: 7, to: Vec::new(), wills };
-        fs::write(dir.path().join(FILE), serde_json::to_vec(&content).expect("it is JSON")).expect("written");
-        let store = Store::open(dir.path()).expect("it is free");
-        let refused = publish_will(dir.path(), 7, Cause::Other).map_err(|error| error.kind());
-        assert_eq!(refused, Err(io::ErrorKind::ResourceBusy), "process 7 of another container has ended");
+        fs::write(dir.path().join(FILE), serde_json::to_vec(&content).expect("failed to serialise"))
+            .expect("failed to write file");
+        let store = Store::open(dir.path()).expect("failed to open store");
+        let result = publish_will(dir.path(), 7, Cause::Other).map_err(|error| error.kind());
+        assert_eq!(
+            result,
+            Err(io::ErrorKind::ResourceBusy),
+            "exit of pid 7 in another container should be ignored"
+        );
         drop(store);
         assert!(publish_will(dir.path(), 7, Cause::Other).is_ok());
     }

@@ -1,9 +1,8 @@
-//! Which host an IP address belongs to.
+//! IP address helpers.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// The address itself for IPv4. For IPv6 its first 64 bits, because a host usually has all addresses with
-/// them.
+/// Returns the address that identifies the host of `ip`: the address itself for IPv4, or the /64 prefix for IPv6, since a host usually controls the entire prefix.
 pub fn host_of(ip: IpAddr) -> IpAddr {
     match ip.to_canonical() {
         IpAddr::V4(ip) => ip.into(),
@@ -11,7 +10,7 @@ pub fn host_of(ip: IpAddr) -> IpAddr {
     }
 }
 
-/// `0.0.0.0` and `[::]`, at which a member on all interfaces listens, stand for this machine.
+/// Replaces an unspecified address (`0.0.0.0` or `[::]`), as used to listen on all interfaces, with the loopback address.
 pub fn dialable(mut addr: SocketAddr) -> SocketAddr {
     match addr.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => addr.set_ip(Ipv4Addr::LOCALHOST.into()),
@@ -26,19 +25,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_host_has_a_64th_of_ipv6_and_one_address_of_ipv4() {
-        let of = |text: &str| host_of(text.parse().expect("an address"));
-        assert_eq!(of("2001:db8:0:1::1"), of("2001:db8:0:1:ffff::2"));
-        assert_ne!(of("2001:db8:0:1::1"), of("2001:db8:0:2::1"));
-        assert_ne!(of("192.0.2.1"), of("192.0.2.2"));
-        assert_eq!(of("192.0.2.1"), of("::ffff:192.0.2.1"));
+    fn host_is_ipv6_prefix_or_single_ipv4_address() {
+        let host = |text: &str| host_of(text.parse().expect("invalid address"));
+        assert_eq!(host("2001:db8:0:1::1"), host("2001:db8:0:1:ffff::2"));
+        assert_ne!(host("2001:db8:0:1::1"), host("2001:db8:0:2::1"));
+        assert_ne!(host("192.0.2.1"), host("192.0.2.2"));
+        assert_eq!(host("192.0.2.1"), host("::ffff:192.0.2.1"));
     }
 
     #[test]
-    fn all_interfaces_are_dialled_on_this_machine() {
-        let of = |text: &str| dialable(text.parse().expect("an address")).to_string();
+    fn unspecified_address_maps_to_loopback() {
+        let target = |text: &str| dialable(text.parse().expect("invalid address")).to_string();
         assert_eq!(
-            [of("0.0.0.0:7"), of("[::]:7"), of("192.0.2.1:7")],
+            [target("0.0.0.0:7"), target("[::]:7"), target("192.0.2.1:7")],
             ["127.0.0.1:7", "[::1]:7", "192.0.2.1:7"]
         );
     }

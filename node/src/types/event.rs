@@ -1,4 +1,4 @@
-//! What happens to members, for programs.
+//! Membership events for applications.
 
 use super::member::Member;
 use data_encoding::HEXLOWER;
@@ -10,10 +10,9 @@ use ifrit_core::{
 use serde::{Deserialize, Serialize};
 use std::{fmt, time::Duration};
 
-/// Something that this member has noticed. In JSON an object with the key `event`; printed, a sentence.
+/// An event observed by the local member. Serialises as a JSON object tagged with the key `event`, and displays as a sentence.
 ///
-/// Each carries the whole member as it is known when the event is published, so nobody has to ask again. Its
-/// [`state`](Member::state) may be newer than the event: a member that went down and came back at once is `live` in both events.
+/// Events carry a full snapshot of the member, taken when the event is published, so no further lookup is needed. The snapshot's [`state`](Member::state) may be newer than the event: a member that went down and immediately came back is `live` in both events.
 ///
 /// ```
 /// use ifrit_node::Event;
@@ -30,29 +29,29 @@ use std::{fmt, time::Duration};
 #[serde(tag = "event", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Event {
-    /// This member has joined.
+    /// The local member has joined the network.
     Joined {
-        /// Too few contacts have answered to be sure that this is the real network. The member keeps trying others.
+        /// Whether too few contacts have responded to confirm that this is the real network. The member keeps trying other contacts.
         unconfirmed: bool,
     },
-    /// A member is live.
+    /// A member has become live.
     Up {
         /// The member.
         member: Member,
     },
-    /// A live member is accused of being down. It has time to answer.
+    /// A live member has been accused of being down. It still has time to rebut the accusation.
     Accused {
         /// The member.
         member: Member,
         /// The signed accusation.
         evidence: Evidence,
     },
-    /// An accused member has answered: it is live.
+    /// An accused member has rebutted the accusation and is live.
     Rebutted {
         /// The member.
         member: Member,
     },
-    /// The accusations of a live member do not count any more, although it has not answered.
+    /// The accusations against a live member are no longer valid, although it has not rebutted them.
     Cleared {
         /// The member.
         member: Member,
@@ -61,11 +60,11 @@ pub enum Event {
     Down {
         /// The member.
         member: Member,
-        /// Why.
+        /// The reason the member is down.
         #[serde(flatten)]
         reason: DownReason,
     },
-    /// A member says that its links are bad. It does not count as live meanwhile.
+    /// A member has reported poor connectivity. It does not count as live while degraded.
     Degraded {
         /// The member.
         member: Member,
@@ -75,80 +74,79 @@ pub enum Event {
         /// The member.
         member: Member,
     },
-    /// A member that was down for long, or whose certificate has expired, is forgotten.
+    /// A member was removed because it has been down for a long time or its certificate has expired.
     Expired {
         /// The member.
         member: Member,
     },
-    /// The CA has revoked a member. If it is this one, stop it: nobody talks to it any more.
+    /// The CA has revoked a member. If it is the local member, stop it: peers no longer communicate with it.
     Revoked {
         /// The member.
         member: Member,
     },
-    /// A live member has other addresses or tags.
+    /// A live member has changed its addresses or tags.
     Updated {
         /// The member.
         member: Member,
     },
-    /// A member has published other [values](crate::client::Values), or this one has.
+    /// A member, possibly the local one, has published new [values](crate::client::Values).
     ValuesChanged {
         /// The member.
         member: Member,
     },
-    /// The network has a new root certificate. Members renew their certificates by themselves.
+    /// The network has a new root certificate. Members renew their certificates automatically.
     RootRotated {
-        /// When certificates of the old root expire, in milliseconds since 1970.
+        /// Time at which certificates issued by the old root expire, in milliseconds since the Unix epoch.
         until_ms: u64,
     },
-    /// This member is accused. It answers by itself.
+    /// The local member has been accused. It rebuts the accusation automatically.
     AccusedMyself {
         /// The signed accusation.
         evidence: Evidence,
     },
-    /// A member has signed two different notes with one epoch: it lies, or somebody restored or copied its directory.
+    /// A member has signed two different notes with the same epoch. Either it is Byzantine, or its directory was restored or copied.
     Equivocation {
         /// The member.
         member: Member,
-        /// The epoch.
+        /// The epoch of both notes.
         epoch: u64,
     },
-    /// A member has signed two different sets of [values](crate::client::Values) with one number: it lies, and some members may see
-    /// the other one for a moment.
+    /// A member has signed two different sets of [values](crate::client::Values) with the same sequence number. It is Byzantine, and some members may briefly see the other set.
     ValuesEquivocation {
         /// The member.
         member: Member,
-        /// The number.
+        /// The sequence number of both sets.
         number: u64,
     },
-    /// Another process uses this member's key. Stop one of the two.
+    /// Another process is using the local member's key. Stop one of the two processes.
     IdentityInUse {
         /// The epoch of that process's note.
         epoch: u64,
     },
-    /// A member broke the protocol.
+    /// A member violated the protocol.
     Misbehaviour {
         /// The member.
         member: Member,
-        /// What it did.
+        /// Description of the violation.
         what: String,
     },
-    /// This machine's clock is wrong, say most of the members that were asked.
+    /// The local clock is wrong, according to a majority of the peers queried.
     ClockWrong {
-        /// How far this clock is behind theirs, in milliseconds; negative if it is ahead.
+        /// Milliseconds by which the local clock is behind the peers' clocks; negative if it is ahead.
         behind_ms: i64,
     },
-    /// A round trip took too long for this network's parameters.
+    /// A round-trip time was too high for this network's parameters.
     Slow {
-        /// The member at the other end.
+        /// The remote member.
         member: Member,
-        /// The round trip in milliseconds.
+        /// Round-trip time in milliseconds.
         rtt_ms: u32,
     },
-    /// A member keeps signing notes, which cost every member traffic. Reported once in ten minutes.
+    /// A member is signing notes at a high rate, which causes traffic for every member. Reported at most once every ten minutes.
     NoteFlood {
-        /// The member; this one, if accusations force it to.
+        /// The member. This can be the local member, if accusations force it to sign rebuttals.
         member: Member,
-        /// `Some` if the notes are rebuttals: then the member may be a victim. Empty if only that member knows its accusers.
+        /// The accusers, if the notes are rebuttals, in which case the member may be a victim. Empty if only that member knows its accusers.
         accusers: Option<Vec<MemberId>>,
     },
     /// The disk is too slow or full to reserve epochs.
@@ -156,23 +154,23 @@ pub enum Event {
         /// The first epoch that was not reserved.
         epoch: u64,
     },
-    /// No seed answers. The member keeps trying.
+    /// No seed is responding. The member keeps retrying.
     SeedsUnreachable,
-    /// The reader was too slow, and events before the next one were dropped.
+    /// The subscriber was too slow, and events were dropped at this point in the stream.
     Lagged {
-        /// How many.
+        /// Number of dropped events.
         missed: u64,
     },
 }
 
-/// Why a member is down. In JSON the key `evidence` or `cause`.
+/// The reason a member is down. Serialised in JSON under the key `evidence` or `cause`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum DownReason {
-    /// It did not answer this signed accusation.
+    /// The member did not rebut this signed accusation.
     Evidence(Evidence),
-    /// Its process has ended, says its host (see [`will`](crate::store)).
+    /// The member's host reported that its process exited (see [`publish_will`](crate::store::publish_will)).
     Cause(Cause),
 }
 
@@ -185,18 +183,18 @@ impl fmt::Display for DownReason {
     }
 }
 
-/// A signed accusation, which anybody with the accuser's certificate can check.
+/// A signed accusation, which can be verified with the accuser's certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
     /// The accused member.
     pub accused: MemberId,
-    /// The member that accuses it.
+    /// The accusing member.
     pub accuser: MemberId,
-    /// The ring on which it does.
+    /// The ring on which the accusation was made.
     pub ring: u8,
-    /// The accused member's epoch. A newer one answers the accusation.
+    /// The accused member's epoch. A note with a newer epoch rebuts the accusation.
     pub epoch: u64,
-    /// The signed record (see [`ifrit_core::records`]), in hex.
+    /// The hex-encoded signed record (see [`ifrit_core::records`]).
     pub signed: String,
 }
 
@@ -213,13 +211,13 @@ impl From<&Accusation> for Evidence {
 }
 
 impl Event {
-    /// The event for a notification of the core. `view` tells the rest about its member. `None` if programs have no use for it.
+    /// Converts a notification from the core into an event, looking up member details in `view`. Returns `None` if the notification is not relevant to applications.
     pub fn new(notification: &Notification, view: &View<'_>) -> Option<Self> {
-        Self::past(notification, view, None)
+        Self::at_epoch(notification, view, None)
     }
 
-    /// The same for an earlier notification, when its member had this epoch.
-    pub(crate) fn past(notification: &Notification, view: &View<'_>, epoch: Option<u64>) -> Option<Self> {
+    /// Like [`Event::new`], but for a past notification. `epoch` is the member's epoch at that time.
+    pub(crate) fn at_epoch(notification: &Notification, view: &View<'_>, epoch: Option<u64>) -> Option<Self> {
         let member = |id: &MemberId, state| {
             let member = Member::in_view(*id, view, state);
             Member { epoch: epoch.unwrap_or(member.epoch), ..member }
@@ -279,7 +277,7 @@ impl Event {
         })
     }
 
-    /// The member that this is about; `None` if it is this one, or the network.
+    /// Returns the member that the event is about, or `None` if it concerns the local member or the network as a whole.
     pub fn member(&self) -> Option<&Member> {
         match self {
             Self::Up { member }
@@ -309,7 +307,7 @@ impl Event {
         }
     }
 
-    /// The signed accusation, if there is one.
+    /// Returns the signed accusation, if any.
     pub fn evidence(&self) -> Option<&Evidence> {
         match self {
             Self::Accused { evidence, .. }
@@ -319,7 +317,7 @@ impl Event {
         }
     }
 
-    /// The kind of event in one word, as in JSON.
+    /// Returns the name of the event's kind, as used in JSON.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Joined { .. } => "joined",
@@ -359,38 +357,44 @@ impl fmt::Display for Event {
         match self {
             Self::Joined { unconfirmed: false } => f.write_str("this member has joined"),
             Self::Joined { unconfirmed: true } => {
-                f.write_str("this member has joined, but too few contacts have answered to confirm it")
+                f.write_str("this member has joined, but too few contacts have responded to confirm it")
             }
             Self::Up { member } => write!(f, "{} is up", name(member)),
             Self::Accused { member, evidence } => {
                 write!(f, "{} is accused by {}", name(member), evidence.accuser.short())
             }
-            Self::Rebutted { member } => write!(f, "{} has answered: it is live", name(member)),
+            Self::Rebutted { member } => {
+                write!(f, "{} has rebutted the accusation and is live", name(member))
+            }
             Self::Cleared { member } => write!(f, "{} is no longer accused", name(member)),
             Self::Down { member, reason } => write!(f, "{} is down, {reason}", name(member)),
-            Self::Degraded { member } => write!(f, "{} says that its links are bad", name(member)),
+            Self::Degraded { member } => write!(f, "{} reports poor connectivity", name(member)),
             Self::Left { member } => write!(f, "{} has left", name(member)),
             Self::Expired { member } => write!(f, "{} has expired", name(member)),
             Self::Revoked { member } => write!(f, "the CA has revoked {}", name(member)),
-            Self::Updated { member } => write!(f, "{} has other addresses or tags", name(member)),
-            Self::ValuesChanged { member } => write!(f, "{} has published other values", name(member)),
+            Self::Updated { member } => write!(f, "{} has changed its addresses or tags", name(member)),
+            Self::ValuesChanged { member } => write!(f, "{} has published new values", name(member)),
             Self::RootRotated { .. } => f.write_str("the network has a new root certificate"),
             Self::AccusedMyself { evidence } => {
-                write!(f, "{} accuses this member, which answers", evidence.accuser.short())
+                write!(f, "{} has accused this member; sending a rebuttal", evidence.accuser.short())
             }
             Self::Equivocation { member, epoch } => {
                 write!(f, "{} has signed two different notes with epoch {epoch}", name(member))
             }
             Self::ValuesEquivocation { member, number } => {
-                write!(f, "{} has signed two different sets of values with number {number}", name(member))
+                write!(
+                    f,
+                    "{} has signed two different sets of values with sequence number {number}",
+                    name(member)
+                )
             }
             Self::IdentityInUse { .. } => {
-                f.write_str("another process uses this member's key: stop one of the two")
+                f.write_str("another process is using this member's key: stop one of them")
             }
             Self::Misbehaviour { member, what } => write!(f, "{} {what}", name(member)),
             Self::ClockWrong { behind_ms } => write!(
                 f,
-                "this machine's clock is {:?} {}, say most of the members that were asked: set it (NTP)",
+                "this machine's clock is {:?} {} according to most of the peers queried: synchronise it (NTP)",
                 Duration::from_millis(behind_ms.unsigned_abs()),
                 if *behind_ms > 0 { "behind" } else { "ahead" }
             ),
@@ -401,12 +405,12 @@ impl fmt::Display for Event {
                     name(member)
                 )?;
                 f.write_str(
-                    "if neither machine is overloaded, create the network with `--preset wan`, or give it more patience",
+                    "if neither machine is overloaded, create the network with `--preset wan`, or increase its patience",
                 )
             }
             Self::NoteFlood { member, accusers: None } => write!(
                 f,
-                "{} keeps signing notes, which cost every member traffic: unless its program changes its tags that often, \
+                "{} keeps signing notes, causing traffic for every member: unless its application changes tags that often, \
                  run `ifrit ca revoke {}`",
                 name(member),
                 member.id
@@ -415,22 +419,24 @@ impl fmt::Display for Event {
                 let accusers: Vec<_> = accusers.iter().map(MemberId::to_string).collect();
                 write!(f, "{} keeps rebutting accusations", name(member))?;
                 match &accusers[..] {
-                    // The flag is the signer's own claim, but accusers may also tell nobody except their victim.
+                    // The rebuttal flag is only the signer's claim, but accusers may also send accusations to their victim alone.
                     [] => write!(
                         f,
-                        " that this member has not seen: only if its own log names no accusers, run `ifrit ca revoke {}`",
+                        " that this member has not seen: check its log, and run `ifrit ca revoke {}` only if no accusers are listed there",
                         member.id
                     ),
                     _ => write!(
                         f,
-                        " by {}: check the links between them, and the accusers",
+                        " by {}: check the accusers and their links to that member",
                         accusers.join(", ")
                     ),
                 }
             }
             Self::EpochOverrun { .. } => f.write_str("the disk is too slow or full"),
-            Self::SeedsUnreachable => f.write_str("no seed answers; this member keeps trying"),
-            Self::Lagged { missed } => write!(f, "{missed} events were missed: the reader was too slow"),
+            Self::SeedsUnreachable => f.write_str("no seed is reachable; retrying"),
+            Self::Lagged { missed } => {
+                write!(f, "dropped {missed} events because the subscriber was too slow")
+            }
         }
     }
 }
@@ -440,8 +446,8 @@ fn misbehaviour(kind: Misbehaviour) -> &'static str {
         Misbehaviour::Malformed => "sent malformed data",
         Misbehaviour::BadSignature => "sent an invalid signature",
         Misbehaviour::IllegalMask => "sent a note with an invalid ring mask",
-        Misbehaviour::TooLarge => "sent more than is allowed",
-        Misbehaviour::ForeignCertificate => "sent a certificate of another network",
-        _ => "broke the protocol",
+        Misbehaviour::TooLarge => "exceeded a size limit",
+        Misbehaviour::ForeignCertificate => "sent a certificate from another network",
+        _ => "violated the protocol",
     }
 }

@@ -1,4 +1,4 @@
-//! A member as programs see it.
+//! The application-facing representation of a member.
 
 use super::tags::Tags;
 use ifrit_core::{
@@ -8,29 +8,29 @@ use ifrit_core::{
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, net::SocketAddr};
 
-/// A member in the view of this one. In JSON an object with these fields; printed, a sentence.
+/// A member as seen in the local view. Serialises as a JSON object with these fields, and displays as a sentence.
 ///
-/// The member itself says its name, addresses and tags. They prove nothing; its [`id`](Self::id) does.
+/// The name, addresses and tags are self-reported. Only the [`id`](Self::id) proves the member's identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its id, which its certificate proves.
+    /// The member's id, authenticated by its certificate.
     pub id: MemberId,
-    /// Whether it is alive.
+    /// The member's liveness state.
     pub state: State,
-    /// Its name, if it has one.
+    /// The member's name, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Where others reach it.
+    /// The member's advertised addresses.
     pub addrs: Vec<SocketAddr>,
-    /// Its tags by key.
+    /// The member's tags, by key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
-    /// The number of its newest note. It grows when the member changes something, answers an accusation, or starts again.
+    /// Epoch of the member's latest note. Increases when the member updates its note, rebuts an accusation or restarts.
     pub epoch: u64,
 }
 
 impl Member {
-    /// The value of a tag.
+    /// Returns the value of the tag `key`, if any.
     ///
     /// ```
     /// # let member: ifrit_node::Member = serde_json::from_str(&format!(
@@ -42,10 +42,11 @@ impl Member {
         self.tags.get(key).map(String::as_str)
     }
 
-    /// The member as `view` knows it now. One that has been forgotten keeps its id and gets `state`.
+    /// Looks up `id` in `view`. If the member has been removed, returns a placeholder with only `id` and `state` set.
     pub(crate) fn in_view(id: MemberId, view: &View<'_>, state: State) -> Self {
-        let forgotten = || Self { id, state, name: None, addrs: Vec::new(), tags: BTreeMap::new(), epoch: 0 };
-        view.member(&id).map_or_else(forgotten, Self::from)
+        let placeholder =
+            || Self { id, state, name: None, addrs: Vec::new(), tags: BTreeMap::new(), epoch: 0 };
+        view.member(&id).map_or_else(placeholder, Self::from)
     }
 }
 

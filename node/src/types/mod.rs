@@ -1,4 +1,4 @@
-//! Plain data types that all layers share.
+//! Plain data types shared by all layers.
 
 pub(crate) mod addr;
 pub(crate) mod event;

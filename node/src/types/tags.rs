@@ -1,19 +1,17 @@
-//! Names and tags of members: lines of `key=value` in the note of each. The core sends them as plain bytes.
+//! Member names and tags, encoded as `key=value` lines in the member's note. The core treats them as opaque bytes.
 
 use ifrit_core::limits::TAGS_MAX;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt::Write};
 
-/// The key of the name.
+/// Reserved key under which the name is stored.
 const NAME: &str = "name";
-/// Characters in a name. Longer ones break tables.
+/// Maximum length of a name in characters. Longer names would break table layouts.
 const NAME_MAX: usize = 64;
 
-/// A member's name and its tags, which all members see.
+/// A member's name and tags, visible to all members.
 ///
-/// A name has ASCII letters, digits, `-`, `_` and `.`, and does not begin with `m-`, as ids do. Letters of other alphabets are not allowed,
-/// because many look like ASCII ones. Keys have the same characters, but no capitals; values are one word. Together they have at most [`TAGS_MAX`] bytes. Nothing is checked before they are used, so errors come from
-/// [`Builder::start`](crate::client::Builder::start) and [`Client::set_tags`](crate::client::Client::set_tags).
+/// A name consists of ASCII letters, digits, `-`, `_` and `.`, and must not start with the id prefix `m-`. Non-ASCII letters are not allowed, because many are confusable with ASCII. Keys use the same characters, except for upper-case letters, and each value is a single word. The total size is limited to [`TAGS_MAX`] bytes. Validation is deferred until use, so errors are returned by [`Builder::start`](crate::client::Builder::start) and [`Client::set_tags`](crate::client::Client::set_tags).
 ///
 /// ```
 /// use ifrit_node::Tags;
@@ -25,34 +23,36 @@ const NAME_MAX: usize = 64;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tags {
-    /// The name. It proves nothing: another member may have the same one.
+    /// The name. It does not prove identity, since another member may use the same name.
     pub name: Option<String>,
     /// The tags by key.
     pub tags: BTreeMap<String, String>,
 }
 
-/// Why a name or tag cannot be used.
+/// Error for an invalid name or tag.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TagError {
-    /// The name has other characters, is too long, or looks like an id.
+    /// The name contains invalid characters, is too long, or looks like an id.
     #[error(
-        "{0:?} is no name: use a-z, A-Z, 0-9, `-`, `_` and `.`, at most {NAME_MAX} characters, and do not begin with m-"
+        "invalid name {0:?}: use a-z, A-Z, 0-9, `-`, `_` and `.`, at most {NAME_MAX} characters, and do not begin with m-"
     )]
     Name(String),
-    /// The key is empty, reserved, or has other characters.
-    #[error("{0:?} is no key of a tag: use a-z, 0-9, `-`, `_` and `.`, and set the name apart from the tags")]
+    /// The key is empty or reserved, or contains invalid characters.
+    #[error(
+        "invalid tag key {0:?}: use a-z, 0-9, `-`, `_` and `.`, and set the name separately from the tags"
+    )]
     Key(String),
-    /// The value is not one visible word.
-    #[error("the tag {0} has the value {1:?}: give one word")]
+    /// The value is not a single word of visible characters.
+    #[error("invalid value {1:?} for tag {0}: expected a single word")]
     Value(String, String),
-    /// Name and tags are too long together.
-    #[error("name and tags have {0} bytes together, but at most {TAGS_MAX} are allowed")]
+    /// The combined size of the name and tags exceeds the limit.
+    #[error("name and tags total {0} bytes, but at most {TAGS_MAX} are allowed")]
     TooLong(usize),
 }
 
 impl Tags {
-    /// No name and no tags.
+    /// Creates an empty set of tags with no name.
     pub fn new() -> Self {
         Self::default()
     }
@@ -64,22 +64,22 @@ impl Tags {
         self
     }
 
-    /// Adds a tag, or replaces the one with this key.
+    /// Adds a tag, replacing any existing tag with the same key.
     #[must_use]
     pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.tags.insert(key.into(), value.into());
         self
     }
 
-    /// Whether there is a tag with this key and value.
+    /// Returns `true` if there is a tag with this key and value.
     pub fn has(&self, key: &str, value: &str) -> bool {
-        self.tags.get(key).is_some_and(|own| own == value)
+        self.tags.get(key).is_some_and(|stored| stored == value)
     }
 
-    /// The bytes for a note.
+    /// Encodes the name and tags for inclusion in a note.
     ///
     /// # Errors
-    /// If the name or a tag is invalid, or all are too long together.
+    /// Fails if the name or a tag is invalid, or if their combined size exceeds the limit.
     pub fn encode(&self) -> Result<Vec<u8>, TagError> {
         let mut text = String::new();
         if let Some(name) = &self.name {
@@ -103,13 +103,13 @@ impl Tags {
         }
     }
 
-    /// Name and tags from a note. `None` if its bytes have another form: a program with a loop of its own may send any.
+    /// Decodes the name and tags from a note. Returns `None` if the bytes are in a different format, since an application with its own event loop may send arbitrary bytes.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(bytes).ok()?;
         let pair = |line: &str| {
             let (key, value) = line.split_once('=')?;
-            let fits = if key == NAME { is_name(value) } else { is_value(value) };
-            (is_key(key) && fits).then(|| (key.to_owned(), value.to_owned()))
+            let is_valid = if key == NAME { is_name(value) } else { is_value(value) };
+            (is_key(key) && is_valid).then(|| (key.to_owned(), value.to_owned()))
         };
         let mut tags = text.lines().map(pair).collect::<Option<BTreeMap<_, _>>>()?;
         Some(Self { name: tags.remove(NAME), tags })
@@ -126,38 +126,37 @@ fn is_key(text: &str) -> bool {
     is_plain(text) && !text.contains(|c: char| c.is_ascii_uppercase())
 }
 
-/// Letters, digits and marks of ASCII, which look like nothing else.
+/// Returns `true` if `text` is non-empty and contains only ASCII letters, digits, `-`, `_` and `.`, which rules out homoglyphs.
 fn is_plain(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_.".contains(&c))
 }
 
-/// One visible word, which cannot control a terminal or look like another tag or column.
+/// Returns `true` if `text` is a single visible word that cannot control a terminal or pass for another tag or column.
 fn is_value(text: &str) -> bool {
-    !text.is_empty() && !text.contains(|c: char| misleads(c) || c.is_whitespace())
+    !text.is_empty() && !text.contains(|c: char| is_unprintable(c) || c.is_whitespace())
 }
 
-/// A name must not look like an id: tools print either in the same place.
+/// Returns `true` if `text` is a valid name. A name must not look like an id, because tools print both in the same position.
 fn is_name(text: &str) -> bool {
     is_plain(text) && text.len() <= NAME_MAX && !text.to_ascii_lowercase().starts_with("m-")
 }
 
-/// Whether a character controls a terminal or is invisible: control and format characters (Unicode's Cc and
-/// Cf), and others that fonts show as empty.
-pub fn misleads(c: char) -> bool {
+/// Returns `true` if `c` can control a terminal or is invisible. This covers control and format characters (Unicode categories Cc and Cf) and other characters that render as blank.
+pub fn is_unprintable(c: char) -> bool {
     let is_format = matches!(c,
         '\u{ad}' | '\u{600}'..='\u{605}' | '\u{61c}' | '\u{6dd}' | '\u{70f}' | '\u{890}'..='\u{891}' | '\u{8e2}'
         | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
         | '\u{fff0}'..='\u{fffb}' | '\u{110bd}' | '\u{110cd}' | '\u{13430}'..='\u{1343f}' | '\u{1bca0}'..='\u{1bca3}'
         | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}');
-    let is_empty = matches!(c,
+    let is_blank = matches!(c,
         '\u{34f}' | '\u{115f}'..='\u{1160}' | '\u{17b4}'..='\u{17b5}' | '\u{180b}'..='\u{180f}' | '\u{2800}' | '\u{3164}'
         | '\u{fe00}'..='\u{fe0f}' | '\u{ffa0}' | '\u{1d159}');
-    c.is_control() || is_format || is_empty
+    c.is_control() || is_format || is_blank
 }
 
-/// Text of a peer for terminals and logs, in one line.
+/// Escapes text received from a peer, so that it is safe to print on one line in a terminal or log.
 pub(crate) fn escaped(text: &str) -> String {
-    let escape = |c: char| if misleads(c) { c.escape_default().collect() } else { String::from(c) };
+    let escape = |c: char| if is_unprintable(c) { c.escape_default().collect() } else { String::from(c) };
     text.chars().map(escape).collect()
 }
 
@@ -166,15 +165,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tags_are_decoded_as_they_were_encoded() {
+    fn tags_round_trip() {
         let tags = Tags::new().name("web-1").tag("role", "db").tag("zone", "eu=west");
-        assert_eq!(Tags::decode(&tags.encode().expect("valid")), Some(tags.clone()));
+        assert_eq!(Tags::decode(&tags.encode().expect("tags should be valid")), Some(tags.clone()));
         assert!(tags.has("zone", "eu=west") && !tags.has("role", "web") && !tags.has("rack", ""));
         assert_eq!(Tags::decode(b""), Some(Tags::new()));
     }
 
     #[test]
-    fn invalid_tags_are_refused() {
+    fn invalid_tags_are_rejected() {
         for (key, value) in
             [("", "x"), ("Role", "x"), ("role", ""), ("role", "a\nb"), ("role", "\u{1b}[2J"), ("name", "x")]
         {
@@ -183,7 +182,7 @@ mod tests {
         for foreign in [&b"\xff"[..], b"hello", b"a=\x1b[2J\n"] {
             assert_eq!(Tags::decode(foreign), None);
         }
-        for lie in [
+        for invalid in [
             "",
             "two words",
             "web\u{2800}\u{2800}live",
@@ -195,12 +194,12 @@ mod tests {
             "w\u{435}b-1",
             "<b>",
         ] {
-            assert!(Tags::new().name(lie).encode().is_err(), "{lie:?}");
-            assert_eq!(Tags::decode(format!("name={lie}\n").as_bytes()), None, "{lie:?}");
+            assert!(Tags::new().name(invalid).encode().is_err(), "{invalid:?}");
+            assert_eq!(Tags::decode(format!("name={invalid}\n").as_bytes()), None, "{invalid:?}");
         }
-        for lie in ["db zone=eu", "db\u{a0}", "\u{202e}bd"] {
-            assert!(Tags::new().tag("role", lie).encode().is_err(), "{lie:?}");
-            assert_eq!(Tags::decode(format!("role={lie}\n").as_bytes()), None, "{lie:?}");
+        for invalid in ["db zone=eu", "db\u{a0}", "\u{202e}bd"] {
+            assert!(Tags::new().tag("role", invalid).encode().is_err(), "{invalid:?}");
+            assert_eq!(Tags::decode(format!("role={invalid}\n").as_bytes()), None, "{invalid:?}");
         }
         assert_eq!(Tags::new().tag("a", "b".repeat(TAGS_MAX)).encode(), Err(TagError::TooLong(TAGS_MAX + 3)));
     }

@@ -36,7 +36,7 @@ pub(super) async fn run_adversary(
         signer = next_signer;
         for action in actions {
             if let AdversaryAction::Frame(to, _, frame) = action
-                && client.send_as_is(to, frame).await.is_err()
+                && client.send_raw(to, frame).await.is_err()
             {
                 return;
             }

@@ -76,7 +76,7 @@ fn rogue_ca(world: &World) -> Authority {
     let own = Authority::create(key(9), root.params.id, &spec, root.not_before, root.not_after);
     let own = own.expect("spec matches the existing network");
     assert_eq!(own.root().params, root.params);
-    own.succeed(key(8), root.not_before, root.not_after, root.not_after).expect("validity period is valid")
+    own.successor(key(8), root.not_before, root.not_after, root.not_after).expect("validity period is valid")
 }
 
 /// R14: members ignore a revoked member's records, regardless of who forwards them.

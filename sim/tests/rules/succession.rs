@@ -147,7 +147,7 @@ fn rogue_ca(world: &World) -> Authority {
     let (from, to) = (world.pki().root().not_before, after(world, YEAR));
     let own = Authority::create(rogue_key, params.id, &spec, from, to).unwrap();
     assert_eq!(own.root().params, *params);
-    own.succeed(P256Signer::from_scalar(&[8; 32]).unwrap(), from, to, after(world, s(6000))).unwrap()
+    own.successor(P256Signer::from_scalar(&[8; 32]).unwrap(), from, to, after(world, s(6000))).unwrap()
 }
 
 #[test]

@@ -44,7 +44,7 @@ pub(crate) static WORLD: LazyLock<World> = LazyLock::new(|| {
     let ca = Authority::create(key(200), network, &wish, START, START + 10 * YEAR)
         .expect("network parameters are valid");
     let next = ca
-        .succeed(key(201), START + YEAR, START + 11 * YEAR, START + 2 * YEAR)
+        .successor(key(201), START + YEAR, START + 11 * YEAR, START + 2 * YEAR)
         .expect("successor root is valid");
     let credentials = |n: u8| {
         let (key, id) = (key(n), MemberId(hash(b"fuzz id", &[&[n]])));

@@ -78,7 +78,7 @@ async fn assert_responds<D: Driver>(client: &Client, of: MemberId) {
         }
     };
     let reply = D::within("response", request).await;
-    assert_eq!(String::from_utf8_lossy(&reply), format!("{of}, in a loop of its own"));
+    assert_eq!(String::from_utf8_lossy(&reply), format!("{of}, running a custom event loop"));
 }
 
 /// A custom event loop without a runtime joins a live network, sends and handles requests, is killed, and rejoins.
@@ -112,7 +112,7 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
 fn core_runs_over_pipes() {
     assert!(include_str!("../../../README.md").contains("cargo run -p ifrit-node --example core_only\n"));
     let program = Program::start("core_only", &[]);
-    for words in ["sees it up", "sees it down: accused by", "is started again", "sees it up"] {
+    for words in ["reports it up", "reports it down: accused by", "restarts from", "reports it up"] {
         program.wait_for_line(words);
     }
 }

@@ -119,7 +119,7 @@ pub(crate) async fn busy_member_rejects_requests_and_stays_live<D: Driver>() {
     let stuck = |_, _| async { pending::<Result<Bytes, Failure>>().await };
     let (mut server_limits, mut client_limits) = (Limits::default(), Limits::default());
     server_limits.handlers_per_member = 3;
-    server_limits.handler_time = Duration::MAX;
+    server_limits.handler_timeout = Duration::MAX;
     client_limits.requests = 4;
     let busy = cluster.add::<D>(|builder| builder.on_request(stuck).limits(server_limits)).await;
     let client = cluster.add::<D>(|builder| builder.limits(client_limits)).await;

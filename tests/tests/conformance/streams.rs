@@ -379,10 +379,10 @@ pub(crate) async fn close_mid_message_is_reported_as_truncation<D: Driver>() {
     let (cluster, opener, to) = pair::<D, _, _>(report_first_recv).await;
     for broken in [&[0, 0][..], &[0, 0, 0, 9, 1, 2, 3]] {
         let (mut sender, mut receiver) = open::<D>(&opener, to).await.split();
-        D::within("send", sender.send_as_is(broken.to_vec())).await.expect("send succeeds");
+        D::within("send", sender.send_raw(broken.to_vec())).await.expect("send succeeds");
         D::within("finish", sender.finish()).await.expect("peer received all data");
         let report = D::within("message", receiver.recv()).await;
-        assert_eq!(report, Ok(Some("Err(Cut)".into())));
+        assert_eq!(report, Ok(Some("Err(Truncated)".into())));
     }
     cluster.stop::<D>().await;
 }
@@ -391,7 +391,7 @@ pub(crate) async fn oversized_length_prefix_ends_stream_immediately<D: Driver>()
     let (cluster, opener, to) = pair::<D, _, _>(report_first_recv).await;
     for length in [STREAM_MESSAGE_MAX as u32 + 1, u32::MAX] {
         let (mut sender, mut receiver) = open::<D>(&opener, to).await.split();
-        D::within("send", sender.send_as_is(length.to_be_bytes().to_vec())).await.expect("send succeeds");
+        D::within("send", sender.send_raw(length.to_be_bytes().to_vec())).await.expect("send succeeds");
         let report = D::within("message", receiver.recv()).await;
         let error = StreamError::TooLarge { limit: STREAM_MESSAGE_MAX };
         assert_eq!(report, Ok(Some(format!("Err({error:?})").into())));

@@ -16,7 +16,7 @@ async fn wait_for_values<D: Driver>(
     while *table != wanted {
         match D::within("a change", watch.next()).await.expect("member is running") {
             ValueChange::Set(new) => drop(table.insert(new.key, new.value.to_vec())),
-            ValueChange::Gone { key, .. } => drop(table.remove(&key)),
+            ValueChange::Removed { key, .. } => drop(table.remove(&key)),
         }
     }
 }
@@ -45,7 +45,7 @@ pub(crate) async fn values_propagate_and_are_removed_when_owner_leaves<D: Driver
     wait_for_values::<D>(&mut watch, &mut table, &[("web/port", "8080")]).await;
     let both = owner.values().update(|own| {
         own.set("web/port", "8081");
-        own.set_for("web/job", "42", Duration::from_secs(1));
+        own.set_with_ttl("web/job", "42", Duration::from_secs(1));
     });
     both.await.expect("values are within the size limit");
     wait_for_values::<D>(&mut watch, &mut table, &[("web/port", "8081"), ("web/job", "42")]).await;

@@ -14,7 +14,7 @@ use ifrit_core::{
     view::{MemberView, State, View},
 };
 use ifrit_node::{Node, Tags, ca::list_from_pem};
-use ifrit_tokio::{Client, ClientError, Explained, RequestError};
+use ifrit_tokio::{Client, ClientError, MemberReport, RequestError};
 use std::time::{Duration, Instant};
 
 /// The longest timeout of `ifrit ping`.
@@ -49,7 +49,7 @@ pub(super) async fn explain(client: &Client, member: &str) -> anyhow::Result<Exp
     let id = resolve(client, member).await?;
     let why = client.explain(id).await?;
     if client.query(move |node| node.view().state_of(&id) == Some(State::Revoked)).await? {
-        let why = why.unwrap_or(Explained { now: None, history: Vec::new() });
+        let why = why.unwrap_or(MemberReport { now: None, history: Vec::new() });
         let row = ExplainRow::new(id, &why, client.id(), client.network().rings, client.now().mono);
         return Ok(row.revoked());
     }

@@ -5,7 +5,7 @@ use ifrit_core::{
     MemberId, Mono,
     view::{MemberView, State, StoredAccusation},
 };
-use ifrit_tokio::{Evidence, Explained, Tags};
+use ifrit_tokio::{Evidence, MemberReport, Tags};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -90,7 +90,7 @@ pub(crate) struct ExplainRow {
 }
 
 impl ExplainRow {
-    pub(crate) fn new(id: MemberId, explanation: &Explained, me: MemberId, rings: u8, now: Mono) -> Self {
+    pub(crate) fn new(id: MemberId, explanation: &MemberReport, me: MemberId, rings: u8, now: Mono) -> Self {
         let history = explanation.history.iter().map(|seen| PastRow::new(seen, now)).collect();
         let Some(explanation) = &explanation.now else {
             let member = MemberRow::forgotten(id);

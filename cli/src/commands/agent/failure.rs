@@ -83,7 +83,7 @@ fn is_bad_input(error: &StartError) -> bool {
                 | EnrolError::WrongFingerprint { .. }
                 | EnrolError::UnknownInvite
                 | EnrolError::ExpiredInvite
-                | EnrolError::UsedUpInvite
+                | EnrolError::ExhaustedInvite
                 | EnrolError::Revoked
                 | EnrolError::WithdrawnInvite
         ),

@@ -64,7 +64,7 @@ pub(crate) fn run(args: &AgentArgs, out: Out) -> anyhow::Result<()> {
     }
     let logging = Logging::start(&loaded.settings.log, loaded.settings.log_format);
     let needs_supervisor =
-        loaded.settings.keeper && loaded.settings.dir.is_some() && !supervisor::is_supervised();
+        loaded.settings.supervisor && loaded.settings.dir.is_some() && !supervisor::is_supervised();
     if needs_supervisor && let Some(code) = supervisor::supervise(&loaded.settings) {
         std::process::exit(code.into());
     }

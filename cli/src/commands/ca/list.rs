@@ -5,7 +5,7 @@ use crate::output::{BAD, DIM, Out, WARN, format_ms, table, timestamp};
 use anstyle::Style;
 use clap::Args;
 use ifrit_core::Wall;
-use ifrit_node::ca::{Holds, IssuedRow, wall};
+use ifrit_node::ca::{CertificateState, IssuedRow, wall};
 use serde_json::json;
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -44,7 +44,8 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
             break;
         }
     }
-    let is_wanted = |row: &IssuedRow| !args.previous_root || (row.former && row.state == Holds::Current);
+    let is_wanted =
+        |row: &IssuedRow| !args.previous_root || (row.former && row.state == CertificateState::Current);
     let mut rows: Vec<_> = rows.into_values().filter(is_wanted).collect();
     rows.sort_by_key(|row| row.serial);
     if out.json() {
@@ -63,10 +64,10 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
     let now = wall();
     let lines = rows.iter().map(|row| {
         let (state, style) = match row.state {
-            Holds::Current if row.former => ("previous root", WARN),
-            Holds::Current => ("current", Style::new()),
-            Holds::Expired => ("expired", DIM),
-            Holds::Revoked => ("revoked", BAD),
+            CertificateState::Current if row.former => ("previous root", WARN),
+            CertificateState::Current => ("current", Style::new()),
+            CertificateState::Expired => ("expired", DIM),
+            CertificateState::Revoked => ("revoked", BAD),
         };
         let admitted_by = row
             .invite

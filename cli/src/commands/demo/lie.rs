@@ -64,7 +64,7 @@ async fn forge(network: &mut Network, victim: &Client) -> anyhow::Result<(Accusa
 async fn spread(attacker: &Client, accusation: &Accusation, network: &Network) -> anyhow::Result<()> {
     let mut sent = 0;
     for id in network.ids() {
-        sent += usize::from(id != attacker.id() && attacker.send_as_is(id, accusation.frame()).await?);
+        sent += usize::from(id != attacker.id() && attacker.send_raw(id, accusation.frame()).await?);
     }
     ensure!(sent > 0, "{} has no links", attacker.id());
     Ok(())

@@ -2,7 +2,7 @@ mod crash;
 
 use super::*;
 use crate::{
-    ca::{Enrolled, Holds, INVITE_MEMORY, InviteState, Refusal, invite_id},
+    ca::{CertificateState, Enrolled, INVITE_RETENTION, InviteState, Refusal, invite_id},
     limits::CONTACTS_MAX,
     pki::{AuthorityError, CsrError, SECRET_LEN, generate_csr, invite::Invite},
     proto::Contacts,
@@ -19,14 +19,14 @@ use std::net::SocketAddr;
 const NOW: Wall = Wall(1_767_225_600_000);
 const HOUR: Duration = Duration::from_secs(3600);
 
-fn temporary() -> (tempfile::TempDir, Ca) {
-    let dir = tempfile::tempdir().expect("a directory");
-    let ca = Ca::init(dir.path(), &NetworkSpec::default(), NOW).expect("it is made");
+fn temp_ca() -> (tempfile::TempDir, Ca) {
+    let dir = tempfile::tempdir().expect("temp dir is created");
+    let ca = Ca::init(dir.path(), &NetworkSpec::default(), NOW).expect("CA is created");
     (dir, ca)
 }
 
 fn invite(ca: &Ca, uses: u32) -> Invite {
-    ca.invite("127.0.0.1:8300", uses, HOUR, NOW).expect("it is made")
+    ca.invite("127.0.0.1:8300", uses, HOUR, NOW).expect("invite is created")
 }
 
 fn enrol(ca: &Ca, invite: &Invite, key: &P256Signer, now: Wall) -> Result<Enrolled, Refusal> {
@@ -34,7 +34,7 @@ fn enrol(ca: &Ca, invite: &Invite, key: &P256Signer, now: Wall) -> Result<Enroll
 }
 
 fn parse(ca: &Ca, der: &[u8]) -> Certificate {
-    let certificate = Certificate::parse(der, &ca.root()).expect("the profile");
+    let certificate = Certificate::parse(der, &ca.root()).expect("certificate matches the profile");
     assert!(certificate.verify(&ca.root(), &P256Verifier));
     certificate
 }
@@ -44,76 +44,81 @@ fn addr(port: u16) -> SocketAddr {
 }
 
 #[test]
-fn everything_survives_a_restart() {
-    let (dir, ca) = temporary();
+fn state_survives_restart() {
+    let (dir, ca) = temp_ca();
     let (once, thrice) = (invite(&ca, 1), invite(&ca, 3));
-    enrol(&ca, &once, &generate_key(), NOW).expect("it holds");
-    enrol(&ca, &thrice, &generate_key(), NOW).expect("it holds");
-    ca.set_address("ca.example:8300").expect("it writes");
+    enrol(&ca, &once, &generate_key(), NOW).expect("enrolment succeeds");
+    enrol(&ca, &thrice, &generate_key(), NOW).expect("enrolment succeeds");
+    ca.set_address("ca.example:8300").expect("write succeeds");
     let root = ca.root().clone();
-    assert!(matches!(Ca::open(dir.path()), Err(CaError::Busy(_))), "one process at a time");
+    assert!(matches!(Ca::open(dir.path()), Err(CaError::Busy(_))), "database should be locked");
     drop(ca);
 
-    let ca = Ca::open(dir.path()).expect("it opens");
+    let ca = Ca::open(dir.path()).expect("CA opens");
     assert_eq!(ca.root(), root);
-    assert_eq!(ca.address().expect("it reads").as_deref(), Some("ca.example:8300"));
-    assert_eq!(ca.issued().expect("it reads"), 2);
+    assert_eq!(ca.address().expect("read succeeds").as_deref(), Some("ca.example:8300"));
+    assert_eq!(ca.issued().expect("read succeeds"), 2);
     assert!(matches!(enrol(&ca, &once, &generate_key(), NOW), Err(Refusal::UsedUpInvite)));
-    enrol(&ca, &thrice, &generate_key(), NOW).expect("two are left");
-    enrol(&ca, &thrice, &generate_key(), NOW).expect("one is left");
+    enrol(&ca, &thrice, &generate_key(), NOW).expect("two uses remain");
+    enrol(&ca, &thrice, &generate_key(), NOW).expect("one use remains");
     assert!(matches!(enrol(&ca, &thrice, &generate_key(), NOW), Err(Refusal::UsedUpInvite)));
-    let log = ca.log(None, 100).expect("it reads");
-    let told: Vec<_> = log.iter().map(|row| (row.what.as_str(), row.from.as_str())).collect();
+    let log = ca.log(None, 100).expect("read succeeds");
+    let entries: Vec<_> = log.iter().map(|row| (row.what.as_str(), row.from.as_str())).collect();
     let (enrol, invite) = (("enrol", "10.0.0.9"), ("invite", "operator"));
-    assert_eq!(told, [enrol, enrol, enrol, enrol, invite, invite, ("init", "operator")], "the last first");
-    assert_eq!(ca.log(Some(log[4].number), 1).expect("it reads"), log[5..6]);
+    assert_eq!(
+        entries,
+        [enrol, enrol, enrol, enrol, invite, invite, ("init", "operator")],
+        "newest entry comes first"
+    );
+    assert_eq!(ca.log(Some(log[4].number), 1).expect("read succeeds"), log[5..6]);
 }
 
 #[test]
-fn a_second_init_changes_nothing() {
-    let (dir, ca) = temporary();
+fn second_init_leaves_ca_unchanged() {
+    let (dir, ca) = temp_ca();
     let root = ca.root().clone();
     drop(ca);
     assert!(matches!(Ca::init(dir.path(), &NetworkSpec::default(), NOW), Err(CaError::Exists(_))));
-    assert_eq!(Ca::open(dir.path()).expect("it opens").root(), root);
+    assert_eq!(Ca::open(dir.path()).expect("CA opens").root(), root);
 }
 
 #[test]
-fn what_is_no_ca_says_so() {
-    let dir = tempfile::tempdir().expect("a directory");
+fn missing_corrupt_or_invalid_ca_is_reported() {
+    let dir = tempfile::tempdir().expect("temp dir is created");
     assert!(matches!(Ca::open(dir.path()), Err(CaError::Missing(_))));
-    fs::write(dir.path().join(DATABASE_FILE), b"").expect("writable");
+    fs::write(dir.path().join(DATABASE_FILE), b"").expect("file is writable");
     assert!(matches!(Ca::open(dir.path()), Err(CaError::Missing(_))));
-    fs::write(dir.path().join(DATABASE_FILE), [7; 10_000]).expect("writable");
-    let error = Ca::open(dir.path()).expect_err("garbage");
+    fs::write(dir.path().join(DATABASE_FILE), [7; 10_000]).expect("file is writable");
+    let error = Ca::open(dir.path()).expect_err("database is corrupt");
     assert!(error.to_string().contains("restore ca.redb from a backup"), "{error}");
-    let wish = NetworkSpec { rings: Some(4), ..NetworkSpec::default() };
-    let other = tempfile::tempdir().expect("a directory");
-    assert!(matches!(Ca::init(other.path(), &wish, NOW), Err(CaError::Authority(AuthorityError::Params(_)))));
+    let spec = NetworkSpec { rings: Some(4), ..NetworkSpec::default() };
+    let other = tempfile::tempdir().expect("temp dir is created");
+    assert!(matches!(Ca::init(other.path(), &spec, NOW), Err(CaError::Authority(AuthorityError::Params(_)))));
     assert!(!other.path().join(DATABASE_FILE).exists());
 }
 
 #[cfg(unix)]
 #[test]
-fn the_key_is_the_owner_s_alone() {
+fn database_is_accessible_only_to_owner() {
     use std::os::unix::fs::PermissionsExt;
-    let (dir, _ca) = temporary();
-    let mode = fs::metadata(dir.path().join(DATABASE_FILE)).expect("there").permissions().mode();
+    let (dir, _ca) = temp_ca();
+    let mode =
+        fs::metadata(dir.path().join(DATABASE_FILE)).expect("database file exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
 }
 
 #[test]
-fn secrets_are_not_in_the_database() {
-    let (dir, ca) = temporary();
+fn invite_secrets_are_not_stored() {
+    let (dir, ca) = temp_ca();
     let invite = invite(&ca, 1);
     drop(ca);
-    let bytes = fs::read(dir.path().join(DATABASE_FILE)).expect("readable");
+    let bytes = fs::read(dir.path().join(DATABASE_FILE)).expect("file is readable");
     assert!(!bytes.windows(SECRET_LEN).any(|window| window == invite.secret));
 }
 
 #[test]
-fn invites_expire_run_out_and_are_forgotten() {
-    let (_dir, ca) = temporary();
+fn invites_expire_run_out_and_are_pruned() {
+    let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 1);
     let wrong = Invite { secret: [1; SECRET_LEN], ..invite.clone() };
     assert!(matches!(enrol(&ca, &wrong, &generate_key(), NOW), Err(Refusal::UnknownInvite)));
@@ -124,369 +129,403 @@ fn invites_expire_run_out_and_are_forgotten() {
         Err(Refusal::Csr(CsrError::Malformed))
     ));
     enrol(&ca, &invite, &generate_key(), NOW + HOUR)
-        .expect("refusals took no use, and the last moment counts");
+        .expect("rejected requests consume no uses, and the expiry time is inclusive");
     assert!(matches!(enrol(&ca, &invite, &generate_key(), NOW), Err(Refusal::UsedUpInvite)));
-    ca.invite("x:1", 1, HOUR, late + INVITE_MEMORY * 2).expect("it is made");
+    ca.invite("x:1", 1, HOUR, late + INVITE_RETENTION * 2).expect("invite is created");
     assert!(matches!(enrol(&ca, &invite, &generate_key(), late), Err(Refusal::UnknownInvite)));
 }
 
 #[test]
-fn an_invite_that_was_withdrawn_lets_nobody_in_and_is_listed_so() {
-    let (dir, ca) = temporary();
+fn withdrawn_invite_is_rejected_and_listed_as_withdrawn() {
+    let (dir, ca) = temp_ca();
     let (kept, withdrawn) = (invite(&ca, 2), invite(&ca, 2));
     let first = generate_key();
-    let member = enrol(&ca, &withdrawn, &first, NOW).expect("it holds");
-    let row = ca.uninvite(&invite_id(&withdrawn).to_ascii_uppercase(), NOW).expect("it is known");
+    let member = enrol(&ca, &withdrawn, &first, NOW).expect("enrolment succeeds");
+    let row = ca.uninvite(&invite_id(&withdrawn).to_ascii_uppercase(), NOW).expect("invite exists");
     assert_eq!((row.state, row.uses, row.left), (InviteState::Withdrawn, 2, 1));
     assert!(matches!(enrol(&ca, &withdrawn, &generate_key(), NOW), Err(Refusal::WithdrawnInvite)));
-    let again = enrol(&ca, &withdrawn, &first, NOW).expect("whom it let in stays a member");
+    let again = enrol(&ca, &withdrawn, &first, NOW).expect("enrolled member is unaffected");
     assert_eq!(again.certificate, member.certificate);
-    enrol(&ca, &kept, &generate_key(), NOW).expect("another one");
+    enrol(&ca, &kept, &generate_key(), NOW).expect("other invite is unaffected");
     assert!(matches!(ca.uninvite("aaaaaaaa", NOW), Err(CaError::NoInvite(_))));
     drop(ca);
-    let ca = Ca::open(dir.path()).expect("it opens");
+    let ca = Ca::open(dir.path()).expect("CA opens");
     let late = NOW + HOUR * 2;
     let mut states: Vec<_> =
-        ca.invites(0, 10, late).expect("it reads").into_iter().map(|row| (row.id, row.state)).collect();
+        ca.invites(0, 10, late).expect("read succeeds").into_iter().map(|row| (row.id, row.state)).collect();
     states.sort_by_key(|(id, _)| *id == invite_id(&withdrawn));
     let expected = [(&kept, InviteState::Expired), (&withdrawn, InviteState::Withdrawn)];
     assert_eq!(states, expected.map(|(invite, state)| (invite_id(invite), state)));
-    assert_eq!(ca.invites(1, 10, NOW).expect("it reads").len(), 1);
+    assert_eq!(ca.invites(1, 10, NOW).expect("read succeeds").len(), 1);
 }
 
 #[test]
-fn certificates_are_listed_by_serial_page_by_page() {
-    let (_dir, ca) = temporary();
+fn certificates_are_paginated_by_serial() {
+    let (_dir, ca) = temp_ca();
     let (invite, key) = (invite(&ca, 5), generate_key());
-    let old = enrol(&ca, &invite, &key, NOW).expect("it holds").certificate;
-    ca.issue(&generate_key().public_key(), NOW).expect("the operator stands for it");
-    ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY / 2).expect("it is current");
-    let rows = ca.certificates(0, 10, NOW).expect("it reads");
+    let old = enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds").certificate;
+    ca.issue(&generate_key().public_key(), NOW).expect("operator needs no invite");
+    ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY / 2).expect("renewal succeeds");
+    let rows = ca.certificates(0, 10, NOW).expect("read succeeds");
     assert_eq!(rows.iter().map(|row| row.serial).collect::<Vec<_>>(), [2, 3, 4]);
-    assert_eq!((&rows[0].id, &rows[0].invite), (&rows[2].id, &rows[2].invite), "a renewal");
+    assert_eq!(
+        (&rows[0].id, &rows[0].invite),
+        (&rows[2].id, &rows[2].invite),
+        "renewal keeps the ID and invite"
+    );
     assert_eq!((rows[0].invite.as_deref(), rows[1].invite.as_deref()), (Some(&*invite_id(&invite)), None));
-    assert_eq!(ca.certificates(2, 1, NOW).expect("it reads"), rows[1..2]);
-    let late = ca.certificates(0, 1, NOW + MEMBER_VALIDITY * 2).expect("it reads");
-    assert_eq!((rows[0].state, late[0].state), (Holds::Current, Holds::Expired));
+    assert_eq!(ca.certificates(2, 1, NOW).expect("read succeeds"), rows[1..2]);
+    let late = ca.certificates(0, 1, NOW + MEMBER_VALIDITY * 2).expect("read succeeds");
+    assert_eq!((rows[0].state, late[0].state), (CertificateState::Current, CertificateState::Expired));
 }
 
 #[test]
-fn certificates_last_as_long_as_the_operator_says() {
-    let (dir, ca) = temporary();
-    ca.set_lifetime(HOUR).expect("it writes");
+fn certificates_use_configured_lifetime() {
+    let (dir, ca) = temp_ca();
+    ca.set_lifetime(HOUR).expect("write succeeds");
     drop(ca);
-    let ca = Ca::open(dir.path()).expect("it opens");
-    let der = enrol(&ca, &invite(&ca, 1), &generate_key(), NOW).expect("it holds").certificate;
+    let ca = Ca::open(dir.path()).expect("CA opens");
+    let der = enrol(&ca, &invite(&ca, 1), &generate_key(), NOW).expect("enrolment succeeds").certificate;
     assert_eq!(parse(&ca, &der).not_after, NOW + HOUR);
-    let der = ca.issue(&generate_key().public_key(), NOW + ROOT_VALIDITY).expect("it issues").certificate;
-    assert_eq!(parse(&ca, &der).not_after, ca.root().not_after, "never longer than the root");
+    let der = ca
+        .issue(&generate_key().public_key(), NOW + ROOT_VALIDITY)
+        .expect("certificate is issued")
+        .certificate;
+    assert_eq!(parse(&ca, &der).not_after, ca.root().not_after, "certificate must not outlive the root");
 }
 
 #[test]
-fn a_lost_answer_is_given_again_and_takes_no_use() {
-    let (_dir, ca) = temporary();
+fn enrolment_retry_is_idempotent() {
+    let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 1);
     let key = generate_key();
-    let first = enrol(&ca, &invite, &key, NOW).expect("it holds");
-    let again = enrol(&ca, &invite, &key, NOW + HOUR * 2).expect("even after it expired");
+    let first = enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds");
+    let again =
+        enrol(&ca, &invite, &key, NOW + HOUR * 2).expect("retry succeeds after the invite has expired");
     assert_eq!(again.certificate, first.certificate);
-    assert!(again.again && !first.again);
+    assert!(again.is_duplicate && !first.is_duplicate);
     let second = self::invite(&ca, 1);
-    let renewed = enrol(&ca, &second, &key, NOW).expect("it holds");
+    let renewed = enrol(&ca, &second, &key, NOW).expect("enrolment succeeds");
     assert_eq!(
         parse(&ca, &renewed.certificate).id,
         parse(&ca, &first.certificate).id,
-        "one key is one member"
+        "the same key should keep the same member ID"
     );
     assert!(matches!(enrol(&ca, &second, &generate_key(), NOW), Err(Refusal::UsedUpInvite)));
 }
 
 #[test]
-fn one_use_is_taken_once_however_many_ask_at_a_time() {
-    let (_dir, ca) = temporary();
+fn concurrent_enrolments_respect_use_limit() {
+    let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 3);
     let granted = std::thread::scope(|scope| {
-        let ask = || enrol(&ca, &invite, &generate_key(), NOW).is_ok();
-        let threads: Vec<_> = (0..12).map(|_| scope.spawn(ask)).collect();
+        let try_enrol = || enrol(&ca, &invite, &generate_key(), NOW).is_ok();
+        let threads: Vec<_> = (0..12).map(|_| scope.spawn(try_enrol)).collect();
         threads
             .into_iter()
-            .filter(|_| true)
-            .map(|thread| thread.join().expect("no panic"))
+            .map(|thread| thread.join().expect("thread does not panic"))
             .filter(|ok| *ok)
             .count()
     });
-    assert_eq!((granted, ca.issued().expect("it reads")), (3, 3));
+    assert_eq!((granted, ca.issued().expect("read succeeds")), (3, 3));
 }
 
 #[test]
 fn ids_are_random_and_serials_differ() {
-    let (_dir, ca) = temporary();
+    let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 2);
-    let a = parse(&ca, &enrol(&ca, &invite, &generate_key(), NOW).expect("it holds").certificate);
-    let b = parse(&ca, &enrol(&ca, &invite, &generate_key(), NOW).expect("it holds").certificate);
+    let a = parse(&ca, &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate);
+    let b = parse(&ca, &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate);
     assert_ne!(a.id, b.id);
     assert!(a.not_before < NOW && NOW + MEMBER_VALIDITY == a.not_after);
 }
 
-/// Otherwise its owner could decide who forgets it first.
+/// Otherwise the owner could control which members expire it first.
 #[test]
-fn r14_a_renewal_never_ends_sooner_than_the_certificate_before() {
-    let (_dir, ca) = temporary();
+fn r14_renewal_never_shortens_expiry() {
+    let (_dir, ca) = temp_ca();
     let key = generate_key();
-    let old = enrol(&ca, &invite(&ca, 1), &key, NOW).expect("it holds").certificate;
-    ca.set_lifetime(HOUR).expect("it writes");
+    let old = enrol(&ca, &invite(&ca, 1), &key, NOW).expect("enrolment succeeds").certificate;
+    ca.set_lifetime(HOUR).expect("write succeeds");
     let new = ca
         .renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY / 2)
-        .expect("it is current")
+        .expect("renewal succeeds")
         .certificate;
     assert_eq!(parse(&ca, &new).not_after, parse(&ca, &old).not_after);
 }
 
 #[test]
-fn r14_a_renewal_keeps_id_and_key() {
-    let (_dir, ca) = temporary();
+fn r14_renewal_keeps_id_and_key() {
+    let (_dir, ca) = temp_ca();
     let key = generate_key();
-    let old = enrol(&ca, &invite(&ca, 1), &key, NOW).expect("it holds").certificate;
-    let at_once = ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW).expect("it is current");
-    assert_eq!(at_once.certificate, old, "not every second");
+    let old = enrol(&ca, &invite(&ca, 1), &key, NOW).expect("enrolment succeeds").certificate;
+    let immediate = ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW).expect("renewal succeeds");
+    assert_eq!(immediate.certificate, old, "immediate renewal should return the same certificate");
     let soon = ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY / 9);
-    assert!(soon.expect("it is current").again, "nor as often as it likes");
+    assert!(soon.expect("renewal succeeds").is_duplicate, "early renewal should return the same certificate");
     let new = ca
         .renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY / 2)
-        .expect("it is current")
+        .expect("renewal succeeds")
         .certificate;
     let (old_parsed, new_parsed) = (parse(&ca, &old), parse(&ca, &new));
     assert_eq!((old_parsed.id, old_parsed.key()), (new_parsed.id, new_parsed.key()));
     assert!(new_parsed.supersedes(&old_parsed) && new_parsed.not_after > old_parsed.not_after);
 
-    let refused = |result: Result<Enrolled, Refusal>| matches!(result, Err(Refusal::NotRenewable));
-    assert!(refused(ca.renew(&old, &generate_csr(&generate_key()), "10.0.0.9", NOW)), "another key");
-    assert!(refused(ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY * 2)), "expired");
-    assert!(refused(ca.renew(b"garbage", &generate_csr(&key), "10.0.0.9", NOW)));
-    let (_other_dir, other) = temporary();
-    let foreign = enrol(&other, &invite(&other, 1), &key, NOW).expect("it holds").certificate;
-    assert!(refused(ca.renew(&foreign, &generate_csr(&key), "10.0.0.9", NOW)), "another CA's");
+    let is_rejected = |result: Result<Enrolled, Refusal>| matches!(result, Err(Refusal::NotRenewable));
+    assert!(is_rejected(ca.renew(&old, &generate_csr(&generate_key()), "10.0.0.9", NOW)), "wrong key");
+    assert!(
+        is_rejected(ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY * 2)),
+        "expired"
+    );
+    assert!(is_rejected(ca.renew(b"garbage", &generate_csr(&key), "10.0.0.9", NOW)));
+    let (_other_dir, other) = temp_ca();
+    let foreign = enrol(&other, &invite(&other, 1), &key, NOW).expect("enrolment succeeds").certificate;
+    assert!(is_rejected(ca.renew(&foreign, &generate_csr(&key), "10.0.0.9", NOW)), "issued by another CA");
 }
 
-/// Enrols a member at this port. Its next call is due within a minute.
+/// Enrols a member with the given port. Its first check-in is due within a minute.
 fn join(ca: &Ca, invite: &Invite, port: u16, now: Wall) -> (P256Signer, Enrolled) {
     let key = generate_key();
     let enrolled = ca.enrol(&invite.secret, &generate_csr(&key), Some(addr(port)), "", now);
-    (key, enrolled.expect("it holds"))
+    (key, enrolled.expect("enrolment succeeds"))
 }
 
 #[test]
-fn contacts_are_drawn_from_all_members_however_many_enrolled_last() {
-    let (_dir, ca) = temporary();
+fn contacts_are_sampled_regardless_of_enrolment_order() {
+    let (_dir, ca) = temp_ca();
     let (invite, alone) = (invite(&ca, 100), Contacts { addrs: vec![], others: Some(0) });
     assert_eq!(join(&ca, &invite, 1, NOW).1.contacts, alone);
     assert_eq!(join(&ca, &invite, 2, NOW).1.contacts, Contacts { addrs: vec![addr(1)], others: Some(1) });
-    (3..=16).for_each(|port| _ = join(&ca, &invite, port, NOW));
-    let liars = 17..=32;
-    liars.clone().for_each(|port| _ = join(&ca, &invite, port, NOW));
-    let mut named = std::collections::BTreeSet::new();
+    for port in 3..=16 {
+        join(&ca, &invite, port, NOW);
+    }
+    let attackers = 17..=32;
+    for port in attackers.clone() {
+        join(&ca, &invite, port, NOW);
+    }
+    let mut seen = std::collections::BTreeSet::new();
     for _ in 0..20 {
-        // Always the same address, so that it adds no new contact.
+        // Reuse the same address so that no new contacts are added.
         let contacts = join(&ca, &invite, 99, NOW).1.contacts;
         assert_eq!(contacts.addrs.len(), CONTACTS_MAX);
-        assert!(!contacts.addrs.contains(&addr(99)), "not itself");
-        let honest = contacts.addrs.iter().filter(|addr| !liars.contains(&addr.port()));
-        assert!(honest.count() > 0, "{contacts:?}");
-        named.extend(contacts.addrs);
+        assert!(!contacts.addrs.contains(&addr(99)), "a member must not be its own contact");
+        let correct = contacts.addrs.iter().filter(|addr| !attackers.contains(&addr.port()));
+        assert!(correct.count() > 0, "{contacts:?}");
+        seen.extend(contacts.addrs);
     }
-    assert_eq!(named.len(), 32, "each of them is named now and then");
+    assert_eq!(seen.len(), 32, "every member should be sampled eventually");
     let c = Params::derive(&ca.root().params).contacts;
-    assert_eq!(self::invite(&ca, 1).members.len(), c, "an invite carries c of them");
+    assert_eq!(self::invite(&ca, 1).members.len(), c, "an invite should contain c contacts");
 }
 
 #[test]
-fn members_that_do_not_call_again_are_no_contacts() {
-    let (dir, ca) = temporary();
-    let invite = ca.invite("127.0.0.1:8300", 100, HOUR * 100, NOW).expect("it is made");
-    let calls = |ca: &Ca, (key, enrolled): &(P256Signer, Enrolled), port, now| {
-        ca.call(&enrolled.certificate, &generate_csr(key), Some(addr(port)), HOUR / 4, now)
+fn members_that_miss_check_in_are_not_contacts() {
+    let (dir, ca) = temp_ca();
+    let invite = ca.invite("127.0.0.1:8300", 100, HOUR * 100, NOW).expect("invite is created");
+    let check_in = |ca: &Ca, (key, enrolled): &(P256Signer, Enrolled), port, now| {
+        ca.check_in(&enrolled.certificate, &generate_csr(key), Some(addr(port)), HOUR / 4, now)
     };
-    let stays = join(&ca, &invite, 1, NOW);
+    let active = join(&ca, &invite, 1, NOW);
     let crowd: Vec<_> = (2..40).map(|port| join(&ca, &invite, port, NOW)).collect();
-    assert_eq!(calls(&ca, &stays, 1, NOW + HOUR / 60).expect("a member").0.others, Some(38));
+    assert_eq!(check_in(&ca, &active, 1, NOW + HOUR / 60).expect("check-in succeeds").0.others, Some(38));
     let late = NOW + HOUR / 10;
     assert_eq!(join(&ca, &invite, 50, late).1.contacts, Contacts { addrs: vec![addr(1)], others: Some(1) });
 
-    // It has a new address, and reports it.
-    calls(&ca, &stays, 7, late).expect("a member");
-    assert_eq!(calls(&ca, &crowd[0], 2, late).expect("it is back").0.others, Some(2));
-    assert!(calls(&ca, &crowd[0], 2, late).expect("a member").1, "too soon");
+    // The member reports a new address.
+    check_in(&ca, &active, 7, late).expect("check-in succeeds");
+    assert_eq!(check_in(&ca, &crowd[0], 2, late).expect("member can return").0.others, Some(2));
+    assert!(
+        check_in(&ca, &crowd[0], 2, late).expect("check-in succeeds").1,
+        "check-in should count as early"
+    );
     let id = parse(&ca, &crowd[0].1.certificate).id;
-    ca.revoke(&id, "", late).expect("a member");
-    assert!(matches!(calls(&ca, &crowd[0], 2, late), Err(Refusal::Revoked)));
+    ca.revoke(&id, "", late).expect("revocation succeeds");
+    assert!(matches!(check_in(&ca, &crowd[0], 2, late), Err(Refusal::Revoked)));
     assert!(matches!(
-        ca.call(&stays.1.certificate, &generate_csr(&generate_key()), None, HOUR, late),
+        ca.check_in(&active.1.certificate, &generate_csr(&generate_key()), None, HOUR, late),
         Err(Refusal::NotRenewable)
     ));
     drop(ca);
 
-    // The CA was down for long, so no member could call.
-    let (ca, much_later) = (Ca::open(dir.path()).expect("it opens"), late + HOUR * 20);
+    // The CA was down for a long time, so members were unable to check in.
+    let (ca, much_later) = (Ca::open(dir.path()).expect("CA opens"), late + HOUR * 20);
     let mut found = join(&ca, &invite, 60, much_later).1.contacts;
     found.addrs.sort_unstable();
     assert_eq!(found, Contacts { addrs: vec![addr(7), addr(50)], others: Some(2) });
-    assert_eq!(join(&ca, &invite, 61, much_later + HOUR).1.contacts.others, Some(0), "they have gone");
-}
-
-#[test]
-fn members_that_have_left_are_neither_counted_nor_named_unless_nobody_else_is_there() {
-    let (_dir, ca) = temporary();
-    let invite = invite(&ca, 100);
-    let members: Vec<_> = (1..=3).map(|port| join(&ca, &invite, port, NOW)).collect();
-    let call = |member: usize, addr, again, now| {
-        let (key, enrolled) = &members[member];
-        ca.call(&enrolled.certificate, &generate_csr(key), addr, again, now).expect("a member")
-    };
-    let second = Duration::from_secs(1);
-    for member in [0, 1] {
-        assert!(call(member, None, Duration::ZERO, NOW + second).1, "it counts as early, and is written");
-    }
-    let seen = call(2, None, HOUR, NOW + second).0;
-    assert_eq!((seen.addrs.len(), seen.others), (2, Some(0)), "they may be back");
-    let newcomer = join(&ca, &invite, 4, NOW + second * 2);
-    assert_eq!(newcomer.1.contacts, Contacts { addrs: vec![addr(3)], others: Some(1) });
-
-    // One comes back within seconds, and calls.
-    call(0, Some(addr(1)), HOUR, NOW + second * 3);
-    call(2, None, Duration::ZERO, NOW + second * 3);
     assert_eq!(
-        call(1, Some(addr(2)), HOUR, NOW + second * 10).0.others,
-        Some(2),
-        "the first and the newcomer"
+        join(&ca, &invite, 61, much_later + HOUR).1.contacts.others,
+        Some(0),
+        "silent members should be removed"
     );
 }
 
 #[test]
-fn r14_revoked_members_are_listed_until_their_last_certificate_ends() {
-    let (dir, ca) = temporary();
+fn departed_members_are_uncounted_fallback_contacts() {
+    let (_dir, ca) = temp_ca();
+    let invite = invite(&ca, 100);
+    let members: Vec<_> = (1..=3).map(|port| join(&ca, &invite, port, NOW)).collect();
+    let check_in = |member: usize, addr, interval, now| {
+        let (key, enrolled) = &members[member];
+        ca.check_in(&enrolled.certificate, &generate_csr(key), addr, interval, now)
+            .expect("check-in succeeds")
+    };
+    let second = Duration::from_secs(1);
+    for member in [0, 1] {
+        assert!(
+            check_in(member, None, Duration::ZERO, NOW + second).1,
+            "departure counts as early but is still recorded"
+        );
+    }
+    let seen = check_in(2, None, HOUR, NOW + second).0;
+    assert_eq!((seen.addrs.len(), seen.others), (2, Some(0)), "departed members may have returned");
+    let newcomer = join(&ca, &invite, 4, NOW + second * 2);
+    assert_eq!(newcomer.1.contacts, Contacts { addrs: vec![addr(3)], others: Some(1) });
+
+    // One member returns within seconds and checks in.
+    check_in(0, Some(addr(1)), HOUR, NOW + second * 3);
+    check_in(2, None, Duration::ZERO, NOW + second * 3);
+    assert_eq!(
+        check_in(1, Some(addr(2)), HOUR, NOW + second * 10).0.others,
+        Some(2),
+        "the first member and the newcomer should be counted"
+    );
+}
+
+#[test]
+fn r14_revoked_member_is_listed_until_last_expiry() {
+    let (dir, ca) = temp_ca();
     let (invite, key) = (invite(&ca, 9), generate_key());
-    let old = enrol(&ca, &invite, &key, NOW).expect("it holds").certificate;
+    let old = enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds").certificate;
     let id = parse(&ca, &old).id;
-    let other = parse(&ca, &enrol(&ca, &invite, &generate_key(), NOW).expect("it holds").certificate).id;
-    ca.renew(&old, &generate_csr(&key), "", NOW + MEMBER_VALIDITY / 2).expect("it is current");
+    let other =
+        parse(&ca, &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate).id;
+    ca.renew(&old, &generate_csr(&key), "", NOW + MEMBER_VALIDITY / 2).expect("renewal succeeds");
     assert!(matches!(ca.revoke(&MemberId([7; 32]), "", NOW), Err(CaError::NoMember(_))));
-    assert_eq!(ca.find(&id.to_string()[..12]).expect("one begins so"), id);
+    assert_eq!(ca.find(&id.to_string()[..12]).expect("prefix is unique"), id);
     assert!(matches!(ca.find("m-77"), Err(CaError::NoMember(_))));
 
-    let list = ca.revoke(&id, "stolen\nlaptop", NOW + HOUR).expect("it is a member");
+    let list = ca.revoke(&id, "stolen\nlaptop", NOW + HOUR).expect("revocation succeeds");
     assert!(list.signed().verify(&P256Verifier, &ca.root().key));
     let until = NOW + MEMBER_VALIDITY / 2 + MEMBER_VALIDITY;
     let entries: Vec<_> = list.entries().map(|entry| (entry.id, entry.until)).collect();
-    assert_eq!(entries, [(id, until)], "the renewed one's end");
-    assert_eq!(ca.revoke(&id, "again", NOW + HOUR * 2).expect("nothing new"), list);
+    assert_eq!(entries, [(id, until)], "entry should last until the renewed certificate expires");
+    assert_eq!(ca.revoke(&id, "again", NOW + HOUR * 2).expect("revocation is idempotent"), list);
     assert!(matches!(enrol(&ca, &invite, &key, NOW), Err(Refusal::Revoked)));
     assert!(matches!(ca.renew(&old, &generate_csr(&key), "", NOW + HOUR * 2), Err(Refusal::Revoked)));
     assert!(matches!(ca.issue(&key.public_key(), NOW), Err(CaError::RevokedKey)));
     drop(ca);
 
-    let ca = Ca::open(dir.path()).expect("it opens");
-    assert_eq!(ca.revocations().expect("it reads"), Some(list.clone()));
-    let states: Vec<_> = ca.certificates(0, 9, NOW).expect("it reads").iter().map(|row| row.state).collect();
-    assert_eq!(states, [Holds::Revoked, Holds::Current, Holds::Revoked]);
-    assert_eq!(ca.log(None, 1).expect("it reads")[0].detail, format!("{id}: stolenlaptop"));
-    let later = ca.revoke(&other, "", until + HOUR).expect("it was a member");
+    let ca = Ca::open(dir.path()).expect("CA opens");
+    assert_eq!(ca.revocations().expect("read succeeds"), Some(list.clone()));
+    let states: Vec<_> =
+        ca.certificates(0, 9, NOW).expect("read succeeds").iter().map(|row| row.state).collect();
+    assert_eq!(states, [CertificateState::Revoked, CertificateState::Current, CertificateState::Revoked]);
+    assert_eq!(ca.log(None, 1).expect("read succeeds")[0].detail, format!("{id}: stolenlaptop"));
+    let later = ca.revoke(&other, "", until + HOUR).expect("revocation succeeds");
     assert!(later.sequence() > list.sequence() && !later.contains(&id) && !later.contains(&other));
-    let row = ca.certificates(0, 1, until + HOUR).expect("it reads");
-    assert_eq!(row[0].state, Holds::Revoked, "the CA itself forgets nobody");
+    let row = ca.certificates(0, 1, until + HOUR).expect("read succeeds");
+    assert_eq!(row[0].state, CertificateState::Revoked, "the CA should keep revocations permanently");
 }
 
 #[test]
-fn r14_a_restored_ca_revokes_whom_it_does_not_know() {
-    let (_dir, ca) = temporary();
-    let stranger = MemberId([7; 32]);
-    assert!(matches!(ca.revoke(&stranger, "", NOW), Err(CaError::NoMember(_))));
-    let list = ca.revoke_unknown(&stranger, "", NOW).expect("it is taken at its word");
+fn r14_restored_ca_can_revoke_unknown_member() {
+    let (_dir, ca) = temp_ca();
+    let unknown = MemberId([7; 32]);
+    assert!(matches!(ca.revoke(&unknown, "", NOW), Err(CaError::NoMember(_))));
+    let list = ca.revoke_unknown(&unknown, "", NOW).expect("unknown ID is accepted");
     let until: Vec<_> = list.entries().map(|entry| (entry.id, entry.until)).collect();
-    assert_eq!(until, [(stranger, NOW + MEMBER_VALIDITY)]);
+    assert_eq!(until, [(unknown, NOW + MEMBER_VALIDITY)]);
 }
 
 #[test]
-fn r14_a_clock_that_was_set_back_repeats_no_sequence() {
-    let (_dir, ca) = temporary();
+fn r14_sequence_increases_when_clock_goes_backwards() {
+    let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 9);
-    let member = || parse(&ca, &enrol(&ca, &invite, &generate_key(), NOW).expect("it holds").certificate).id;
+    let member =
+        || parse(&ca, &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate).id;
     let [first, second] = [member(), member()];
-    let first = ca.revoke(&first, "", NOW + HOUR).expect("a member").sequence();
-    assert_eq!(ca.revoke(&second, "", NOW).expect("a member").sequence(), first + 1);
+    let first = ca.revoke(&first, "", NOW + HOUR).expect("revocation succeeds").sequence();
+    assert_eq!(ca.revoke(&second, "", NOW).expect("revocation succeeds").sequence(), first + 1);
 }
 
 #[test]
-fn r14_another_root_follows_once_at_a_time_and_survives_a_restart() {
-    let (dir, ca) = temporary();
+fn r14_rotations_do_not_overlap_and_survive_restart() {
+    let (dir, ca) = temp_ca();
     let (invite, old) = (invite(&ca, 9), ca.root());
-    let member = |ca: &Ca| enrol(ca, &invite, &generate_key(), NOW).expect("it holds").certificate;
+    let member = |ca: &Ca| enrol(ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate;
     let (first, second) = (member(&ca), member(&ca));
     let id = parse(&ca, &first).id;
     assert!(matches!(ca.rotate(Duration::from_secs(9), NOW), Err(CaError::ShortOverlap)));
-    assert_eq!(ca.root(), old, "nothing has changed");
-    let revoked = ca.revoke(&parse(&ca, &second).id, "", NOW).expect("a member");
-    let rotated = ca.rotate(HOUR, NOW).expect("the first time");
+    assert_eq!(ca.root(), old, "root should be unchanged");
+    let revoked = ca.revoke(&parse(&ca, &second).id, "", NOW).expect("revocation succeeds");
+    let rotated = ca.rotate(HOUR, NOW).expect("first rotation succeeds");
     let root = ca.root();
     assert_eq!((root.params, root.generation), (old.params, 2));
     assert!(root.key != old.key && rotated.list.sequence() > revoked.sequence());
     assert!(rotated.list.signed().verify(&P256Verifier, &root.key));
-    assert_eq!(rotated.list.entries().len(), 1, "and it still says who is revoked");
+    assert_eq!(rotated.list.entries().len(), 1, "list should keep existing revocations");
     assert_eq!(rotated.list.succession(), root.bundle());
-    let both = Duration::from_secs(u64::from(old.params.max_clock_skew_s)) * 2;
-    assert!(matches!(ca.rotate(HOUR, NOW + HOUR + both), Err(CaError::Rotating(_))));
+    let margin = Duration::from_secs(u64::from(old.params.max_clock_skew_s)) * 2;
+    assert!(matches!(ca.rotate(HOUR, NOW + HOUR + margin), Err(CaError::Rotating(_))));
     drop(ca);
 
-    std::fs::remove_file(dir.path().join(ROOT_FILE)).expect("it was there");
-    let ca = Ca::open(dir.path()).expect("it opens");
+    std::fs::remove_file(dir.path().join(ROOT_FILE)).expect("root file exists");
+    let ca = Ca::open(dir.path()).expect("CA opens");
     assert_eq!(ca.root(), root);
-    assert_eq!(load_root(&dir.path().join(ROOT_FILE)).expect("it was written anew"), root);
-    assert_eq!(ca.revocations().expect("it reads"), Some(rotated.list));
-    assert_eq!(ca.log(None, 1).expect("it reads")[0].what, "rotate");
-    let rows = ca.certificates(0, 9, NOW).expect("it reads");
+    assert_eq!(load_root(&dir.path().join(ROOT_FILE)).expect("root file was recreated"), root);
+    assert_eq!(ca.revocations().expect("read succeeds"), Some(rotated.list));
+    assert_eq!(ca.log(None, 1).expect("read succeeds")[0].what, "rotate");
+    let rows = ca.certificates(0, 9, NOW).expect("read succeeds");
     assert!(rows.iter().all(|row| row.former && row.not_after_ms == (NOW + HOUR).0), "{rows:?}");
-    let late = ca.certificates(0, 1, NOW + HOUR * 2).expect("it reads");
-    assert_eq!(late[0].state, Holds::Expired, "whatever the certificate says");
+    let late = ca.certificates(0, 1, NOW + HOUR * 2).expect("read succeeds");
+    assert_eq!(late[0].state, CertificateState::Expired, "certificate should expire with its root");
 
-    // During the overlap, certificates are renewed as often as requested. After it, those of the former root
-    // are not.
+    // During the overlap, certificates are renewed on request. Afterwards, certificates issued by the previous root are no longer renewed.
     let key = generate_key();
-    let mine = ca.issue(&key.public_key(), NOW).expect("it issues").certificate;
+    let mine = ca.issue(&key.public_key(), NOW).expect("certificate is issued").certificate;
     assert!(!parse(&ca, &mine).is_issued_by_former());
-    let end = NOW + HOUR + both + HOUR;
+    let end = NOW + HOUR + margin + HOUR;
     let later = ca.rotate(HOUR, end).expect("the overlap is over");
     assert_eq!(later.root.generation, 3);
     assert_eq!(Certificate::parse(&first, &ca.root()), Err(CertificateError::UnknownRoot));
-    let rows = ca.certificates(0, 9, end).expect("it reads");
+    let rows = ca.certificates(0, 9, end).expect("read succeeds");
     let states: Vec<_> = rows.iter().map(|row| (row.state, row.former)).collect();
-    assert_eq!(states, [(Holds::Expired, true), (Holds::Revoked, true), (Holds::Current, true)]);
-    let list = ca.revoke(&id, "", end).expect("it was a member");
+    assert_eq!(
+        states,
+        [
+            (CertificateState::Expired, true),
+            (CertificateState::Revoked, true),
+            (CertificateState::Current, true)
+        ]
+    );
+    let list = ca.revoke(&id, "", end).expect("revocation succeeds");
     assert_eq!(list.succession(), ca.root().bundle());
-    let quiet = ca.revoke(&parse(&ca, &mine).id, "", end + HOUR * 3).expect("a member");
-    assert!(quiet.succession().is_empty(), "everybody knows by now");
+    let quiet = ca.revoke(&parse(&ca, &mine).id, "", end + HOUR * 3).expect("revocation succeeds");
+    assert!(quiet.succession().is_empty(), "new root should no longer be announced");
 }
 
 #[test]
-fn r14_a_former_root_is_renewed_until_its_end_and_no_longer() {
-    let (_dir, ca) = temporary();
+fn r14_old_root_certificate_renews_only_during_overlap() {
+    let (_dir, ca) = temp_ca();
     let (invite, key) = (invite(&ca, 1), generate_key());
-    let old = enrol(&ca, &invite, &key, NOW).expect("it holds").certificate;
-    ca.rotate(HOUR, NOW).expect("the first time");
-    let allowance = Duration::from_secs(u64::from(ca.root().params.max_clock_skew_s));
-    let late = ca.renew(&old, &generate_csr(&key), "", NOW + HOUR + allowance * 2);
+    let old = enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds").certificate;
+    ca.rotate(HOUR, NOW).expect("first rotation succeeds");
+    let max_clock_skew = Duration::from_secs(u64::from(ca.root().params.max_clock_skew_s));
+    let late = ca.renew(&old, &generate_csr(&key), "", NOW + HOUR + max_clock_skew * 2);
     assert!(matches!(late, Err(Refusal::NotRenewable)), "{late:?}");
-    let new = ca.renew(&old, &generate_csr(&key), "", NOW + HOUR).expect("in time").certificate;
+    let new = ca.renew(&old, &generate_csr(&key), "", NOW + HOUR).expect("overlap has not ended").certificate;
     assert!(!parse(&ca, &new).is_issued_by_former() && parse(&ca, &new).id == parse(&ca, &old).id);
 }
 
 #[test]
-fn r14_an_invite_that_was_used_lets_nobody_back_in_after_the_former_root_s_end() {
-    let (_dir, ca) = temporary();
+fn r14_used_invite_is_rejected_after_overlap_ends() {
+    let (_dir, ca) = temp_ca();
     let (invite, key) = (invite(&ca, 1), generate_key());
-    enrol(&ca, &invite, &key, NOW).expect("it holds");
-    ca.rotate(HOUR, NOW).expect("the first time");
-    let allowance = Duration::from_secs(u64::from(ca.root().params.max_clock_skew_s));
-    let late = enrol(&ca, &invite, &key, NOW + HOUR + allowance * 2);
-    assert!(matches!(late, Err(Refusal::ExpiredInvite)), "its certificate has ended: {late:?}");
-    let new = enrol(&ca, &invite, &key, NOW + HOUR).expect("it could renew as well").certificate;
+    enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds");
+    ca.rotate(HOUR, NOW).expect("first rotation succeeds");
+    let max_clock_skew = Duration::from_secs(u64::from(ca.root().params.max_clock_skew_s));
+    let late = enrol(&ca, &invite, &key, NOW + HOUR + max_clock_skew * 2);
+    assert!(matches!(late, Err(Refusal::ExpiredInvite)), "certificate should have expired: {late:?}");
+    let new = enrol(&ca, &invite, &key, NOW + HOUR).expect("certificate is still renewable").certificate;
     assert!(!parse(&ca, &new).is_issued_by_former());
 }

@@ -1,4 +1,4 @@
-//! A message stream as a connection that carries bytes.
+//! `AsyncRead` and `AsyncWrite` implementations for message streams.
 
 use super::MessageStream;
 use crate::proto::StreamError;
@@ -9,12 +9,12 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-/// Bytes of one write, sent as one message. The other side can read a message only once all of it is there.
+/// Maximum number of bytes per write. Each write is sent as one message, which the peer can read only once it has arrived in full.
 const WRITE_MAX: usize = 64 * 1024;
 
 impl MessageStream {
-    /// Passes up to `max` received bytes to `take`, and returns how many. None are at the end.
-    fn poll_take(
+    /// Passes up to `max` received bytes to `take` and returns the number of bytes passed, or 0 at the end of the stream.
+    fn poll_read_with(
         &mut self,
         cx: &mut Context<'_>,
         max: usize,
@@ -27,30 +27,30 @@ impl MessageStream {
         Poll::Ready(Ok(taken))
     }
 
-    /// Returns how many bytes are on their way. The next write waits until the transport has accepted them.
-    fn poll_put(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        ready!(self.sender.poll_settled(cx))?;
-        let put = bytes.len().min(WRITE_MAX);
-        if put > 0 {
-            self.sender.begin(Bytes::copy_from_slice(&bytes[..put]))?;
+    /// Starts sending `bytes` and returns the number of bytes written. The next write waits until the transport has accepted them.
+    fn poll_write_bytes(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        ready!(self.sender.poll_pending(cx))?;
+        let len = bytes.len().min(WRITE_MAX);
+        if len > 0 {
+            self.sender.start_message(Bytes::copy_from_slice(&bytes[..len]))?;
         }
-        Poll::Ready(Ok(put))
+        Poll::Ready(Ok(len))
     }
 }
 
 impl futures_io::AsyncRead for MessageStream {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
-        self.poll_take(cx, into.len(), |bytes| into[..bytes.len()].copy_from_slice(bytes))
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        self.poll_read_with(cx, buf.len(), |bytes| buf[..bytes.len()].copy_from_slice(bytes))
     }
 }
 
 impl futures_io::AsyncWrite for MessageStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_put(cx, bytes)
+        self.poll_write_bytes(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.sender.poll_settled(cx).map_err(Into::into)
+        self.sender.poll_pending(cx).map_err(Into::into)
     }
 
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -63,20 +63,20 @@ impl tokio::io::AsyncRead for MessageStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        into: &mut tokio::io::ReadBuf<'_>,
+        buf: &mut tokio::io::ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.poll_take(cx, into.remaining(), |bytes| into.put_slice(bytes)).map_ok(drop)
+        self.poll_read_with(cx, buf.remaining(), |bytes| buf.put_slice(bytes)).map_ok(drop)
     }
 }
 
 #[cfg(feature = "tokio")]
 impl tokio::io::AsyncWrite for MessageStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_put(cx, bytes)
+        self.poll_write_bytes(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.sender.poll_settled(cx).map_err(Into::into)
+        self.sender.poll_pending(cx).map_err(Into::into)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -84,7 +84,7 @@ impl tokio::io::AsyncWrite for MessageStream {
     }
 }
 
-/// Contains the [`StreamError`]: see [`io::Error::get_ref`].
+/// The original [`StreamError`] is available through [`io::Error::get_ref`].
 impl From<StreamError> for io::Error {
     fn from(error: StreamError) -> Self {
         let kind = match error {
@@ -93,7 +93,7 @@ impl From<StreamError> for io::Error {
             StreamError::Refused => io::ErrorKind::ConnectionRefused,
             StreamError::Reset { .. } => io::ErrorKind::ConnectionReset,
             StreamError::TooLarge { .. } => io::ErrorKind::InvalidData,
-            StreamError::Cut => io::ErrorKind::UnexpectedEof,
+            StreamError::Truncated => io::ErrorKind::UnexpectedEof,
             StreamError::Busy => io::ErrorKind::ResourceBusy,
             StreamError::Closed => io::ErrorKind::BrokenPipe,
             StreamError::Lost | StreamError::Stopped => io::ErrorKind::ConnectionAborted,

@@ -1,4 +1,4 @@
-//! Issues certificates, with a root certificate and its key. Has no database and does no I/O.
+//! Certificate issuance from a root certificate and its key, without a database or any I/O.
 
 mod csr;
 mod key;
@@ -22,85 +22,78 @@ use rcgen::{
 };
 use std::time::Duration;
 
-/// The name in the TLS certificate of the CA's own HTTPS service.
+/// DNS name in the TLS certificate of the CA's HTTPS service.
 pub const SERVICE_NAME: &str = "ca.ifrit";
-/// How long a root is valid.
+/// Validity period of a root certificate.
 pub const ROOT_VALIDITY: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// The latest time that X.509 can represent, 9999-12-31T23:59:59Z, in seconds since the Unix epoch.
 const LAST_SECOND: u64 = 253_402_300_799;
 
 /// A root certificate and its key.
 ///
-/// All fields of a certificate are set here. Of a request only the public key is used, once the signature has
-/// proved that the requester has the private key. Issuing is deterministic: the same key, id, dates and
-/// serial number give the same bytes on every machine. The simulator relies on that.
+/// The authority sets every field of a certificate. Only the public key is taken from a request, after its signature has proved possession of the private key. Issuance is deterministic: the same key, id, dates and serial number produce the same bytes on every machine. The simulator relies on this.
 ///
-/// The module `ca` (with the feature of that name) adds a database and a service. In an [open
-/// network](crate::enrol), each member issues its own certificate with this module.
+/// The `ca` module (behind the feature of the same name) adds a database and a service. In an [open network](crate::enrol), each member uses this module to issue its own certificate.
 #[derive(Debug)]
 pub struct Authority {
     key: P256Signer,
     root: Root,
 }
 
-/// Why an [`Authority`] cannot be created.
+/// An error creating an [`Authority`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AuthorityError {
-    /// The network's parameters are impossible.
+    /// The network parameters are invalid.
     #[error(transparent)]
     Params(#[from] ParamsError),
     /// The root certificate is invalid.
-    #[error("the root certificate: {0}")]
+    #[error("invalid root certificate: {0}")]
     Root(#[from] CertificateError),
-    /// The key does not belong to the root.
-    #[error("the CA's key does not belong to its root certificate")]
+    /// The key does not match the root certificate.
+    #[error("the CA's key does not match its root certificate")]
     WrongKey,
 }
 
 impl Authority {
-    /// Creates a network: a self-signed root that contains the parameters for `wish`.
+    /// Creates a network: a self-signed root that contains the parameters derived from `spec`.
     ///
-    /// Dates are cut to whole seconds. The root has serial number 1.
+    /// Dates are truncated to whole seconds. The root has serial number 1.
     ///
     /// # Errors
-    /// [`AuthorityError::Params`] if `wish` is impossible; [`AuthorityError::Root`] if the end is before the
-    /// beginning.
+    /// Returns [`AuthorityError::Params`] if `spec` cannot be satisfied, or [`AuthorityError::Root`] if `not_after` precedes `not_before`.
     pub fn create(
         key: P256Signer,
         network: NetworkId,
-        wish: &NetworkSpec,
+        spec: &NetworkSpec,
         not_before: Wall,
         not_after: Wall,
     ) -> Result<Self, AuthorityError> {
-        let params = NetworkParams::new(network, wish)?;
+        let params = NetworkParams::new(network, spec)?;
         let root = root(&params, 1, &key, not_before, not_after);
         let root = Root::parse(&root, &P256Verifier)?;
         Ok(Self { key, root })
     }
 
-    /// Creates the next root of the same network, with another key. The old root signs a cross certificate
-    /// that names it as the successor. Until `until`, members accept certificates of both roots.
+    /// Creates the network's next root, with a new key. The old root signs a cross-certificate that names the new root as its successor. Members accept certificates from both roots until `until`.
     ///
     /// # Errors
-    /// [`AuthorityError::Root`] if the dates are not in order, `key` belongs to this root, or the network is
-    /// open.
-    pub fn succeed(
+    /// Returns [`AuthorityError::Root`] if the dates are out of order, `key` is the current root's key, or the network is open.
+    pub fn successor(
         &self,
         key: P256Signer,
         not_before: Wall,
         not_after: Wall,
         until: Wall,
     ) -> Result<Self, AuthorityError> {
-        self.succeed_with(&self.root.params, key, not_before, not_after, until)
+        self.successor_with(&self.root.params, key, not_before, not_after, until)
     }
 
-    /// Like [`Authority::succeed`], with other parameters. Only the patience can change.
+    /// Like [`Authority::successor`], but with new parameters. Only the patience may change.
     ///
     /// # Errors
-    /// The same, [`AuthorityError::Params`] if the patience is impossible, and [`AuthorityError::Root`] if anything else
-    /// changes.
-    pub fn succeed_with(
+    /// In addition to the errors of [`Authority::successor`], returns [`AuthorityError::Params`] if the patience is invalid, or [`AuthorityError::Root`] if any other parameter changes.
+    pub fn successor_with(
         &self,
         params: &NetworkParams,
         key: P256Signer,
@@ -121,7 +114,7 @@ impl Authority {
     /// Opens an authority from its key and the [bundle](Root::bundle) of its root.
     ///
     /// # Errors
-    /// [`AuthorityError`] if the root is invalid, or the key does not belong to it.
+    /// Returns an [`AuthorityError`] if the root is invalid or the key does not match it.
     pub fn open(key: P256Signer, root: &[u8]) -> Result<Self, AuthorityError> {
         let root = Root::from_bundle(root, &P256Verifier)?;
         if key.public_key() != root.key {
@@ -130,20 +123,19 @@ impl Authority {
         Ok(Self { key, root })
     }
 
-    /// The root certificate.
+    /// Returns the root certificate.
     pub fn root(&self) -> &Root {
         &self.root
     }
 
-    /// The root's key.
+    /// Returns the root's private key.
     pub fn key(&self) -> &P256Signer {
         &self.key
     }
 
-    /// Issues a member's certificate: DER, about 400 bytes.
+    /// Issues a DER-encoded member certificate of about 400 bytes.
     ///
-    /// To renew a certificate, call this with the same id and key. Dates are cut to whole seconds. Use a new
-    /// `serial` each time.
+    /// To renew a certificate, call this with the same id and key. Dates are truncated to whole seconds. Use a new `serial` each time.
     pub fn issue(
         &self,
         key: &PublicKey,
@@ -155,8 +147,7 @@ impl Authority {
         self.sign(&self.member_params(&id, not_before, not_after, serial), key)
     }
 
-    /// Issues the TLS certificate of the CA's HTTPS service, for [`SERVICE_NAME`]. It has no URI, so it
-    /// cannot be used as a member's.
+    /// Issues the TLS certificate of the CA's HTTPS service, for [`SERVICE_NAME`]. It has no URI, so it cannot be used as a member certificate.
     pub fn issue_service(&self, key: &PublicKey, not_before: Wall, not_after: Wall, serial: u64) -> Vec<u8> {
         let mut params = base_params(serial, not_before, not_after);
         params.subject_alt_names = vec![SanType::DnsName(SERVICE_NAME.try_into().expect("name is ASCII"))];
@@ -164,9 +155,9 @@ impl Authority {
         self.sign(&params, key)
     }
 
-    /// Signs a certificate as a CA with other habits would, for tests.
+    /// Issues a certificate with modified fields, to emulate other CAs in tests.
     #[cfg(test)]
-    pub(crate) fn issue_changed(
+    pub(crate) fn issue_modified(
         &self,
         key: &PublicKey,
         id: MemberId,
@@ -239,8 +230,7 @@ fn base_params(serial: u64, not_before: Wall, not_after: Wall) -> CertificatePar
     params
 }
 
-/// The start of the validity of a certificate issued `now`: a little earlier, so that members with a slow
-/// clock can use it at once.
+/// Returns the start of validity for a certificate issued at `now`. It is backdated so that members with a slow clock can use the certificate immediately.
 pub(crate) fn backdated(now: Wall, by_s: u32) -> Wall {
     Wall(now.0.saturating_sub(u64::from(by_s) * 1000))
 }

@@ -1,77 +1,75 @@
-//! Identifiers, errors and results of the application's requests, streams and broadcasts.
+//! Identifiers, errors and results for application requests, streams and broadcasts.
 
 use crate::{limits::REQUEST_MAX, types::tags::escaped};
 use std::{error::Error, fmt, time::Duration};
 
-/// Identifies a request of this member.
+/// Identifies an outgoing request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub(crate) u64);
 
-/// Identifies a request of another member. Answer it with [`Requests::respond`](crate::Requests::respond).
+/// Identifies an incoming request. Pass it to [`Requests::respond`](crate::Requests::respond) to send the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestToken(pub(crate) u64);
 
-/// Identifies a message stream, whichever side opened it.
+/// Identifies a message stream opened by either side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub(crate) u64);
 
-/// Why a message stream, or one half of it, has ended.
+/// The reason that a message stream, or one half of it, has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StreamError {
-    /// The member is not live in this member's view, or no link to it could be made.
-    #[error("the member cannot be reached")]
+    /// The peer is not live in the local view, or no link to it could be established.
+    #[error("the member is unreachable")]
     Unreachable,
     /// The stream could not be opened in time.
-    #[error("the stream could not be opened in time")]
+    #[error("timed out opening the stream")]
     Timeout,
-    /// The member refuses the stream: this member is not live in its view, or has exceeded a quota there.
-    #[error("the member refuses the stream")]
+    /// The peer refused the stream, because the local member is not live in the peer's view or has exceeded a quota.
+    #[error("the member refused the stream")]
     Refused,
-    /// The other side reset the stream.
-    #[error("the other end reset the stream (code {code})")]
+    /// The peer reset the stream.
+    #[error("stream reset by peer (code {code})")]
     Reset {
-        /// The error code that it gave.
+        /// Error code sent by the peer.
         code: u32,
     },
-    /// A message exceeds the limit.
-    #[error("longer than {limit} bytes")]
+    /// A message exceeds the size limit.
+    #[error("message exceeds {limit} bytes")]
     TooLarge {
-        /// The limit.
+        /// The size limit in bytes.
         limit: usize,
     },
-    /// The other side finished in the middle of a message.
-    #[error("the stream ended within a message")]
-    Cut,
-    /// The link broke. Data that was sent but not confirmed may have arrived.
-    #[error("the link is lost")]
+    /// The peer finished the stream in the middle of a message.
+    #[error("the stream ended in the middle of a message")]
+    Truncated,
+    /// The link was lost. Data that was sent but not acknowledged may still have arrived.
+    #[error("the link was lost")]
     Lost,
-    /// The view has no such member.
+    /// The member is not in the view.
     #[error("unknown member")]
     UnknownMember,
-    /// This member has too many open streams. Or too much received data was waiting for the rest of its
-    /// message, and this stream had the most of it.
-    #[error("too many streams are open, or too much data is waiting")]
+    /// The local member has too many open streams, or too much data was buffered in incomplete messages and this stream had the largest share.
+    #[error("too many open streams or too much buffered data")]
     Busy,
     /// This half of the stream has already ended.
     #[error("the stream has already ended")]
     Closed,
-    /// This member has stopped.
+    /// The local member has stopped.
     #[error("this member has stopped")]
     Stopped,
 }
 
-/// Why a handler did not answer a request. It is sent to the requester.
+/// An error returned by a request handler and sent to the requester.
 ///
-/// Any error becomes one with `?`: its code is [`CODE_ERROR`], and its text is sent, without its causes. Do not pass on errors whose text
-/// other members must not read. This type itself is no [`std::error::Error`].
+/// Any error converts into a `Failure` with `?`. The code is then [`CODE_ERROR`], and the text is the error's message without its sources. Do not propagate errors whose message other members must not see. This type does not itself implement [`std::error::Error`].
 ///
 /// ```
 /// use ifrit_node::Failure;
 ///
 /// fn parse(body: &[u8]) -> Result<u32, Failure> {
 ///     if body.is_empty() {
-///         return Err(Failure::new(400, "no number"));
+///         return Err(Failure::new(400, "missing number"));
 ///     }
 ///     Ok(std::str::from_utf8(body)?.parse()?)
 /// }
@@ -79,40 +77,35 @@ pub enum StreamError {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// A number that the application chose.
+    /// Application-defined error code.
     pub code: u32,
-    /// A text for people, cut to [`FAILURE_TEXT_MAX`](crate::limits::FAILURE_TEXT_MAX) bytes.
+    /// Human-readable message, truncated to [`FAILURE_TEXT_MAX`](crate::limits::FAILURE_TEXT_MAX) bytes.
     pub text: String,
 }
 
-/// [`Failure::code`] if the member has no handler for requests;
-/// [`Reset`](StreamError::Reset) if it has none for streams.
+/// The member has no handler. Used as the [`Failure::code`] for requests and the [`Reset`](StreamError::Reset) code for streams.
 pub const CODE_NO_HANDLER: u32 = 0xffff_ff00;
-/// [`Failure::code`] if too many requests are being answered;
-/// [`Reset`](StreamError::Reset) if too many streams are being handled.
+/// The member is handling too many requests or streams. Used as the [`Failure::code`] or the [`Reset`](StreamError::Reset) code, respectively.
 pub const CODE_BUSY: u32 = 0xffff_ff01;
-/// [`Failure::code`] and [`Reset`](StreamError::Reset) if the handler
-/// panicked.
+/// The handler panicked. Used as a [`Failure::code`] and as a [`Reset`](StreamError::Reset) code.
 pub const CODE_PANIC: u32 = 0xffff_ff02;
-/// [`Failure::code`] if the handler took longer than
-/// [`HANDLER_LIMIT`](crate::limits::HANDLER_LIMIT).
+/// The [`Failure::code`] used when the handler exceeds [`HANDLER_TIMEOUT`](crate::limits::HANDLER_TIMEOUT).
 pub const CODE_TIMEOUT: u32 = 0xffff_ff03;
-/// [`Reset`](StreamError::Reset) if the other end was dropped before it finished.
+/// The [`Reset`](StreamError::Reset) code used when the other end is dropped before it has finished.
 pub const CODE_DROPPED: u32 = 0xffff_ff04;
-/// [`Reset`](StreamError::Reset) if a message exceeded
-/// [`STREAM_MESSAGE_MAX`](crate::limits::STREAM_MESSAGE_MAX).
+/// The [`Reset`](StreamError::Reset) code used when a message exceeds [`STREAM_MESSAGE_MAX`](crate::limits::STREAM_MESSAGE_MAX).
 pub const CODE_TOO_LARGE: u32 = 0xffff_ff05;
-/// [`Failure::code`] of an error that a handler returned with `?`.
+/// The [`Failure::code`] of an error that a handler propagated with `?`.
 pub const CODE_ERROR: u32 = 0xffff_ff06;
 
 impl Failure {
-    /// A failure with a code of the application's choice, below `0xffff_ff00`, and a text for people.
+    /// Creates a failure with an application-defined code, which must be below `0xffff_ff00`, and a human-readable message.
     pub fn new(code: u32, text: impl Into<String>) -> Self {
         Self { code, text: text.into() }
     }
 }
 
-/// The text comes from another member: characters that control a terminal or are invisible are escaped.
+/// Escapes terminal control characters and invisible characters, since the text comes from another member.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (code {})", escaped(&self.text), self.code)
@@ -125,37 +118,35 @@ impl<E: Error> From<E> for Failure {
     }
 }
 
-/// Why a request has no answer.
+/// The reason that a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// No link to the member could be made, or it broke before the answer. The request may have been handled.
-    #[error("the member cannot be reached")]
+    /// No link to the peer could be established, or the link was lost before the response arrived. The request may have been handled.
+    #[error("the member is unreachable")]
     Unreachable,
-    /// The time limit passed. The request may have been handled.
-    #[error("no reply in time")]
+    /// The request timed out. It may have been handled.
+    #[error("the request timed out")]
     Timeout,
-    /// The member refuses the request: this member is not live in its view, or has exceeded a quota there.
-    #[error("the member refuses the request")]
+    /// The peer refused the request, because the local member is not live in the peer's view or has exceeded a quota.
+    #[error("the member refused the request")]
     Refused,
-    /// The member's handler reported an error.
+    /// The peer's handler returned an error.
     #[error("the member's handler failed: {0}")]
     Remote(Failure),
-    /// The body of the request or of the answer exceeds [`REQUEST_MAX`].
-    #[error("longer than {limit} bytes")]
+    /// The request or response body exceeds [`REQUEST_MAX`].
+    #[error("body exceeds {limit} bytes")]
     TooLarge {
-        /// The limit.
+        /// The size limit in bytes.
         limit: usize,
     },
-    /// The view has no such member.
+    /// The member is not in the view.
     #[error("unknown member")]
     UnknownMember,
-    /// This member has too many requests in progress, and did not send this one. Or too much received data
-    /// was waiting for the rest of its answer, and this request, which was handled, had the most of it.
-    #[error("too many requests wait already")]
+    /// Either the local member has too many outstanding requests and did not send this one, or the request was handled but its response was dropped as the largest when too much data was buffered in incomplete responses.
+    #[error("too many pending requests")]
     Busy,
-    /// Cancelled by [`Requests::cancel`](crate::Requests::cancel), or because the node stopped. The request may
-    /// have been handled.
+    /// The request was cancelled by [`Requests::cancel`](crate::Requests::cancel) or because the node stopped. It may have been handled.
     #[error("cancelled")]
     Cancelled,
 }
@@ -166,24 +157,23 @@ impl RequestError {
     }
 }
 
-/// Why a broadcast was not sent.
+/// The reason that a broadcast was not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BroadcastError {
-    /// The broadcast exceeds the limit.
-    #[error("longer than {limit} bytes")]
+    /// The broadcast exceeds the size limit.
+    #[error("broadcast exceeds {limit} bytes")]
     TooLarge {
-        /// The limit.
+        /// The size limit in bytes.
         limit: usize,
     },
-    /// Other members accept no more from one author at the moment
-    /// ([`BROADCAST_RATE`](crate::limits::BROADCAST_RATE)).
+    /// The broadcast would exceed the per-author rate limit that other members enforce ([`BROADCAST_RATE`](crate::limits::BROADCAST_RATE)).
     #[error("too many broadcasts: try again in {wait:?}")]
     Busy {
-        /// The time until they accept more.
+        /// Time to wait before retrying.
         wait: Duration,
     },
-    /// This member has stopped.
+    /// The local member has stopped.
     #[error("this member has stopped")]
     Stopped,
 }

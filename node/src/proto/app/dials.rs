@@ -1,11 +1,11 @@
-//! Finds a link to a member id or to an address, dials where needed, and keeps what waits for a link.
+//! Resolves a member ID or address to a link, dialling if necessary, and queues the operations waiting for one.
 
 use super::{
     api::{RequestId, StreamId},
     directory::Directory,
 };
 use crate::{
-    limits::{DEAD_MAX, LINK_WINDOW, REDIAL_WAIT, STREAM_FIRST},
+    limits::{LINK_WINDOW, REDIAL_BACKOFF, STREAM_INITIAL_WINDOW, UNREACHABLE_MEMBERS_MAX},
     proto::transport::{DialToken, LinkKey, Transport},
 };
 use ifrit_core::{MemberId, Mono, Now};
@@ -14,52 +14,51 @@ use std::{
     net::SocketAddr,
 };
 
-/// Something that waits for a link, or for credit on it. Lower numbers are older.
+/// An operation waiting for a link or for stream credit. Lower IDs are older.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Waiter {
     Request(RequestId),
     Stream(StreamId),
 }
 
-/// Everything that waits for one member.
+/// The operations waiting for a link to one member.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     pub(super) requests: BTreeSet<RequestId>,
     pub(super) streams: BTreeSet<StreamId>,
-    /// Addresses still to try; `None` if they were not looked up, because there was a link.
+    /// Addresses left to try, or `None` if no lookup was needed because a link existed.
     addrs: Option<VecDeque<SocketAddr>>,
 }
 
-/// Why waiting is useless.
+/// Reason why a member cannot be dialled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AddressError {
     Unknown,
     Unreachable,
 }
 
-/// The dial of an address whose owner is unknown, and the requests that wait for it.
+/// A dial to an address whose owner is not yet known, and the requests waiting on it.
 #[derive(Debug)]
 struct AddressDial {
     addr: SocketAddr,
     requests: BTreeSet<RequestId>,
 }
 
-/// Everything that waits for a link.
+/// Pending dials and the operations waiting for links.
 #[derive(Debug, Default)]
 pub(crate) struct Addresses {
-    /// Dials of addresses, by the number in their [`DialToken::Request`].
+    /// Dials by address, keyed by the number in their [`DialToken::Request`].
     dials: BTreeMap<u64, AddressDial>,
     next_dial: u64,
     waiting: BTreeMap<MemberId, Waiters>,
-    /// Members to which something may open a stream now.
+    /// Members whose waiters may now be able to open a stream.
     ready: VecDeque<MemberId>,
-    /// Members that could not be reached, and the time before which no new dial is made.
-    dead: BTreeMap<MemberId, Mono>,
+    /// Unreachable members, with the earliest time at which to redial.
+    unreachable: BTreeMap<MemberId, Mono>,
 }
 
 impl Addresses {
-    /// Checks whether a member can be tried. Returns the addresses to dial, or `None` if there is a link or a
-    /// dial already.
+    /// Checks whether a member may be contacted. Returns the addresses to dial, or `None` if a link or dial already exists.
     pub(super) fn admit(
         &mut self,
         now: Now,
@@ -71,25 +70,24 @@ impl Addresses {
             return Ok(None);
         }
         let addrs = view.addrs(&to).ok_or(AddressError::Unknown)?;
-        self.dead.retain(|_, until| *until > now.mono);
-        if addrs.is_empty() || to == transport.me() || self.dead.contains_key(&to) {
+        self.unreachable.retain(|_, until| *until > now.mono);
+        if addrs.is_empty() || to == transport.me() || self.unreachable.contains_key(&to) {
             return Err(AddressError::Unreachable);
         }
         Ok(Some(addrs.into()))
     }
 
-    /// Lets something wait for a stream to `to`. Dials the first of `addrs`, if [`Addresses::admit`] returned
-    /// some.
+    /// Queues a waiter for a stream to `to`. Dials the first of `addrs` if [`Addresses::admit`] returned any.
     pub(super) fn wait_for_stream(
         &mut self,
         now: Now,
         to: MemberId,
-        want: Waiter,
+        waiter: Waiter,
         addrs: Option<VecDeque<SocketAddr>>,
         transport: &mut Transport,
     ) {
         let waiting = self.waiting.entry(to).or_default();
-        match want {
+        match waiter {
             Waiter::Request(id) => waiting.requests.insert(id),
             Waiter::Stream(id) => waiting.streams.insert(id),
         };
@@ -101,7 +99,7 @@ impl Addresses {
         }
     }
 
-    /// Lets a request wait for the owner of an address.
+    /// Queues a request until the owner of `addr` is known, dialling the address if necessary.
     pub(super) fn wait_for_owner(
         &mut self,
         now: Now,
@@ -118,14 +116,13 @@ impl Addresses {
         transport.dial_addr(now, DialToken::Request(self.next_dial), addr);
     }
 
-    /// The dial of an address has ended. Returns the requests that waited for it.
+    /// Removes a completed address dial and returns the requests that were waiting on it.
     pub(super) fn end_dial(&mut self, token: DialToken) -> BTreeSet<RequestId> {
         let DialToken::Request(key) = token else { return BTreeSet::new() };
         self.dials.remove(&key).map(|dial| dial.requests).unwrap_or_default()
     }
 
-    /// A link or a dial has failed. Dials the next address of the member, if anything waits for it. If none is
-    /// left, returns what has waited.
+    /// Dials a member's next address after a link or dial has failed, if there are any waiters. Returns the waiters if no addresses remain.
     pub(super) fn dial_next(
         &mut self,
         now: Now,
@@ -137,22 +134,22 @@ impl Addresses {
         if transport.is_up(&to) || transport.is_dialing(&to) {
             return None;
         }
-        // What was waiting for credit on the link has not been sent, so it starts over.
+        // Waiters that were blocked on stream credit have sent nothing yet, so they can retry on a new link.
         let addrs = waiting.addrs.get_or_insert_with(|| view.addrs(&to).unwrap_or_default().into());
         if let Some(addr) = addrs.pop_front() {
             transport.dial(now, to, addr);
             return None;
         }
-        if self.dead.len() < DEAD_MAX {
-            self.dead.insert(to, now.mono + REDIAL_WAIT);
+        if self.unreachable.len() < UNREACHABLE_MEMBERS_MAX {
+            self.unreachable.insert(to, now.mono + REDIAL_BACKOFF);
         }
         self.waiting.remove(&to)
     }
 
-    /// Removes something that waits for a member.
-    pub(super) fn forget(&mut self, to: &MemberId, want: Waiter) {
+    /// Removes a waiter for a member.
+    pub(super) fn remove_waiter(&mut self, to: &MemberId, waiter: Waiter) {
         let Some(waiting) = self.waiting.get_mut(to) else { return };
-        match want {
+        match waiter {
             Waiter::Request(id) => waiting.requests.remove(&id),
             Waiter::Stream(id) => waiting.streams.remove(&id),
         };
@@ -161,13 +158,15 @@ impl Addresses {
         }
     }
 
-    /// Removes a request that waits for the owner of an address.
-    pub(super) fn forget_at(&mut self, addr: SocketAddr, id: RequestId) {
+    /// Removes a request that is waiting on a dial to `addr`.
+    pub(super) fn remove_addr_waiter(&mut self, addr: SocketAddr, id: RequestId) {
         let dials = self.dials.values_mut().filter(|dial| dial.addr == addr);
-        dials.for_each(|dial| _ = dial.requests.remove(&id));
+        for dial in dials {
+            dial.requests.remove(&id);
+        }
     }
 
-    /// Something may open a stream to this member now.
+    /// Signals that the waiters for a member may now be able to open a stream.
     pub(super) fn set_ready(&mut self, to: MemberId) {
         if self.waiting.contains_key(&to) {
             self.ready.push_back(to);
@@ -178,64 +177,71 @@ impl Addresses {
         self.ready.pop_front()
     }
 
-    /// A stream to this member was opened, so it can be reached.
+    /// Clears a member's redial backoff after a stream to it has been opened.
     pub(super) fn set_reachable(&mut self, member: &MemberId) {
-        self.dead.remove(member);
+        self.unreachable.remove(member);
     }
 
-    /// The next waiter that may open a stream on the link to `to`.
-    pub(super) fn next(&self, to: &MemberId, requests: bool) -> Option<Waiter> {
+    /// Returns the next waiter that may open a stream on the link to `to`.
+    pub(super) fn next(&self, to: &MemberId, allows_requests: bool) -> Option<Waiter> {
         let waiting = self.waiting.get(to)?;
-        let request = waiting.requests.first().filter(|_| requests).map(|id| Waiter::Request(*id));
-        request.or_else(|| waiting.streams.first().map(|id| Waiter::Stream(*id)))
+        if allows_requests && let Some(id) = waiting.requests.first() {
+            return Some(Waiter::Request(*id));
+        }
+        waiting.streams.first().map(|id| Waiter::Stream(*id))
     }
 }
 
-/// What a link is used for.
+/// A purpose for which a link is in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkUse {
-    /// A request of this member.
+    /// An outgoing request.
     Request,
-    /// A message stream that this member has opened.
-    Own,
+    /// A locally opened message stream.
+    LocalStream,
     /// A message stream opened by the peer.
-    Theirs,
+    RemoteStream,
 }
 
-/// How often each link is used for each purpose, and the bytes granted to its message streams beyond
-/// [`STREAM_FIRST`] each.
+/// Per-link usage counts by purpose, and the bytes granted to the link's message streams beyond the initial [`STREAM_INITIAL_WINDOW`] each.
 #[derive(Debug, Default)]
 pub(crate) struct LinkUses(BTreeMap<LinkKey, ([usize; 3], u64)>);
 
 impl LinkUses {
-    pub(super) fn of(&self, link: LinkKey, what: LinkUse) -> usize {
-        self.0.get(&link).map_or(0, |(uses, _)| uses[what as usize])
+    pub(super) fn count(&self, link: LinkKey, purpose: LinkUse) -> usize {
+        self.0.get(&link).map_or(0, |(uses, _)| uses[purpose as usize])
     }
 
-    pub(super) fn begin(&mut self, now: Now, link: LinkKey, what: LinkUse, transport: &mut Transport) {
-        self.0.entry(link).or_default().0[what as usize] += 1;
-        self.apply(now, link, what, transport);
+    pub(super) fn begin(&mut self, now: Now, link: LinkKey, purpose: LinkUse, transport: &mut Transport) {
+        self.0.entry(link).or_default().0[purpose as usize] += 1;
+        self.apply(now, link, purpose, transport);
     }
 
-    pub(super) fn end(&mut self, now: Now, link: LinkKey, what: LinkUse, transport: &mut Transport) {
-        // If the link is gone, so is its entry.
+    pub(super) fn end(&mut self, now: Now, link: LinkKey, purpose: LinkUse, transport: &mut Transport) {
+        // The entry has already been removed if the link was lost.
         let Some((uses, _)) = self.0.get_mut(&link) else { return };
-        uses[what as usize] -= 1;
-        self.apply(now, link, what, transport);
+        uses[purpose as usize] -= 1;
+        self.apply(now, link, purpose, transport);
         if self.0.get(&link).is_some_and(|(uses, _)| *uses == [0; 3]) {
             self.0.remove(&link);
         }
     }
 
-    /// More bytes were granted to the link's message streams.
-    pub(super) fn widen(&mut self, now: Now, link: LinkKey, wide: u64, transport: &mut Transport) {
+    /// Updates the number of extra bytes granted to the link's message streams.
+    pub(super) fn set_extra_window(
+        &mut self,
+        now: Now,
+        link: LinkKey,
+        extra: u64,
+        transport: &mut Transport,
+    ) {
         if let Some(uses) = self.0.get_mut(&link) {
-            uses.1 = wide;
-            self.apply(now, link, LinkUse::Own, transport);
+            uses.1 = extra;
+            self.apply(now, link, LinkUse::LocalStream, transport);
         }
     }
 
-    pub(super) fn forget(&mut self, link: LinkKey) {
+    pub(super) fn remove(&mut self, link: LinkKey) {
         self.0.remove(&link);
     }
 
@@ -243,17 +249,17 @@ impl LinkUses {
         self.0.contains_key(&link)
     }
 
-    /// Keeps the link alive while it is used, and sets the size of its window. Every message stream gets a
-    /// window of its own, so that an unread one blocks nothing else. A quarter is added because quinn
-    /// announces new room only once it is an eighth of the whole.
+    /// Enables keep-alives while the link is in use and sizes its receive window. Each message stream gets its own share of the window, so that an unread stream cannot block the rest. The 25% headroom is needed because quinn only sends a window update once an eighth of the window has been freed.
     fn apply(&self, now: Now, link: LinkKey, changed: LinkUse, transport: &mut Transport) {
-        let of = |what| self.of(link, what);
+        let count = |purpose| self.count(link, purpose);
         let mut flow = transport.flow_control(link);
-        flow.set_keep_alive(now, of(LinkUse::Request) + of(LinkUse::Own) > 0);
+        flow.set_keep_alive(now, count(LinkUse::Request) + count(LinkUse::LocalStream) > 0);
         if changed != LinkUse::Request {
-            let streams = (of(LinkUse::Own) + of(LinkUse::Theirs)) as u64;
-            let wide = self.0.get(&link).map_or(0, |(_, wide)| *wide);
-            flow.set_receive_window(u64::from(LINK_WINDOW) + (streams * STREAM_FIRST + wide) * 5 / 4);
+            let streams = (count(LinkUse::LocalStream) + count(LinkUse::RemoteStream)) as u64;
+            let extra = self.0.get(&link).map_or(0, |(_, extra)| *extra);
+            flow.set_receive_window(
+                u64::from(LINK_WINDOW) + (streams * STREAM_INITIAL_WINDOW + extra) * 5 / 4,
+            );
         }
     }
 }

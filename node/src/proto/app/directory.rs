@@ -1,25 +1,25 @@
-//! The questions that the application's part asks about the core's view.
+//! The application layer's interface to the core's membership view.
 
 use ifrit_core::{MemberId, Protocol, crypto::PublicKey, view::State};
 use std::net::SocketAddr;
 
-/// The view of the members, as far as the application's part needs it.
+/// The membership queries needed by the application layer.
 pub(crate) trait Directory {
-    /// Whether requests and streams of this member are accepted: it must be live.
+    /// Returns `true` if requests and streams from `member` are accepted, which requires it to be live.
     fn admits(&self, member: &MemberId) -> bool;
-    /// The member's addresses; `None` if it is unknown.
+    /// Returns the member's addresses, or `None` if the member is unknown.
     fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>>;
-    /// The member's public key; `None` if it is unknown.
+    /// Returns the member's public key, or `None` if the member is unknown.
     fn key(&self, member: &MemberId) -> Option<PublicKey>;
-    /// The ring neighbours.
+    /// Returns the neighbours on all rings.
     fn neighbours(&self) -> Vec<MemberId>;
-    /// Whether a member is a ring neighbour.
+    /// Returns `true` if `member` is a ring neighbour.
     fn is_neighbour(&self, member: &MemberId) -> bool;
-    /// The nearest live members on both sides of one ring.
-    fn beside(&self, ring: u8) -> Vec<MemberId>;
-    /// The local member's current epoch.
+    /// Returns the nearest live member in each direction on `ring`.
+    fn ring_neighbours(&self, ring: u8) -> Vec<MemberId>;
+    /// Returns the local member's current epoch.
     fn epoch(&self) -> u64;
-    /// The next member on one ring that is live or degraded.
+    /// Returns the first live or degraded successor on `ring`.
     fn successor(&self, ring: u8) -> Option<MemberId>;
 }
 
@@ -45,7 +45,7 @@ impl Directory for Protocol {
         self.view().neighbours().any(|neighbour| neighbour == member)
     }
 
-    fn beside(&self, ring: u8) -> Vec<MemberId> {
+    fn ring_neighbours(&self, ring: u8) -> Vec<MemberId> {
         self.view().ring_neighbours(ring)
     }
 

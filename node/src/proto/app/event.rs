@@ -7,56 +7,56 @@ use ifrit_core::{MemberId, Notification};
 /// An event for the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeEvent {
-    /// The view changed, or something is wrong.
+    /// A membership change or a problem report.
     Member(Notification),
-    /// The end of a request of this member; exactly one per request.
+    /// The outcome of an outgoing request. Emitted exactly once per request.
     Reply {
-        /// Which request.
+        /// The request's ID.
         id: RequestId,
-        /// The member that was asked; `None` if nobody was found at the request's address.
+        /// The member the request was sent to, or `None` if no member was found at the target address.
         from: Option<MemberId>,
-        /// The reply's body.
+        /// The reply body, or the reason the request failed.
         result: Result<Bytes, RequestError>,
     },
-    /// A live member sends a request; answer with [`Node::respond`](crate::Node::respond).
+    /// A request from a live member. Reply with [`Node::respond`](crate::Node::respond).
     Request {
-        /// Names the request.
+        /// Token used to respond to the request.
         token: RequestToken,
-        /// The requester: the identity that its link proved.
+        /// The authenticated requester.
         from: MemberId,
-        /// The body.
+        /// The request body.
         body: Bytes,
     },
-    /// Gossip of a neighbour's application. [`Node::respond`](crate::Node::respond) can answer it.
+    /// Application gossip from a neighbour. Optionally reply with [`Node::respond`](crate::Node::respond).
     Gossip {
-        /// Names it.
+        /// Token used to respond to the gossip.
         token: RequestToken,
-        /// The neighbour: the identity that its link proved.
+        /// The authenticated neighbour.
         from: MemberId,
-        /// The content.
+        /// The gossip content.
         content: Bytes,
     },
-    /// A neighbour's answer to this member's gossip.
+    /// A neighbour's reply to the local member's gossip.
     GossipReply {
-        /// The neighbour.
+        /// The neighbour that replied.
         from: MemberId,
-        /// The answer.
+        /// The reply body.
         body: Bytes,
     },
-    /// An event of a message stream.
+    /// An event on a message stream.
     Stream(StreamEvent),
-    /// A broadcast of another member. Never [`Broadcast::Lagged`].
+    /// A broadcast from another member. Never [`Broadcast::Lagged`].
     Broadcast(Broadcast),
 }
 
-/// An event of a message [`Stream`](crate::Stream).
+/// An event on a message [`Stream`](crate::Stream).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamEvent {
-    /// The result of [`Node::open_stream`](crate::Node::open_stream). Exactly one follows each call.
+    /// The result of [`Node::open_stream`](crate::Node::open_stream). Emitted exactly once per call.
     Connected {
         /// The stream.
         id: StreamId,
-        /// After an error, the stream no longer exists.
+        /// Whether the stream was opened. On error, the stream no longer exists.
         result: Result<(), StreamError>,
     },
     /// A live member has opened a stream.
@@ -89,7 +89,7 @@ pub enum StreamEvent {
         /// The stream.
         id: StreamId,
     },
-    /// Both halves of a stream have ended abruptly, and undelivered data is lost.
+    /// Both halves of a stream were aborted. Undelivered data is lost.
     Ended {
         /// The stream, which no longer exists.
         id: StreamId,
@@ -98,47 +98,46 @@ pub enum StreamEvent {
     },
 }
 
-/// A broadcast of another member, or a report about its broadcasts.
+/// A broadcast from another member, or a notification about its broadcasts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Broadcast {
-    /// The next message of an author. Each arrives once, and those of one run arrive in order.
+    /// The next message from an author. Messages are delivered exactly once, and in order within a run.
     Message {
-        /// The member that sent it. Its signature is valid.
+        /// The message's author, whose signature has been verified.
         author: MemberId,
         /// The author's run. Later runs have higher numbers.
         run: u64,
-        /// The message's number in that run, starting at 0.
+        /// The sequence number within the run, starting at 0.
         sequence: u64,
-        /// The message.
+        /// The message body.
         body: Bytes,
     },
-    /// No member has these messages any more. The ones after them follow.
+    /// A range of messages is no longer available from any member. Delivery resumes after the gap.
     Missed {
-        /// The member that sent them.
+        /// The author of the missed messages.
         author: MemberId,
         /// The author's run.
         run: u64,
-        /// The first missing number.
+        /// The first missed sequence number.
         from: u64,
-        /// The number after the last missing one.
+        /// The end of the missed range (exclusive).
         to: u64,
     },
-    /// A member has signed two different messages with the same number. Other members may have received the
-    /// other one.
+    /// An author signed two different messages with the same sequence number. Other members may have delivered the conflicting message.
     Equivocation {
-        /// The member.
+        /// The equivocating author.
         author: MemberId,
-        /// Its run.
+        /// The author's run.
         run: u64,
-        /// The message received here, as signed: see [`ifrit_core::records`].
+        /// The message accepted locally, in signed form (see [`ifrit_core::records`]).
         one: Bytes,
-        /// The other one.
+        /// The conflicting message, in signed form.
         other: Bytes,
     },
-    /// The reader was too slow, and items before the next one were dropped.
+    /// The receiver fell behind, and some items were dropped.
     Lagged {
-        /// How many items were dropped.
+        /// Number of items dropped.
         missed: u64,
     },
 }

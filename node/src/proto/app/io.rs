@@ -1,4 +1,4 @@
-//! The state that requests, streams and broadcasts share, and the table that routes QUIC streams to them.
+//! State shared by requests, streams and broadcasts, and the table that routes QUIC streams to their owners.
 
 use super::{
     api::{RequestId, RequestToken, StreamId},
@@ -39,8 +39,8 @@ impl Io<'_> {
 /// The component that handles the events of a QUIC stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
-    /// Opened by this peer. The stream's type has not arrived yet.
-    Unnamed(MemberId),
+    /// A stream opened by the given peer whose type byte has not yet arrived.
+    Unidentified(MemberId),
     Out(RequestId),
     In(RequestToken),
     Messages(StreamId),
@@ -61,7 +61,7 @@ struct Entry {
 #[derive(Debug, Default)]
 pub(crate) struct StreamTable {
     entries: BTreeMap<StreamKey, Entry>,
-    /// Streams that may have data to read. Each is listed once.
+    /// Streams that may have data to read, without duplicates.
     readable: VecDeque<StreamKey>,
 }
 
@@ -90,7 +90,7 @@ impl StreamTable {
         !self.readable.is_empty()
     }
 
-    /// Returns the next stream in the read queue. It may have ended in the meantime.
+    /// Returns the next stream in the read queue. The stream may have closed since it was queued.
     pub(super) fn next_readable(&mut self) -> Option<StreamKey> {
         let key = self.readable.pop_front()?;
         if let Some(entry) = self.entries.get_mut(&key) {
@@ -99,7 +99,7 @@ impl StreamTable {
         Some(key)
     }
 
-    /// Removes the streams of a link that is gone, and returns their owners.
+    /// Removes the streams of a closed link and returns their owners.
     pub(super) fn remove_link(&mut self, link: LinkKey) -> Vec<Owner> {
         let keys: Vec<_> = self.entries.range(StreamKey::all_of(link)).map(|(key, _)| *key).collect();
         keys.iter().filter_map(|key| self.entries.remove(key)).map(|entry| entry.owner).collect()

@@ -3,9 +3,9 @@
 //! [`App`] owns the state. A [`Session`] borrows it together with the transport and the view, routes transport events to
 //! the component that owns each QUIC stream, and backs the public handles [`Requests`] and [`Stream`].
 //!
-//! The first byte of every bidirectional QUIC stream is its type (`stream_type`). A new type needs an [`Owner`], an arm in
-//! each match on it in this file, and an arm in `Session::accept`. Each type has its own quota per peer, so that no type
-//! starves another. QUIC allows the sum of the quotas ([`PEER_STREAMS_MAX`](crate::limits::PEER_STREAMS_MAX)).
+//! The first byte of every bidirectional QUIC stream is its type (`stream_type`). Adding a type requires an [`Owner`] variant, an arm in each match on `Owner` in this file, and an arm in `Session::accept`. Each type has its own per-peer quota, so that no type can starve another. The QUIC stream limit is the sum of these quotas ([`PEER_STREAMS_MAX`](crate::limits::PEER_STREAMS_MAX)).
+//!
+//! The crate documentation lists the delivery guarantees. `sim/tests` checks them under packet loss, partitions and restarts.
 
 mod api;
 mod broadcast;
@@ -70,7 +70,7 @@ struct Parts {
     messages: Messages,
     framing: Framing,
     relay: Relay,
-    /// Whether the node has stopped, so that new operations fail.
+    /// Whether the node has stopped, in which case new operations fail.
     is_closed: bool,
 }
 
@@ -116,7 +116,7 @@ impl App {
 
     /// Returns the next event for the application.
     pub(crate) fn next_event(&mut self) -> Option<NodeEvent> {
-        // Streams that wait for memory are woken one by one, so that the application can read each before the next.
+        // Wake streams blocked on memory one at a time, so that the application can read each before the next is woken.
         let woken = || Some(NodeEvent::Stream(StreamEvent::Readable { id: self.parts.framing.wake_next()? }));
         self.events.pop_front().or_else(woken)
     }
@@ -140,12 +140,12 @@ impl App {
         self.uses.contains(link)
     }
 
-    /// Handles a change of the view, which may have changed the ring neighbours.
+    /// Handles a view change, which may affect the ring neighbours.
     pub(crate) fn on_members_changed(&mut self) {
         self.parts.relay.on_members_changed();
     }
 
-    /// Sets the gossip content, or stops gossiping. Returns `false` if the content is too large.
+    /// Sets the gossip content; `None` stops gossiping. Returns `false` if the content is too large.
     pub(crate) fn set_gossip(&mut self, content: Option<Bytes>) -> bool {
         self.parts.gossip.set(content)
     }
@@ -157,20 +157,24 @@ impl App {
     pub(crate) fn queues(&self) -> [Queue; 3] {
         let Parts { outgoing, incoming, relay, .. } = &self.parts;
         [
-            Queue { name: "requests sent", depth: outgoing.len(), limit: REQUESTS_OUT_MAX },
-            Queue { name: "bytes of requests received", depth: incoming.bytes(), limit: REQUEST_BYTES_TOTAL },
-            Queue { name: "bytes of broadcasts kept", depth: relay.kept(), limit: BROADCAST_KEPT_BYTES },
+            Queue { name: "outgoing requests", depth: outgoing.len(), limit: REQUESTS_OUT_MAX },
+            Queue { name: "incoming request bytes", depth: incoming.bytes(), limit: REQUEST_BYTES_TOTAL },
+            Queue {
+                name: "stored broadcast bytes",
+                depth: relay.stored_bytes(),
+                limit: BROADCAST_STORED_BYTES,
+            },
         ]
     }
 
-    /// Returns the bytes buffered for incoming requests, and for the responses to them.
+    /// Returns the number of bytes buffered for incoming requests and for their responses.
     #[cfg(test)]
-    pub(crate) fn held(&self) -> (usize, usize) {
-        (self.parts.incoming.bytes(), self.parts.incoming.answer_bytes())
+    pub(crate) fn buffered_bytes(&self) -> (usize, usize) {
+        (self.parts.incoming.bytes(), self.parts.incoming.response_bytes())
     }
 
     #[cfg(test)]
-    pub(crate) fn streams_held(&self) -> usize {
+    pub(crate) fn stream_count(&self) -> usize {
         self.streams.len()
     }
 }
@@ -192,7 +196,7 @@ impl<'a> Session<'a> {
         Requests(self)
     }
 
-    /// Returns a handle on a message stream, whose reads are charged to `budget`.
+    /// Returns a handle to a message stream. Reads are charged to `budget`.
     pub(crate) fn stream(self, id: StreamId, budget: &'a mut usize) -> Stream<'a> {
         Stream { session: self, id, budget }
     }
@@ -211,7 +215,7 @@ impl<'a> Session<'a> {
         self.parts.relay.publish(&mut self.io, body)
     }
 
-    /// Starts a turn: handles expired timers, and resumes the streams that exhausted the last turn's budget.
+    /// Starts a turn: handles expired timers and resumes the streams deferred when the previous turn's budget ran out.
     pub(crate) fn wake(&mut self) {
         self.parts.outgoing.wake(&mut self.io);
         self.open_ready();
@@ -222,12 +226,12 @@ impl<'a> Session<'a> {
         self.parts.messages.resume_deferred(self.io.events);
     }
 
-    /// Writes the data that should share a packet with the ping that is about to be sent to a member.
+    /// Writes the data that should share a packet with the ping about to be sent to a member.
     pub(crate) fn on_ping(&mut self, to: MemberId) {
         self.parts.relay.on_ping(to, &mut self.io);
     }
 
-    /// Fails all outgoing requests and all message streams, now and in the future.
+    /// Fails all current and future outgoing requests and message streams.
     pub(crate) fn close(&mut self) {
         self.parts.is_closed = true;
         self.parts.outgoing.end_all(&mut self.io);
@@ -235,13 +239,13 @@ impl<'a> Session<'a> {
         self.parts.framing = Framing::default();
     }
 
-    /// Opens QUIC streams for the requests and message streams whose member has a link with stream credit.
+    /// Opens QUIC streams for pending requests and message streams whose target has a link with stream credit.
     fn open_ready(&mut self) {
         let Self { parts, io } = self;
         while let Some(to) = io.addresses.next_ready() {
             while let Some(link) = io.transport.link_to(&to) {
-                // At this limit, the end of one request opens the next.
-                let allows_requests = io.uses.of(link, LinkUse::Request) < REQUESTS_PER_PEER;
+                // At the limit, the next request is opened when an earlier one completes.
+                let allows_requests = io.uses.count(link, LinkUse::Request) < REQUESTS_PER_PEER;
                 let is_opened = match io.addresses.next(&to, allows_requests) {
                     Some(Waiter::Request(id)) => parts.outgoing.open(id, to, io),
                     Some(Waiter::Stream(id)) => parts.messages.connect(id, to, io),
@@ -255,17 +259,17 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Handles an event of the transport.
+    /// Handles a transport event.
     pub(crate) fn on_link_event(&mut self, event: &LinkEvent) {
         let Self { parts, io } = self;
         match *event {
             LinkEvent::Up { member, .. } => {
                 io.addresses.set_ready(member);
                 self.open_ready();
-                self.parts.relay.look_for_neighbours(&self.io);
+                self.parts.relay.refresh_neighbours(&self.io);
                 self.parts.relay.flush_to(member, &mut self.io);
             }
-            // A peer can cause hundreds of these with one packet, so only that peer is served.
+            // A single packet can trigger hundreds of these events, so only service the peer that sent it.
             LinkEvent::Available { member } => {
                 if let Some(link) = io.transport.link_to(&member) {
                     parts.messages.credit.send(member, link, io);
@@ -295,8 +299,8 @@ impl<'a> Session<'a> {
                 }
             }
             LinkEvent::Opened { stream, from } => {
-                io.streams.insert(stream, Owner::Unnamed(from));
-                // Data that arrived together with the stream is not reported as readable.
+                io.streams.insert(stream, Owner::Unidentified(from));
+                // The transport emits no `Readable` event for data that arrives as the stream is opened.
                 io.streams.mark_readable(stream);
             }
             LinkEvent::Readable { stream } => io.streams.mark_readable(stream),
@@ -322,7 +326,7 @@ impl<'a> Session<'a> {
         let key = io.streams.next_readable()?;
         let read = match io.streams.owner(key) {
             None => 0,
-            Some(Owner::Unnamed(from)) => self.accept(key, from),
+            Some(Owner::Unidentified(from)) => self.accept(key, from),
             Some(Owner::Out(id)) => parts.outgoing.read(id, key, budget, io),
             Some(Owner::In(token)) => parts.incoming.read(token, key, budget, io),
             Some(Owner::Messages(id)) => {
@@ -339,7 +343,7 @@ impl<'a> Session<'a> {
         Some(read)
     }
 
-    /// Reads the type of an incoming stream, and assigns the stream to its owner. Returns the number of bytes read.
+    /// Reads an incoming stream's type and assigns the stream to its owner. Returns the number of bytes read.
     fn accept(&mut self, key: StreamKey, from: MemberId) -> usize {
         let Self { parts, io } = self;
         let mut header = Vec::new();
@@ -381,7 +385,7 @@ impl<'a> Session<'a> {
             Some(Owner::Out(id)) => parts.outgoing.write(id, io),
             Some(Owner::Messages(id)) => parts.messages.on_writable(id, io),
             Some(Owner::Credit(to)) => parts.messages.credit.send(to, key.link, io),
-            Some(Owner::Unnamed(_)) | None => {}
+            Some(Owner::Unidentified(_)) | None => {}
         }
     }
 
@@ -389,9 +393,9 @@ impl<'a> Session<'a> {
         let Self { parts, io } = self;
         for owner in io.streams.remove_link(link) {
             match owner {
-                Owner::Unnamed(_) | Owner::Relay(_) | Owner::Credit(_) => {}
+                Owner::Unidentified(_) | Owner::Relay(_) | Owner::Credit(_) => {}
                 Owner::Out(id) => parts.outgoing.end(id, Err(RequestError::Unreachable), io),
-                Owner::In(token) => parts.incoming.forget(token, io.streams),
+                Owner::In(token) => parts.incoming.release(token, io.streams),
                 Owner::Messages(id) => {
                     parts.framing.drop_outgoing(id);
                     parts.framing.drop_incoming(id);
@@ -399,8 +403,8 @@ impl<'a> Session<'a> {
                 }
             }
         }
-        io.uses.forget(link);
-        parts.messages.credit.forget(link);
+        io.uses.remove(link);
+        parts.messages.credit.remove_link(link);
         parts.relay.on_link_lost(link, io);
     }
 }

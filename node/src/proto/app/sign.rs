@@ -1,4 +1,4 @@
-//! Signatures of the application's data, with the member's key.
+//! Signing of application data with the member's key.
 
 use crate::pki::{identity::Identity, verifier::RingVerifier};
 use ifrit_core::{
@@ -8,19 +8,18 @@ use ifrit_core::{
     records::{self, Cause, Note},
 };
 
-/// The result of checking a signature.
+/// The result of verifying a signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Verdict {
     /// The member's application signed exactly these bytes in this network. The member may have left since.
     Valid,
-    /// The bytes, the signer or the network differ, or it is not a signature of an application.
+    /// The bytes, the signer or the network do not match, or the signature is not an application signature.
     Invalid,
-    /// The member's certificate is not known here, so the signature cannot be checked. It is not in the view
-    /// yet, or no longer.
+    /// The signature cannot be verified because the member's certificate is unknown. The member has not yet been added to the view, or has been removed from it.
     Unknown,
 }
 
-/// Signs for the application with the member's key.
+/// Signs application data with the member's key.
 #[derive(Clone, Debug)]
 pub(crate) struct AppSigner {
     network: NetworkParams,
@@ -46,17 +45,17 @@ impl AppSigner {
         note.wills(&mut self.key.clone()).collect()
     }
 
-    /// Signs a body that already has its prefix.
-    pub(super) fn sign_as_is(&self, body: &[u8]) -> Signature {
+    /// Signs a body that already includes its prefix.
+    pub(super) fn sign_raw(&self, body: &[u8]) -> Signature {
         self.key.clone().sign(body)
     }
 
-    /// Signs `bytes` with a prefix, so that the signature is never valid for a message of the protocol.
+    /// Signs `bytes` with a prefix, so that the signature is never valid for a protocol message.
     pub(crate) fn sign(&self, bytes: &[u8]) -> Signature {
         self.key.clone().sign(&records::application_body(&self.network, &self.me, bytes))
     }
 
-    /// Checks a signature of `id`, whose key is `key`. This member's own key is always known.
+    /// Verifies a signature by member `id` against its public `key`. The local member's key is always known.
     pub(crate) fn verify(
         &self,
         id: &MemberId,
@@ -84,25 +83,33 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_is_of_one_member_in_one_network_over_one_text() {
+    fn signature_is_bound_to_member_network_and_payload() {
         let (one, two) = (signer(1), signer(2));
         let signature = one.sign(b"text");
         let key = Some(one.key.public_key());
         assert_eq!(two.verify(&one.me, key, b"text", &signature), Verdict::Valid);
         assert_eq!(two.verify(&one.me, key, b"texts", &signature), Verdict::Invalid);
-        assert_eq!(two.verify(&two.me, key, b"text", &signature), Verdict::Invalid, "the id is signed too");
+        assert_eq!(
+            two.verify(&two.me, key, b"text", &signature),
+            Verdict::Invalid,
+            "signature should cover the id"
+        );
         assert_eq!(two.verify(&one.me, None, b"text", &signature), Verdict::Unknown);
-        assert_eq!(one.verify(&one.me, None, b"text", &signature), Verdict::Valid, "oneself is known");
-        let abroad = AppSigner::new(&identity(&authority(9), 2));
-        assert_eq!(abroad.verify(&one.me, key, b"text", &signature), Verdict::Invalid);
+        assert_eq!(
+            one.verify(&one.me, None, b"text", &signature),
+            Verdict::Valid,
+            "local key should be known"
+        );
+        let foreign = AppSigner::new(&identity(&authority(9), 2));
+        assert_eq!(foreign.verify(&one.me, key, b"text", &signature), Verdict::Invalid);
     }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(256))]
 
-        /// No body signed for an application can be read as a record of the protocol.
+        /// A signed application body never parses as a protocol record.
         #[test]
-        fn what_an_application_signs_is_no_record(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
+        fn application_body_never_parses_as_record(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
             let signer = signer(1);
             let signed = [records::application_body(&signer.network, &signer.me, &bytes), vec![0; 64]].concat();
             prop_assert!(Note::parse(&signed, &signer.network).is_err());

@@ -1,10 +1,10 @@
-//! The examples in WIRE.md are what this version sends, byte for byte.
+//! Checks that the examples in WIRE.md match this version's encoding byte for byte.
 
 use super::{
     Failure, Io, Parts, Purpose, Session, broadcast::RelayFrame, requests::encode_response, stream_type,
     streams::encode_grant,
 };
-use crate::{limits::REQUEST_MAX, proto::transport::tests::wire::assert_shown};
+use crate::{limits::REQUEST_MAX, proto::transport::tests::wire::assert_wire_vector};
 use bytes::Bytes;
 use ifrit_core::{MemberId, records::RunId};
 
@@ -16,28 +16,31 @@ impl Session<'_> {
 }
 
 #[test]
-fn streams_are_what_the_page_shows() {
+fn stream_encodings_match_wire_md() {
     let of = RunId { author: MemberId([1; 32]), run: 1_767_225_600_015 };
-    let opened = |tag: u8, rest: &[u8]| [&[tag], rest].concat();
-    assert_shown("stream request", &opened(Purpose::Request.stream_type(), b"hello"));
-    assert_shown("stream gossip", &opened(Purpose::Gossip.stream_type(), b"hello"));
-    assert_shown("stream echo", &opened(Purpose::Echo.stream_type(), b"hello"));
-    assert_shown("stream messages", &opened(stream_type::MESSAGES, b"hello"));
-    assert_shown("stream relay", &opened(stream_type::RELAY, &RelayFrame::Tips(vec![[9; 8]]).encode()));
-    assert_shown("stream credit", &opened(stream_type::CREDIT, &encode_grant(4, 65_536)));
+    let tagged = |tag: u8, rest: &[u8]| [&[tag], rest].concat();
+    assert_wire_vector("stream request", &tagged(Purpose::Request.stream_type(), b"hello"));
+    assert_wire_vector("stream gossip", &tagged(Purpose::Gossip.stream_type(), b"hello"));
+    assert_wire_vector("stream echo", &tagged(Purpose::Echo.stream_type(), b"hello"));
+    assert_wire_vector("stream messages", &tagged(stream_type::MESSAGES, b"hello"));
+    assert_wire_vector("stream relay", &tagged(stream_type::RELAY, &RelayFrame::Tips(vec![[9; 8]]).encode()));
+    assert_wire_vector("stream credit", &tagged(stream_type::CREDIT, &encode_grant(4, 65_536)));
 
-    let answer = |answer| {
-        let (first, rest) = encode_response(answer);
-        opened(first, &rest)
+    let response = |response| {
+        let (first, rest) = encode_response(response);
+        tagged(first, &rest)
     };
-    assert_shown("answer body", &answer(Ok(Bytes::from_static(b"world"))));
-    assert_shown("answer failure", &answer(Err(Failure::new(404, "no such key"))));
-    assert_shown("answer too-large", &answer(Ok(vec![0; REQUEST_MAX + 1].into())));
+    assert_wire_vector("answer body", &response(Ok(Bytes::from_static(b"world"))));
+    assert_wire_vector("answer failure", &response(Err(Failure::new(404, "no such key"))));
+    assert_wire_vector("answer too-large", &response(Ok(vec![0; REQUEST_MAX + 1].into())));
 
-    assert_shown("relay range", &RelayFrame::Range { of, first: 3, next: 5, tip: [9; 8] }.encode());
-    assert_shown("relay body", &RelayFrame::Body(b"a broadcast".to_vec()).encode());
-    assert_shown("relay pull", &RelayFrame::Pull { of, from: 3, count: 2 }.encode());
-    assert_shown("relay again", &RelayFrame::Again.encode());
-    assert_shown("relay tips", &RelayFrame::Tips(vec![[9; 8]]).encode());
-    assert_shown("relay unknown", &RelayFrame::Unknown(vec![[9; 8]]).encode());
+    assert_wire_vector(
+        "relay range",
+        &RelayFrame::Range { run_id: of, first: 3, next: 5, tip: [9; 8] }.encode(),
+    );
+    assert_wire_vector("relay body", &RelayFrame::Body(b"a broadcast".to_vec()).encode());
+    assert_wire_vector("relay pull", &RelayFrame::Pull { run_id: of, from: 3, count: 2 }.encode());
+    assert_wire_vector("relay again", &RelayFrame::Again.encode());
+    assert_wire_vector("relay tips", &RelayFrame::Tips(vec![[9; 8]]).encode());
+    assert_wire_vector("relay unknown", &RelayFrame::Unknown(vec![[9; 8]]).encode());
 }

@@ -1,4 +1,4 @@
-//! Whole nodes, with the real core, real TLS and a network in virtual time.
+//! Tests of full nodes with the real core and real TLS, on a simulated network in virtual time.
 
 pub(crate) mod network;
 mod succession;
@@ -18,12 +18,12 @@ use std::{
 
 const LONG: Duration = Duration::from_secs(30);
 
-/// A whole node as a host of the test network.
+/// A full node running as a host in the test network.
 pub(crate) struct NodeHost {
     n: u8,
     node: Node,
     /// The events that the node has reported.
-    pub(crate) told: Vec<NodeEvent>,
+    pub(crate) events: Vec<NodeEvent>,
     deadline: Option<Mono>,
 }
 
@@ -56,7 +56,7 @@ impl Host for NodeHost {
     fn receive(&mut self, now: Now, from: SocketAddr, bytes: &[u8], _: &mut Environment) {
         self.node
             .handle(now, Input::Datagram { from, local: None, ecn: None, bytes })
-            .expect("only commands are refused");
+            .expect("only commands can be rejected");
     }
 
     fn deadline(&self) -> Option<Mono> {
@@ -65,7 +65,7 @@ impl Host for NodeHost {
 
     fn wake(&mut self, now: Now, _: &mut Environment) {
         if self.deadline.is_some_and(|deadline| deadline <= now.mono) {
-            self.node.handle(now, Input::Wake).expect("only commands are refused");
+            self.node.handle(now, Input::Wake).expect("only commands can be rejected");
         }
     }
 
@@ -79,7 +79,7 @@ impl Host for NodeHost {
                         env.names.get(name).cloned().unwrap_or_else(|| name.parse().into_iter().collect());
                     self.node
                         .handle(now, Input::Resolved { seed, addrs: &addrs })
-                        .expect("only commands are refused");
+                        .expect("only commands can be rejected");
                 }
                 Output::Persist { seq, what } => {
                     let disk = env.disks.entry(self.n).or_default();
@@ -90,10 +90,12 @@ impl Host for NodeHost {
                         Save::Root(bundle) => _ = env.roots.insert(self.n, bundle),
                     }
                     if let Some(seq) = seq {
-                        self.node.handle(now, Input::Persisted { seq }).expect("only commands are refused");
+                        self.node
+                            .handle(now, Input::Persisted { seq })
+                            .expect("only commands can be rejected");
                     }
                 }
-                Output::Notify(event) => self.told.push(event),
+                Output::Notify(event) => self.events.push(event),
                 Output::Wait { until, .. } => {
                     self.deadline = until;
                     return sent;
@@ -103,7 +105,7 @@ impl Host for NodeHost {
     }
 
     fn describe(&self) -> String {
-        let latest: Vec<_> = self.told.iter().rev().take(6).collect();
+        let latest: Vec<_> = self.events.iter().rev().take(6).collect();
         format!("{} live, {latest:?}, {:?}, {:?}", self.view().live(), self.node.transport, self.counters())
     }
 }
@@ -122,7 +124,7 @@ impl World {
         world
     }
 
-    /// Starts members 1 to `n` with the first as their seed, and waits until they see each other.
+    /// Starts members 1 to `n` with member 1 as the seed, and waits until they all see each other as live.
     pub(crate) fn joined(n: u8) -> Self {
         let mut world = Self::new();
         for n in 1..=n {
@@ -149,7 +151,7 @@ impl World {
             recovery: RecoveryPolicy::default(),
         };
         let node = Node::new(config, self.origin, self.at()).expect("the configuration is valid");
-        self.ends.insert(n, NodeHost { n, node, told: Vec::new(), deadline: None });
+        self.ends.insert(n, NodeHost { n, node, events: Vec::new(), deadline: None });
         self.settle();
     }
 
@@ -165,7 +167,7 @@ impl World {
         self.ends.keys().all(|&n| self.live(n) == usize::from(count))
     }
 
-    /// Calls member `n`, and then performs its outputs.
+    /// Calls `f` on member `n`, then processes the resulting outputs.
     pub(crate) fn call<R>(&mut self, n: u8, f: impl FnOnce(&mut Node, Now) -> R) -> R {
         let now = self.at();
         let result = f(self.end(n), now);
@@ -177,7 +179,7 @@ impl World {
         self.call(n, |node, now| node.handle(now, input)).expect("the input is accepted");
     }
 
-    fn ask(&mut self, from: u8, to: u8, body: &[u8]) -> RequestId {
+    fn send_request(&mut self, from: u8, to: u8, body: &[u8]) -> RequestId {
         self.call(from, |node, now| node.requests(now).send(id(to), Bytes::copy_from_slice(body), LONG))
     }
 
@@ -185,23 +187,23 @@ impl World {
         self.call(n, |node, now| node.requests(now).respond(token, response.map(Bytes::from)));
     }
 
-    fn asked(&self, n: u8) -> Option<(RequestToken, MemberId, Vec<u8>)> {
-        self.ends[&n].told.iter().find_map(|event| match event {
+    fn first_request(&self, n: u8) -> Option<(RequestToken, MemberId, Vec<u8>)> {
+        self.ends[&n].events.iter().find_map(|event| match event {
             NodeEvent::Request { token, from, body } => Some((*token, *from, body.to_vec())),
             _ => None,
         })
     }
 
-    fn reply(&self, n: u8, of: RequestId) -> Option<Result<Vec<u8>, RequestError>> {
-        self.ends[&n].told.iter().find_map(|event| match event {
-            NodeEvent::Reply { id, result, .. } if *id == of => Some(result.clone().map(Vec::from)),
+    fn reply(&self, n: u8, request: RequestId) -> Option<Result<Vec<u8>, RequestError>> {
+        self.ends[&n].events.iter().find_map(|event| match event {
+            NodeEvent::Reply { id, result, .. } if *id == request => Some(result.clone().map(Vec::from)),
             _ => None,
         })
     }
 }
 
 #[test]
-fn three_nodes_join_through_a_seed() {
+fn three_nodes_join_through_seed() {
     let mut world = World::joined(3);
     world.until(|world| world.ends.values().all(|node| node.view().joined()));
     world.until(|world| {
@@ -209,7 +211,7 @@ fn three_nodes_join_through_a_seed() {
     });
     assert_eq!(world.ends[&2].view().member(&id(3)).map(|member| member.tags), Some(vec![3]));
     let ups = world.ends[&3].history().iter().filter(|t| matches!(t.notice, Notification::Up { .. })).count();
-    assert!(ups >= 2, "the history has the joins: {ups}");
+    assert!(ups >= 2, "history should contain both joins, found {ups}");
     assert!(world.ends.values().all(|node| node.counters().transport.malformed == 0));
 }
 
@@ -224,7 +226,7 @@ fn three_nodes_join_under_loss() {
 }
 
 #[test]
-fn a_seed_that_is_not_there_yet_is_tried_again() {
+fn unreachable_seed_is_retried() {
     let mut world = World::new();
     world.start(2, &[1]);
     world.run(Duration::from_secs(20));
@@ -233,55 +235,55 @@ fn a_seed_that_is_not_there_yet_is_tried_again() {
 }
 
 #[test]
-fn a_seed_s_name_is_looked_up_anew_at_every_try_and_all_its_addresses_are_tried() {
+fn seed_retry_resolves_name_again_and_tries_all_addresses() {
     let mut world = World::new();
     world.start(1, &[]);
-    // Nobody is at the address that the name stands for, then it stands for none.
+    // The name first resolves to an unreachable address, and then to no address at all.
     world.shared.names.insert(seed_name(9), vec![addr(9)]);
     world.start(2, &[9]);
     world.run(Duration::from_secs(20));
     world.shared.names.insert(seed_name(9), Vec::new());
     world.run(Duration::from_secs(60));
     assert_eq!(world.live(2), 1);
-    // It has moved.
+    // The seed has moved to a new address.
     world.shared.names.insert(seed_name(9), vec![addr(8), addr(1)]);
     world.until(|world| world.all_live(2));
 }
 
 #[test]
-fn members_of_two_minor_versions_live_together() {
+fn different_minor_versions_interoperate() {
     let mut world = World::joined(3);
-    let speak = |world: &mut World, n, minor| {
+    let set_minor = |world: &mut World, n, minor| {
         world.handle(n, Input::Command(Command::SetProtocolMinor(minor)));
     };
-    let of = |version: u8| vec![version, 7];
-    // One by one, as an upgrade goes.
+    let tags_for = |version: u8| vec![version, 7];
+    // Restart the members one at a time, as in a rolling upgrade.
     for n in 1..=3 {
         world.crash(n);
         if n == 2 {
-            // One of each version is left. They agree that it is down, and it comes back.
+            // One member of each version remains. Both must mark member 2 as down before it restarts.
             world.until(|world| world.all_live(2));
         }
         world.start(n, if n == 1 { &[2] } else { &[1] });
-        speak(&mut world, n, 1);
-        // Its next note has a flag and a field that no build knows.
-        world.handle(n, Input::Command(Command::SetTags(of(n))));
+        set_minor(&mut world, n, 1);
+        // The member's next note contains a flag and a field that no build recognises.
+        world.handle(n, Input::Command(Command::SetTags(tags_for(n))));
         world.until(|world| {
-            let minor = |of| world.ends[&of].view().explain(&id(n)).and_then(|why| why.minor);
-            world.ends.keys().filter(|of| **of != n).all(|of| minor(*of) == Some(1))
+            let minor = |peer| world.ends[&peer].view().explain(&id(n)).and_then(|why| why.minor);
+            world.ends.keys().filter(|peer| **peer != n).all(|peer| minor(*peer) == Some(1))
         });
         world.until(|world| world.all_live(3));
         let tags = |node: &NodeHost| node.view().member(&id(n)).map(|member| member.tags);
-        world.until(|world| world.ends.values().all(|node| tags(node) == Some(of(n))));
+        world.until(|world| world.ends.values().all(|node| tags(node) == Some(tags_for(n))));
         world.run(Duration::from_secs(10));
         assert!(world.all_live(3));
     }
-    let is_wrong = |event: &NodeEvent| match event {
+    let is_unexpected = |event: &NodeEvent| match event {
         NodeEvent::Member(Notification::Down { accusation }) => accusation.accused != id(2),
         NodeEvent::Member(Notification::Misbehaviour { .. }) => true,
         _ => false,
     };
-    assert!(!world.ends.values().flat_map(|end| &end.told).any(is_wrong));
+    assert!(!world.ends.values().flat_map(|end| &end.events).any(is_unexpected));
     for node in world.ends.values() {
         let counters = node.protocol().counters();
         assert!(node.counters().transport.malformed == 0 && counters.misbehaved == 0 && counters.unknown > 0);
@@ -289,38 +291,38 @@ fn members_of_two_minor_versions_live_together() {
 }
 
 #[test]
-fn members_ask_each_other_by_id() {
+fn requests_are_routed_by_member_id() {
     let mut world = World::joined(4);
-    let request = world.ask(2, 3, b"who are you");
-    world.until(|world| world.asked(3).is_some());
-    let (token, from, body) = world.asked(3).expect("just seen");
+    let request = world.send_request(2, 3, b"who are you");
+    world.until(|world| world.first_request(3).is_some());
+    let (token, from, body) = world.first_request(3).expect("request has arrived");
     assert_eq!((from, body), (id(2), b"who are you".to_vec()));
     world.respond(3, token, Ok(b"the third".to_vec()));
     world.until(|world| world.reply(2, request).is_some());
     assert_eq!(world.reply(2, request), Some(Ok(b"the third".to_vec())));
-    let unknown = world.ask(2, 40, b"?");
+    let unknown = world.send_request(2, 40, b"?");
     assert_eq!(world.reply(2, unknown), Some(Err(RequestError::UnknownMember)));
 }
 
 #[test]
-fn a_crash_is_detected_and_a_restart_returns() {
+fn crashed_member_is_detected_and_rejoins_after_restart() {
     let mut world = World::joined(4);
     world.run(Duration::from_secs(5));
     world.crash(3);
     let before = world.now;
     world.until(|world| world.all_live(3));
-    let took = world.now.since(before);
-    assert!(took < Duration::from_secs(60), "{took:?}");
+    let elapsed = world.now.since(before);
+    assert!(elapsed < Duration::from_secs(60), "{elapsed:?}");
     let view = world.ends[&1].view();
     assert_eq!(view.member(&id(3)).map(|member| member.state), Some(State::Down));
-    let last = world.ends[&1].history().of(id(3)).next_back().map(|t| t.notice.clone());
+    let last = world.ends[&1].history().for_member(id(3)).next_back().map(|t| t.notice.clone());
     assert!(matches!(last, Some(Notification::Down { .. })), "{last:?}");
     world.start(3, &[1]);
     world.until(|world| world.all_live(4));
 }
 
 #[test]
-fn a_node_that_leaves_is_out_at_once() {
+fn graceful_leave_takes_effect_immediately() {
     let mut world = World::joined(3);
     let before = world.now;
     world.handle(3, Input::Command(Command::Leave));
@@ -331,30 +333,30 @@ fn a_node_that_leaves_is_out_at_once() {
 }
 
 #[test]
-fn a_stopped_node_ends_its_requests_and_says_nothing_more() {
+fn stopped_node_cancels_requests_and_goes_idle() {
     let mut world = World::joined(2);
-    let request = world.ask(1, 2, b"?");
+    let request = world.send_request(1, 2, b"?");
     let now = world.at();
     world.end(1).stop(now);
     world.settle();
     assert_eq!(world.reply(1, request), Some(Err(RequestError::Cancelled)));
-    assert_eq!(world.ends[&1].deadline, None, "nothing left to do");
-    let late = world.ask(1, 2, b"?");
+    assert_eq!(world.ends[&1].deadline, None, "stopped node should have no deadline");
+    let late = world.send_request(1, 2, b"?");
     assert_eq!(world.reply(1, late).map(|end| end.is_err()), Some(true));
 }
 
 #[test]
-fn nobody_stays_in_the_middle_of_a_link_to_a_seed() {
+fn relayed_seed_link_moves_to_advertised_address() {
     let mut world = World::new();
-    world.middle = Some([1, 2]);
+    world.relayed_pair = Some([1, 2]);
     world.start(1, &[]);
     world.start(2, &[9]);
     world.until(|world| world.all_live(2));
     world.until(|world| world.ends[&2].node.transport.member_at(addr(1)) == Some(id(1)));
-    world.middle = None;
-    let request = world.ask(2, 1, b"?");
-    world.until(|world| world.asked(1).is_some());
-    let (token, ..) = world.asked(1).expect("just seen");
+    world.relayed_pair = None;
+    let request = world.send_request(2, 1, b"?");
+    world.until(|world| world.first_request(1).is_some());
+    let (token, ..) = world.first_request(1).expect("request has arrived");
     world.respond(1, token, Ok(b"!".to_vec()));
     world.until(|world| world.reply(2, request).is_some());
     assert_eq!(world.reply(2, request), Some(Ok(b"!".to_vec())));
@@ -373,28 +375,30 @@ fn seeds_can_be_replaced() {
     world.until(|world| world.all_live(2));
 }
 
-/// R11: whatever has come meanwhile, pings are looked at again soon.
+/// R11: pings are processed again promptly, regardless of how much traffic has arrived in the meantime.
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn a_flood_on_any_lane_does_not_make_a_turn_longer() {
+fn flood_on_any_lane_does_not_lengthen_turn() {
     for lane in Lane::ALL {
         let mut world = World::joined(2);
         world.run(Duration::from_secs(5));
         let now = world.at();
         let flooder = world.end(2);
-        // Each takes 5 bytes on the wire.
-        (0..100_000).for_each(|_| assert!(flooder.send_as_is(now, id(1), lane, &[250])));
+        // Each frame takes 5 bytes on the wire.
+        for _ in 0..100_000 {
+            assert!(flooder.send_raw(now, id(1), lane, &[250]));
+        }
         let frames = |world: &World| world.ends[&1].counters().transport.frames_in;
         let (before, mut longest) = (frames(&world), 0);
         while frames(&world) - before < 50_000 {
-            // All that waits at the socket, then one turn.
+            // Deliver all datagrams queued at the socket, then run one turn.
             let (began, now) = (frames(&world), world.at());
             let victim = world.ends.get_mut(&1).expect("the member is running");
             while let Some(entry) = world.wire.first_entry().filter(|entry| entry.get().1 == addr(1)) {
                 let (from, _, bytes) = entry.remove();
                 victim
                     .handle(now, Input::Datagram { from, local: None, ecn: None, bytes: &bytes })
-                    .expect("taken");
+                    .expect("only commands can be rejected");
             }
             world.settle();
             longest = longest.max(frames(&world) - began);
@@ -408,7 +412,7 @@ fn a_flood_on_any_lane_does_not_make_a_turn_longer() {
 }
 
 #[test]
-fn eight_idle_members_stay_in_their_budget_and_agree_on_a_crash() {
+fn eight_idle_members_stay_within_budget_and_detect_crash() {
     let mut world = World::joined(8);
     world.until(|world| world.ends.values().all(|node| node.view().joined()));
     world.run(Duration::from_secs(20));
@@ -418,11 +422,11 @@ fn eight_idle_members_stay_in_their_budget_and_agree_on_a_crash() {
     };
     let before = sent(&world);
     world.run(Duration::from_secs(60));
-    let each = (sent(&world) - before) / 60 / 8;
-    assert!(each < 1000, "{each} bytes per second and member");
+    let per_member = (sent(&world) - before) / 60 / 8;
+    assert!(per_member < 1000, "{per_member} bytes per second per member");
     assert!(
         world.ends.values().all(|node| node.counters().transport.links == 7),
-        "no flapping, no second links"
+        "links should neither flap nor be duplicated"
     );
     world.crash(2);
     let before = world.now;

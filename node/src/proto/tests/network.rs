@@ -1,5 +1,4 @@
-//! The simulated network on which all tests of this directory run: virtual time, latency, reproducible loss and
-//! corruption, and test identities. Each kind of test supplies its own [`Host`].
+//! Simulated network for all tests in this directory: virtual time, latency, reproducible loss and corruption, and test identities. Each kind of test supplies its own [`Host`].
 
 use crate::pki::{Authority, Identity};
 use ifrit_core::{
@@ -13,18 +12,19 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// 2026-01-01 in ms.
+/// 2026-01-01, in milliseconds since the Unix epoch.
 pub(crate) const START: Wall = Wall(1_767_225_600_000);
 pub(crate) const DAY: u64 = 24 * 3600 * 1000;
 pub(crate) const RTT: Duration = Duration::from_millis(5);
 
 pub(crate) fn authority(n: u8) -> Authority {
-    let key = P256Signer::from_scalar(&[n + 1; 32]).expect("in range");
+    let key = P256Signer::from_scalar(&[n + 1; 32]).expect("scalar is in range");
     let until = Wall(START.0 + 3650 * DAY);
-    Authority::create(key, NetworkId([n; 32]), &NetworkSpec::default(), START, until).expect("a network")
+    Authority::create(key, NetworkId([n; 32]), &NetworkSpec::default(), START, until)
+        .expect("valid network parameters")
 }
 
-/// Ids grow with `n`.
+/// Returns the id of member `n`. Ids sort in the same order as `n`.
 pub(crate) fn id(n: u8) -> MemberId {
     MemberId([n; 32])
 }
@@ -34,24 +34,24 @@ pub(crate) fn identity(authority: &Authority, n: u8) -> Identity {
 }
 
 pub(crate) fn signer(n: u8) -> P256Signer {
-    P256Signer::from_scalar(&[n + 100; 32]).expect("in range")
+    P256Signer::from_scalar(&[n + 100; 32]).expect("scalar is in range")
 }
 
 pub(crate) fn identity_until(authority: &Authority, n: u8, until: Wall) -> Identity {
     let signer = signer(n);
     let certificate = authority.issue(&signer.public_key(), id(n), START, until, u64::from(n) + 2);
-    Identity::new(&authority.root().bundle(), &certificate, signer).expect("own certificate")
+    Identity::new(&authority.root().bundle(), &certificate, signer).expect("certificate matches the key")
 }
 
 pub(crate) fn addr(n: u8) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, n], 7000))
 }
 
-/// A host that has all addresses of an IPv6 network.
+/// Host number of a machine that owns an entire IPv6 subnet.
 pub(crate) const MANY_ADDRS: u8 = u8::MAX;
 
-/// The actual address of a member.
-fn place(hosts: &BTreeMap<u8, u8>, n: u8) -> SocketAddr {
+/// Returns the actual address of member `n`, taking shared machines into account.
+fn actual_addr(hosts: &BTreeMap<u8, u8>, n: u8) -> SocketAddr {
     match hosts.get(&n) {
         Some(&MANY_ADDRS) => SocketAddr::from(([0x2001, 0xdb8, 0, 0, 0, 0, 0, n.into()], 7000)),
         Some(host) => SocketAddr::new(addr(*host).ip(), 8000 + u16::from(n)),
@@ -59,20 +59,20 @@ fn place(hosts: &BTreeMap<u8, u8>, n: u8) -> SocketAddr {
     }
 }
 
-/// A long header of type 3. The bit in between may be greased.
+/// Returns `true` for a QUIC Retry packet (long header, type 3). Ignores the fixed bit, which may be greased.
 fn is_retry(packet: &[u8]) -> bool {
     packet.first().is_some_and(|first| first & 0xb0 == 0xb0)
 }
 
-/// The start of virtual time. Nothing else uses the real clock.
-#[expect(clippy::disallowed_methods, reason = "quinn wants a std Instant, which cannot be made otherwise")]
+/// Returns the origin of virtual time. This is the only use of the real clock.
+#[expect(clippy::disallowed_methods, reason = "quinn requires a std Instant, which has no other constructor")]
 pub(crate) fn origin() -> Instant {
     Instant::now()
 }
 
 /// The code under test at one address.
 pub(crate) trait Host {
-    /// State that all hosts share, and that survives their restarts.
+    /// State that is shared by all hosts and survives their restarts.
     type Shared: Default;
     /// Maximum virtual time that [`Network::until`] waits.
     const TIMEOUT: Duration = Duration::from_secs(300);
@@ -81,9 +81,9 @@ pub(crate) trait Host {
     fn deadline(&self) -> Option<Mono>;
     /// Called at every step, whether or not the deadline has passed.
     fn wake(&mut self, now: Now, shared: &mut Self::Shared);
-    /// Does all pending work, and returns the datagrams to send.
+    /// Performs all pending work and returns the datagrams to send.
     fn poll(&mut self, now: Now, shared: &mut Self::Shared) -> Vec<(SocketAddr, Vec<u8>)>;
-    /// Describes the host's state for the message of a failed test.
+    /// Describes the host's state for test failure messages.
     fn describe(&self) -> String;
 }
 
@@ -94,27 +94,27 @@ pub(crate) struct Network<H: Host> {
     pub(crate) authority: Authority,
     pub(crate) ends: BTreeMap<u8, H>,
     pub(crate) shared: H::Shared,
-    /// Datagrams in flight by arrival time: source, destination and payload.
+    /// In-flight datagrams (source, destination, payload), keyed by arrival time.
     pub(crate) wire: BTreeMap<(Mono, u64), (SocketAddr, SocketAddr, Vec<u8>)>,
     sent: u64,
     pub(crate) rtt: Duration,
-    /// Maximum random delay in ms that is added to each datagram. Datagrams between two hosts are never reordered.
+    /// Maximum random delay added to each datagram, in milliseconds. Datagrams between two hosts are never reordered.
     pub(crate) jitter: u8,
     last_arrival: BTreeMap<(u8, SocketAddr), Mono>,
-    /// Additional delay of the datagrams from each host.
+    /// Additional delay for datagrams sent by each host.
     pub(crate) delays: BTreeMap<u8, Duration>,
     /// Percentage of datagrams that are lost.
     pub(crate) loss: u64,
     /// Percentage of datagrams with flipped bits.
-    pub(crate) noise: u64,
-    /// Members that start handshakes, also after a Retry, but ignore all other responses.
+    pub(crate) corruption: u64,
+    /// Members that start handshakes and respond to a Retry, but ignore all other packets.
     pub(crate) deaf: BTreeSet<u8>,
-    /// Members that are cut off in both directions.
-    pub(crate) black: BTreeSet<u8>,
-    /// The machine of each member that shares one. Its members have different ports.
+    /// Members whose traffic is dropped in both directions.
+    pub(crate) blackholed: BTreeSet<u8>,
+    /// Host number of each member that shares a machine. Members on the same machine use different ports.
     pub(crate) hosts: BTreeMap<u8, u8>,
-    /// Two members between which a relay at the address of member 9 forwards datagrams.
-    pub(crate) middle: Option<[u8; 2]>,
+    /// Pair of members whose datagrams are forwarded by a relay at the address of member 9.
+    pub(crate) relayed_pair: Option<[u8; 2]>,
 }
 
 impl<H: Host> Network<H> {
@@ -133,11 +133,11 @@ impl<H: Host> Network<H> {
             last_arrival: BTreeMap::new(),
             delays: BTreeMap::new(),
             loss: 0,
-            noise: 0,
+            corruption: 0,
             deaf: BTreeSet::new(),
-            black: BTreeSet::new(),
+            blackholed: BTreeSet::new(),
             hosts: BTreeMap::new(),
-            middle: None,
+            relayed_pair: None,
         }
     }
 
@@ -151,7 +151,7 @@ impl<H: Host> Network<H> {
     }
 
     pub(crate) fn end(&mut self, n: u8) -> &mut H {
-        self.ends.get_mut(&n).expect("the member is running")
+        self.ends.get_mut(&n).expect("member is running")
     }
 
     pub(crate) fn inject(&mut self, from: u8, to: u8, bytes: Vec<u8>) {
@@ -194,13 +194,13 @@ impl<H: Host> Network<H> {
         let now = self.at();
         while let Some(entry) = self.wire.first_entry().filter(|entry| entry.key().0 <= next) {
             let (mut from, mut to, bytes) = entry.remove();
-            if let Some([one, other]) = self.middle
+            if let Some([one, other]) = self.relayed_pair
                 && to == addr(9)
             {
                 to = if from == addr(one) { addr(other) } else { addr(one) };
                 from = addr(9);
             }
-            if let Some((n, end)) = self.ends.iter_mut().find(|(n, _)| place(&self.hosts, **n) == to)
+            if let Some((n, end)) = self.ends.iter_mut().find(|(n, _)| actual_addr(&self.hosts, **n) == to)
                 && (!self.deaf.contains(n) || is_retry(&bytes))
             {
                 end.receive(now, from, &bytes, &mut self.shared);
@@ -213,7 +213,7 @@ impl<H: Host> Network<H> {
         true
     }
 
-    /// Lets all hosts do their pending work.
+    /// Polls all hosts and sends the datagrams they produce.
     pub(crate) fn settle(&mut self) {
         let now = self.at();
         let polled: Vec<_> =
@@ -228,11 +228,11 @@ impl<H: Host> Network<H> {
     fn send(&mut self, from: u8, to: SocketAddr, mut bytes: Vec<u8>) {
         self.sent += 1;
         let random = hash(b"loss", &[&self.sent.to_le_bytes()]);
-        let is_cut_off = self.black.iter().any(|&n| addr(n) == to || n == from);
+        let is_cut_off = self.blackholed.iter().any(|&n| addr(n) == to || n == from);
         if is_cut_off || u64::from(random[0]) * 100 < self.loss * 256 {
             return;
         }
-        if u64::from(random[1]) * 100 < self.noise * 256 {
+        if u64::from(random[1]) * 100 < self.corruption * 256 {
             let index = usize::from(random[2]) % bytes.len();
             bytes[index] ^= random[3] | 1;
         }
@@ -240,7 +240,7 @@ impl<H: Host> Network<H> {
         let delay = self.rtt / 2 + jitter + self.delays.get(&from).copied().unwrap_or_default();
         let arrival = self.last_arrival.entry((from, to)).or_default();
         *arrival = (self.now + delay).max(*arrival);
-        self.wire.insert((*arrival, self.sent), (place(&self.hosts, from), to, bytes));
+        self.wire.insert((*arrival, self.sent), (actual_addr(&self.hosts, from), to, bytes));
     }
 }
 

@@ -17,7 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How to handle the first packet of a connection.
+/// Action to take on the first packet of a connection.
 pub(super) enum Admission {
     Ignore,
     /// Validate the peer's address first.
@@ -33,17 +33,17 @@ pub(super) enum Eviction {
 
 /// Counts incoming handshakes and their cost, in total and per host.
 pub(crate) struct Acceptor {
-    /// In progress, or failed and not yet forgotten.
+    /// Number of handshakes that are in progress, or have failed but are not yet discarded.
     open: usize,
-    /// With hosts that have not proved their address.
-    unproved: KeyedRateLimiter<()>,
+    /// Rate limit for handshakes from unvalidated addresses.
+    unvalidated: KeyedRateLimiter<()>,
     all: KeyedRateLimiter<()>,
     by_addr: KeyedRateLimiter<IpAddr>,
     by_host: KeyedRateLimiter<IpAddr>,
-    /// The same for the first handshakes of each host, which count here only.
+    /// Separate budget for each host's first handshakes, which do not count towards `all`.
     first: KeyedRateLimiter<()>,
     first_by_host: KeyedRateLimiter<IpAddr>,
-    /// The same for the addresses in members' notes, which no outsider can prove.
+    /// Separate budget for the addresses in members' notes, for which an outsider cannot pass address validation.
     members: KeyedRateLimiter<()>,
     by_member: KeyedRateLimiter<SocketAddr>,
     member_addrs: MemberAddrs,
@@ -55,7 +55,7 @@ impl Default for Acceptor {
     fn default() -> Self {
         Self {
             open: 0,
-            unproved: KeyedRateLimiter::new(UNPROVED_BURST, UNPROVED_REFILL),
+            unvalidated: KeyedRateLimiter::new(UNVALIDATED_BURST, UNVALIDATED_REFILL),
             all: KeyedRateLimiter::new(ACCEPTS_BURST, ACCEPT_REFILL),
             by_addr: KeyedRateLimiter::new(ACCEPTS_PER_HOST, ACCEPT_REFILL_PER_HOST),
             by_host: KeyedRateLimiter::new(
@@ -89,7 +89,7 @@ impl Acceptor {
         let (from, is_validated) = (incoming.remote_address(), !incoming.may_retry());
         if self.must_shed(from, now) {
             Admission::Ignore
-        } else if !is_validated && self.must_prove(from, now) {
+        } else if !is_validated && self.must_validate(from, now) {
             Admission::Retry
         } else if is_validated && !self.admit(from, *incoming.orig_dst_cid(), now) {
             Admission::Ignore
@@ -98,7 +98,7 @@ impl Acceptor {
         }
     }
 
-    /// Counts a handshake against the current batch, if this member is overloaded.
+    /// Counts a handshake against the current batch if the local member is overloaded.
     pub(super) fn charge_batch(&mut self, from: SocketAddr, now: Mono) {
         if self.is_overloaded_for(from, now) {
             self.shedder.charge(from.ip(), now);
@@ -127,9 +127,7 @@ impl Acceptor {
         self.open >= HALF_OPEN_MAX
     }
 
-    /// Selects a connection to evict for a handshake from `newcomer`. Hosts can be compared here, because above
-    /// [`HALF_OPEN_RETRY`] handshakes every address is validated. A member's address displaces any non-member's
-    /// handshake immediately.
+    /// Selects a connection to evict for a handshake from `newcomer`. Per-host counts are reliable here, because every address is validated once there are more than [`HALF_OPEN_RETRY`] handshakes. A handshake from a member's address immediately displaces any non-member's handshake.
     ///
     /// Closed links are evicted first. Quinn retains each for three probe timeouts, which include delays reported by
     /// the peer, so for up to 49 s. A peer that still sends to such a link gets a stateless reset.
@@ -152,9 +150,9 @@ impl Acceptor {
         // One handshake per member address gets its grace period, regardless of other handshakes from its host.
         let mut protected = BTreeSet::new();
         let mut is_protected = |link: &Link| {
-            has_priority || at < link.started() + HALF_OPEN_PATIENCE && protected.insert(link.remote_addr())
+            has_priority || at < link.started() + HALF_OPEN_GRACE && protected.insert(link.remote_addr())
         };
-        // The number of handshakes of each host, and its oldest handshake.
+        // Handshake count and oldest handshake per host.
         let mut by_host: BTreeMap<IpAddr, (usize, Reverse<(Instant, usize)>)> = BTreeMap::new();
         for (slot, link) in handshakes().filter(|(_, link)| is_outsider(link) || !is_protected(link)) {
             let this = Reverse((link.started(), slot));
@@ -164,12 +162,11 @@ impl Acceptor {
         }
         let own = by_host.get(&host_of(newcomer.ip())).map_or(0, |(count, _)| *count);
         let &(count, Reverse((started, slot))) = by_host.values().max()?;
-        let may_evict = has_priority || own + 1 < count || at >= started + HALF_OPEN_PATIENCE;
+        let may_evict = has_priority || own + 1 < count || at >= started + HALF_OPEN_GRACE;
         may_evict.then_some(Eviction::Handshake(slot))
     }
 
-    /// Whether to drop a handshake of an outsider, which will repeat it. Existing links need the CPU time first: a seed that
-    /// accepts all newcomers at once answers accusations too late.
+    /// Returns `true` if an outsider's handshake should be dropped; the peer will retransmit it. Existing links take priority for CPU time: a seed that accepted all newcomers concurrently would rebut accusations too late.
     fn must_shed(&self, from: SocketAddr, now: Mono) -> bool {
         self.is_overloaded_for(from, now) && !self.shedder.admits(from.ip(), now)
     }
@@ -178,20 +175,18 @@ impl Acceptor {
         self.shedder.is_overloaded(now) && !self.member_addrs.contains(from)
     }
 
-    /// Whether a host must prove its address before its handshake. If not, counts the handshake. Under overload every
-    /// outsider must, or forged addresses would fill each batch.
-    fn must_prove(&mut self, from: SocketAddr, now: Mono) -> bool {
-        let must = self.open >= HALF_OPEN_RETRY
+    /// Returns `true` if the address must be validated before the handshake; otherwise charges the handshake to the rate limit. Under overload, all outsiders are validated so that spoofed addresses cannot fill each batch.
+    fn must_validate(&mut self, from: SocketAddr, now: Mono) -> bool {
+        let is_required = self.open >= HALF_OPEN_RETRY
             || self.is_overloaded_for(from, now)
-            || !self.unproved.admits(&(), now);
-        if !must {
-            self.unproved.charge((), now);
+            || !self.unvalidated.admits(&(), now);
+        if !is_required {
+            self.unvalidated.charge((), now);
         }
-        must
+        is_required
     }
 
-    /// Whether to begin a handshake with a peer that has proved its address with the Retry token for `id`. Each token starts
-    /// one handshake.
+    /// Returns `true` if a handshake may start with a peer whose address was validated by the Retry token for `id`. Each token is valid for a single handshake.
     fn admit(&mut self, from: SocketAddr, id: ConnectionId, now: Mono) -> bool {
         !self.tokens.contains(from, id, now)
             && (self.charge_member(from, now) || self.charge_host(from.ip(), now))
@@ -227,19 +222,19 @@ impl Acceptor {
     }
 }
 
-/// Admits outsiders in batches while this member is short of CPU time.
+/// Admits outsiders in batches while the local member is short of CPU time.
 #[derive(Default)]
 struct LoadShedder {
     overloaded_until: Mono,
     batch_ends: Mono,
-    /// The handshakes of each host in the last batch.
+    /// Number of handshakes per host in the latest batch.
     batch: BTreeMap<IpAddr, u32>,
 }
 
 impl LoadShedder {
     fn on_lag(&mut self, lag: Duration, now: Mono) {
         if lag > OVERLOAD_LAG {
-            self.overloaded_until = now + OVERLOAD_MEMORY;
+            self.overloaded_until = now + OVERLOAD_COOLDOWN;
         }
     }
 
@@ -262,7 +257,7 @@ impl LoadShedder {
     }
 }
 
-/// The Retry tokens that were accepted and have not expired. The rate limits above bound their number, to about 8000.
+/// Retry tokens that have been accepted and have not yet expired. The handshake rate limits bound their number to about 8000.
 #[derive(Default)]
 struct UsedTokens {
     used: BTreeSet<(SocketAddr, ConnectionId)>,
@@ -290,13 +285,15 @@ impl UsedTokens {
 #[derive(Default)]
 struct MemberAddrs {
     by_member: BTreeMap<MemberId, Vec<SocketAddr>>,
-    /// How many members name each.
+    /// Number of members that advertise each address.
     counts: BTreeMap<SocketAddr, usize>,
 }
 
 impl MemberAddrs {
     fn set(&mut self, member: MemberId, addrs: Vec<SocketAddr>) {
-        addrs.iter().for_each(|addr| *self.counts.entry(canonical(*addr)).or_default() += 1);
+        for addr in &addrs {
+            *self.counts.entry(canonical(*addr)).or_default() += 1;
+        }
         let before = if addrs.is_empty() {
             self.by_member.remove(&member)
         } else {
@@ -315,7 +312,7 @@ impl MemberAddrs {
     }
 }
 
-/// A dual-stack socket sees IPv4 addresses as IPv6 ones.
+/// Converts IPv4-mapped IPv6 addresses, as reported by a dual-stack socket, back to IPv4.
 fn canonical(addr: SocketAddr) -> SocketAddr {
     SocketAddr::new(addr.ip().to_canonical(), addr.port())
 }
@@ -325,16 +322,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn forged_addresses_use_up_the_time_of_no_host() {
+    fn spoofed_addresses_do_not_consume_host_budget() {
         let mut handshakes = Acceptor::default();
         let taken =
-            (0..10_000).filter(|_| !handshakes.must_prove("10.9.9.9:7".parse().unwrap(), Mono(0))).count();
-        assert_eq!(taken, UNPROVED_BURST as usize, "the others get a Retry");
+            (0..10_000).filter(|_| !handshakes.must_validate("10.9.9.9:7".parse().unwrap(), Mono(0))).count();
+        assert_eq!(taken, UNVALIDATED_BURST as usize, "remaining handshakes get a Retry");
         assert!(handshakes.charge_host(IpAddr::from([10, 0, 0, 1]), Mono(0)));
     }
 
     #[test]
-    fn overload_admits_outsiders_in_batches_and_members_always() {
+    fn overload_batches_outsiders_but_always_admits_members() {
         let (mut handshakes, member) = (Acceptor::default(), "10.0.0.1:7".parse().unwrap());
         handshakes.member_addrs.set(MemberId([1; 32]), vec![member]);
         handshakes.shedder.on_lag(OVERLOAD_LAG * 2, Mono(0));
@@ -351,26 +348,26 @@ mod tests {
         assert_eq!([1, 2, 3].map(|host| admitted(host, Mono(0))), [half, half, 0]);
         let next = Mono(0) + OVERLOAD_BATCH_PERIOD;
         assert_eq!([3, 2, 1].map(|host| admitted(host, next)), [half, half, 0]);
-        assert!(!handshakes.must_shed(member, next) && !handshakes.must_prove(member, next));
-        assert!(handshakes.must_prove(outsider(4), next), "a forged address takes no place in a batch");
-        assert!(!handshakes.must_shed(outsider(1), Mono(0) + OVERLOAD_MEMORY));
+        assert!(!handshakes.must_shed(member, next) && !handshakes.must_validate(member, next));
+        assert!(handshakes.must_validate(outsider(4), next), "spoofed address must not occupy a batch slot");
+        assert!(!handshakes.must_shed(outsider(1), Mono(0) + OVERLOAD_COOLDOWN));
     }
 
-    /// How many of 10,000 handshakes are admitted at once.
+    /// Attempts 10,000 simultaneous handshakes and returns the number admitted.
     fn flood(handshakes: &mut Acceptor, from: impl Fn(u16) -> String) -> usize {
         let id = |n: u16| ConnectionId::new(&n.to_be_bytes());
         (0..10_000).filter(|n| handshakes.admit(from(*n).parse().unwrap(), id(*n), Mono(0))).count()
     }
 
     #[test]
-    fn one_address_cannot_use_up_the_budget_of_its_subnet() {
+    fn single_address_cannot_exhaust_subnet_budget() {
         let mut handshakes = Acceptor::default();
         flood(&mut handshakes, |_| "[fd00::666]:7".into());
         assert!(flood(&mut handshakes, |_| "[fd00::1]:7".into()) > 0);
     }
 
     #[test]
-    fn outsiders_cannot_use_up_the_budget_of_a_member() {
+    fn outsiders_cannot_exhaust_member_budget() {
         let mut handshakes = Acceptor::default();
         handshakes.member_addrs.set(MemberId([1; 32]), vec!["10.0.0.1:7".parse().unwrap()]);
         flood(&mut handshakes, |_| "[::ffff:10.0.0.1]:8".into());
@@ -379,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_that_dial_all_the_time_do_not_delay_a_newcomer() {
+    fn continuous_dial_flood_does_not_delay_newcomers() {
         let (mut handshakes, mut taken) = (Acceptor::default(), 0);
         let host = |n: u8| IpAddr::from([10, 0, 0, n]);
         for ms in (0..20_000).step_by(10) {
@@ -390,6 +387,9 @@ mod tests {
                 assert!(handshakes.charge_host(newcomer, now), "after {ms} ms");
             }
         }
-        assert!((4_000..6_000).contains(&taken), "{taken}: a quarter of a core");
+        assert!(
+            (4_000..6_000).contains(&taken),
+            "{taken} handshakes; expected about a quarter of a core's worth"
+        );
     }
 }

@@ -3,7 +3,7 @@
 //! If two members dial each other simultaneously, the dial of the lower id wins; the other member closes its own
 //! dial once it has accepted the winner. A link that arrives while another one is up does not replace it
 //! immediately. It becomes a *spare* while the old link is pinged. The spare takes over if the old link is lost (a
-//! restarted peer responds with a stateless reset within one round trip) or stays silent for [`SPARE_WAIT`].
+//! restarted peer responds with a stateless reset within one round trip) or stays silent for [`SPARE_TIMEOUT`].
 //! Otherwise the spare is closed.
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
     event::{CloseReason, LinkEvent},
     link::{Link, Stage},
 };
-use crate::limits::SPARE_WAIT;
+use crate::limits::SPARE_TIMEOUT;
 use ifrit_core::MemberId;
 use std::time::Instant;
 
@@ -19,7 +19,7 @@ impl Transport {
     /// Handles the completion of the TLS handshake at this end.
     pub(super) fn on_connected(&mut self, slot: usize, at: Instant) {
         if self.connections.stage(slot) != Some(Stage::Handshake) {
-            // The link was closed before quinn reported this.
+            // The link was closed before quinn reported the completed handshake.
             return;
         }
         let certificate =
@@ -58,7 +58,7 @@ impl Transport {
         let other = self.peers.dial(&id).filter(|&other| other != slot);
         if let Some(active) = self.active(&id) {
             if !self.connections.get(slot).is_some_and(Link::is_replacement) {
-                // This was the dial of an address, or the peer's dial was faster. Keep the existing link.
+                // Either this was a dial by address, or the peer's dial completed first. Keep the existing link.
                 self.resolve_tokens(slot, id);
                 self.peers.set_dial(id, other);
                 return self.close_silently(slot, at, CloseReason::Duplicate);
@@ -81,8 +81,7 @@ impl Transport {
         }
     }
 
-    /// Handles the first byte of a lane on an outgoing link. It shows that the peer accepts this link, and has no
-    /// other working link to this member.
+    /// Handles the first byte of a lane on an outgoing link, which confirms that the peer has accepted this link and has no other working link to the local member.
     pub(super) fn on_confirmed(&mut self, slot: usize, id: MemberId, at: Instant) {
         self.finish_dial(slot);
         if let Some(old) = self.peers.active(&id) {
@@ -92,7 +91,7 @@ impl Transport {
         self.activate(slot, id);
     }
 
-    /// Makes a link the active one of its member.
+    /// Makes this link the active link to `member`.
     fn activate(&mut self, slot: usize, member: MemberId) {
         self.peers.set_active(member, slot);
         let Some(link) = self.connections.get_mut(slot) else { return };
@@ -112,7 +111,7 @@ impl Transport {
             self.close_silently(evicted, at, CloseReason::Duplicate);
         }
         if let Some(link) = self.connections.get_mut(slot) {
-            link.set_stage(Stage::Spare { until: at + SPARE_WAIT });
+            link.set_stage(Stage::Spare { until: at + SPARE_TIMEOUT });
         }
         if let Some(active) = self.peers.active(&id) {
             self.connections.with(active, |link| link.check_liveness(at));
@@ -120,7 +119,7 @@ impl Transport {
         }
     }
 
-    /// Ends the standby of a spare. It replaces the active link unless that has passed its liveness check.
+    /// Handles the expiry of a spare's standby period. The spare replaces the active link unless the active link has passed its liveness check.
     pub(super) fn on_spare_timeout(&mut self, slot: usize, at: Instant) {
         let Some(id) = self.connections.member(slot) else { return };
         match self.peers.active(&id) {
@@ -140,7 +139,7 @@ impl Transport {
         true
     }
 
-    /// Closes the duplicate link `loser`. The dials that wait for it now wait for `winner`.
+    /// Closes the duplicate link `loser` and transfers its pending address dials to `winner`.
     fn supersede(&mut self, loser: usize, winner: usize, at: Instant) {
         let tokens = self.connections.get_mut(loser).map(Link::take_tokens).unwrap_or_default();
         if let Some(link) = self.connections.get_mut(winner) {
@@ -149,7 +148,7 @@ impl Transport {
         self.close_silently(loser, at, CloseReason::Duplicate);
     }
 
-    /// Reports `member` as the result of the address dials that wait for this link.
+    /// Reports `member` as the result of the address dials waiting on this link.
     fn resolve_tokens(&mut self, slot: usize, member: MemberId) {
         for token in self.connections.get_mut(slot).map(Link::take_tokens).unwrap_or_default() {
             self.events.push(LinkEvent::AddrUp { token, member });

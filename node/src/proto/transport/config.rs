@@ -1,4 +1,4 @@
-//! The configuration of quinn-proto. Each value was measured, and has its reason here.
+//! Configuration of quinn-proto. The values are based on measurements, and their rationale is given inline.
 
 use super::{
     congestion::BypassFactory,
@@ -19,12 +19,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// Length of a connection id. Must not be 0: two members that dial each other at once would hang forever.
+/// Length of a connection id. Must not be 0, or two members that dial each other simultaneously would hang forever.
 const CID_LEN: usize = 4;
-/// Length of the first destination id. The RFC requires at least 8 bytes.
+/// Length of the initial destination connection id. The RFC requires at least 8 bytes.
 const INITIAL_CID_LEN: usize = 8;
 
-/// What is needed to create an endpoint, and to replace its certificate.
+/// State needed to create an endpoint and to replace its certificate.
 #[derive(Debug)]
 pub(super) struct EndpointSetup {
     pub(super) tls: Tls,
@@ -32,7 +32,7 @@ pub(super) struct EndpointSetup {
     transport: Arc<TransportConfig>,
     keys: Keys,
     seed: RngSeed,
-    /// Outlives certificates: a new generator would repeat the ids that peers have seen.
+    /// Generator of initial connection ids. Kept across certificate changes, because a new generator would repeat ids that peers have already seen.
     initial_cids: Arc<Mutex<Rng>>,
 }
 
@@ -65,14 +65,14 @@ impl EndpointSetup {
     pub(super) fn client(&self, certificate: &[u8]) -> Result<ClientConfig, rustls::Error> {
         let mut config = ClientConfig::new(Arc::new(self.tls.client(certificate)?));
         let cids = Arc::clone(&self.initial_cids);
-        let draw = move || {
+        let generate = move || {
             let mut cids = cids.lock().unwrap_or_else(PoisonError::into_inner);
             ConnectionId::new(&cids.next_u64().to_le_bytes()[..INITIAL_CID_LEN])
         };
         config
             .transport_config(self.transport.clone())
             .token_store(Arc::new(NoneTokenStore))
-            .initial_dst_cid_provider(Arc::new(draw));
+            .initial_dst_cid_provider(Arc::new(generate));
         Ok(config)
     }
 
@@ -93,7 +93,7 @@ impl EndpointSetup {
 
 fn transport() -> TransportConfig {
     let mut transport = TransportConfig::default();
-    let idle = IDLE_TIMEOUT.try_into().expect("a minute fits");
+    let idle = IDLE_TIMEOUT.try_into().expect("IDLE_TIMEOUT fits in a varint");
     transport
         .max_concurrent_bidi_streams(VarInt::from_u32(STREAMS_IDLE))
         .max_concurrent_uni_streams(VarInt::from_u32(LANE_STREAMS_MAX))
@@ -105,8 +105,7 @@ fn transport() -> TransportConfig {
         .keep_alive_interval(None)
         .datagram_receive_buffer_size(Some(4096))
         .datagram_send_buffer_size(4096)
-        // The default of the RFC. With 100 ms, a burst of handshakes causes unnecessary probes and delays of
-        // 5 s.
+        // The RFC's default. With 100 ms, a burst of handshakes causes spurious probes and delays of 5 s.
         .initial_rtt(Duration::from_millis(333))
         .initial_mtu(1200)
         // Saves 11.8 kB per link.
@@ -120,13 +119,12 @@ fn transport() -> TransportConfig {
 }
 
 fn private_key(scalar: &[u8; 32]) -> PrivateKeyDer<'static> {
-    let key = SecretKey::from_slice(scalar).expect("a signer's scalar is in range");
-    let der = key.to_pkcs8_der().expect("a P-256 key has a PKCS#8 form");
+    let key = SecretKey::from_slice(scalar).expect("signer's scalar is in range");
+    let der = key.to_pkcs8_der().expect("P-256 keys can be encoded as PKCS#8");
     PrivatePkcs8KeyDer::from(der.as_bytes().to_vec()).into()
 }
 
-/// Keys derived from the member's key, so that they survive a restart. With them, a restarted member can tell
-/// its old peers within one round trip that their links are gone.
+/// Keys derived from the member's private key, so that they survive a restart. They allow a restarted member to notify its former peers within one round trip that their links are gone.
 struct Keys(hkdf::Prk);
 
 impl Keys {
@@ -145,8 +143,8 @@ impl Keys {
     fn expand(&self, label: &[u8]) -> [u8; 32] {
         let mut key = [0; 32];
         let info = [label];
-        let okm = self.0.expand(&info, hkdf::HKDF_SHA256).expect("one hash long");
-        okm.fill(&mut key).expect("one hash long");
+        let okm = self.0.expand(&info, hkdf::HKDF_SHA256).expect("output length equals the hash length");
+        okm.fill(&mut key).expect("output length equals the hash length");
         key
     }
 }

@@ -1,10 +1,6 @@
-//! Congestion control with an exception for pings. The controller also remembers the newest acknowledged packet, which
-//! quinn-proto reveals nowhere else.
+//! Congestion control that exempts pings. The controller also tracks the newest acknowledged packet, which quinn-proto does not otherwise expose.
 //!
-//! Before every packet, even a ping of 60 bytes, quinn-proto checks `in_flight + 1200 < window`. After losses
-//! the window shrinks to two packets, so a link with losses would hold back its own pings: 44 % of them at a
-//! loss rate of 40 %. Therefore the check is disabled for the one packet that carries a ping, and the window
-//! has a minimum.
+//! Before sending any packet, even a 60-byte ping, quinn-proto checks `in_flight + 1200 < window`. Losses shrink the window to two packets, so a lossy link would block its own pings (44 % of them at a loss rate of 40 %). The check is therefore disabled for the packet that carries a ping, and the window has a lower bound.
 
 use crate::limits::WINDOW_FLOOR;
 use quinn_proto::{
@@ -20,7 +16,7 @@ use std::{
     time::Instant,
 };
 
-/// Creates the controllers.
+/// Factory for congestion controllers that pings can bypass.
 #[derive(Debug, Default)]
 pub(super) struct BypassFactory(Arc<CubicConfig>);
 
@@ -31,17 +27,17 @@ impl ControllerFactory for BypassFactory {
     }
 }
 
-/// Disables the check for one connection.
+/// Switch that disables the congestion window check for one connection.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PingBypass(Arc<AtomicBool>);
 
 impl PingBypass {
-    /// The switch in the controller of `connection`.
+    /// Returns the bypass switch of `connection`'s controller.
     pub(super) fn of(connection: &Connection) -> Option<Self> {
         Some(BypassController::of(connection)?.bypass)
     }
 
-    /// Runs `send` with the check disabled.
+    /// Runs `send` with the congestion window check disabled.
     pub(super) fn open<R>(&self, send: impl FnOnce() -> R) -> R {
         self.0.store(true, Ordering::Relaxed);
         let result = send();
@@ -50,7 +46,7 @@ impl PingBypass {
     }
 }
 
-/// When the newest packet was sent that the peer has acknowledged on the present path.
+/// Returns the send time of the newest packet that the peer has acknowledged on the current path.
 pub(super) fn last_acked(connection: &Connection) -> Option<Instant> {
     BypassController::of(connection)?.acked
 }
@@ -62,7 +58,7 @@ struct BypassController {
 }
 
 impl BypassController {
-    /// A copy of the controller of the present path. A migration replaces it.
+    /// Returns a copy of the current path's controller. A migration replaces the controller.
     fn of(connection: &Connection) -> Option<Box<Self>> {
         connection.congestion_state().clone_box().into_any().downcast().ok()
     }

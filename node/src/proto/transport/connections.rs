@@ -1,4 +1,4 @@
-//! All connections, by quinn's handle, with their deadlines and the work to do for them.
+//! Connection table, indexed by quinn's handles, with deadlines and work queues.
 
 use super::{
     event::LinkKey,
@@ -12,14 +12,14 @@ use std::{
     time::Instant,
 };
 
-/// One connection, and the queues that contain it.
+/// A connection and its scheduling state.
 struct Slot {
     link: Link,
     /// Distinguishes successive connections in one slot, because quinn reuses handles.
     generation: u32,
     is_busy: bool,
     is_sender: bool,
-    /// Whether quinn has panicked in this connection. It must not be called again.
+    /// Whether quinn has panicked on this connection. A poisoned connection must not be used again.
     is_poisoned: bool,
     deadline: Option<Instant>,
 }
@@ -63,7 +63,7 @@ impl Connections {
         Some(&mut self.entry(slot)?.link)
     }
 
-    /// The link with this key; `None` if it is gone, even if another link has its slot now.
+    /// Returns the link with this key, or `None` if it is gone, even if its slot has been reused.
     pub(super) fn by_key(&mut self, key: LinkKey) -> Option<&mut Link> {
         let entry = self.entry(key.slot)?;
         (entry.generation == key.generation).then_some(&mut entry.link)
@@ -79,7 +79,7 @@ impl Connections {
         slots.filter_map(|(slot, entry)| Some((slot, &entry.as_ref()?.link)))
     }
 
-    /// All slots in use.
+    /// Returns all occupied slots.
     pub(super) fn slots(&self) -> Vec<usize> {
         self.iter().map(|(slot, _)| slot).collect()
     }
@@ -139,7 +139,7 @@ impl Connections {
         }
     }
 
-    /// The next link with new events. It may be gone.
+    /// Dequeues the next link with new events. The link may no longer exist.
     pub(super) fn next_busy(&mut self) -> Option<usize> {
         let slot = self.busy.pop_front()?;
         if let Some(entry) = self.entry(slot) {
@@ -148,7 +148,7 @@ impl Connections {
         Some(slot)
     }
 
-    /// The next link that may have something to send. It may be gone.
+    /// Dequeues the next link that may have data to send. The link may no longer exist.
     pub(super) fn next_sender(&mut self) -> Option<usize> {
         let slot = self.senders.pop_front()?;
         if let Some(entry) = self.entry(slot) {
@@ -170,7 +170,7 @@ impl Connections {
         }
     }
 
-    /// The earliest deadline of all links.
+    /// Returns the earliest deadline of any link.
     pub(super) fn deadline(&self) -> Option<Instant> {
         Some(self.deadlines.first()?.0)
     }
@@ -186,7 +186,7 @@ impl Connections {
         self.slots.get_mut(slot)?.as_deref_mut()
     }
 
-    /// The number of connections so far.
+    /// Returns the number of connections created so far.
     #[cfg(test)]
     pub(super) fn generations(&self) -> u32 {
         self.generations

@@ -1,6 +1,6 @@
 //! The QUIC endpoint with its TLS configuration and its clock.
 
-use super::{config::EndpointSetup, tls::ANYBODY};
+use super::{config::EndpointSetup, tls::ANY_MEMBER};
 use crate::pki::identity::Identity;
 use bytes::BytesMut;
 use ifrit_core::{MemberId, Mono, Now, RngSeed, certificate::Root};
@@ -18,7 +18,7 @@ pub(crate) struct Endpoint {
     quic: quinn_proto::Endpoint,
     client: ClientConfig,
     setup: EndpointSetup,
-    /// The instant of `Mono(0)`.
+    /// The instant that corresponds to `Mono(0)`.
     origin: Instant,
 }
 
@@ -54,7 +54,7 @@ impl Endpoint {
     /// Returns a successor of the trusted root that a peer has presented. The core must receive this root before it
     /// is notified of that peer's link.
     pub(crate) fn learned_root(&self) -> Option<Root> {
-        self.setup.tls.learned()
+        self.setup.tls.learned_root()
     }
 
     /// Returns the member id in a peer's certificate.
@@ -88,14 +88,14 @@ impl Endpoint {
         catch_unwind(AssertUnwindSafe(|| self.quic.handle(at, from, local, ecn, data, response)))
     }
 
-    /// Starts a handshake with `member`, or with any member if that is `None`.
+    /// Starts a handshake with `member`, or with any member if `member` is `None`.
     pub(super) fn connect(
         &mut self,
         at: Instant,
         addr: SocketAddr,
         member: Option<MemberId>,
     ) -> Option<(ConnectionHandle, Connection)> {
-        let name = member.map_or_else(|| ANYBODY.to_owned(), |member| member.base32());
+        let name = member.map_or_else(|| ANY_MEMBER.to_owned(), |member| member.base32());
         self.quic.connect(at, self.client.clone(), addr, &name).ok()
     }
 

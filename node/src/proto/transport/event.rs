@@ -1,4 +1,4 @@
-//! The events of links, and the reasons for closing them.
+//! Link events and close reasons.
 
 use crate::types::tags::escaped;
 use ifrit_core::{DisconnectReason, Lane, MemberId};
@@ -9,48 +9,47 @@ use std::{
     time::Duration,
 };
 
-/// An event of a link, a stream or a seed.
+/// An event concerning a link, a stream or a seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LinkEvent {
     /// The link to a member is up.
     Up { member: MemberId, certificate: Vec<u8> },
-    /// A dial to a member starts, or is in progress already.
+    /// A dial to a member has started or is already in progress.
     Dialing { member: MemberId },
     /// The link is gone, or the dial has failed.
     Down { member: MemberId },
-    /// The address that was dialed with this token belongs to `member`, and there is a link to it.
+    /// The address dialed with this token belongs to `member`, and a link to that member is up.
     AddrUp { token: DialToken, member: MemberId },
-    /// The dial of an address has failed.
+    /// A dial by address has failed.
     AddrDown { token: DialToken },
     /// A member violated the framing of a lane, and its link was closed.
     Malformed { member: MemberId },
     /// A ping or pong.
     Datagram { from: MemberId, bytes: Vec<u8> },
-    /// The peer has acknowledged something since the last ping. Also tells the time there and back, as QUIC
-    /// measures it.
+    /// The peer has acknowledged a packet since the last ping. Includes the round-trip time measured by QUIC.
     Acked { member: MemberId, round_trip: Duration },
-    /// Bytes of frames have left the queue.
+    /// Frames totalling `bytes` have left the send queue.
     Written { member: MemberId, lane: Lane, bytes: u32 },
     /// A peer opened a stream.
     Opened { stream: StreamKey, from: MemberId },
-    /// A stream has bytes or an end to read.
+    /// A stream has data to read or has ended.
     Readable { stream: StreamKey },
-    /// A blocked stream can be written again, or the peer has stopped reading.
+    /// A blocked stream is writable again, or the peer has stopped reading.
     Writable { stream: StreamKey },
-    /// The peer has received everything written to a stream, and its end.
+    /// The peer has received all data written to a stream, including the FIN.
     Finished { stream: StreamKey },
     /// More streams to a member can be opened.
     Available { member: MemberId },
-    /// A link is gone, and all its streams with it.
+    /// A link is gone, along with all its streams.
     Gone { link: LinkKey },
 }
 
-/// Identifies the dial of an address whose owner is unknown.
+/// Identifies a dial to an address whose owner is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DialToken {
     /// The seed at `index` in one generation of the seed list.
     Seed { generation: u32, index: u16 },
-    /// Requests to an address.
+    /// A dial made for requests sent to an address.
     Request(u64),
 }
 
@@ -90,17 +89,17 @@ impl StreamKey {
         Self { link, id }
     }
 
-    /// QUIC's number of the stream, which is the same at both ends.
+    /// Returns the QUIC stream id, which is the same at both ends.
     pub(crate) fn number(self) -> u64 {
         VarInt::from(self.id).into_inner()
     }
 
-    /// The stream with this number on the same link; `None` if the number is invalid.
-    pub(crate) fn of_same_link(self, number: u64) -> Option<Self> {
+    /// Returns the stream with this number on the same link, or `None` if the number is invalid.
+    pub(crate) fn on_same_link(self, number: u64) -> Option<Self> {
         Some(Self { link: self.link, id: VarInt::from_u64(number).ok()?.into() })
     }
 
-    /// The range of all possible streams of a link.
+    /// Returns the range of all possible streams of a link.
     pub(crate) fn all_of(link: LinkKey) -> RangeInclusive<Self> {
         let (first, last) = (VarInt::from_u32(0).into(), VarInt::MAX.into());
         Self { link, id: first }..=Self { link, id: last }
@@ -117,7 +116,7 @@ pub(crate) struct Packet {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// A frame that has arrived, and its lane.
+/// A received frame and its lane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
     pub(crate) from: MemberId,
@@ -148,22 +147,22 @@ impl CloseReason {
     }
 }
 
-/// Describes for the log why a connection has ended.
-pub(super) fn in_words(reason: &ConnectionError) -> String {
-    // Other reasons may contain a text of the peer, perhaps a stranger.
+/// Formats the reason why a connection ended, for logging.
+pub(super) fn describe_close(reason: &ConnectionError) -> String {
+    // Other errors may contain text supplied by the peer, which may be unauthenticated.
     let ConnectionError::ApplicationClosed(closed) = reason else { return escaped(&reason.to_string()) };
     let why = match closed.error_code.into_inner() {
-        0 => "it does not need this link",
-        1 => "it says that this member broke the rules",
-        2 => "this member's certificate is not valid there: it has ended, or was revoked",
-        3 => "it has no room for more links",
-        4 => "it leaves",
-        5 => "it has a link with this member already",
-        6 => "it cannot read what this member sends",
-        7 => "it waited too long for this member",
-        code => return format!("closed by the peer with code {code}"),
+        0 => "link is not needed",
+        1 => "protocol violation by this member",
+        2 => "this member's certificate has expired or been revoked",
+        3 => "too many links",
+        4 => "leaving the network",
+        5 => "duplicate link",
+        6 => "malformed data from this member",
+        7 => "timed out waiting for this member",
+        code => return format!("closed by peer with code {code}"),
     };
-    format!("closed by the peer: {why}")
+    format!("closed by peer: {why}")
 }
 
 impl From<DisconnectReason> for CloseReason {
@@ -184,24 +183,21 @@ mod tests {
     use quinn_proto::{ApplicationClose, ConnectionClose, TransportErrorCode};
 
     #[test]
-    fn a_close_is_named_in_words() {
-        let of = |code| {
+    fn close_reason_is_human_readable() {
+        let describe = |code| {
             let closed = ApplicationClose { error_code: code, reason: Default::default() };
-            in_words(&ConnectionError::ApplicationClosed(closed))
+            describe_close(&ConnectionError::ApplicationClosed(closed))
         };
-        assert_eq!(
-            of(CloseReason::Duplicate.code()),
-            "closed by the peer: it has a link with this member already"
-        );
-        assert_eq!(of(VarInt::from_u32(99)), "closed by the peer with code 99");
+        assert_eq!(describe(CloseReason::Duplicate.code()), "closed by peer: duplicate link");
+        assert_eq!(describe(VarInt::from_u32(99)), "closed by peer with code 99");
     }
 
     #[test]
-    fn a_stranger_writes_no_line_of_its_own_into_the_log() {
+    fn peer_close_reason_cannot_inject_log_lines() {
         let reason = "x\nERROR \u{1b}[2J".into();
         let error_code = TransportErrorCode::NO_ERROR;
         let closed = ConnectionClose { error_code, frame_type: None, reason };
-        let words = in_words(&ConnectionError::ConnectionClosed(closed));
+        let words = describe_close(&ConnectionError::ConnectionClosed(closed));
         assert!(words.ends_with("x\\nERROR \\u{1b}[2J"), "{words}");
     }
 }

@@ -1,5 +1,4 @@
-//! Starts outgoing and incoming handshakes, as far as the [`Dialer`](super::Dialer) and the
-//! [`Acceptor`](super::Acceptor) admit them.
+//! Starts outgoing and incoming handshakes, subject to admission by the [`Dialer`](super::Dialer) and the [`Acceptor`](super::Acceptor).
 
 use super::{
     Transport,
@@ -18,7 +17,7 @@ use std::{
 };
 
 impl Transport {
-    /// Dials a member, unless there is a link to it. `Dialing` follows when the dial starts, then `Up` or `Down`.
+    /// Dials a member unless a link to it already exists. Emits `Dialing` when the dial starts, then `Up` or `Down`.
     pub(crate) fn dial(&mut self, now: Now, member: MemberId, addr: SocketAddr) {
         if member == self.me {
             self.events.push(LinkEvent::Down { member });
@@ -27,13 +26,12 @@ impl Transport {
         }
     }
 
-    /// Dials whichever member is at this address. `AddrUp` or `AddrDown` follows.
+    /// Dials whichever member is at this address. Emits `AddrUp` or `AddrDown`.
     pub(crate) fn dial_addr(&mut self, now: Now, token: DialToken, addr: SocketAddr) {
         self.enqueue(now, DialTarget::Any(token), addr);
     }
 
-    /// Moves the link to a member to this address. `Down` and `Up` follow if the member responds there; otherwise
-    /// the link stays where it is.
+    /// Moves the link to `member` to a new address. Emits `Down` and `Up` if the member responds there; otherwise the existing link is kept.
     pub(crate) fn move_link(&mut self, now: Now, member: MemberId, addr: SocketAddr) {
         let at = self.endpoint.tick(now);
         if self.is_up(&member)
@@ -44,8 +42,7 @@ impl Transport {
         }
     }
 
-    /// Reuses a handshake in progress that leads to this member, such as the dial of a seed. Returns `false` if there
-    /// is none.
+    /// Reuses an in-progress handshake with this member, such as a dial to a seed. Returns `false` if there is none.
     fn join_dial(&mut self, member: MemberId) -> bool {
         let Some(slot) = self.peers.dial(&member) else { return false };
         if let Some(link) = self.connections.get_mut(slot) {

@@ -1,33 +1,31 @@
-//! Lanes: one unidirectional stream for each lane and direction.
+//! Lanes: one unidirectional stream per lane and direction.
 //!
-//! The first byte of a stream names the lane. It also confirms the link: the accepting side opens its Urgent
-//! lane once it has checked the dialer's certificate, and the byte tells the dialer that the link is up.
-//! Frames follow, each preceded by its length (u32, big-endian), with 1 to [`FRAME_MAX`] bytes.
+//! The first byte of a stream identifies the lane. It also confirms the link: the accepting side opens its Urgent lane once it has verified the dialer's certificate, and this byte signals to the dialer that the link is up. The rest of the stream consists of frames of 1 to [`FRAME_MAX`] bytes, each prefixed with its length (u32, big-endian).
 
 use crate::limits::LANE_BYTES_MAX;
 use ifrit_core::{Lane, limits::FRAME_MAX};
 use quinn_proto::{Connection, Dir, ReadError, StreamId, WriteError};
 use std::collections::VecDeque;
 
-/// Size of a frame's length.
+/// Size of a frame's length prefix.
 const PREFIX: usize = 4;
 
-/// The byte that names a lane.
+/// Returns the byte that identifies a lane.
 fn opener(lane: Lane) -> u8 {
     lane as u8
 }
 
-/// The lane that a byte names; `None` for a lane of a later version.
+/// Returns the lane that a byte identifies, or `None` for a lane introduced by a later version.
 pub(super) fn lane_of(opener: u8) -> Option<Lane> {
     Lane::ALL.into_iter().find(|&lane| lane as u8 == opener)
 }
 
-/// Requests have priority 0. Of the lanes, earlier ones come first.
+/// Returns the stream priority of a lane. Earlier lanes rank higher, and requests have priority 0.
 fn priority(lane: Lane) -> i32 {
     3 - lane as i32
 }
 
-/// The peer sent invalid framing, or closed a lane. The link has to be closed.
+/// The peer sent invalid framing or closed a lane. The link must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FramingError;
 
@@ -35,16 +33,16 @@ pub(super) struct FramingError;
 #[derive(Debug, Default)]
 pub(super) struct LaneOut {
     stream: Option<StreamId>,
-    /// Bytes to write, and how many of them count as bytes of a frame.
+    /// Buffers to write, each with the number of its bytes that are frame payload.
     queue: VecDeque<(Vec<u8>, usize)>,
-    /// How much of the first entry is written.
+    /// Number of bytes of the first entry that have already been written.
     written: usize,
-    /// Bytes in the queue.
+    /// Number of frame bytes in the queue.
     bytes: usize,
 }
 
 impl LaneOut {
-    /// Queues a frame. Fails if the queue is full, which the core has to prevent.
+    /// Queues a frame. Fails if the queue is full, which the core must prevent.
     pub(super) fn push(&mut self, frame: &[u8]) -> Result<(), FramingError> {
         if self.bytes + frame.len() > LANE_BYTES_MAX || frame.len() > FRAME_MAX || frame.is_empty() {
             return Err(FramingError);
@@ -57,13 +55,13 @@ impl LaneOut {
         Ok(())
     }
 
-    /// Queues raw bytes without a length.
+    /// Queues raw bytes without a length prefix.
     #[cfg(test)]
     pub(super) fn push_raw(&mut self, bytes: Vec<u8>) {
         self.queue.push_back((bytes, 0));
     }
 
-    /// Everything that is sent on a new stream.
+    /// Returns all bytes that would be sent on a new stream.
     #[cfg(test)]
     pub(super) fn all(&self, lane: Lane) -> Vec<u8> {
         [vec![opener(lane)], self.queue.iter().flat_map(|(entry, _)| entry.clone()).collect()].concat()
@@ -78,11 +76,11 @@ impl LaneOut {
         self.queue.is_empty()
     }
 
-    /// Opens the stream, unless it is open or the peer does not allow it yet.
+    /// Opens the stream, unless it is already open or the peer has not yet granted stream credit.
     pub(super) fn open(&mut self, lane: Lane, conn: &mut Connection) -> Option<StreamId> {
         if self.stream.is_none() {
             let stream = conn.streams().open(Dir::Uni)?;
-            // These cannot fail on a new stream.
+            // This cannot fail on a new stream.
             let _ = conn.send_stream(stream).set_priority(priority(lane));
             self.queue.push_front((vec![opener(lane)], 0));
             self.stream = Some(stream);
@@ -90,10 +88,10 @@ impl LaneOut {
         self.stream
     }
 
-    /// Writes as much as flow control allows. Returns the bytes of the frames that have left the queue.
+    /// Writes as much as flow control allows. Returns the total size of the frames that left the queue.
     pub(super) fn flush(&mut self, lane: Lane, conn: &mut Connection) -> Result<u32, FramingError> {
         let Some(stream) = self.open(lane, conn) else { return Ok(0) };
-        let mut left = 0;
+        let mut flushed = 0;
         while let Some((entry, frame)) = self.queue.front() {
             match conn.send_stream(stream).write(&entry[self.written..]) {
                 Ok(written) => self.written += written,
@@ -101,13 +99,13 @@ impl LaneOut {
                 Err(WriteError::Stopped(_) | WriteError::ClosedStream) => return Err(FramingError),
             }
             if self.written == entry.len() {
-                left += *frame;
+                flushed += *frame;
                 self.bytes -= *frame;
                 self.written = 0;
                 self.queue.pop_front();
             }
         }
-        Ok(left as u32)
+        Ok(flushed as u32)
     }
 }
 
@@ -115,26 +113,25 @@ impl LaneOut {
 #[derive(Debug)]
 pub(super) struct LaneIn {
     pub(super) stream: StreamId,
-    /// The beginning of a frame, including its length.
+    /// Partially received frame, including its length prefix.
     partial: Vec<u8>,
-    /// A frame that the core refused. It must be offered again before the lane is read on.
-    pub(super) kept: Option<Vec<u8>>,
+    /// A frame that the core rejected. It must be redelivered before reading continues.
+    pub(super) deferred: Option<Vec<u8>>,
     /// Whether the lane is queued for reading.
     pub(super) queued: bool,
-    /// Whether its link has an extra window for it, because the core refuses its frames.
+    /// Whether the link has an extra receive window for this lane, because the core is rejecting its frames.
     pub(super) wide: bool,
 }
 
 impl LaneIn {
     pub(super) fn new(stream: StreamId) -> Self {
-        Self { stream, partial: Vec::new(), kept: None, queued: false, wide: false }
+        Self { stream, partial: Vec::new(), deferred: None, queued: false, wide: false }
     }
 
-    /// The next complete frame; `None` if it has not arrived yet. Data is copied, because a slice from quinn
-    /// would keep a whole buffer alive.
+    /// Returns the next complete frame, or `None` if it has not arrived yet. Data is copied, because a slice from quinn would keep a whole buffer alive.
     pub(super) fn next(&mut self, conn: &mut Connection) -> Result<Option<Vec<u8>>, FramingError> {
-        if let Some(kept) = self.kept.take() {
-            return Ok(Some(kept));
+        if let Some(frame) = self.deferred.take() {
+            return Ok(Some(frame));
         }
         while let Some(want) = self.missing()? {
             if want == 0 {
@@ -149,7 +146,7 @@ impl LaneIn {
         Ok(None)
     }
 
-    /// How many bytes are missing of the length, or of the frame.
+    /// Returns the number of bytes needed to complete the length prefix or, once that is known, the frame.
     fn missing(&self) -> Result<Option<usize>, FramingError> {
         let Some(prefix) = self.partial.first_chunk::<PREFIX>() else {
             return Ok(Some(PREFIX - self.partial.len()));
@@ -162,8 +159,7 @@ impl LaneIn {
     }
 }
 
-/// Appends up to `max` bytes to `into`. Returns whether there were any. Lanes live as long as their link, so
-/// an end or a reset is an error.
+/// Appends up to `max` bytes to `into`. Returns `true` if any bytes were read. Lanes live as long as their link, so a finished or reset stream is an error.
 pub(super) fn read(
     conn: &mut Connection,
     stream: StreamId,

@@ -1,4 +1,4 @@
-//! Schedules the reading of the core's frames. Links are served round-robin within each lane.
+//! Schedules reads of the core's frames. Links are served round-robin within each lane.
 
 use super::{
     connections::Connections,
@@ -6,7 +6,7 @@ use super::{
     lane::FramingError,
     link::{Link, Stage},
 };
-use crate::limits::LANES_WIDE_MAX;
+use crate::limits::LANE_EXTRA_WINDOWS_MAX;
 use ifrit_core::Lane;
 use std::collections::VecDeque;
 
@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 pub(super) enum LaneRead {
     Frame(Frame),
     Blocked,
-    /// The link in this slot has violated the framing.
+    /// The link in this slot has sent invalid framing.
     Malformed(usize),
     /// The lost link in this slot has no more frames on any lane.
     Drained(usize),
@@ -26,7 +26,7 @@ pub(crate) struct Lanes {
     readable: [VecDeque<LinkKey>; 3],
     /// Number of lanes with an extra receive window.
     wide: usize,
-    /// Lanes whose last frame the core refused.
+    /// Lanes whose last frame the core rejected.
     paused: Vec<(LinkKey, Lane)>,
 }
 
@@ -36,7 +36,7 @@ impl Lanes {
         self.readable.iter().any(|links| !links.is_empty())
     }
 
-    /// Returns `true` if a frame that the core refused is waiting.
+    /// Returns `true` if a frame that the core rejected is awaiting redelivery.
     pub(crate) fn has_deferred(&self) -> bool {
         !self.paused.is_empty()
     }
@@ -61,7 +61,7 @@ impl Lanes {
         let link = connections.by_key(key)?;
         let (stage, from) = (link.stage(), link.member()?);
         let read = connections.with(key.slot, |link| link.next_frame(lane))?;
-        // Reading may open the receive window, which a packet has to announce.
+        // Reading may open the receive window, which must be announced to the peer.
         connections.mark_sender(key.slot);
         match read {
             Ok(Some(bytes)) => {
@@ -88,7 +88,7 @@ impl Lanes {
         let Some(entry) = connections.by_key(frame.link).and_then(|link| link.lane_in(frame.lane)) else {
             return;
         };
-        entry.kept = Some(frame.bytes);
+        entry.deferred = Some(frame.bytes);
         self.set_wide(frame.link, frame.lane, true, connections);
         // The lane remains flagged as queued, so that nothing else queues it.
         let queue = &mut self.readable[frame.lane as usize];
@@ -116,7 +116,7 @@ impl Lanes {
     /// Adds or removes the extra window that keeps the unread data of a paused lane from blocking the other lanes.
     fn set_wide(&mut self, key: LinkKey, lane: Lane, wide: bool, connections: &mut Connections) {
         let Some(entry) = connections.by_key(key).and_then(|link| link.lane_in(lane)) else { return };
-        if entry.wide == wide || (wide && self.wide >= LANES_WIDE_MAX) {
+        if entry.wide == wide || (wide && self.wide >= LANE_EXTRA_WINDOWS_MAX) {
             return;
         }
         entry.wide = wide;

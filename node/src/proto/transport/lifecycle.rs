@@ -1,4 +1,4 @@
-//! Drives one link: its events, its packets and its end.
+//! Drives a link: event handling, packet transmission and teardown.
 
 use super::{
     Transport,
@@ -46,7 +46,7 @@ impl Transport {
         true
     }
 
-    /// Handles the events of quinn, which any call on the connection may have produced.
+    /// Handles quinn's events, which any call on the connection may have produced.
     fn poll_quic(&mut self, slot: usize, at: Instant) {
         while let Some(event) =
             self.connections.with(slot, |link| link.quic().poll_endpoint_events()).flatten()

@@ -1,4 +1,4 @@
-//! One link: a QUIC connection and its state.
+//! A single link: a QUIC connection and its state.
 
 use super::{
     congestion::{PingBypass, last_acked},
@@ -22,7 +22,7 @@ use std::{
 /// The side that opened a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Direction {
-    /// Dialed by this member: to a specific member, or to any member at an address.
+    /// Dialed by the local member, either to a specific member or to any member at an address.
     Outgoing(Option<MemberId>),
     Incoming,
 }
@@ -32,19 +32,18 @@ pub(super) enum Direction {
 pub(super) enum Stage {
     /// The TLS handshake is in progress.
     Handshake,
-    /// This member dialed and knows the peer. The peer's first byte will show whether it accepts the link.
+    /// An outgoing link whose peer is authenticated. The peer's first byte will confirm that it accepts the link.
     Unconfirmed,
-    /// The peer has dialed although there is another link or dial. This link is held back: nothing is read or
-    /// written.
+    /// An incoming link on standby, because another link or dial to the peer exists. Nothing is read or written.
     Spare {
-        /// When to decide which one to keep.
+        /// Time at which to decide which link to keep.
         until: Instant,
     },
     /// The active link to its member.
     Up,
-    /// Lost. What arrived before the end is still being read.
+    /// The connection was lost. Data that arrived earlier is still being read.
     Lost,
-    /// Closed. Quinn still needs it for a while.
+    /// The connection is closed, but quinn has not finished draining it.
     Closed,
 }
 
@@ -58,15 +57,15 @@ pub(super) struct Link {
     member: Option<MemberId>,
     /// The peer's certificate, from the handshake until the link is activated.
     certificate: Vec<u8>,
-    /// Address dials that wait for this link.
+    /// Address dials waiting on this link.
     tokens: Vec<DialToken>,
     /// Whether the link was dialed to replace an active link.
     is_replacement: bool,
     /// Whether the link counts towards the limit on concurrent dials.
     has_permit: bool,
-    /// Time of the last liveness check, which the arrival of a spare link triggers.
+    /// Time of the last liveness check, which is triggered by the arrival of a spare link.
     checked: Instant,
-    /// Time at which the last ping was sent, until it is acknowledged.
+    /// Time at which the last ping was sent. Cleared once it is acknowledged.
     pinged: Option<Instant>,
     last_received: Instant,
     /// Whether a ping or pong arrived in this turn.
@@ -78,7 +77,7 @@ pub(super) struct Link {
     lanes_out: [LaneOut; 3],
     lanes_in: [Option<LaneIn>; 3],
     /// Unidirectional streams whose first byte has not arrived. QUIC limits their number.
-    unnamed: Vec<StreamId>,
+    unidentified: Vec<StreamId>,
     /// First bytes of bidirectional streams that have not been written yet.
     headers: BTreeMap<StreamId, u8>,
     /// Total number of streams accepted from the peer.
@@ -110,7 +109,7 @@ impl Link {
             keep_alive: None,
             lanes_out: Default::default(),
             lanes_in: Default::default(),
-            unnamed: Vec::new(),
+            unidentified: Vec::new(),
             headers: BTreeMap::new(),
             accepted_streams: 0,
             send_window: SEND_WINDOW,
@@ -250,25 +249,24 @@ impl Link {
         self.is_acked_since(self.checked)
     }
 
-    /// Whether the peer has acknowledged a packet that was sent at `since` or later, and so was alive then. An ACK frame alone
-    /// proves nothing: somebody on the path may have held it back.
+    /// Returns `true` if the peer has acknowledged a packet sent at or after `since`, which proves that it was alive then. The mere arrival of an ACK frame proves nothing, because an on-path attacker may have delayed it.
     fn is_acked_since(&self, since: Instant) -> bool {
         last_acked(&self.conn).is_some_and(|sent| sent >= since)
     }
 
-    /// The next deadline, of quinn or of this link.
+    /// Returns the earlier of quinn's deadline and the link's own.
     pub(super) fn next_deadline(&mut self) -> Option<Instant> {
-        let own = self.own_deadline();
+        let own = self.stage_deadline();
         self.conn.poll_timeout().into_iter().chain(own).min()
     }
 
-    /// When a pending dial stops counting towards the limit on dials in progress.
+    /// Returns the time at which a pending dial stops counting towards the limit on concurrent dials.
     pub(super) fn permit_deadline(&self) -> Instant {
-        self.started + if self.tokens.is_empty() { DIAL_PATIENCE } else { SEED_DIAL_PATIENCE }
+        self.started + if self.tokens.is_empty() { DIAL_SLOT_TIMEOUT } else { SEED_DIAL_SLOT_TIMEOUT }
     }
 
-    /// When the current stage times out.
-    fn own_deadline(&self) -> Option<Instant> {
+    /// Returns the deadline of the current stage.
+    fn stage_deadline(&self) -> Option<Instant> {
         match self.stage {
             Stage::Handshake | Stage::Unconfirmed if self.has_permit => Some(self.permit_deadline()),
             Stage::Handshake | Stage::Unconfirmed => Some(self.started + HANDSHAKE_TIMEOUT),
@@ -278,10 +276,10 @@ impl Link {
         }
     }
 
-    /// The next batch of datagrams.
+    /// Returns the next batch of datagrams to send.
     pub(super) fn transmit(&mut self, now: Instant, buf: &mut Vec<u8>) -> Option<Transmit> {
         #[cfg(test)]
-        assert!(!std::mem::take(&mut self.panic_next), "a planted panic");
+        assert!(!std::mem::take(&mut self.panic_next), "injected panic");
         self.conn.poll_transmit(now, BATCH_SEGMENTS, buf)
     }
 
@@ -298,14 +296,12 @@ impl Link {
         (packet, self.conn.stats().frame_tx.datagram > before)
     }
 
-    /// Acknowledges a ping or pong that got no answer. Returns whether there is a packet to send for that.
+    /// Immediately acknowledges a ping or pong to which no reply was sent. Returns `true` if there is a packet to send as a result.
     ///
-    /// Quinn would wait [`ACK_DELAY`] for something to send with the acknowledgement. But after a ping or pong
-    /// nothing follows, so that timer would only wake this process once more, and the peer's timer for losses might
-    /// run out first.
+    /// Quinn would wait up to [`ACK_DELAY`] for data on which to piggyback the acknowledgement. No data follows a ping or pong, so the delay would only cause an extra wakeup, and the peer's loss detection timer might fire first.
     pub(super) fn acknowledge(&mut self) -> bool {
         let due = self.last_received + ACK_DELAY;
-        // No other timer ends at this very moment.
+        // Only the delayed-ACK timer expires at exactly this instant.
         let is_due = std::mem::take(&mut self.was_pinged) && self.conn.poll_timeout() == Some(due);
         if is_due {
             self.conn.handle_timeout(due);
@@ -319,41 +315,40 @@ impl Link {
         self.conn.datagrams().recv()
     }
 
-    /// Accepts a ping or pong of the peer, unless it sends too many.
+    /// Returns `true` if a ping or pong from the peer is within the rate limit.
     pub(super) fn admits_ping(&mut self, now: Instant) -> bool {
         let limit = RateLimit::per_second(PINGS_BURST.into(), PINGS_PER_SECOND.into());
         self.pings.try_take(limit, Mono(0) + now.saturating_duration_since(self.started))
     }
 
-    /// The round-trip time, once the peer has acknowledged the last ping or a later packet.
+    /// Returns the round-trip time once the peer has acknowledged the last ping or a later packet.
     pub(super) fn take_acked(&mut self) -> Option<Duration> {
         self.pinged.filter(|pinged| self.is_acked_since(*pinged))?;
         self.pinged = None;
         Some(self.conn.rtt())
     }
 
-    /// Writes as much as flow control allows from all lanes. Important lanes come first, and each may write
-    /// more than all below it.
+    /// Writes as much as flow control allows on all lanes. Higher-priority lanes are written first, and each gets a larger send window than the lanes below it.
     pub(super) fn flush(&mut self, written: impl FnMut(Lane, u32)) -> Result<(), FramingError> {
         let flushed = self.flush_lanes(written);
         self.conn.set_send_window(self.send_window);
         flushed
     }
 
-    /// Sets how many unread bytes the peer may have sent, not counting lanes that the core does not read.
+    /// Sets the maximum number of unread bytes from the peer, excluding paused lanes.
     pub(super) fn set_receive_window(&mut self, window: u64) {
         self.receive_window = window;
         self.apply_receive_window();
     }
 
-    /// Updates quinn's window when a lane gets a window of its own, or loses it.
+    /// Updates quinn's receive window after a lane gains or loses its extra window.
     pub(super) fn apply_receive_window(&mut self) {
         let wide = self.lanes_in.iter().flatten().filter(|lane| lane.wide).count() as u64;
         let window = self.receive_window + wide * u64::from(STREAM_WINDOW);
         self.conn.set_receive_window(VarInt::from_u64(window).unwrap_or(VarInt::MAX));
     }
 
-    /// Sets how many bytes may be unacknowledged, not counting lanes.
+    /// Sets the maximum number of unacknowledged bytes, excluding the reserve for lanes.
     pub(super) fn set_send_window(&mut self, window: u64) {
         self.send_window = window;
         self.conn.set_send_window(window);
@@ -365,8 +360,8 @@ impl Link {
             if out.is_idle() {
                 continue;
             }
-            let before = Lane::ALL.len() as u64 - lane as u64;
-            self.conn.set_send_window(self.send_window + before * LANE_RESERVE);
+            let rank = Lane::ALL.len() as u64 - lane as u64;
+            self.conn.set_send_window(self.send_window + rank * LANE_RESERVE);
             let bytes = out.flush(lane, &mut self.conn)?;
             if bytes > 0 {
                 written(lane, bytes);
@@ -382,39 +377,39 @@ impl Link {
         }
     }
 
-    /// Accepts new lanes and reads their first bytes. Returns the lanes that were named.
+    /// Accepts new lanes and reads their first bytes. Returns the newly identified lanes.
     pub(super) fn accept_lanes(&mut self) -> Result<Vec<Lane>, FramingError> {
         while let Some(stream) = self.conn.streams().accept(Dir::Uni) {
-            self.unnamed.push(stream);
+            self.unidentified.push(stream);
         }
-        let mut named = Vec::new();
-        for stream in std::mem::take(&mut self.unnamed) {
+        let mut identified = Vec::new();
+        for stream in std::mem::take(&mut self.unidentified) {
             let mut opener = Vec::new();
             if !read(&mut self.conn, stream, 1, &mut opener)? {
-                self.unnamed.push(stream);
+                self.unidentified.push(stream);
                 continue;
             }
             match opener.first().copied().and_then(lane_of) {
                 Some(lane) if self.lanes_in[lane as usize].is_some() => return Err(FramingError),
                 Some(lane) => {
                     self.lanes_in[lane as usize] = Some(LaneIn::new(stream));
-                    named.push(lane);
+                    identified.push(lane);
                 }
-                // A lane of a later version. Refuse the lane, but keep the link.
+                // A lane introduced by a later version. Refuse the lane, but keep the link.
                 None => drop(self.conn.recv_stream(stream).stop(CloseReason::Unknown.code())),
             }
         }
-        Ok(named)
+        Ok(identified)
     }
 
-    /// The lane that a stream carries.
+    /// Returns the lane that a stream carries.
     pub(super) fn lane_by_stream(&self, stream: StreamId) -> Option<Lane> {
         Lane::ALL
             .into_iter()
             .find(|&lane| self.lanes_in[lane as usize].as_ref().is_some_and(|lane| lane.stream == stream))
     }
 
-    /// The next complete frame of a lane.
+    /// Returns the next complete frame of a lane.
     pub(super) fn next_frame(&mut self, lane: Lane) -> Result<Option<Vec<u8>>, FramingError> {
         match &mut self.lanes_in[lane as usize] {
             Some(lane) => lane.next(&mut self.conn),
@@ -442,15 +437,13 @@ impl Link {
         &mut self.headers
     }
 
-    /// Counts an accepted stream, and raises the peer's stream credit if the peer uses half of it or, up to
-    /// [`STREAMS_BUSY`], has used it many times over. Credit starts low because it costs memory even if unused, and it
-    /// doubles because announcing each new stream would cost packets.
+    /// Counts an accepted stream and doubles the peer's stream credit if half of it is in use or, up to [`STREAMS_BUSY`], if it has been used many times over. Credit starts low because it costs memory even when unused, and it doubles because granting streams one at a time would cost extra packets.
     pub(super) fn on_stream_accepted(&mut self) {
         let credit = self.conn.max_concurrent_streams(Dir::Bi);
         let open = self.conn.streams().remote_open_streams(Dir::Bi);
         let doubled = (2 * credit).min(PEER_STREAMS_MAX as u64);
         self.accepted_streams += 1;
-        let is_busy = credit < STREAMS_BUSY && self.accepted_streams > STREAMS_TURNS * credit;
+        let is_busy = credit < STREAMS_BUSY && self.accepted_streams > STREAMS_TURNOVER * credit;
         if (open * 2 >= credit || is_busy) && doubled > credit {
             let doubled = VarInt::from_u64(doubled).expect("PEER_STREAMS_MAX fits in a varint");
             self.conn.set_max_concurrent_streams(Dir::Bi, doubled);

@@ -1,7 +1,7 @@
-//! Log lines about links that peers can trigger at will, each with its own throttle.
+//! Link-related log messages that peers can trigger at will. Each has its own throttle.
 
 use super::{
-    event::{CloseReason, in_words},
+    event::{CloseReason, describe_close},
     link::{Link, Stage},
 };
 use crate::limits::LogThrottle;
@@ -21,42 +21,40 @@ impl LinkLog {
     /// Logs why a link ended. Failed handshakes are logged at info level, because they are the only symptom of a bad
     /// certificate or clock.
     pub(super) fn lost(&mut self, link: &Link, at: Instant, error: &ConnectionError) {
-        // A peer cancels its dial if another link to this member is established first. That is not a failure, and
-        // must not consume the throttle.
+        // A peer cancels its dial if another link to the local member is established first. That is not a failure and must not count against the throttle.
         let is_cancelled = matches!(error, ConnectionError::ConnectionClosed(close) if close.error_code == TransportErrorCode::APPLICATION_ERROR);
-        let (addr, reason) = (link.remote_addr(), in_words(error));
+        let (addr, reason) = (link.remote_addr(), describe_close(error));
         let (throttle, message) = match (link.stage(), link.is_incoming()) {
             (Stage::Handshake, true) if !is_cancelled => {
-                (&mut self.failed_accepts, "an incoming handshake failed")
+                (&mut self.failed_accepts, "incoming handshake failed")
             }
-            (Stage::Handshake | Stage::Unconfirmed, false) => (&mut self.failed_dials, "a dial failed"),
+            (Stage::Handshake | Stage::Unconfirmed, false) => (&mut self.failed_dials, "dial failed"),
             _ => return tracing::debug!(%addr, member = ?link.member(), %reason, "link lost"),
         };
-        match throttle.pass(at) {
+        match throttle.check(at) {
             Some(suppressed) => tracing::info!(%addr, %reason, suppressed, "{message}"),
             None => tracing::debug!(%addr, %reason, "{message}"),
         }
     }
 
-    /// Warns if a peer refused a dial as a duplicate although this process has no other link to it. Another process
-    /// then uses this member's key.
+    /// Warns if a peer refused a dial as a duplicate although this process has no other link to it, which means that another process is using the local member's key.
     pub(super) fn refused(&mut self, member: MemberId, at: Instant, error: &ConnectionError) {
         if let ConnectionError::ApplicationClosed(close) = error
             && close.error_code == CloseReason::Duplicate.code()
-            && let Some(suppressed) = self.identity_in_use.pass(at)
+            && let Some(suppressed) = self.identity_in_use.check(at)
         {
             tracing::warn!(
                 %member,
                 suppressed,
-                "identity-in-use: this member is connected with another process that uses this one's key: stop one of the two. A copied \
-                 machine or directory needs an identity of its own"
+                "identity-in-use: peer is connected to another process that uses the local member's key; stop one of the two processes. A copied \
+                 machine or directory needs its own identity"
             );
         }
     }
 
     pub(super) fn malformed(&mut self, member: Option<MemberId>, at: Instant) {
-        if let Some(suppressed) = self.malformed.pass(at) {
-            tracing::warn!(?member, suppressed, "this member sends invalid frames: its link is closed");
+        if let Some(suppressed) = self.malformed.check(at) {
+            tracing::warn!(?member, suppressed, "closing link: peer sent invalid frames");
         }
     }
 }

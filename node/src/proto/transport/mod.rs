@@ -1,19 +1,18 @@
 //! Links between members: QUIC with mutual TLS, and at most one active link per member.
 //!
-//! No quinn type leaves this module. Work is proportional to what has changed: links with pending events are
-//! queued, and each link has one deadline in an ordered set.
+//! No quinn type is exposed outside this module. Work is proportional to the amount of change: links with pending events are queued, and each link has one deadline in an ordered set.
 //!
 //! | component | responsibility |
 //! |---|---|
 //! | [`Endpoint`] | the QUIC endpoint, its TLS configuration and its clock |
-//! | [`Connections`] | all [`Link`]s, their deadlines and work queues; contains panics |
+//! | [`Connections`] | all [`Link`]s, their deadlines and work queues; isolates panics |
 //! | [`Acceptor`], [`Dialer`] | admission of incoming and outgoing handshakes |
 //! | [`Peers`] | the active link, spare links and dial of each member |
 //! | [`Lanes`] | fair scheduling of the core's frames |
 //! | [`Stream`], [`FlowControl`] | borrowed handles for the application layer |
 //! | [`Transport`] | routes datagrams, and moves links through their stages (`handshake`, `choice`, `lifecycle`) |
 //!
-//! **When a link is up.** The accepting side considers a link up once TLS has verified the dialer's certificate,
+//! **Link establishment.** The accepting side considers a link up once TLS has verified the dialer's certificate,
 //! and then opens its Urgent lane. The dialer waits for the first byte of a lane, because TLS reports success to
 //! the client before the server has verified it.
 
@@ -95,7 +94,7 @@ impl fmt::Debug for Transport {
 }
 
 impl Transport {
-    /// Creates a transport without links. `origin` is the instant of `Mono(0)`.
+    /// Creates a transport without links. `origin` is the instant that corresponds to `Mono(0)`.
     pub(crate) fn new(
         identity: &Identity,
         seed: RngSeed,
@@ -139,12 +138,12 @@ impl Transport {
         &self.lanes
     }
 
-    /// Returns a handle on a stream. If its link is gone, operations fail with [`Reset::Dropped`].
+    /// Returns a handle to a stream. If its link is gone, operations fail with [`Reset::Dropped`].
     pub(crate) fn stream(&mut self, key: StreamKey) -> Stream<'_> {
         Stream::new(&mut self.connections, key)
     }
 
-    /// Returns a handle on the windows and the keep-alive of a link.
+    /// Returns a handle to a link's flow control and keep-alive settings.
     pub(crate) fn flow_control(&mut self, key: LinkKey) -> FlowControl<'_> {
         FlowControl::new(&mut self.connections, &self.endpoint, key)
     }
@@ -157,7 +156,7 @@ impl Transport {
         let key = StreamKey::new(link, id);
         let mut stream = self.stream(key);
         stream.set_header(stream_type);
-        // The next write reports the error again.
+        // Any error is reported again by the next write.
         let _ = stream.write(&[]);
         Some(key)
     }
@@ -254,7 +253,7 @@ impl Transport {
         is_sent
     }
 
-    /// Queues a frame. Returns `false` if there is no link, which a [`LinkEvent::Down`] reports as well.
+    /// Queues a frame. Returns `false` if there is no link, which is also reported as [`LinkEvent::Down`].
     pub(crate) fn send_frame(&mut self, now: Now, to: MemberId, lane: Lane, bytes: &[u8]) -> bool {
         let at = self.endpoint.tick(now);
         let Some(slot) = self.active(&to) else { return false };
@@ -269,7 +268,7 @@ impl Transport {
         true
     }
 
-    /// Returns `true` if there is a link to the member whose lane is below the core's queue limit.
+    /// Returns `true` if there is a link to the member and the lane's queue is below the core's limit.
     #[cfg(any(test, feature = "fault-injection"))]
     pub(crate) fn has_capacity(&mut self, to: &MemberId, lane: Lane) -> bool {
         let link = self.active(to).and_then(|slot| self.connections.get_mut(slot));
@@ -293,7 +292,7 @@ impl Transport {
         }
     }
 
-    /// Takes back a frame that the core refused. Its lane is paused until [`Transport::retry_frames`].
+    /// Puts back a frame that the core rejected. Its lane is paused until [`Transport::retry_frames`].
     pub(crate) fn defer_frame(&mut self, frame: Frame) {
         self.counters.frames_deferred += 1;
         self.counters.frames_in -= 1;
@@ -305,7 +304,7 @@ impl Transport {
         self.lanes.resume(&mut self.connections);
     }
 
-    /// Closes all links to a member. Only the end of their streams is reported.
+    /// Closes all links to a member. Only the termination of their streams is reported.
     pub(crate) fn close(&mut self, now: Now, member: MemberId, reason: DisconnectReason) {
         let at = self.endpoint.tick(now);
         tracing::debug!(%member, ?reason, "closing links");
@@ -379,7 +378,7 @@ impl Transport {
         }
     }
 
-    /// Returns the counters that the node updates for datagrams which it handles or drops itself.
+    /// Returns the counters, so that the node can account for datagrams that it handles or drops itself.
     pub(crate) fn counters_mut(&mut self) -> &mut TransportCounters {
         &mut self.counters
     }
@@ -387,11 +386,11 @@ impl Transport {
     pub(crate) fn queues(&self) -> [Queue; 6] {
         [
             Queue { name: "links", depth: self.endpoint.open_connections(), limit: LINKS_MAX },
-            Queue { name: "handshakes of others", depth: self.acceptor.half_open(), limit: HALF_OPEN_MAX },
-            Queue { name: "dials that wait", depth: self.dialer.queued(), limit: DIALS_WAITING_MAX },
-            Queue { name: "dials", depth: self.dialer.open(), limit: DIALS_SILENT_MAX },
-            Queue { name: "pings received", depth: self.events.pings(), limit: PINGS_WAITING_MAX },
-            Queue { name: "packets to send", depth: self.packets.len(), limit: PACKETS_WAITING_MAX },
+            Queue { name: "incoming handshakes", depth: self.acceptor.half_open(), limit: HALF_OPEN_MAX },
+            Queue { name: "queued dials", depth: self.dialer.queued(), limit: DIALS_WAITING_MAX },
+            Queue { name: "dials", depth: self.dialer.open(), limit: DIALS_PENDING_MAX },
+            Queue { name: "incoming pings", depth: self.events.pings(), limit: PINGS_WAITING_MAX },
+            Queue { name: "outgoing packets", depth: self.packets.len(), limit: PACKETS_WAITING_MAX },
         ]
     }
 

@@ -1,4 +1,4 @@
-//! The links to each member, as slots of [`Connections`](super::Connections).
+//! Tracks the links to each member, as slots in [`Connections`](super::Connections).
 
 use ifrit_core::MemberId;
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ impl Peers {
         self.0.entry(member).or_default().active = Some(slot);
     }
 
-    /// Adds the newest spare. Returns the oldest one if it was evicted.
+    /// Adds a spare as the newest. Returns the oldest spare if it was evicted.
     pub(super) fn push_spare(&mut self, member: MemberId, slot: usize) -> Option<usize> {
         let spares = &mut self.0.entry(member).or_default().spares;
         let [older, newer] = *spares;

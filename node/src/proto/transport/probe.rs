@@ -1,10 +1,6 @@
 //! Dial probes: small packets that check whether a member is at an address before a dial that is likely to fail.
 //!
-//! An unanswered dial costs six padded packets (7.4 kB), and members that are down are redialed for a day. Dials to
-//! such members, and to addresses whose last dial failed, therefore start with a probe. The handshake follows the
-//! response. Only the requested member responds, so a reassigned address costs no handshake either. A response is
-//! not authenticated; that is left to the handshake. It is stateless and smaller than the probe, so probes are
-//! useless for amplification or memory exhaustion.
+//! An unanswered dial costs six padded packets (7.4 kB), and members that are down are redialed for a day. Dials to such members, and to addresses whose last dial failed, therefore start with a probe, and the handshake begins only once a response arrives. Only the requested member responds, so a reassigned address costs no handshake either. Responses are not authenticated; that is left to the handshake. They are stateless and smaller than the probe, so probes cannot be used for amplification or memory exhaustion.
 //!
 //! | packet | content |
 //! |---|---|
@@ -32,7 +28,7 @@ pub(super) fn id_prefix(member: &MemberId) -> Word {
     [a, b, c, d, e, f, g, h]
 }
 
-/// A dial that waits for a response to its probes.
+/// A dial awaiting a response to its probes.
 #[derive(Debug)]
 struct Probe {
     target: DialTarget,
@@ -61,7 +57,7 @@ pub(crate) struct Probes {
     pending: Vec<Probe>,
     /// Addresses to which dials are likely to fail.
     unreachable: BTreeSet<SocketAddr>,
-    /// Time at which the next dial to such an address skips the probe, in case probes are filtered.
+    /// Time after which the next dial to an unreachable address skips the probe, in case probes are filtered.
     next_bypass: Option<Instant>,
 }
 
@@ -80,7 +76,7 @@ impl Probes {
 
     /// Records that a dial to this address has failed, or that its member is down.
     pub(crate) fn mark_unreachable(&mut self, addr: SocketAddr) {
-        if self.unreachable.len() >= DOUBTFUL_MAX && !self.unreachable.contains(&addr) {
+        if self.unreachable.len() >= UNREACHABLE_ADDRS_MAX && !self.unreachable.contains(&addr) {
             // Evict a random entry, so that an attacker cannot choose which one.
             let index = self.rng.next_u64() as usize % self.unreachable.len();
             if let Some(evicted) = self.unreachable.iter().nth(index).copied() {
@@ -100,14 +96,14 @@ impl Probes {
         self.cancel(DialTarget::Member(member));
     }
 
-    /// Starts probing if a dial to this address is likely to fail. Returns `true` if it did.
+    /// Starts probing if a dial to this address is likely to fail. Returns `true` if probing was started.
     pub(super) fn start(&mut self, at: Instant, target: DialTarget, addr: SocketAddr) -> bool {
         if !self.unreachable.contains(&addr) {
             return false;
         }
-        let bypass = self.next_bypass.get_or_insert(at + DIAL_WITHOUT_KNOCK);
+        let bypass = self.next_bypass.get_or_insert(at + DIAL_PROBE_BYPASS_INTERVAL);
         if *bypass <= at {
-            *bypass = at + DIAL_WITHOUT_KNOCK;
+            *bypass = at + DIAL_PROBE_BYPASS_INTERVAL;
             return false;
         }
         let cookie = self.rng.next_u64().to_be_bytes();
@@ -119,13 +115,13 @@ impl Probes {
     pub(super) fn poll(&mut self, at: Instant, mut send: impl FnMut(SocketAddr, Vec<u8>)) -> Vec<DialTarget> {
         let mut timed_out = Vec::new();
         for probe in self.pending.iter_mut().filter(|probe| probe.due <= at) {
-            if probe.sent == KNOCKS {
+            if probe.sent == DIAL_PROBES {
                 timed_out.push(probe.target);
                 continue;
             }
             let wanted = probe.target.member().as_ref().map(id_prefix).unwrap_or_default();
             send(probe.addr, [self.words[0], wanted, probe.cookie].concat());
-            probe.due = at + KNOCK_WAIT * (1 << probe.sent);
+            probe.due = at + DIAL_PROBE_TIMEOUT * (1 << probe.sent);
             probe.sent += 1;
         }
         self.pending.retain(|probe| !timed_out.contains(&probe.target));

@@ -6,7 +6,7 @@ use super::{
     event::{CloseReason, LinkKey, StreamKey},
     link::Link,
 };
-use crate::limits::{SEND_WIDE, SEND_WINDOW, STREAM_WIDE};
+use crate::limits::{SEND_WINDOW, SEND_WINDOW_EXTRA, STREAM_WINDOW_MAX};
 use bytes::Bytes;
 use ifrit_core::Now;
 use quinn_proto::{Chunks, ReadError, SendStream, VarInt, WriteError};
@@ -15,42 +15,44 @@ use std::ops::Range;
 /// The result of reading a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Read {
-    /// This many bytes were appended.
+    /// The number of bytes appended.
     Bytes(usize),
-    /// Nothing is available now. `Readable` tells when to try again.
+    /// No data is available. Try again after a `Readable` event.
     Blocked,
-    /// The peer has finished it.
+    /// The peer has finished the stream.
     Finished,
     /// The peer has reset the stream, or the link is gone.
     Reset(Reset),
 }
 
-/// Why one half of a stream ended early.
+/// The reason why one half of a stream ended early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reset {
-    /// The peer does not accept the stream.
+    /// The peer refused the stream.
     Refused,
-    /// Cancelled, or the link is gone.
+    /// The stream was cancelled, or the link is gone.
     Dropped,
-    /// An error code of the application.
+    /// An application-defined error code.
     Code(u32),
 }
 
-/// Codes of applications start here. Lower ones are those of [`CloseReason`].
-const CODES: u64 = 1 << 32;
+/// Start of the application error code range. Lower codes belong to [`CloseReason`].
+const APP_CODE_BASE: u64 = 1 << 32;
 
 impl Reset {
     fn code(self) -> VarInt {
         match self {
             Self::Refused => CloseReason::Refused.code(),
             Self::Dropped => CloseReason::Idle.code(),
-            Self::Code(code) => VarInt::from_u64(CODES | u64::from(code)).expect("33 bits"),
+            Self::Code(code) => {
+                VarInt::from_u64(APP_CODE_BASE | u64::from(code)).expect("33 bits fit in a varint")
+            }
         }
     }
 
-    /// Decodes a peer's code. An unknown one counts as `Dropped`.
-    fn of(code: VarInt) -> Self {
-        match code.into_inner().checked_sub(CODES).map(u32::try_from) {
+    /// Decodes a peer's error code. Unknown codes map to `Dropped`.
+    fn from_code(code: VarInt) -> Self {
+        match code.into_inner().checked_sub(APP_CODE_BASE).map(u32::try_from) {
             Some(Ok(code)) => Self::Code(code),
             None if code == CloseReason::Refused.code() => Self::Refused,
             _ => Self::Dropped,
@@ -69,18 +71,17 @@ impl<'a> Stream<'a> {
         Self { connections, key }
     }
 
-    /// Appends one chunk of up to `max` bytes. The end is reported only when nothing is left to read.
+    /// Appends one chunk of up to `max` bytes. The end of the stream is reported only once all data has been read.
     pub(crate) fn read(&mut self, max: usize, into: &mut Vec<u8>) -> Read {
-        self.read_with(|chunks| next(chunks, max, into).map_or_else(|end| end, Read::Bytes))
+        self.read_with(|chunks| read_chunk(chunks, max, into).map_or_else(|end| end, Read::Bytes))
     }
 
-    /// Appends everything that has arrived, up to `max` bytes. Returns the number of bytes, and why reading stopped.
-    /// The end is reported once.
+    /// Appends all available data, up to `max` bytes. Returns the number of bytes read and the reason why reading stopped. The end of the stream is reported only once.
     pub(crate) fn read_all(&mut self, max: usize, into: &mut Vec<u8>) -> (usize, Read) {
         let mut total = 0;
         let stop = self.read_with(|chunks| {
             while total < max {
-                match next(chunks, max - total, into) {
+                match read_chunk(chunks, max - total, into) {
                     Ok(read) => total += read,
                     Err(end) => return end,
                 }
@@ -159,7 +160,7 @@ impl<'a> Stream<'a> {
         match written {
             Some(Ok(written)) => Ok(written),
             Some(Err(WriteError::Blocked)) => Ok(0),
-            Some(Err(WriteError::Stopped(code))) => Err(Reset::of(code)),
+            Some(Err(WriteError::Stopped(code))) => Err(Reset::from_code(code)),
             Some(Err(WriteError::ClosedStream)) | None => Err(Reset::Dropped),
         }
     }
@@ -169,10 +170,10 @@ impl<'a> Stream<'a> {
         self.connections.by_key(self.key.link)?;
         let stopped =
             self.connections.with(self.key.link.slot, |link| link.quic().send_stream(self.key.id).stopped());
-        stopped?.ok().flatten().map(Reset::of)
+        stopped?.ok().flatten().map(Reset::from_code)
     }
 
-    /// Ends the sending half after the bytes written so far. Does nothing if that half has already ended.
+    /// Finishes the sending half after the bytes written so far. Does nothing if that half has already ended.
     pub(crate) fn finish(&mut self) {
         self.connections.update(self.key.link, |link| link.quic().send_stream(self.key.id).finish());
     }
@@ -210,20 +211,20 @@ impl<'a> FlowControl<'a> {
         Self { connections, endpoint, link }
     }
 
-    /// Records that a stream of the peer was accepted, which may raise its stream credit.
+    /// Records that a stream from the peer was accepted, which may raise the peer's stream credit.
     pub(crate) fn on_stream_accepted(&mut self) {
         self.connections.update(self.link, Link::on_stream_accepted);
     }
 
-    /// Sets the maximum number of unread bytes from the peer, on all streams together.
+    /// Sets the maximum number of unread bytes from the peer, across all streams.
     pub(crate) fn set_receive_window(&mut self, window: u64) {
         self.connections.update(self.link, |link| link.set_receive_window(window));
     }
 
-    /// Sizes the send window for this number of streams on which the peer has granted more than the initial window.
+    /// Scales the send window to the number of streams on which the peer has granted more than the initial window.
     pub(crate) fn scale_send_window(&mut self, streams: u64) {
         if self.connections.by_key(self.link).is_some() {
-            let window = SEND_WINDOW + (streams * STREAM_WIDE).min(SEND_WIDE);
+            let window = SEND_WINDOW + (streams * STREAM_WINDOW_MAX).min(SEND_WINDOW_EXTRA);
             self.connections.with(self.link.slot, |link| link.set_send_window(window));
         }
     }
@@ -236,8 +237,8 @@ impl<'a> FlowControl<'a> {
     }
 }
 
-/// Copies the next piece, because a slice from quinn would keep a whole buffer alive.
-fn next(chunks: &mut Chunks<'_>, max: usize, into: &mut Vec<u8>) -> Result<usize, Read> {
+/// Appends the next chunk to `into`. The data is copied, because a slice from quinn would keep a whole buffer alive.
+fn read_chunk(chunks: &mut Chunks<'_>, max: usize, into: &mut Vec<u8>) -> Result<usize, Read> {
     match chunks.next(max) {
         Ok(Some(chunk)) => {
             into.extend_from_slice(&chunk.bytes);
@@ -245,6 +246,6 @@ fn next(chunks: &mut Chunks<'_>, max: usize, into: &mut Vec<u8>) -> Result<usize
         }
         Ok(None) => Err(Read::Finished),
         Err(ReadError::Blocked) => Err(Read::Blocked),
-        Err(ReadError::Reset(code)) => Err(Read::Reset(Reset::of(code))),
+        Err(ReadError::Reset(code)) => Err(Read::Reset(Reset::from_code(code))),
     }
 }

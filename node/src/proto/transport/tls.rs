@@ -1,8 +1,6 @@
-//! TLS 1.3 with certificates on both sides.
+//! TLS 1.3 with mutual authentication.
 //!
-//! A member normally shows only its own certificate. After a change of root, members with a certificate of
-//! the new root also show the cross certificate and that root. So a member that was offline and knows only
-//! the old root can learn the new one from any of them, without the CA.
+//! A member normally presents only its own certificate. After a root rotation, members with a certificate issued by the new root also present the cross certificate and the new root. This lets a member that was offline and knows only the old root learn the new root from any such peer, without contacting the CA.
 
 use crate::pki::verifier::RingVerifier;
 use ifrit_core::{
@@ -34,12 +32,12 @@ use std::{
 };
 use webpki::{EndEntityCert, KeyUsage};
 
-/// The application protocol that both sides must support.
+/// ALPN protocol identifier that both sides must support.
 const ALPN: &[u8] = b"ifrit/1";
-/// The server name used when any member may answer. Ids are longer.
-pub(super) const ANYBODY: &str = "seed";
+/// Server name used when any member is acceptable. Member ids are longer, so they cannot collide with it.
+pub(super) const ANY_MEMBER: &str = "seed";
 
-/// The last known wall clock, because TLS must not read the system's.
+/// The most recent wall-clock time. TLS must use this instead of reading the system clock.
 #[derive(Debug, Default)]
 pub(super) struct WallClock(AtomicU64);
 
@@ -59,7 +57,7 @@ impl TimeProvider for WallClock {
     }
 }
 
-/// The trusted root, and this member's identity.
+/// TLS state: the trusted root and the local identity.
 #[derive(Debug)]
 pub(super) struct Tls {
     checker: Arc<CertificateChecker>,
@@ -80,7 +78,7 @@ impl Tls {
         Ok(Self { checker, clock, provider, key })
     }
 
-    /// Trusts another root from now on. Earlier configurations keep the old one.
+    /// Replaces the trusted root. Existing configurations keep using the old root.
     pub(super) fn trust(&mut self, root: Root) -> Result<(), Error> {
         let checker =
             CertificateChecker::new(root, self.checker.me, self.clock.clone(), self.provider.clone())?;
@@ -88,32 +86,32 @@ impl Tls {
         Ok(())
     }
 
-    /// The member that a certificate belongs to.
+    /// Returns the id of the member that `certificate` was issued to.
     pub(super) fn id_of(&self, certificate: &[u8]) -> Option<MemberId> {
         let parse = |root: &Root| Certificate::parse(certificate, root).ok().map(|leaf| leaf.id);
-        parse(&self.checker.trusted.root).or_else(|| parse(&self.learned()?))
+        parse(&self.checker.trusted.root).or_else(|| parse(&self.learned_root()?))
     }
 
-    /// A successor of the trusted root that a peer has shown.
-    pub(super) fn learned(&self) -> Option<Root> {
+    /// Returns the successor of the trusted root, if a peer has presented one.
+    pub(super) fn learned_root(&self) -> Option<Root> {
         self.checker.learned.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The certificates to show.
+    /// Returns the certificate chain to present to peers.
     fn chain(&self, certificate: &[u8]) -> Vec<CertificateDer<'static>> {
         let root = &self.checker.trusted.root;
         let leaf = Certificate::parse(certificate, root);
         let mut chain = vec![owned(certificate)];
-        if let Some(former) = root.former().filter(|_| leaf.is_ok_and(|leaf| !leaf.is_issued_by_former()))
-            && former.until + allowance(root) >= self.clock.get()
+        if let Some(former) = root.former()
+            && leaf.is_ok_and(|leaf| !leaf.is_issued_by_former())
+            && former.until + max_clock_skew(root) >= self.clock.get()
         {
             chain.extend([owned(former.cross()), owned(root.der())]);
         }
         chain
     }
 
-    /// For dialing. No server name is sent, and no session is resumed, because resumption would skip the
-    /// certificate checks.
+    /// Builds the configuration for outgoing connections. SNI is disabled, and so is session resumption, which would skip certificate verification.
     pub(super) fn client(&self, certificate: &[u8]) -> Result<QuicClientConfig, Error> {
         let builder = ClientConfig::builder_with_details(self.provider.clone(), self.clock.clone());
         let mut config = builder
@@ -127,7 +125,7 @@ impl Tls {
         QuicClientConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
     }
 
-    /// For accepting. A client certificate is required; there are no session tickets and no early data.
+    /// Builds the configuration for incoming connections. A client certificate is required; session tickets and early data are disabled.
     pub(super) fn server(&self, certificate: &[u8]) -> Result<QuicServerConfig, Error> {
         let builder = ServerConfig::builder_with_details(self.provider.clone(), self.clock.clone());
         let mut config = builder
@@ -146,7 +144,7 @@ fn owned(certificate: &[u8]) -> CertificateDer<'static> {
     CertificateDer::from(certificate.to_vec())
 }
 
-/// One cipher suite and one group: all members support them, and an attacker has no choice.
+/// Returns a provider with a single cipher suite and key exchange group. All members support both, and an attacker cannot force a downgrade.
 pub(crate) fn provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![suites::cipher_suite::TLS13_AES_128_GCM_SHA256],
@@ -155,11 +153,11 @@ pub(crate) fn provider() -> CryptoProvider {
     }
 }
 
-/// A root in the form that webpki needs.
+/// A root together with its webpki trust anchors.
 #[derive(Debug)]
 struct TrustedRoots {
     root: Root,
-    /// The root, and for a time also the former one. A certificate names its issuer.
+    /// Anchors for the current root and, temporarily, the former root. A certificate's issuer selects the anchor.
     anchors: Vec<TrustAnchor<'static>>,
 }
 
@@ -171,11 +169,11 @@ impl TrustedRoots {
     }
 }
 
-/// Checks a peer's certificate: issued by this network's root, valid now, and of the expected member.
+/// Verifies that a peer's certificate was issued by this network's root, is currently valid and belongs to the expected member.
 #[derive(Debug)]
 struct CertificateChecker {
     trusted: TrustedRoots,
-    /// A successor of the root that was needed to accept a peer's certificate.
+    /// Successor of the trusted root, learned while verifying a peer's certificate.
     learned: Mutex<Option<Root>>,
     me: MemberId,
     clock: Arc<WallClock>,
@@ -192,7 +190,7 @@ impl CertificateChecker {
         Ok(Self { trusted: TrustedRoots::new(root)?, learned: Mutex::default(), me, clock, provider })
     }
 
-    /// Cheap checks come first, the signature last.
+    /// Verifies a certificate chain and returns the peer's id. Cheap checks run before signature verification.
     fn check(
         &self,
         leaf: &CertificateDer<'_>,
@@ -200,28 +198,29 @@ impl CertificateChecker {
         usage: KeyUsage,
     ) -> Result<MemberId, Error> {
         if !matches!(chain, [] | [_, _]) {
-            return Err(refused(
-                "the chain is neither a leaf alone nor one with the root that follows another",
+            return Err(invalid_certificate(
+                "invalid chain: expected a leaf, optionally followed by a cross certificate and a new root",
             ));
         }
         match (Certificate::parse(leaf, &self.trusted.root), chain) {
-            (Ok(certificate), _) => self.check_by(&self.trusted, leaf, &certificate, usage),
+            (Ok(certificate), _) => self.check_against(&self.trusted, leaf, &certificate, usage),
             (Err(ProfileError::UnknownRoot), [cross, root]) => {
-                let ours = &self.trusted.root;
-                let next = ours.successor(&[root, ours.der(), cross].concat(), &RingVerifier);
-                let next =
-                    TrustedRoots::new(next.ok_or_else(|| refused(&ProfileError::UnknownRoot.to_string()))?)?;
+                let current = &self.trusted.root;
+                let next = current.successor(&[root, current.der(), cross].concat(), &RingVerifier);
+                let next = TrustedRoots::new(
+                    next.ok_or_else(|| invalid_certificate(&ProfileError::UnknownRoot.to_string()))?,
+                )?;
                 let certificate = Certificate::parse(leaf, &next.root);
-                let certificate = certificate.map_err(|error| refused(&error.to_string()))?;
-                let id = self.check_by(&next, leaf, &certificate, usage)?;
+                let certificate = certificate.map_err(|error| invalid_certificate(&error.to_string()))?;
+                let id = self.check_against(&next, leaf, &certificate, usage)?;
                 *self.learned.lock().unwrap_or_else(PoisonError::into_inner) = Some(next.root);
                 Ok(id)
             }
-            (Err(error), _) => Err(refused(&error.to_string())),
+            (Err(error), _) => Err(invalid_certificate(&error.to_string())),
         }
     }
 
-    fn check_by(
+    fn check_against(
         &self,
         trusted: &TrustedRoots,
         leaf: &CertificateDer<'_>,
@@ -229,10 +228,10 @@ impl CertificateChecker {
         usage: KeyUsage,
     ) -> Result<MemberId, Error> {
         if certificate.id == self.me {
-            return Err(refused("this is my own certificate"));
+            return Err(invalid_certificate("peer presented this member's own certificate"));
         }
-        let time = self.time_within(certificate)?;
-        let leaf = EndEntityCert::try_from(leaf).map_err(|error| refused(&error.to_string()))?;
+        let time = self.verification_time(certificate)?;
+        let leaf = EndEntityCert::try_from(leaf).map_err(|error| invalid_certificate(&error.to_string()))?;
         leaf.verify_for_usage(
             &[webpki::ring::ECDSA_P256_SHA256],
             &trusted.anchors,
@@ -242,18 +241,17 @@ impl CertificateChecker {
             None,
             None,
         )
-        .map_err(|error| refused(&error.to_string()))?;
+        .map_err(|error| invalid_certificate(&error.to_string()))?;
         Ok(certificate.id)
     }
 
-    /// The time to give to webpki. Since webpki has no tolerance for wrong clocks, this moves the current
-    /// time into the certificate's validity, by at most the network's tolerance.
-    fn time_within(&self, certificate: &Certificate) -> Result<UnixTime, Error> {
+    /// Returns the time to pass to webpki. Since webpki does not tolerate clock skew, the current time is clamped to the certificate's validity period, moving it by at most the network's maximum clock skew.
+    fn verification_time(&self, certificate: &Certificate) -> Result<UnixTime, Error> {
         let now = self.clock.get();
-        if !certificate.is_current(now, allowance(&self.trusted.root)) {
-            let ended = now > certificate.not_after;
-            let why = if ended { CertificateError::Expired } else { CertificateError::NotValidYet };
-            return Err(Error::InvalidCertificate(why));
+        if !certificate.is_current(now, max_clock_skew(&self.trusted.root)) {
+            let is_expired = now > certificate.not_after;
+            let error = if is_expired { CertificateError::Expired } else { CertificateError::NotValidYet };
+            return Err(Error::InvalidCertificate(error));
         }
         Ok(unix(now.clamp(certificate.not_before, certificate.not_after)))
     }
@@ -268,7 +266,7 @@ impl CertificateChecker {
     }
 }
 
-fn allowance(root: &Root) -> Duration {
+fn max_clock_skew(root: &Root) -> Duration {
     Duration::from_secs(u64::from(root.params.max_clock_skew_s))
 }
 
@@ -278,11 +276,11 @@ fn anchor(root: &Root) -> Result<TrustAnchor<'static>, Error> {
     Ok(anchor.to_owned())
 }
 
-fn refused(why: &str) -> Error {
+fn invalid_certificate(reason: &str) -> Error {
     Error::InvalidCertificate(CertificateError::Other(rustls::OtherError(Arc::from(Box::<
         dyn std::error::Error + Send + Sync,
     >::from(
-        why.to_owned()
+        reason.to_owned()
     )))))
 }
 
@@ -301,7 +299,7 @@ impl ServerCertVerifier for CertificateChecker {
     ) -> Result<ServerCertVerified, Error> {
         let id = self.check(leaf, chain, KeyUsage::server_auth())?;
         let name = name.to_str();
-        if name != ANYBODY && MemberId::from_base32(&name) != Ok(id) {
+        if name != ANY_MEMBER && MemberId::from_base32(&name) != Ok(id) {
             return Err(Error::InvalidCertificate(CertificateError::NotValidForName));
         }
         Ok(ServerCertVerified::assertion())

@@ -8,7 +8,7 @@ use crate::world::{
 };
 use core::time::Duration;
 use ifrit_core::{MemberId, Mono};
-use ifrit_node::limits::{KNOCK_WAIT, KNOCKS};
+use ifrit_node::limits::{DIAL_PROBE_TIMEOUT, DIAL_PROBES};
 
 /// Number of handshake flights: the dialer's hello, the acceptor's hello and the dialer's certificate.
 const FLIGHTS: u8 = 3;
@@ -130,12 +130,12 @@ impl Net {
     /// Sends a dial probe. The handshake starts once the probe gets a response.
     fn send_dial_probe(&mut self, schedule: &mut Schedule, node: usize, mut dial: Dial) {
         let now = schedule.now();
-        if dial.probes == KNOCKS {
+        if dial.probes == DIAL_PROBES {
             return schedule_link_event(schedule, node, now, LinkEvent::DialFailed(dial.into()));
         }
         self.endpoints[node].sent += PROBE_BYTES;
         let count = dial.count << 8 | u64::from(dial.probes) << 4 | 8;
-        let timeout = KNOCK_WAIT * (1 << dial.probes);
+        let timeout = DIAL_PROBE_TIMEOUT * (1 << dial.probes);
         dial.probes += 1;
         let listener = dial.target.filter(|target| dial.is_expected && schedule.is_running(*target));
         let mut at = now + timeout;

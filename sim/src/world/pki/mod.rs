@@ -177,7 +177,7 @@ impl Pki {
         let patience_ms = u32::try_from(patience.as_millis()).expect("patience fits in u32 milliseconds");
         let params = NetworkParams { patience_ms, ..*self.params() };
         let (from, to) = (self.root().not_before, WALL_START + VALIDITY * 2);
-        let next = self.authority.succeed_with(&params, self.next.clone(), from, to, until);
+        let next = self.authority.successor_with(&params, self.next.clone(), from, to, until);
         next.expect("validity dates are consistent")
     }
 
@@ -187,7 +187,7 @@ impl Pki {
     /// Panics if `until` is before the start of the world.
     pub fn succeed_by(&self, key: P256Signer, until: Wall) -> Authority {
         let (from, to) = (self.root().not_before, WALL_START + VALIDITY * 2);
-        self.authority.succeed(key, from, to, until).expect("validity dates are consistent")
+        self.authority.successor(key, from, to, until).expect("validity dates are consistent")
     }
 
     /// Signs a revocation list with the given sequence number. Listed members stay revoked until the last certificate expires.

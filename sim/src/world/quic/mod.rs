@@ -112,7 +112,7 @@ impl QuicNode {
 
     /// Sends a frame as if it came from the node's core.
     pub(super) fn send_frame(&mut self, now: Now, to: MemberId, lane: Lane, frame: &[u8]) {
-        self.with(|node| node.send_as_is(now, to, lane, frame));
+        self.with(|node| node.send_raw(now, to, lane, frame));
     }
 
     /// Returns the node's next action.

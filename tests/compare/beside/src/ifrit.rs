@@ -66,7 +66,7 @@ async fn lie(client: &Client, dir: &Path) -> Result<()> {
     for lie in lies {
         let lie = lie.sign(&root.params, &mut signer);
         for to in links.iter().filter(|to| **to != lie.accused) {
-            client.send_as_is(*to, lie.frame()).await?;
+            client.send_raw(*to, lie.frame()).await?;
         }
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use crate::{Contender, MESSAGE, certs};
 use anyhow::Result;
-use ifrit_tokio::ifrit_node::limits::{LINK_WINDOW, SEND_WINDOW, STREAM_WIDE, STREAM_WINDOW};
+use ifrit_tokio::ifrit_node::limits::{LINK_WINDOW, SEND_WINDOW, STREAM_WINDOW_MAX, STREAM_WINDOW};
 use quinn::{
     ClientConfig, Connection, Endpoint, RecvStream, SendStream, ServerConfig, TransportConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
@@ -36,7 +36,7 @@ fn transport() -> Arc<TransportConfig> {
         .stream_receive_window(STREAM_WINDOW.into())
         // Matches the window of an Ifrit link while the application is reading one stream.
         .receive_window((LINK_WINDOW + STREAM_WINDOW).into())
-        .send_window(SEND_WINDOW + STREAM_WIDE)
+        .send_window(SEND_WINDOW + STREAM_WINDOW_MAX)
         .mtu_discovery_config(None);
     Arc::new(config)
 }

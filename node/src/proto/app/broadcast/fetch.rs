@@ -1,92 +1,97 @@
-//! The missing broadcasts of one run: who offers them, who was asked, and what waits for earlier ones.
+//! Fetch state of one run: neighbours' offers, outstanding requests, and broadcasts buffered out of order.
 
 use super::peer::PeerState;
 use ifrit_core::{MemberId, Mono, records::BroadcastMessage};
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
-/// What a neighbour offers of the run.
+/// The range of sequence numbers that a neighbour offers.
 #[derive(Debug)]
 pub(super) struct Offer {
     pub(super) range: Range<u64>,
-    /// Earlier offers have lower numbers, and are used first.
+    /// Arrival order. Earlier offers have lower values and are preferred.
     pub(super) order: u64,
 }
 
-/// One broadcast requested from one neighbour. Streams are reliable, so no request is repeated.
+/// A request to one neighbour for one broadcast. Streams are reliable, so requests are never retransmitted.
 #[derive(Debug)]
 pub(super) struct BodyRequest {
     pub(super) peer: MemberId,
     at: Mono,
-    /// Whether the neighbour was too slow, and that was counted as a fault.
-    pub(super) blamed: bool,
+    /// Whether the request has timed out and been counted as a fault against the neighbour.
+    pub(super) is_overdue: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Fetch {
     pub(super) offers: BTreeMap<MemberId, Offer>,
-    pub(super) asks: BTreeMap<u64, Vec<BodyRequest>>,
-    /// Verified broadcasts that arrived before earlier ones.
-    pub(super) waiting: BTreeMap<u64, BroadcastMessage>,
-    /// Since when later broadcasts wait only because of a gap.
-    pub(super) blocked: Option<Mono>,
-    /// How often a part of that gap was skipped, because a neighbour offered a later part.
-    pub(super) islands: u8,
-    /// When to continue without new input.
+    pub(super) requests: BTreeMap<u64, Vec<BodyRequest>>,
+    /// Verified broadcasts that arrived out of order.
+    pub(super) buffered: BTreeMap<u64, BroadcastMessage>,
+    /// Time since which the buffered broadcasts have been blocked solely by a gap.
+    pub(super) blocked_since: Option<Mono>,
+    /// Number of times part of the current gap was skipped because a neighbour offered a later part.
+    pub(super) partial_skips: u8,
+    /// Time at which to resume if no new input arrives.
     pub(super) timer: Option<Mono>,
 }
 
 impl Fetch {
-    /// The lowest number from `from` on that a neighbour offers.
-    pub(super) fn next_offered(&self, from: u64, of: impl Fn(&MemberId) -> bool) -> Option<u64> {
-        let open = self.offers.iter().filter(|(peer, offer)| offer.range.end > from && of(peer));
+    /// Returns the lowest sequence number, at or after `from`, offered by a neighbour that passes `filter`.
+    pub(super) fn next_offered(&self, from: u64, filter: impl Fn(&MemberId) -> bool) -> Option<u64> {
+        let open = self.offers.iter().filter(|(peer, offer)| offer.range.end > from && filter(peer));
         open.map(|(_, offer)| offer.range.start.max(from)).min()
     }
 
-    pub(super) fn ask(&mut self, now: Mono, sequence: u64, peer: MemberId) {
-        self.asks.entry(sequence).or_default().push(BodyRequest { peer, at: now, blamed: false });
+    pub(super) fn request(&mut self, now: Mono, sequence: u64, peer: MemberId) {
+        self.requests.entry(sequence).or_default().push(BodyRequest { peer, at: now, is_overdue: false });
     }
 
-    pub(super) fn was_asked(&self, sequence: u64, peer: &MemberId) -> bool {
-        self.asks.get(&sequence).is_some_and(|asks| asks.iter().any(|ask| ask.peer == *peer))
+    pub(super) fn was_requested(&self, sequence: u64, peer: &MemberId) -> bool {
+        self.requests
+            .get(&sequence)
+            .is_some_and(|requests| requests.iter().any(|request| request.peer == *peer))
     }
 
     /// Withdraws a request.
-    pub(super) fn unask(&mut self, sequence: u64, peer: &MemberId) -> Option<BodyRequest> {
-        let asks = self.asks.get_mut(&sequence)?;
-        let at = asks.iter().position(|ask| ask.peer == *peer)?;
-        let ask = asks.swap_remove(at);
-        if asks.is_empty() {
-            self.asks.remove(&sequence);
+    pub(super) fn remove_request(&mut self, sequence: u64, peer: &MemberId) -> Option<BodyRequest> {
+        let requests = self.requests.get_mut(&sequence)?;
+        let at = requests.iter().position(|request| request.peer == *peer)?;
+        let request = requests.swap_remove(at);
+        if requests.is_empty() {
+            self.requests.remove(&sequence);
         }
-        Some(ask)
+        Some(request)
     }
 
     /// Withdraws all requests to a peer except those in `keep`.
-    pub(super) fn unask_all(&mut self, peer: &MemberId, keep: &Range<u64>) -> Vec<BodyRequest> {
-        let mine: Vec<_> = self.asks.keys().copied().filter(|sequence| !keep.contains(sequence)).collect();
-        mine.into_iter().filter_map(|sequence| self.unask(sequence, peer)).collect()
+    pub(super) fn remove_requests(&mut self, peer: &MemberId, keep: &Range<u64>) -> Vec<BodyRequest> {
+        let sequences: Vec<_> =
+            self.requests.keys().copied().filter(|sequence| !keep.contains(sequence)).collect();
+        sequences.into_iter().filter_map(|sequence| self.remove_request(sequence, peer)).collect()
     }
 
-    /// When the last request for `sequence` is overdue; `None` if there is none. A request for the next
-    /// broadcast is overdue after `patience`. Others are overdue only if their peer has sent nothing for that
-    /// long.
-    pub(super) fn late_at(
+    /// Returns the time at which all requests for `sequence` are overdue, or `None` if there are no requests.
+    ///
+    /// A request for the next broadcast is overdue after `timeout`. Any other request is overdue only once its peer has also been silent for that long.
+    pub(super) fn overdue_at(
         &self,
         sequence: u64,
         is_next: bool,
-        patience: Duration,
+        timeout: Duration,
         peers: &BTreeMap<MemberId, PeerState>,
     ) -> Option<Mono> {
-        let late = |ask: &BodyRequest| {
-            let gave = peers.get(&ask.peer).map_or(ask.at, |peer| peer.gave);
-            (if is_next { ask.at } else { ask.at.max(gave) }) + patience
+        let deadline = |request: &BodyRequest| {
+            let last_response = peers.get(&request.peer).map_or(request.at, |peer| peer.last_response);
+            (if is_next { request.at } else { request.at.max(last_response) }) + timeout
         };
-        self.asks.get(&sequence)?.iter().map(late).max()
+        self.requests.get(&sequence)?.iter().map(deadline).max()
     }
 
-    /// The neighbours whose request for `sequence` is overdue. Each is returned once.
-    pub(super) fn blame(&mut self, sequence: u64) -> Vec<MemberId> {
-        let asks = self.asks.get_mut(&sequence).into_iter().flatten();
-        asks.filter_map(|ask| (!std::mem::replace(&mut ask.blamed, true)).then_some(ask.peer)).collect()
+    /// Marks the requests for `sequence` as overdue and returns the peers of those not already marked.
+    pub(super) fn mark_overdue(&mut self, sequence: u64) -> Vec<MemberId> {
+        let requests = self.requests.get_mut(&sequence).into_iter().flatten();
+        requests
+            .filter_map(|request| (!std::mem::replace(&mut request.is_overdue, true)).then_some(request.peer))
+            .collect()
     }
 }

@@ -1,8 +1,6 @@
-//! The frames on a relay stream. The side that opened the stream sends announcements and broadcasts, the
-//! other side sends requests.
+//! Relay stream framing. The stream's initiator sends announcements and broadcasts; the acceptor sends requests.
 //!
-//! A frame is a tag (u8), a length (u32) and its content. Unknown tags are skipped, because a later version
-//! may use them.
+//! A frame consists of a tag (u8), a length (u32) and a payload. Unknown tags are skipped for forward compatibility.
 
 use ifrit_core::{
     MemberId,
@@ -16,52 +14,50 @@ const TAG_AGAIN: u8 = 4;
 const TAG_TIPS: u8 = 5;
 const TAG_UNKNOWN: u8 = 6;
 
-const HEAD: usize = 5;
+const HEADER_LEN: usize = 5;
 
-/// One frame.
+/// A frame on a relay stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RelayFrame {
-    /// Announces the broadcasts `first..next` of a run, all of which this member has delivered. Also tells
-    /// which ones it no longer has.
-    Range { of: RunId, first: u64, next: u64, tip: Tip },
-    /// One broadcast as its author signed it.
+    /// Announces that the sender has delivered broadcasts `first..next` of a run and no longer stores any before `first`.
+    Range { run_id: RunId, first: u64, next: u64, tip: Tip },
+    /// A single broadcast, as signed by its author.
     Body(Vec<u8>),
     /// Requests `count` broadcasts of a run, starting at `from`.
-    Pull { of: RunId, from: u64, count: u32 },
-    /// Requests all announcements again, because some had no room.
+    Pull { run_id: RunId, from: u64, count: u32 },
+    /// Requests that all announcements be resent, because the receiver had to drop some.
     Again,
-    /// Names the last broadcasts of some runs, which the neighbour probably has by now. At most [`TIPS_MAX`].
+    /// Tips of up to [`TIPS_MAX`] runs, identifying broadcasts that the neighbour probably already has.
     Tips(Vec<Tip>),
-    /// Requests the announcements of runs whose last broadcasts it does not know.
+    /// Requests announcements for the runs whose tips the sender does not recognise.
     Unknown(Vec<Tip>),
 }
 
-/// Tips in a frame: as many as fit the packet of a ping.
+/// Maximum number of tips per frame, chosen so that the frame fits in the same packet as a ping.
 pub(super) const TIPS_MAX: usize = 128;
 
-/// The first bytes of the hash of the last broadcast of a range; zeros if it is empty. Two different tips for
-/// one number mean that the author has signed two broadcasts with it.
+/// Hash prefix of the last broadcast in a range, or all zeros if the range is empty. Two different tips for the same sequence number indicate equivocation.
 pub(crate) type Tip = [u8; 8];
 
-/// The bytes are not a frame, whatever follows.
+/// Error returned for bytes that cannot be the start of a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
 impl RelayFrame {
-    /// Size of an announcement.
-    pub(crate) const RANGE_BYTES: usize = HEAD + 32 + 3 * 8 + size_of::<Tip>();
+    /// Encoded size of an announcement.
+    pub(crate) const RANGE_BYTES: usize = HEADER_LEN + 32 + 3 * 8 + size_of::<Tip>();
 
-    /// As it travels.
+    /// Encodes the frame in wire format.
     pub(crate) fn encode(&self) -> Vec<u8> {
         match self {
-            Self::Range { of, first, next, tip } => {
-                let numbers = [of.run, *first, *next].map(u64::to_be_bytes).concat();
-                join(TAG_RANGE, &[&of.author.0, &numbers, tip])
+            Self::Range { run_id, first, next, tip } => {
+                let numbers = [run_id.run, *first, *next].map(u64::to_be_bytes).concat();
+                join(TAG_RANGE, &[&run_id.author.0, &numbers, tip])
             }
             Self::Body(bytes) => join(TAG_BODY, &[bytes]),
-            Self::Pull { of, from, count } => {
-                let numbers = [of.run, *from].map(u64::to_be_bytes).concat();
-                join(TAG_PULL, &[&of.author.0, &numbers, &count.to_be_bytes()])
+            Self::Pull { run_id, from, count } => {
+                let numbers = [run_id.run, *from].map(u64::to_be_bytes).concat();
+                join(TAG_PULL, &[&run_id.author.0, &numbers, &count.to_be_bytes()])
             }
             Self::Again => join(TAG_AGAIN, &[]),
             Self::Tips(tips) => join(TAG_TIPS, &[tips.as_flattened()]),
@@ -69,7 +65,7 @@ impl RelayFrame {
         }
     }
 
-    /// `None` for an unknown tag.
+    /// Parses a frame's payload. Returns `Ok(None)` if the tag is unknown.
     fn parse(tag: u8, content: &[u8]) -> Result<Option<Self>, Malformed> {
         let parsed = match tag {
             TAG_RANGE => parse_range(content),
@@ -84,26 +80,26 @@ impl RelayFrame {
     }
 }
 
-/// Received bytes that are not decoded yet.
+/// Incremental frame decoder.
 #[derive(Debug, Default)]
 pub(crate) struct FrameReader {
     bytes: Vec<u8>,
-    /// How many of them are decoded.
-    taken: usize,
+    /// Number of buffered bytes already decoded.
+    consumed: usize,
 }
 
 impl FrameReader {
-    /// The buffer to append to.
+    /// Returns the buffer to which received bytes should be appended.
     pub(crate) fn fill(&mut self) -> &mut Vec<u8> {
-        self.bytes.drain(..std::mem::take(&mut self.taken));
+        self.bytes.drain(..std::mem::take(&mut self.consumed));
         &mut self.bytes
     }
 
-    /// The next frame; `None` while it is incomplete. Never waits for more than the largest broadcast.
+    /// Returns the next frame, or `None` if it is incomplete. Frames longer than the largest broadcast are rejected without waiting for their payload.
     pub(crate) fn next(&mut self) -> Result<Option<RelayFrame>, Malformed> {
         loop {
-            let waiting = &self.bytes[self.taken..];
-            let Some((head, rest)) = waiting.split_first_chunk::<HEAD>() else { return Ok(None) };
+            let unread = &self.bytes[self.consumed..];
+            let Some((head, rest)) = unread.split_first_chunk::<HEADER_LEN>() else { return Ok(None) };
             let [tag, len @ ..] = *head;
             let len = u32::from_be_bytes(len) as usize;
             if len > BroadcastMessage::MAX {
@@ -111,7 +107,7 @@ impl FrameReader {
             }
             let Some(content) = rest.get(..len) else { return Ok(None) };
             let frame = RelayFrame::parse(tag, content)?;
-            self.taken += HEAD + len;
+            self.consumed += HEADER_LEN + len;
             if frame.is_some() {
                 return Ok(frame);
             }
@@ -121,26 +117,28 @@ impl FrameReader {
 
 fn join(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let len: usize = parts.iter().map(|part| part.len()).sum();
-    let mut out = Vec::with_capacity(HEAD + len);
+    let mut out = Vec::with_capacity(HEADER_LEN + len);
     out.push(tag);
     out.extend((len as u32).to_be_bytes());
-    parts.iter().for_each(|part| out.extend_from_slice(part));
+    for part in parts {
+        out.extend_from_slice(part);
+    }
     out
 }
 
 fn parse_range(content: &[u8]) -> Option<RelayFrame> {
-    let (of, rest) = parse_run(content)?;
+    let (run_id, rest) = parse_run(content)?;
     let (first, rest) = rest.split_first_chunk()?;
     let (next, rest) = rest.split_first_chunk()?;
     let (first, next) = (u64::from_be_bytes(*first), u64::from_be_bytes(*next));
-    (first <= next).then_some(RelayFrame::Range { of, first, next, tip: rest.try_into().ok()? })
+    (first <= next).then_some(RelayFrame::Range { run_id, first, next, tip: rest.try_into().ok()? })
 }
 
 fn parse_pull(content: &[u8]) -> Option<RelayFrame> {
-    let (of, rest) = parse_run(content)?;
+    let (run_id, rest) = parse_run(content)?;
     let (from, rest) = rest.split_first_chunk()?;
     let count = u32::from_be_bytes(rest.try_into().ok()?);
-    Some(RelayFrame::Pull { of, from: u64::from_be_bytes(*from), count })
+    Some(RelayFrame::Pull { run_id, from: u64::from_be_bytes(*from), count })
 }
 
 fn parse_tips(content: &[u8]) -> Option<Vec<Tip>> {
@@ -160,11 +158,11 @@ mod tests {
     use proptest::prelude::*;
 
     fn frames() -> Vec<RelayFrame> {
-        let of = RunId { author: MemberId([7; 32]), run: 9 };
+        let run_id = RunId { author: MemberId([7; 32]), run: 9 };
         vec![
-            RelayFrame::Range { of, first: 3, next: 5, tip: [1; 8] },
+            RelayFrame::Range { run_id, first: 3, next: 5, tip: [1; 8] },
             RelayFrame::Body(vec![1, 2, 3]),
-            RelayFrame::Pull { of, from: 4, count: 32 },
+            RelayFrame::Pull { run_id, from: 4, count: 32 },
             RelayFrame::Again,
             RelayFrame::Tips(vec![[1; 8], [2; 8]]),
             RelayFrame::Unknown(vec![[3; 8]]),
@@ -172,15 +170,15 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_out_as_they_went_in_however_they_are_cut() {
-        let unknown = join(99, &[b"of a later version"]);
+    fn frames_round_trip_with_any_chunk_size() {
+        let unknown = join(99, &[b"from a future version"]);
         let bytes: Vec<u8> =
             frames().iter().flat_map(|frame| [frame.encode(), unknown.clone()].concat()).collect();
         for step in [1, 7, bytes.len()] {
             let (mut reader, mut out) = (FrameReader::default(), Vec::new());
             for chunk in bytes.chunks(step) {
                 reader.fill().extend_from_slice(chunk);
-                while let Some(frame) = reader.next().expect("well-formed") {
+                while let Some(frame) = reader.next().expect("frame should be well-formed") {
                     out.push(frame);
                 }
             }
@@ -190,22 +188,22 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_frame_is_seen_before_it_is_waited_for() {
+    fn malformed_frames_are_rejected_early() {
         let too_long = [&[TAG_BODY][..], &(BroadcastMessage::MAX as u32 + 1).to_be_bytes()].concat();
-        let of = RunId { author: MemberId([7; 32]), run: 9 };
-        let backwards = RelayFrame::Range { of, first: 5, next: 4, tip: [0; 8] }.encode();
-        let mut short = RelayFrame::Pull { of, from: 4, count: 32 }.encode();
+        let run_id = RunId { author: MemberId([7; 32]), run: 9 };
+        let backwards = RelayFrame::Range { run_id, first: 5, next: 4, tip: [0; 8] }.encode();
+        let mut short = RelayFrame::Pull { run_id, from: 4, count: 32 }.encode();
         short[4] -= 1;
         let too_many = RelayFrame::Tips(vec![[0; 8]; TIPS_MAX + 1]).encode();
         for bytes in [too_long, backwards, short, too_many] {
-            assert_eq!(FrameReader { bytes, taken: 0 }.next(), Err(Malformed));
+            assert_eq!(FrameReader { bytes, consumed: 0 }.next(), Err(Malformed));
         }
     }
 
     proptest! {
         #[test]
-        fn no_bytes_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
-            let mut reader = FrameReader { bytes, taken: 0 };
+        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+            let mut reader = FrameReader { bytes, consumed: 0 };
             while let Ok(Some(_)) = reader.next() {}
         }
     }

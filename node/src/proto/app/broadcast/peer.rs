@@ -1,4 +1,4 @@
-//! One neighbour: what to send to it, and what was requested from it.
+//! Per-neighbour state: queued output and outstanding requests.
 
 use super::frame::{TIPS_MAX, Tip};
 use crate::limits::*;
@@ -8,38 +8,38 @@ use std::{
     time::Duration,
 };
 
-/// Something that a neighbour has requested.
+/// A queued response to a neighbour's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Upload {
     Body(RunId, u64),
-    /// The requested broadcasts are not available; send the range that is.
+    /// An announcement of the available range, sent when the requested broadcasts are unavailable.
     Range(RunId),
 }
 
-/// A queue that lists each run once.
+/// A FIFO queue of runs without duplicates.
 #[derive(Debug, Default)]
-struct Runs {
+struct RunQueue {
     order: VecDeque<RunId>,
     listed: BTreeSet<RunId>,
 }
 
-impl Runs {
-    fn push(&mut self, of: RunId) {
-        if self.listed.insert(of) {
-            self.order.push_back(of);
+impl RunQueue {
+    fn push(&mut self, run_id: RunId) {
+        if self.listed.insert(run_id) {
+            self.order.push_back(run_id);
         }
     }
 
-    fn remove(&mut self, of: RunId) {
-        if self.listed.remove(&of) {
-            self.order.retain(|listed| *listed != of);
+    fn remove(&mut self, run_id: RunId) {
+        if self.listed.remove(&run_id) {
+            self.order.retain(|listed| *listed != run_id);
         }
     }
 
     fn pop(&mut self) -> Option<RunId> {
-        let of = self.order.pop_front()?;
-        self.listed.remove(&of);
-        Some(of)
+        let run_id = self.order.pop_front()?;
+        self.listed.remove(&run_id);
+        Some(run_id)
     }
 
     fn is_empty(&self) -> bool {
@@ -50,130 +50,131 @@ impl Runs {
 #[derive(Debug)]
 pub(super) struct PeerState {
     /// Runs to announce.
-    untold: Runs,
-    /// Runs to name in the packet of the next ping.
-    unnamed: Runs,
-    /// Whether that packet is about to leave.
-    is_pinged: bool,
-    /// Broadcasts that it has named, and that are unknown here.
+    pending_ranges: RunQueue,
+    /// Runs whose tips will be piggybacked on the next ping.
+    pending_tips: RunQueue,
+    /// Whether a ping is about to be sent, so that the pending tips should be flushed.
+    should_send_tips: bool,
+    /// Tips received from the peer that match no stored broadcast.
     pub(super) unknown: Vec<Tip>,
-    /// What it has requested, in that order.
+    /// Responses queued for the peer, in request order.
     pub(super) uploads: VecDeque<Upload>,
     pub(super) uploaded: TokenBucket,
-    /// Requests to send to it.
+    /// Requests queued for the peer.
     pub(super) pulls: VecDeque<(RunId, u64)>,
-    /// Whether to request all its announcements again.
-    pub(super) again: bool,
-    /// Whether some of its announcements had no room.
+    /// Whether to request that the peer resend all announcements.
+    pub(super) needs_resync: bool,
+    /// Whether any of the peer's announcements were dropped for lack of capacity.
     pub(super) overflowed: bool,
-    /// Runs of which it has more than this member.
+    /// Number of runs in which the peer is ahead of the local member.
     pub(super) offers: usize,
-    /// Open requests to it.
-    pub(super) asked: usize,
-    /// Requests that it did not answer in time, since its last answer.
+    /// Number of outstanding requests to the peer.
+    pub(super) in_flight: usize,
+    /// Number of requests that have timed out since the peer's last response.
     pub(super) faults: u32,
-    /// The time of its last answer.
-    pub(super) gave: Mono,
-    /// Requests that only check whether an author has signed two bodies.
-    pub(super) doubts: u32,
-    /// Until when it is ignored, and for how long the next time.
-    pub(super) deaf_until: Option<Mono>,
-    deaf_next: Duration,
-    /// Before this time it does not get all announcements again.
-    pub(super) retell_at: Mono,
-    pub(super) retell: bool,
+    /// Time of the peer's last response.
+    pub(super) last_response: Mono,
+    /// Number of requests sent solely to check for equivocation.
+    pub(super) equivocation_checks: u32,
+    /// Time until which the peer is ignored.
+    pub(super) ignored_until: Option<Mono>,
+    ignore_backoff: Duration,
+    /// Earliest time at which all announcements may be resent to the peer.
+    pub(super) resend_at: Mono,
+    pub(super) is_resend_pending: bool,
 }
 
 impl PeerState {
     pub(super) fn new() -> Self {
         Self {
-            untold: Runs::default(),
-            unnamed: Runs::default(),
-            is_pinged: false,
+            pending_ranges: RunQueue::default(),
+            pending_tips: RunQueue::default(),
+            should_send_tips: false,
             unknown: Vec::new(),
             uploads: VecDeque::new(),
             uploaded: TokenBucket::default(),
             pulls: VecDeque::new(),
-            again: false,
+            needs_resync: false,
             overflowed: false,
             offers: 0,
-            asked: 0,
+            in_flight: 0,
             faults: 0,
-            gave: Mono::default(),
-            doubts: 0,
-            deaf_until: None,
-            deaf_next: BROADCAST_DEAF,
-            retell_at: Mono::default(),
-            retell: false,
+            last_response: Mono::default(),
+            equivocation_checks: 0,
+            ignored_until: None,
+            ignore_backoff: BROADCAST_PENALTY,
+            resend_at: Mono::default(),
+            is_resend_pending: false,
         }
     }
 
-    /// Announces this run to it.
-    pub(super) fn tell(&mut self, of: RunId) {
-        self.untold.push(of);
+    /// Queues an announcement of a run.
+    pub(super) fn queue_range(&mut self, run_id: RunId) {
+        self.pending_ranges.push(run_id);
     }
 
-    /// Names the last broadcast of this run to it with the next ping.
-    pub(super) fn name(&mut self, of: RunId) {
-        self.unnamed.push(of);
+    /// Queues a run's tip to be sent with the next ping.
+    pub(super) fn queue_tip(&mut self, run_id: RunId) {
+        self.pending_tips.push(run_id);
     }
 
-    /// It has everything of this run that this member has.
-    pub(super) fn untell(&mut self, of: RunId) {
-        self.untold.remove(of);
-        self.unnamed.remove(of);
+    /// Cancels the queued announcement and tip for a run in which the peer is up to date.
+    pub(super) fn cancel_announcements(&mut self, run_id: RunId) {
+        self.pending_ranges.remove(run_id);
+        self.pending_tips.remove(run_id);
     }
 
-    /// The next run to announce.
-    pub(super) fn next_untold(&mut self) -> Option<RunId> {
-        self.untold.pop()
+    /// Returns the next run to announce.
+    pub(super) fn next_pending_range(&mut self) -> Option<RunId> {
+        self.pending_ranges.pop()
     }
 
-    /// A ping to it is about to leave. Returns whether runs are to be named in the same packet.
+    /// Records that a ping is about to be sent. Returns `true` if there are tips to piggyback on it.
     pub(super) fn on_ping(&mut self) -> bool {
-        self.is_pinged = !self.unnamed.is_empty();
-        self.is_pinged
+        self.should_send_tips = !self.pending_tips.is_empty();
+        self.should_send_tips
     }
 
-    /// The runs to name now.
-    pub(super) fn take_unnamed(&mut self) -> Vec<RunId> {
-        let count = if std::mem::take(&mut self.is_pinged) { TIPS_MAX } else { 0 };
-        std::iter::from_fn(|| self.unnamed.pop()).take(count).collect()
+    /// Takes the runs whose tips should be sent now.
+    pub(super) fn take_pending_tips(&mut self) -> Vec<RunId> {
+        let count = if std::mem::take(&mut self.should_send_tips) { TIPS_MAX } else { 0 };
+        std::iter::from_fn(|| self.pending_tips.pop()).take(count).collect()
     }
 
-    /// Whether there is an announcement or a broadcast to send.
-    pub(super) fn wants_content(&self) -> bool {
-        self.is_pinged || !self.untold.is_empty() || !self.uploads.is_empty()
+    /// Returns `true` if there is an announcement or broadcast to send.
+    pub(super) fn has_content(&self) -> bool {
+        self.should_send_tips || !self.pending_ranges.is_empty() || !self.uploads.is_empty()
     }
 
-    /// Whether it can get one more request, with at most `limit` open ones. Not if it leaves its requests
-    /// unread.
-    pub(super) fn is_free(&self, limit: usize) -> bool {
-        self.deaf_until.is_none() && self.asked.max(self.pulls.len()) < limit
+    /// Returns `true` if another request can be sent without exceeding `limit`. Requests still queued because the peer is not reading also count towards the limit.
+    pub(super) fn can_accept_request(&self, limit: usize) -> bool {
+        self.ignored_until.is_none() && self.in_flight.max(self.pulls.len()) < limit
     }
 
-    /// Whether it is considered reliable.
+    /// Returns `true` if the peer is not being ignored and has had no timeouts since its last response.
     pub(super) fn is_trusted(&self) -> bool {
-        self.deaf_until.is_none() && self.faults == 0
+        self.ignored_until.is_none() && self.faults == 0
     }
 
-    /// It has sent a valid broadcast.
-    pub(super) fn gave(&mut self, now: Mono) {
-        (self.gave, self.faults, self.deaf_next) = (now, 0, BROADCAST_DEAF);
+    /// Records a valid broadcast from the peer, resetting its fault count and backoff.
+    pub(super) fn on_response(&mut self, now: Mono) {
+        self.last_response = now;
+        self.faults = 0;
+        self.ignore_backoff = BROADCAST_PENALTY;
     }
 
-    /// It has sent invalid data. Returns until when it is ignored.
-    pub(super) fn deafen(&mut self, now: Mono) -> Mono {
-        let until = now + self.deaf_next;
-        self.deaf_until = Some(until);
-        self.deaf_next = (self.deaf_next * 2).min(BROADCAST_DEAF_MAX);
+    /// Starts ignoring the peer after it sent invalid data. Returns the time at which the penalty expires.
+    pub(super) fn ignore(&mut self, now: Mono) -> Mono {
+        let until = now + self.ignore_backoff;
+        self.ignored_until = Some(until);
+        self.ignore_backoff = (self.ignore_backoff * 2).min(BROADCAST_PENALTY_MAX);
         self.pulls.clear();
         until
     }
 
     #[cfg(test)]
     pub(super) fn entries(&self) -> usize {
-        let runs = self.untold.order.len() + self.unnamed.order.len();
-        runs + self.unknown.len() + self.uploads.len() + self.pulls.len() + self.offers + self.asked
+        let runs = self.pending_ranges.order.len() + self.pending_tips.order.len();
+        runs + self.unknown.len() + self.uploads.len() + self.pulls.len() + self.offers + self.in_flight
     }
 }

@@ -1,214 +1,225 @@
-//! How a run continues: deliver what is next, skip what nobody has, and request the rest.
+//! Advances a run: delivers broadcasts in order, skips unavailable ones and requests the rest.
 
-use super::{AUTHOR_LIMIT, BroadcastEvent, BroadcastState, Due, Validator, fetch::Fetch, peer::PeerState};
+use super::{AUTHOR_LIMIT, BroadcastEvent, BroadcastState, Timer, Validator, fetch::Fetch, peer::PeerState};
 use crate::limits::*;
 use ifrit_core::{MemberId, Mono, records::RunId};
 use std::time::Duration;
 
-/// How long to wait for a gap while a reliable neighbour offers to fill it, in Δ.
-const HOPE: u32 = 4;
+/// Timeout for a gap that a trusted neighbour offers to fill, in multiples of Δ.
+const OFFERED_GAP_TIMEOUT: u32 = 4;
 
-/// How many parts of one gap are waited for, one after the other. A correct neighbour offers one contiguous
-/// range. A liar could block a run by offering one number after the other.
-const ISLANDS: u8 = 4;
+/// Maximum number of partial skips within one gap. A correct neighbour offers a single contiguous range, whereas an attacker could stall a run by offering one sequence number at a time.
+const PARTIAL_SKIPS_MAX: u8 = 4;
 
-/// What holds back later broadcasts of a run.
+/// The action to take on a gap in a run.
 enum Gap {
-    /// Wait until then; [`Mono::NEVER`] if nothing is held back.
-    Until(Mono),
-    /// Nobody has the next ones. Continue with this number.
-    Over(u64),
+    /// Wait until this time, which is [`Mono::NEVER`] if no broadcasts are blocked.
+    WaitUntil(Mono),
+    /// Skip to this sequence number, because the broadcasts before it are unavailable.
+    SkipTo(u64),
 }
 
 impl BroadcastState {
-    /// The time after which another neighbour is asked.
-    fn patience(&self) -> Duration {
+    /// Returns the timeout after which a request is retried with another neighbour.
+    fn request_timeout(&self) -> Duration {
         self.delta / 8
     }
 
-    /// Continues a run that may be incomplete.
-    pub(super) fn plan(&mut self, now: Mono, of: RunId, validator: &impl Validator) {
-        let Some(mut fetch) = self.fetches.remove(&of) else { return };
+    /// Advances a possibly incomplete run and reschedules its timer.
+    pub(super) fn plan(&mut self, now: Mono, run_id: RunId, validator: &impl Validator) {
+        let Some(mut fetch) = self.fetches.remove(&run_id) else { return };
         if let Some(at) = fetch.timer.take() {
-            self.timers.remove(&(at, Due::Run(of)));
+            self.timers.remove(&(at, Timer::Run(run_id)));
         }
-        match self.go_on(now, of, &mut fetch, validator) {
+        match self.advance(now, run_id, &mut fetch, validator) {
             Some(at) => {
                 fetch.timer = Some(at);
-                self.timers.insert((at, Due::Run(of)));
-                self.fetches.insert(of, fetch);
+                self.timers.insert((at, Timer::Run(run_id)));
+                self.fetches.insert(run_id, fetch);
             }
-            None => self.retire(&mut fetch, u64::MAX),
+            None => self.discard_below(&mut fetch, u64::MAX),
         }
     }
 
-    /// Returns when to continue; `None` if nothing is missing any more, or the run has ended.
-    fn go_on(&mut self, now: Mono, of: RunId, fetch: &mut Fetch, validator: &impl Validator) -> Option<Mono> {
+    /// Makes as much progress as possible. Returns the time at which to resume, or `None` if the run is up to date or has ended.
+    fn advance(
+        &mut self,
+        now: Mono,
+        run_id: RunId,
+        fetch: &mut Fetch,
+        validator: &impl Validator,
+    ) -> Option<Mono> {
         loop {
-            let next = self.store.next(of)?;
-            self.retire(fetch, next);
-            if self.deliver(now, of, fetch, next, validator) {
+            let next = self.store.next(run_id)?;
+            self.discard_below(fetch, next);
+            if self.deliver(now, run_id, fetch, next, validator) {
                 continue;
             }
-            if fetch.offers.is_empty() && fetch.waiting.is_empty() {
+            if fetch.offers.is_empty() && fetch.buffered.is_empty() {
                 return None;
             }
-            // The author may become known later. Check rarely, because anyone can invent authors.
-            let known = validator.knows(&of.author);
-            let at = if known { self.ask(now, of, fetch, next) } else { now + self.delta };
-            match self.gap(now, of, fetch, next) {
-                Gap::Until(hope) => return Some(at.min(hope)),
-                Gap::Over(to) => {
-                    fetch.blocked = None;
-                    self.events.push_back(BroadcastEvent::Missed { of, numbers: next..to });
-                    self.store.skip(now, of, to);
+            // An unknown author may become known later. Poll infrequently, since anyone can fabricate author IDs.
+            let known = validator.knows(&run_id.author);
+            let at = if known { self.request_missing(now, run_id, fetch, next) } else { now + self.delta };
+            match self.check_gap(now, run_id, fetch, next) {
+                Gap::WaitUntil(deadline) => return Some(at.min(deadline)),
+                Gap::SkipTo(to) => {
+                    fetch.blocked_since = None;
+                    self.events.push_back(BroadcastEvent::Missed { run_id, numbers: next..to });
+                    self.store.skip(now, run_id, to);
                 }
             }
         }
     }
 
-    /// Delivers the next broadcasts that have arrived. Returns whether there were any.
+    /// Delivers consecutive buffered broadcasts starting at `next`. Returns `true` if any were delivered.
     fn deliver(
         &mut self,
         now: Mono,
-        of: RunId,
+        run_id: RunId,
         fetch: &mut Fetch,
         next: u64,
         validator: &impl Validator,
     ) -> bool {
         let mut at = next;
-        while let Some(message) = fetch.waiting.remove(&at) {
-            self.waiting -= message.signed().bytes().len();
+        while let Some(message) = fetch.buffered.remove(&at) {
+            self.buffered_bytes -= message.signed().bytes().len();
             self.events.push_back(BroadcastEvent::Delivered(message.clone()));
             self.store.append(now, message);
             at += 1;
         }
         if at > next {
-            (fetch.blocked, fetch.islands) = (None, 0);
-            self.announce(of, fetch, validator);
+            fetch.blocked_since = None;
+            fetch.partial_skips = 0;
+            self.announce(run_id, fetch, validator);
         }
         at > next
     }
 
-    /// Forgets everything below `next`.
-    fn retire(&mut self, fetch: &mut Fetch, next: u64) {
+    /// Discards offers, requests and buffered broadcasts below `next`.
+    fn discard_below(&mut self, fetch: &mut Fetch, next: u64) {
         let old = fetch.offers.iter().filter(|(_, offer)| offer.range.end <= next);
         for id in old.map(|(id, _)| *id).collect::<Vec<_>>() {
             fetch.offers.remove(&id);
             let Some(peer) = self.peers.get_mut(&id) else { continue };
             peer.offers -= 1;
             if peer.overflowed && peer.offers <= BROADCAST_OFFERS_PER_PEER / 2 {
-                (peer.overflowed, peer.again) = (false, true);
+                peer.overflowed = false;
+                peer.needs_resync = true;
                 self.active.insert(id);
             }
         }
-        let asks = fetch.asks.split_off(&next);
-        self.release(std::mem::replace(&mut fetch.asks, asks).into_values().flatten());
-        let waiting = fetch.waiting.split_off(&next);
-        for message in std::mem::replace(&mut fetch.waiting, waiting).into_values() {
-            self.waiting -= message.signed().bytes().len();
+        let requests = fetch.requests.split_off(&next);
+        self.release(std::mem::replace(&mut fetch.requests, requests).into_values().flatten());
+        let buffered = fetch.buffered.split_off(&next);
+        for message in std::mem::replace(&mut fetch.buffered, buffered).into_values() {
+            self.buffered_bytes -= message.signed().bytes().len();
         }
     }
 
-    /// Decides whether to wait for `next`, while later broadcasts have arrived.
-    fn gap(&mut self, now: Mono, of: RunId, fetch: &mut Fetch, next: u64) -> Gap {
-        let Some(first) = fetch.waiting.keys().next().copied() else {
-            fetch.blocked = None;
-            return Gap::Until(Mono::NEVER);
+    /// Decides whether to keep waiting for `next` when later broadcasts are already buffered.
+    fn check_gap(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, next: u64) -> Gap {
+        let Some(first) = fetch.buffered.keys().next().copied() else {
+            fetch.blocked_since = None;
+            return Gap::WaitUntil(Mono::NEVER);
         };
-        let since = *fetch.blocked.get_or_insert(now);
-        // While this member may not send requests, the neighbours' silence does not count.
-        let may_ask =
-            self.asked < BROADCAST_PULLS_MAX && self.store.quota(now, of.author).has(1, AUTHOR_LIMIT, now);
+        let since = *fetch.blocked_since.get_or_insert(now);
+        // The gap timeout does not run while local limits prevent sending requests.
+        let can_request = self.in_flight < BROADCAST_PULLS_MAX
+            && self.store.quota(now, run_id.author).has(1, AUTHOR_LIMIT, now);
         let trusted = |peer: &MemberId| self.peers.get(peer).is_some_and(PeerState::is_trusted);
         let offers = |peer: &MemberId| fetch.offers[peer].range.contains(&next) && trusted(peer);
-        if !may_ask && fetch.offers.keys().any(|peer| offers(peer) && !fetch.was_asked(next, peer)) {
-            fetch.blocked = None;
-            return Gap::Until(now + self.patience());
+        if !can_request && fetch.offers.keys().any(|peer| offers(peer) && !fetch.was_requested(next, peer)) {
+            fetch.blocked_since = None;
+            return Gap::WaitUntil(now + self.request_timeout());
         }
-        let hope = if fetch.offers.keys().any(offers) { HOPE } else { 1 };
-        let until = since + self.delta * hope;
+        let deltas = if fetch.offers.keys().any(offers) { OFFERED_GAP_TIMEOUT } else { 1 };
+        let until = since + self.delta * deltas;
         if now < until {
-            return Gap::Until(until);
+            return Gap::WaitUntil(until);
         }
-        // Those that did not deliver `next` are not believed about later numbers either.
-        let others = |peer: &MemberId| trusted(peer) && !fetch.was_asked(next, peer);
-        let offered = fetch.next_offered(next + 1, others).filter(|_| fetch.islands < ISLANDS);
-        fetch.islands += u8::from(offered.is_some());
-        Gap::Over(offered.unwrap_or(first).min(first))
+        // Disregard later offers from neighbours that failed to deliver `next`.
+        let is_eligible = |peer: &MemberId| trusted(peer) && !fetch.was_requested(next, peer);
+        let offered = if fetch.partial_skips < PARTIAL_SKIPS_MAX {
+            fetch.next_offered(next + 1, is_eligible)
+        } else {
+            None
+        };
+        fetch.partial_skips += u8::from(offered.is_some());
+        Gap::SkipTo(offered.unwrap_or(first).min(first))
     }
 
-    /// Requests offered broadcasts, lowest numbers first. Returns when to continue.
-    fn ask(&mut self, now: Mono, of: RunId, fetch: &mut Fetch, next: u64) -> Mono {
-        let mut again = now + self.delta;
+    /// Requests offered broadcasts in ascending order. Returns the time at which to resume.
+    fn request_missing(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, next: u64) -> Mono {
+        let mut resume_at = now + self.delta;
         let (mut from, mut is_next) = (next, true);
         for _ in 0..BROADCAST_WINDOW {
-            // No author reaches the last number, but a liar can offer it.
+            // No author ever reaches `u64::MAX`, but an attacker can offer it.
             let offered = fetch.next_offered(from, |_| true).filter(|sequence| *sequence < u64::MAX);
             let Some(sequence) = offered else { break };
             from = sequence + 1;
-            if fetch.waiting.contains_key(&sequence) {
+            if fetch.buffered.contains_key(&sequence) {
                 continue;
             }
             let first = std::mem::take(&mut is_next);
-            let late = fetch.late_at(sequence, first, self.patience(), &self.peers);
-            if let Some(at) = late.filter(|at| *at > now) {
-                again = again.min(at);
+            let overdue_at = fetch.overdue_at(sequence, first, self.request_timeout(), &self.peers);
+            if let Some(at) = overdue_at.filter(|at| *at > now) {
+                resume_at = resume_at.min(at);
                 continue;
             }
-            for id in fetch.blame(sequence) {
-                self.asked -= 1;
-                self.peers.get_mut(&id).into_iter().for_each(|peer| peer.faults += 1);
+            for id in fetch.mark_overdue(sequence) {
+                self.in_flight -= 1;
+                if let Some(peer) = self.peers.get_mut(&id) {
+                    peer.faults += 1;
+                }
             }
-            if !self.has_room(fetch, first || late.is_some()) {
+            if !self.has_capacity(fetch, first || overdue_at.is_some()) {
                 break;
             }
-            let quota = self.store.quota(now, of.author);
-            if late.is_none() && !quota.has(1, AUTHOR_LIMIT, now) {
-                again = again.min(quota.ready_at(1, AUTHOR_LIMIT));
+            let quota = self.store.quota(now, run_id.author);
+            if overdue_at.is_none() && !quota.has(1, AUTHOR_LIMIT, now) {
+                resume_at = resume_at.min(quota.ready_at(1, AUTHOR_LIMIT));
                 break;
             }
-            let Some(id) = self.choose(fetch, sequence, first) else { continue };
-            self.ask_one(now, of, fetch, sequence, id);
-            again = again.min(now + self.patience());
+            let Some(id) = self.select_peer(fetch, sequence, first) else { continue };
+            self.send_request(now, run_id, fetch, sequence, id);
+            resume_at = resume_at.min(now + self.request_timeout());
         }
-        again
+        resume_at
     }
 
-    /// Whether there is room for another request. The limit per run does not apply to the next broadcast, or
-    /// to one that was requested before.
-    fn has_room(&self, fetch: &Fetch, is_next: bool) -> bool {
-        let waits = fetch.waiting.len() + fetch.asks.len() >= BROADCAST_WINDOW
-            || self.waiting >= BROADCAST_WAITING_BYTES;
-        self.asked < BROADCAST_PULLS_MAX && (is_next || !waits)
+    /// Returns `true` if another request may be sent. The next broadcast and retries are exempt from the per-run limit.
+    fn has_capacity(&self, fetch: &Fetch, is_next: bool) -> bool {
+        let is_full = fetch.buffered.len() + fetch.requests.len() >= BROADCAST_WINDOW
+            || self.buffered_bytes >= BROADCAST_WAITING_BYTES;
+        self.in_flight < BROADCAST_PULLS_MAX && (is_next || !is_full)
     }
 
-    /// Chooses among the neighbours that offer it and were not asked: the fewest faults, then the fewest open
-    /// requests, then the oldest offer. Each neighbour keeps some room for requests of next broadcasts, so
-    /// that these need not wait behind long runs. And some of the total is kept for other neighbours, however
-    /// many requests liars leave unanswered.
-    fn choose(&self, fetch: &Fetch, sequence: u64, is_next: bool) -> Option<MemberId> {
-        let (own, parts) =
+    /// Selects a neighbour that offers `sequence` and has not been asked for it, preferring the fewest faults, then the fewest outstanding requests, then the oldest offer.
+    ///
+    /// Part of each neighbour's quota is reserved for next-in-order broadcasts, so that they do not queue behind long runs. Part of the global quota is reserved for other neighbours, no matter how many requests attackers leave unanswered.
+    fn select_peer(&self, fetch: &Fetch, sequence: u64, is_next: bool) -> Option<MemberId> {
+        let (per_peer, parts) =
             if is_next { (BROADCAST_PULLS_PER_PEER, 4) } else { (BROADCAST_PULLS_PER_PEER * 3 / 4, 8) };
-        let limit = fair_share(own, BROADCAST_PULLS_MAX.saturating_sub(self.asked), parts);
+        let limit = fair_share(per_peer, BROADCAST_PULLS_MAX.saturating_sub(self.in_flight), parts);
 
         let offers = fetch
             .offers
             .iter()
-            .filter(|(id, offer)| offer.range.contains(&sequence) && !fetch.was_asked(sequence, id));
+            .filter(|(id, offer)| offer.range.contains(&sequence) && !fetch.was_requested(sequence, id));
         let free = offers.filter_map(|(id, offer)| {
-            let peer = self.peers.get(id).filter(|peer| peer.is_free(limit))?;
-            Some(((peer.faults, peer.asked, offer.order), *id))
+            let peer = self.peers.get(id).filter(|peer| peer.can_accept_request(limit))?;
+            Some(((peer.faults, peer.in_flight, offer.order), *id))
         });
         free.min().map(|(_, id)| id)
     }
 
-    fn ask_one(&mut self, now: Mono, of: RunId, fetch: &mut Fetch, sequence: u64, id: MemberId) {
+    fn send_request(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, sequence: u64, id: MemberId) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        peer.asked += 1;
-        peer.pulls.push_back((of, sequence));
-        self.asked += 1;
-        fetch.ask(now, sequence, id);
+        peer.in_flight += 1;
+        peer.pulls.push_back((run_id, sequence));
+        self.in_flight += 1;
+        fetch.request(now, sequence, id);
         self.active.insert(id);
     }
 }

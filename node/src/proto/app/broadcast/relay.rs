@@ -1,12 +1,10 @@
-//! Carries broadcasts between ring neighbours, over streams.
+//! Relays broadcasts between ring neighbours over streams.
 //!
-//! Each of two neighbours opens a stream when it has something to announce. On it, the opener sends
-//! announcements and broadcasts, and the other side sends requests for them. So a link has at most two such
-//! streams, and none if there was nothing to announce.
+//! Each side opens a stream when it has something to announce. The initiator sends announcements and broadcasts on that stream, and the acceptor sends requests. A link therefore has at most two relay streams, and none until there is something to announce.
 
 use super::{BroadcastEvent, BroadcastState, FrameReader, RelayFrame, Validator, untimely};
 use crate::{
-    limits::{BROADCAST_CHECK_COST, BROADCAST_DEAF_MAX},
+    limits::{BROADCAST_CHECK_COST, BROADCAST_PENALTY_MAX},
     pki::verifier::RingVerifier,
     proto::{
         app::{
@@ -35,7 +33,7 @@ use std::{
 struct RelayStream {
     stream: Option<StreamKey>,
     reader: FrameReader,
-    /// The frame being written, and how much of it is written.
+    /// The encoded frame being sent, of which `written` bytes have been written.
     frame: Vec<u8>,
     written: usize,
 }
@@ -43,44 +41,44 @@ struct RelayStream {
 #[derive(Debug)]
 struct Neighbour {
     link: LinkKey,
-    /// Carries this member's announcements and broadcasts.
-    own: RelayStream,
-    /// Carries this member's requests.
-    theirs: RelayStream,
+    /// Locally opened stream, which carries outgoing announcements and broadcasts.
+    local: RelayStream,
+    /// Stream opened by the neighbour, which carries outgoing requests.
+    remote: RelayStream,
 }
 
-/// All broadcasts, and the streams that carry them.
+/// The broadcast state machine and the streams that carry its frames.
 #[derive(Debug)]
 pub(crate) struct Relay {
     pub(crate) broadcasts: BroadcastState,
     neighbours: BTreeMap<MemberId, Neighbour>,
-    /// Neighbours whose stream has broken, and the time before which no new one is opened.
-    broken: BTreeMap<MemberId, Mono>,
-    /// Neighbours that sent invalid frames, and the time before which their streams are refused.
-    barred: BTreeMap<MemberId, Mono>,
-    /// The ring neighbours, and when to check who they are.
-    near: BTreeSet<MemberId>,
-    look_at: Mono,
+    /// Neighbours whose stream failed, with the earliest time at which to open a new one.
+    backoff: BTreeMap<MemberId, Mono>,
+    /// Neighbours that sent invalid frames, with the time until which their streams are refused.
+    banned: BTreeMap<MemberId, Mono>,
+    /// Ring neighbours as of the last refresh.
+    ring_neighbours: BTreeSet<MemberId>,
+    refresh_at: Mono,
     signer: AppSigner,
     delta: Duration,
 }
 
 impl Relay {
-    pub(crate) fn new(signer: AppSigner, kept: usize) -> Self {
+    pub(crate) fn new(signer: AppSigner, capacity: usize) -> Self {
         Self {
-            broadcasts: BroadcastState::new(*signer.network(), signer.me(), kept),
+            broadcasts: BroadcastState::new(*signer.network(), signer.me(), capacity),
             neighbours: BTreeMap::new(),
-            broken: BTreeMap::new(),
-            barred: BTreeMap::new(),
-            near: BTreeSet::new(),
-            look_at: Mono::default(),
+            backoff: BTreeMap::new(),
+            banned: BTreeMap::new(),
+            ring_neighbours: BTreeSet::new(),
+            refresh_at: Mono::default(),
             delta: signer.network().delta(),
             signer,
         }
     }
 }
 
-/// Answers the questions of the broadcast state machine from the current view.
+/// A [`Validator`] backed by the current view.
 struct ViewValidator<'a> {
     view: &'a dyn Directory,
     now: Now,
@@ -108,23 +106,23 @@ impl Validator for ViewValidator<'_> {
 }
 
 impl Relay {
-    /// Bytes of broadcasts kept for others.
-    pub(crate) fn kept(&self) -> usize {
-        self.broadcasts.kept()
+    /// Returns the number of bytes stored for relaying.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        self.broadcasts.stored_bytes()
     }
 
-    /// When [`Relay::wake`] has something to do.
+    /// Returns the time at which [`Relay::wake`] must next be called.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.broadcasts.deadline()
     }
 
-    /// Sends `bytes` to all members.
+    /// Broadcasts `bytes` to all members.
     pub(crate) fn publish(&mut self, io: &mut Io<'_>, bytes: &[u8]) -> Result<u64, BroadcastError> {
         if bytes.len() > BROADCAST_MAX {
             return Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
         }
         // The epoch of the next note identifies the run: no earlier or later run uses it (R15).
-        let sign = |body: &[u8]| self.signer.sign_as_is(body);
+        let sign = |body: &[u8]| self.signer.sign_raw(body);
         let validator = self.validator(io);
         let published =
             self.broadcasts.publish(io.now, io.view.epoch().saturating_add(1), bytes, sign, &validator);
@@ -133,81 +131,84 @@ impl Relay {
     }
 
     pub(crate) fn wake(&mut self, io: &mut Io<'_>) {
-        if self.look_at <= io.now.mono {
-            self.look_for_neighbours(io);
+        if self.refresh_at <= io.now.mono {
+            self.refresh_neighbours(io);
         }
         self.broadcasts.wake(io.now.mono, &self.validator(io));
         self.flush(io);
     }
 
-    /// The view has changed: looks for new ring neighbours in the next turn.
+    /// Schedules a refresh of the ring neighbours for the next turn, following a view change.
     pub(crate) fn on_members_changed(&mut self) {
-        self.look_at = Mono::default();
+        self.refresh_at = Mono::default();
     }
 
-    /// Opens streams to the ring neighbours that have a link.
-    pub(crate) fn look_for_neighbours(&mut self, io: &Io<'_>) {
-        self.look_at = io.now.mono + self.delta;
-        self.broken.retain(|_, until| *until > io.now.mono);
-        self.barred.retain(|_, until| *until > io.now.mono);
-        let near: BTreeSet<_> = io.view.neighbours().into_iter().collect();
-        near.iter().for_each(|id| self.talk_to(*id, io));
-        near.difference(&self.near).for_each(|id| self.broadcasts.back(id));
-        self.near = near;
+    /// Refreshes the set of ring neighbours and starts relaying to those that have a link.
+    pub(crate) fn refresh_neighbours(&mut self, io: &Io<'_>) {
+        self.refresh_at = io.now.mono + self.delta;
+        self.backoff.retain(|_, until| *until > io.now.mono);
+        self.banned.retain(|_, until| *until > io.now.mono);
+        let ring_neighbours: BTreeSet<_> = io.view.neighbours().into_iter().collect();
+        for id in &ring_neighbours {
+            self.add_neighbour(*id, io);
+        }
+        for id in ring_neighbours.difference(&self.ring_neighbours) {
+            self.broadcasts.on_neighbour_returned(id);
+        }
+        self.ring_neighbours = ring_neighbours;
     }
 
-    /// A ping to a neighbour is about to leave. Writes what shall travel in the same packet.
+    /// Writes the frames that should share a packet with the ping about to be sent to a neighbour.
     pub(crate) fn on_ping(&mut self, to: MemberId, io: &mut Io<'_>) {
         self.broadcasts.on_ping(&to);
         self.flush(io);
     }
 
-    fn talk_to(&mut self, id: MemberId, io: &Io<'_>) {
+    fn add_neighbour(&mut self, id: MemberId, io: &Io<'_>) {
         let Some(link) = io.transport.link_to(&id) else { return };
-        if self.neighbours.contains_key(&id) || self.broken.contains_key(&id) {
+        if self.neighbours.contains_key(&id) || self.backoff.contains_key(&id) {
             return;
         }
-        let neighbour = Neighbour { link, own: RelayStream::default(), theirs: RelayStream::default() };
+        let neighbour = Neighbour { link, local: RelayStream::default(), remote: RelayStream::default() };
         self.neighbours.insert(id, neighbour);
-        self.broadcasts.up(id);
+        self.broadcasts.add_peer(id);
     }
 
-    /// Accepts a stream of a neighbour; `None` refuses it. It replaces an earlier one.
+    /// Accepts a neighbour's stream, replacing any previous one. Returns `None` to refuse it.
     pub(crate) fn accept(&mut self, key: StreamKey, from: MemberId, io: &mut Io<'_>) -> Option<Owner> {
-        if !io.view.admits(&from) || !io.view.is_neighbour(&from) || self.barred.contains_key(&from) {
+        if !io.view.admits(&from) || !io.view.is_neighbour(&from) || self.banned.contains_key(&from) {
             return None;
         }
-        // Every new stream starts with all announcements. A neighbour may open a new one after half the time
-        // that this member would wait. Otherwise it could trigger all announcements again and again.
-        let broke = self.broken.get(&from).map(|until| until.since(io.now.mono));
-        if broke.is_some_and(|left| left > self.delta / 2) {
+        // Every new stream triggers a full set of announcements, so limit how often a neighbour can reopen one: it must wait for half of the local backoff.
+        let remaining_backoff = self.backoff.get(&from).map(|until| until.since(io.now.mono));
+        if remaining_backoff.is_some_and(|left| left > self.delta / 2) {
             return None;
         }
         let old = self.neighbours.get(&from);
-        let is_second = old.is_some_and(|old| old.link == key.link && old.theirs.stream.is_some());
+        let is_second = old.is_some_and(|old| old.link == key.link && old.remote.stream.is_some());
         if is_second || old.is_some_and(|old| old.link != key.link) {
-            self.forget_neighbour(from, io);
+            self.remove_neighbour(from, io);
         }
-        self.broken.remove(&from);
-        self.talk_to(from, io);
+        self.backoff.remove(&from);
+        self.add_neighbour(from, io);
         if is_second {
-            // As if it had broken its first stream.
-            self.broken.insert(from, io.now.mono + self.delta);
+            // Treat a second stream as a failure of the first.
+            self.backoff.insert(from, io.now.mono + self.delta);
         }
-        let neighbour = self.neighbours.get_mut(&from).filter(|now| now.link == key.link)?;
-        neighbour.theirs.stream = Some(key);
+        let neighbour = self.neighbours.get_mut(&from).filter(|current| current.link == key.link)?;
+        neighbour.remote.stream = Some(key);
         io.streams.mark_readable(key);
         Some(Owner::Relay(from))
     }
 
-    /// Reads and handles what has arrived. Returns the amount of work, in bytes.
+    /// Reads and handles incoming frames. Returns the work done, in bytes.
     pub(crate) fn read(&mut self, from: MemberId, key: StreamKey, budget: usize, io: &mut Io<'_>) -> usize {
         let Some(stream) = self.stream(&from, key) else { return 0 };
         let read = match io.transport.stream(key).read(budget, stream.reader.fill()) {
             Read::Bytes(read) => read,
             Read::Blocked => return 0,
             Read::Finished | Read::Reset(_) => {
-                self.hang_up(from, io);
+                self.disconnect(from, io);
                 return 0;
             }
         };
@@ -223,72 +224,72 @@ impl Relay {
                 Err(_) => {
                     io.counters.broadcast_garbage += 1;
                     io.offenders.record(from, Offence::Broadcast);
-                    self.hang_up(from, io);
-                    self.barred.insert(from, io.now.mono + BROADCAST_DEAF_MAX);
+                    self.disconnect(from, io);
+                    self.banned.insert(from, io.now.mono + BROADCAST_PENALTY_MAX);
                     break;
                 }
             }
         }
         self.flush(io);
-        // A signature check takes as long as reading this many bytes.
+        // Charge each signature check as the number of bytes that could be read in the same time.
         read + checks * BROADCAST_CHECK_COST
     }
 
-    /// Writes what is due to a neighbour, as far as flow control allows.
+    /// Writes pending frames to a neighbour, as far as flow control allows.
     pub(crate) fn flush_to(&mut self, to: MemberId, io: &mut Io<'_>) {
         let Self { broadcasts, neighbours, .. } = self;
-        let Some(Neighbour { own, theirs, .. }) = neighbours.get_mut(&to) else { return };
+        let Some(Neighbour { local: own, remote: theirs, .. }) = neighbours.get_mut(&to) else { return };
         let now = io.now.mono;
         let content = || broadcasts.next_content(now, &to);
-        let told = write(own, io, content, |io| io.open_stream(to, stream_type::RELAY, Owner::Relay(to)));
-        // Requests refer to announcements on the neighbour's stream. Without one there is nothing to request.
-        let asked = write(theirs, io, || broadcasts.next_pull(&to), |_| None);
-        if told.and(asked).is_err() {
-            self.hang_up(to, io);
+        let content_result =
+            write(own, io, content, |io| io.open_stream(to, stream_type::RELAY, Owner::Relay(to)));
+        // Requests refer to announcements on the neighbour's stream, so there are none until that stream exists.
+        let request_result = write(theirs, io, || broadcasts.next_pull(&to), |_| None);
+        if content_result.and(request_result).is_err() {
+            self.disconnect(to, io);
         }
     }
 
-    /// Writes to all neighbours for which something is due, and passes new broadcasts to the application.
+    /// Writes pending frames to all neighbours and passes new broadcasts to the application.
     fn flush(&mut self, io: &mut Io<'_>) {
         while let Some(to) = self.broadcasts.next_active() {
             self.flush_to(to, io);
         }
         while let Some(event) = self.broadcasts.next_event() {
-            tell(event, io);
+            emit_event(event, io);
         }
     }
 
-    /// Ends the streams to a neighbour after one of its streams has ended. This member opens no new one for a
-    /// while.
-    fn hang_up(&mut self, id: MemberId, io: &mut Io<'_>) {
-        self.forget_neighbour(id, io);
-        self.broken.insert(id, io.now.mono + self.delta);
+    /// Closes both streams to a neighbour after either has ended, and backs off before opening a new one.
+    fn disconnect(&mut self, id: MemberId, io: &mut Io<'_>) {
+        self.remove_neighbour(id, io);
+        self.backoff.insert(id, io.now.mono + self.delta);
     }
 
-    /// Forgets both streams of a neighbour, and what was announced on them.
-    fn forget_neighbour(&mut self, id: MemberId, io: &mut Io<'_>) {
+    /// Abandons both streams of a neighbour and discards the announcements received from it.
+    fn remove_neighbour(&mut self, id: MemberId, io: &mut Io<'_>) {
         let Some(neighbour) = self.neighbours.remove(&id) else { return };
-        for key in [neighbour.own.stream, neighbour.theirs.stream].into_iter().flatten() {
+        for key in [neighbour.local.stream, neighbour.remote.stream].into_iter().flatten() {
             io.streams.remove(key);
             io.transport.stream(key).abandon(Reset::Dropped);
         }
-        self.broadcasts.down(io.now.mono, &id, &self.validator(io));
+        self.broadcasts.remove_peer(io.now.mono, &id, &self.validator(io));
     }
 
-    /// A link is gone, with all its streams.
+    /// Handles the loss of a link and all its streams.
     pub(crate) fn on_link_lost(&mut self, link: LinkKey, io: &mut Io<'_>) {
         let gone = self.neighbours.iter().filter(|(_, neighbour)| neighbour.link == link);
         for id in gone.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.neighbours.remove(&id);
-            self.broadcasts.down(io.now.mono, &id, &self.validator(io));
+            self.broadcasts.remove_peer(io.now.mono, &id, &self.validator(io));
         }
-        self.look_at = io.now.mono;
+        self.refresh_at = io.now.mono;
         self.flush(io);
     }
 
-    /// The stream of a neighbour that has this key.
-    fn stream(&mut self, of: &MemberId, key: StreamKey) -> Option<&mut RelayStream> {
-        let Neighbour { own, theirs, .. } = self.neighbours.get_mut(of)?;
+    /// Returns the neighbour's stream with the given key.
+    fn stream(&mut self, id: &MemberId, key: StreamKey) -> Option<&mut RelayStream> {
+        let Neighbour { local: own, remote: theirs, .. } = self.neighbours.get_mut(id)?;
         [own, theirs].into_iter().find(|stream| stream.stream == Some(key))
     }
 
@@ -297,25 +298,35 @@ impl Relay {
     }
 }
 
-fn tell(event: BroadcastEvent, io: &mut Io<'_>) {
+fn emit_event(event: BroadcastEvent, io: &mut Io<'_>) {
     let event = match event {
         BroadcastEvent::Delivered(message) => {
             io.counters.broadcasts_in += 1;
-            let (of, sequence) = (message.run_id(), message.sequence());
-            tracing::trace!(author = %of.author, sequence, "delivering broadcast");
+            let (run_id, sequence) = (message.run_id(), message.sequence());
+            tracing::trace!(author = %run_id.author, sequence, "delivering broadcast");
             let body = Bytes::copy_from_slice(message.bytes());
-            NodeEvent::Broadcast(Broadcast::Message { author: of.author, run: of.run, sequence, body })
+            NodeEvent::Broadcast(Broadcast::Message {
+                author: run_id.author,
+                run: run_id.run,
+                sequence,
+                body,
+            })
         }
-        BroadcastEvent::Missed { of, numbers } => {
+        BroadcastEvent::Missed { run_id, numbers } => {
             let (from, to) = (numbers.start, numbers.end);
-            NodeEvent::Broadcast(Broadcast::Missed { author: of.author, run: of.run, from, to })
+            NodeEvent::Broadcast(Broadcast::Missed { author: run_id.author, run: run_id.run, from, to })
         }
-        BroadcastEvent::Equivocation { of, ours, theirs } => {
+        BroadcastEvent::Equivocation { run_id, ours, theirs } => {
             let [one, other] = [ours, theirs].map(|signed| Bytes::copy_from_slice(signed.bytes()));
-            NodeEvent::Broadcast(Broadcast::Equivocation { author: of.author, run: of.run, one, other })
+            NodeEvent::Broadcast(Broadcast::Equivocation {
+                author: run_id.author,
+                run: run_id.run,
+                one,
+                other,
+            })
         }
-        BroadcastEvent::Garbage { relay } => {
-            tracing::debug!(%relay, "gave a broadcast without a valid signature");
+        BroadcastEvent::InvalidData { relay } => {
+            tracing::debug!(%relay, "relay sent an invalid broadcast");
             io.counters.broadcast_garbage += 1;
             io.offenders.record(relay, Offence::Broadcast);
             return;
@@ -324,7 +335,7 @@ fn tell(event: BroadcastEvent, io: &mut Io<'_>) {
     io.events.push_back(event);
 }
 
-/// Writes frames until there are no more, or until the stream accepts none. An error ends the stream.
+/// Writes frames until none remain or the stream blocks. An error is fatal to the stream.
 fn write<'a>(
     to: &mut RelayStream,
     io: &mut Io<'a>,
@@ -335,9 +346,12 @@ fn write<'a>(
     loop {
         if to.written == to.frame.len() {
             let Some(frame) = next() else { return Ok(()) };
-            (to.frame, to.written) = (frame.encode(), 0);
+            to.frame = frame.encode();
+            to.written = 0;
         }
-        if let Some(open) = open.take().filter(|_| to.stream.is_none()) {
+        if let Some(open) = open.take()
+            && to.stream.is_none()
+        {
             to.stream = open(io);
         }
         let Some(key) = to.stream else { return Ok(()) };

@@ -1,5 +1,4 @@
-//! Several state machines together: each broadcast arrives in order and once, and every gap is reported,
-//! whatever relays, authors and links do.
+//! Multi-member state machine tests. Broadcasts must be delivered exactly once and in order, and every gap must be reported, however relays, authors and links behave.
 
 mod liars;
 mod net;
@@ -17,40 +16,46 @@ fn texts(range: Range<u64>) -> Vec<Vec<u8>> {
 const LONG: Duration = Duration::from_secs(30);
 
 #[test]
-fn a_broadcast_reaches_all_once_and_its_body_travels_once_per_member() {
+fn body_is_sent_and_delivered_once_per_member() {
     let mut net = Net::full(8);
-    (0..50u64).for_each(|n| assert_eq!(net.say(0, n.to_string().as_bytes()), n));
+    for n in 0..50u64 {
+        assert_eq!(net.publish(0, n.to_string().as_bytes()), n);
+    }
     net.run(LONG);
     for n in 1..8 {
-        assert_eq!(net.bodies(n, 0), texts(0..50), "at {n}");
+        assert_eq!(net.bodies(n, 0), texts(0..50), "member {n}");
     }
-    assert_eq!(net.bodies(0, 0), texts(0..0), "who says it knows it");
+    assert_eq!(net.bodies(0, 0), texts(0..0), "author should not receive its own broadcasts");
     assert_eq!(net.shared.bodies, 7 * 50);
     net.check();
 }
 
 #[test]
-fn it_goes_over_many_hops_in_its_order() {
+fn order_is_preserved_over_many_hops() {
     let mut net = Net::line(10);
     for n in 0..200u64 {
-        net.say(3, n.to_string().as_bytes());
+        net.publish(3, n.to_string().as_bytes());
         if n % 10 == 0 {
             net.run(Duration::from_millis(3));
         }
     }
     net.run(LONG);
     for n in (0..10).filter(|n| *n != 3) {
-        assert_eq!(net.bodies(n, 3), texts(0..200), "at {n}");
+        assert_eq!(net.bodies(n, 3), texts(0..200), "member {n}");
     }
     net.check();
 }
 
 #[test]
-fn a_late_joiner_gets_what_is_kept_and_a_partition_catches_up() {
+fn late_joiner_and_healed_partition_catch_up() {
     let mut net = Net::line(4);
-    net.cut(1, 2);
-    (0..300u64).for_each(|n| _ = net.say(0, n.to_string().as_bytes()));
-    (0..10u64).for_each(|n| _ = net.say(3, n.to_string().as_bytes()));
+    net.unlink(1, 2);
+    for n in 0..300u64 {
+        net.publish(0, n.to_string().as_bytes());
+    }
+    for n in 0..10u64 {
+        net.publish(3, n.to_string().as_bytes());
+    }
     net.run(LONG);
     assert_eq!((net.bodies(1, 0).len(), net.bodies(2, 0).len()), (300, 0));
     net.link(1, 2);
@@ -58,133 +63,139 @@ fn a_late_joiner_gets_what_is_kept_and_a_partition_catches_up() {
     net.link(9, 3);
     net.run(LONG);
     for n in [2, 3, 9] {
-        assert_eq!(net.bodies(n, 0), texts(0..300), "at {n}");
+        assert_eq!(net.bodies(n, 0), texts(0..300), "member {n}");
     }
     for n in [0, 1, 9] {
-        assert_eq!(net.bodies(n, 3), texts(0..10), "at {n}");
+        assert_eq!(net.bodies(n, 3), texts(0..10), "member {n}");
     }
     net.check();
 }
 
 #[test]
-fn what_nobody_keeps_any_more_is_told_as_missed() {
+fn evicted_broadcasts_are_reported_as_missed() {
     let mut net = Net::line(3);
-    net.cut(1, 2);
+    net.unlink(1, 2);
     let large = vec![7; 60_000];
     for _ in 0..200 {
-        net.say(0, &large);
+        net.publish(0, &large);
         net.run(Duration::from_millis(100));
     }
     net.link(1, 2);
     net.run(LONG);
-    let heard = net.heard(2, 0);
-    let Err(missed) = &heard[0] else { panic!("what is gone is told first") };
-    assert_eq!(missed.end + heard.len() as u64 - 1, 200, "and all the rest has come");
+    let received = net.received(2, 0);
+    let Err(missed) = &received[0] else { panic!("the gap should be reported first") };
+    assert_eq!(missed.end + received.len() as u64 - 1, 200, "all remaining broadcasts should be delivered");
     assert!(missed.end > 50);
     net.check();
 }
 
 #[test]
-fn an_author_that_restarts_begins_a_new_run_and_hears_of_its_last_one() {
+fn restarted_author_starts_new_run_and_receives_old_one() {
     let mut net = Net::line(3);
-    (0..5u64).for_each(|n| _ = net.say(0, n.to_string().as_bytes()));
+    for n in 0..5u64 {
+        net.publish(0, n.to_string().as_bytes());
+    }
     net.run(LONG);
     net.restart(0);
-    assert_eq!(net.say(0, b"0"), 0);
+    assert_eq!(net.publish(0, b"0"), 0);
     net.run(LONG);
     assert_eq!(net.bodies(2, 0), [texts(0..5), texts(0..1)].concat());
-    assert_eq!(net.bodies(0, 0), texts(0..5), "what it said before it restarted");
+    assert_eq!(net.bodies(0, 0), texts(0..5), "author should receive its pre-restart broadcasts");
     net.check();
 }
 
 #[test]
-fn of_an_author_that_restarts_again_and_again_the_last_runs_are_followed() {
+fn only_latest_runs_are_tracked_after_repeated_restarts() {
     let mut net = Net::line(3);
     for _ in 0..BROADCAST_RUNS_MAX * 3 {
-        net.say(0, b"0");
+        net.publish(0, b"0");
         net.run(LONG);
         net.restart(0);
     }
     assert_eq!(net.bodies(2, 0).len(), BROADCAST_RUNS_MAX * 3);
-    assert!(net.ends[&2].casts.store.runs().count() <= BROADCAST_RUNS_MAX);
+    assert!(net.ends[&2].state.store.runs().count() <= BROADCAST_RUNS_MAX);
     net.check();
 }
 
 #[test]
-fn a_silent_relay_costs_an_eighth_of_delta_and_only_once() {
-    for habit in [Habit::Silent, Habit::Garbler] {
+fn silent_relay_delays_delivery_once_by_eighth_of_delta() {
+    for behaviour in [Behaviour::Silent, Behaviour::Corrupting] {
         let mut net = Net::new(4);
-        // Both relays are linked to the author. The liar's announcement arrives first.
-        net.set_habit(1, habit);
-        [(0, 1), (0, 2), (1, 3), (2, 3)].into_iter().for_each(|(a, b)| net.link(a, b));
-        net.set_habit(2, Habit::Slow(20));
+        // Both relays are linked to the author. The Byzantine relay's announcement arrives first.
+        net.set_behaviour(1, behaviour);
+        for (a, b) in [(0, 1), (0, 2), (1, 3), (2, 3)] {
+            net.link(a, b);
+        }
+        net.set_behaviour(2, Behaviour::Slow(20));
         for n in 0..20u64 {
-            net.say(0, n.to_string().as_bytes());
+            net.publish(0, n.to_string().as_bytes());
             let before = net.now;
             while net.bodies(3, 0).len() as u64 <= n {
-                assert!(net.step(), "{habit:?}: it comes");
+                assert!(net.step(), "{behaviour:?}: broadcast was never delivered");
             }
             let limit = if n == 0 { 400 } else { 250 };
-            assert!(net.now.since(before) < Duration::from_millis(limit), "{habit:?}: {n}");
+            assert!(net.now.since(before) < Duration::from_millis(limit), "{behaviour:?}: {n}");
         }
         net.run(LONG);
-        assert_eq!(net.bodies(3, 0), texts(0..20), "{habit:?}");
+        assert_eq!(net.bodies(3, 0), texts(0..20), "{behaviour:?}");
         net.check();
     }
 }
 
 #[test]
-fn a_liar_alone_suppresses_nothing_that_an_honest_relay_has() {
-    // All relays but one are liars.
-    for habit in [Habit::Silent, Habit::Garbler, Habit::Slow(3000)] {
+fn one_correct_relay_is_enough_for_delivery() {
+    // All relays but one are Byzantine.
+    for behaviour in [Behaviour::Silent, Behaviour::Corrupting, Behaviour::Slow(3000)] {
         let mut net = Net::new(12);
-        for liar in 1..10 {
-            net.set_habit(liar, habit);
-            net.link(0, liar);
-            net.link(liar, 11);
+        for attacker in 1..10 {
+            net.set_behaviour(attacker, behaviour);
+            net.link(0, attacker);
+            net.link(attacker, 11);
         }
         net.link(0, 10);
         net.link(10, 11);
-        (0..100u64).for_each(|n| _ = net.say(0, n.to_string().as_bytes()));
+        for n in 0..100u64 {
+            net.publish(0, n.to_string().as_bytes());
+        }
         net.run(LONG);
-        assert_eq!(net.bodies(11, 0), texts(0..100), "{habit:?}");
+        assert_eq!(net.bodies(11, 0), texts(0..100), "{behaviour:?}");
         net.check();
     }
 }
 
 #[test]
-fn a_flooding_author_is_held_to_its_quota_and_hurts_nobody() {
+fn flooding_author_is_throttled_without_delaying_others() {
     let mut net = Net::line(3);
     let large = vec![7; 60_000];
-    let mut said = 0;
-    // A liar ignores its own quota and publishes as fast as it can.
+    let mut published = 0;
+    // The attacker ignores its own quota and publishes as fast as it can.
     for n in 0..40u64 {
         for _ in 0..20 {
-            let end = net.ends.get_mut(&0).expect("there");
-            *end.casts.store.quota(net.now, id(0)) = TokenBucket::default();
-            net.say(0, &large);
-            said += 1;
+            let end = net.ends.get_mut(&0).expect("member should exist");
+            *end.state.store.quota(net.now, id(0)) = TokenBucket::default();
+            net.publish(0, &large);
+            published += 1;
         }
-        net.say(1, n.to_string().as_bytes());
+        net.publish(1, n.to_string().as_bytes());
         net.run(Duration::from_millis(50));
-        assert_eq!(net.bodies(2, 1).len() as u64, n + 1, "the others' go through at once");
+        assert_eq!(net.bodies(2, 1).len() as u64, n + 1, "other authors should not be delayed");
     }
     let got: usize = net.bodies(1, 0).iter().map(Vec::len).sum();
     let limit = BROADCAST_BURST + 3 * BROADCAST_RATE;
-    assert!(got as u64 <= limit, "{got} of {said} messages' bytes in 2 s");
-    let (_, bytes) = net.ends[&1].casts.load();
-    assert!(bytes <= BROADCAST_KEPT_PER_AUTHOR + BROADCAST_WINDOW * BroadcastMessage::MAX + 100_000);
+    assert!(got as u64 <= limit, "received {got} bytes in 2 s, with {published} messages published");
+    let (_, bytes) = net.ends[&1].state.load();
+    assert!(bytes <= BROADCAST_STORED_PER_AUTHOR + BROADCAST_WINDOW * BroadcastMessage::MAX + 100_000);
     net.run(LONG * 2);
     assert_eq!(net.bodies(2, 1).len(), 40);
     net.check();
 }
 
 #[test]
-fn an_author_of_whom_nobody_knows_is_asked_for_once_it_is_known() {
+fn broadcasts_are_fetched_once_author_becomes_known() {
     let mut net = Net::line(3);
     net.shared.known = Known(1);
-    net.say(0, b"0");
-    net.say(2, b"0");
+    net.publish(0, b"0");
+    net.publish(2, b"0");
     net.run(LONG);
     assert_eq!((net.bodies(1, 0).len(), net.bodies(1, 2).len(), net.bodies(0, 2).len()), (1, 0, 0));
     net.shared.known = Known(9);
@@ -194,89 +205,90 @@ fn an_author_of_whom_nobody_knows_is_asked_for_once_it_is_known() {
 }
 
 #[test]
-fn two_bodies_for_one_number_are_told_once_by_whoever_sees_both() {
+fn equivocation_is_reported_once() {
     let mut net = Net::new(3);
-    let of = RunId { author: id(7), run: 1 };
-    let made =
-        |text: &[u8]| BroadcastMessage::new(&network(), of, 0, Wall(0), text, |body| sign(id(7), body));
+    let run_id = RunId { author: id(7), run: 1 };
+    let signed_message =
+        |text: &[u8]| BroadcastMessage::new(&network(), run_id, 0, Wall(0), text, |body| sign(id(7), body));
     // The author sends different bodies to the two ends of the line.
     for (n, text) in [(0, b"one"), (2, b"two")] {
-        let end = net.ends.get_mut(&n).expect("there");
-        end.casts.open(net.now, of);
-        end.casts.store.append(net.now, made(text));
+        let end = net.ends.get_mut(&n).expect("member should exist");
+        end.state.open(net.now, run_id);
+        end.state.store.append(net.now, signed_message(text));
     }
     for n in [0, 2] {
         net.link(n, 1);
         net.run(LONG);
     }
     assert_eq!(net.bodies(1, 7), [b"one".to_vec()]);
-    let told: Vec<_> =
-        net.ends[&1].told.iter().filter(|told| matches!(told, BroadcastEvent::Equivocation { .. })).collect();
+    let reports: Vec<_> = net.ends[&1]
+        .events
+        .iter()
+        .filter(|event| matches!(event, BroadcastEvent::Equivocation { .. }))
+        .collect();
     let expected = BroadcastEvent::Equivocation {
-        of,
-        ours: made(b"one").signed().clone(),
-        theirs: made(b"two").signed().clone(),
+        run_id,
+        ours: signed_message(b"one").signed().clone(),
+        theirs: signed_message(b"two").signed().clone(),
     };
-    assert_eq!(told, [&expected]);
+    assert_eq!(reports, [&expected]);
     net.check();
 }
 
 #[test]
-fn no_more_is_kept_than_the_member_allows() {
-    for kept in [20_000, 100_000] {
-        let mut casts = BroadcastState::new(network(), id(0), kept);
+fn store_respects_configured_capacity() {
+    for capacity in [20_000, 100_000] {
+        let mut state = BroadcastState::new(network(), id(0), capacity);
         for author in 10..60u8 {
-            let of = RunId { author: id(author), run: 1 };
-            casts.open(Mono(0), of);
+            let run_id = RunId { author: id(author), run: 1 };
+            state.open(Mono(0), run_id);
             for n in 0..4 {
                 let body = |body: &[u8]| sign(id(author), body);
-                casts
+                state
                     .store
-                    .append(Mono(0), BroadcastMessage::new(&network(), of, n, Wall(0), &[7; 1000], body));
+                    .append(Mono(0), BroadcastMessage::new(&network(), run_id, n, Wall(0), &[7; 1000], body));
             }
         }
-        let store = casts.store.bytes();
-        assert!(store <= kept && store > kept - 2_000, "{store} of {kept}");
+        let store = state.store.bytes();
+        assert!(store <= capacity && store > capacity - 2_000, "{store} of {capacity}");
     }
 }
 
 #[test]
-fn a_neighbour_that_offers_more_than_there_is_room_for_is_asked_again() {
+fn offer_overflow_triggers_resync() {
     let mut net = Net::new(2);
-    let mut casts = BroadcastState::new(network(), id(0), BROADCAST_KEPT_BYTES);
-    // More runs than a neighbour may offer: 4 each of 150 authors.
+    let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
+    // Exceed the per-neighbour offer limit: 150 authors with 4 runs each.
     for author in 10..160u8 {
         for run in 1..=BROADCAST_RUNS_MAX as u64 {
-            let of = RunId { author: id(author), run };
-            casts.open(net.now, of);
+            let run_id = RunId { author: id(author), run };
+            state.open(net.now, run_id);
             let message =
-                BroadcastMessage::new(&network(), of, 0, Wall(0), b"x", |body| sign(id(author), body));
-            casts.store.append(net.now, message);
+                BroadcastMessage::new(&network(), run_id, 0, Wall(0), b"x", |body| sign(id(author), body));
+            state.store.append(net.now, message);
         }
     }
-    net.ends.get_mut(&0).expect("there").casts = casts;
+    net.ends.get_mut(&0).expect("member should exist").state = state;
     net.link(0, 1);
     net.run(LONG);
-    let got = net.ends[&1].told.iter().filter(|told| matches!(told, BroadcastEvent::Delivered(_))).count();
+    let got =
+        net.ends[&1].events.iter().filter(|event| matches!(event, BroadcastEvent::Delivered(_))).count();
     assert_eq!(got, 600);
     const { assert!(600 > BROADCAST_OFFERS_PER_PEER) };
     net.check();
 }
 
-/// Frames of a hostile neighbour.
+/// Generates frames from a hostile neighbour.
 fn hostile() -> impl Strategy<Value = RelayFrame> {
-    let of = (0..40u8, 0..200u64).prop_map(|(n, run)| RunId { author: id(n), run });
+    let run_id = (0..40u8, 0..200u64).prop_map(|(n, run)| RunId { author: id(n), run });
     let number = prop_oneof![0..100u64, Just(u64::MAX), Just(u64::MAX - 1), any::<u64>()];
-    let range = (of.clone(), number.clone(), number.clone(), any::<[u8; 8]>())
-        .prop_map(|(of, a, b, tip)| RelayFrame::Range { of, first: a.min(b), next: a.max(b), tip });
-    let pull = (of.clone(), number.clone(), any::<u32>()).prop_map(|(of, from, count)| RelayFrame::Pull {
-        of,
-        from,
-        count,
-    });
-    let body = (of, 0..100u64, any::<bool>()).prop_map(|(of, sequence, honest)| {
-        let message = BroadcastMessage::new(&network(), of, sequence, Wall(0), b"text", |body| {
-            if honest { sign(of.author, body) } else { Signature([0; 64]) }
+    let range = (run_id.clone(), number.clone(), number.clone(), any::<[u8; 8]>())
+        .prop_map(|(run_id, a, b, tip)| RelayFrame::Range { run_id, first: a.min(b), next: a.max(b), tip });
+    let pull = (run_id.clone(), number.clone(), any::<u32>())
+        .prop_map(|(run_id, from, count)| RelayFrame::Pull { run_id, from, count });
+    let body = (run_id, 0..100u64, any::<bool>()).prop_map(|(run_id, sequence, is_valid)| {
+        let message = BroadcastMessage::new(&network(), run_id, sequence, Wall(0), b"text", |body| {
+            if is_valid { sign(run_id.author, body) } else { Signature([0; 64]) }
         });
         RelayFrame::Body(message.signed().bytes().to_vec())
     });
@@ -287,65 +299,69 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn nothing_that_a_neighbour_says_panics_grows_or_breaks_the_order(
+    fn hostile_frames_preserve_order_and_memory_bounds(
         frames in proptest::collection::vec(hostile(), 1..3000)
     ) {
         let mut net = Net::full(3);
         net.shared.known = Known(30);
         for (n, frame) in frames.into_iter().enumerate() {
             let known = net.shared.known;
-            net.ends.get_mut(&1).expect("there").casts.receive(net.now, id(0), frame, &known);
+            net.ends.get_mut(&1).expect("member should exist").state.receive(net.now, id(0), frame, &known);
             if n % 16 == 0 {
                 net.settle();
                 net.run(Duration::from_millis(20));
             }
         }
-        net.say(2, b"0");
+        net.publish(2, b"0");
         net.run(LONG);
         net.check();
         assert_eq!(net.bodies(1, 2).last(), Some(&b"0".to_vec()));
-        let (entries, bytes) = net.ends[&1].casts.load();
-        let of_peer = 3 * BROADCAST_OFFERS_PER_PEER + 3 * BROADCAST_PULLS_PER_PEER;
-        prop_assert!(entries <= 3 * of_peer && bytes <= 40 * BROADCAST_RUNS_MAX * 100 * 1000, "{entries} {bytes}");
+        let (entries, bytes) = net.ends[&1].state.load();
+        let per_peer = 3 * BROADCAST_OFFERS_PER_PEER + 3 * BROADCAST_PULLS_PER_PEER;
+        prop_assert!(entries <= 3 * per_peer && bytes <= 40 * BROADCAST_RUNS_MAX * 100 * 1000, "{entries} {bytes}");
     }
 
     #[test]
-    fn under_any_faults_all_that_is_told_is_in_order_and_all_comes_in_the_end(
+    fn delivery_is_ordered_and_complete_under_random_faults(
         members in 3..8u8,
         extra in proptest::collection::vec((0..8u8, 0..8u8), 0..12),
-        acts in proptest::collection::vec((0..10u8, 0..8u8, 0..8u8, 1..400u64), 1..120),
-        liar in proptest::option::of(0..3u8),
+        actions in proptest::collection::vec((0..10u8, 0..8u8, 0..8u8, 1..400u64), 1..120),
+        attacker in proptest::option::of(0..3u8),
     ) {
         let mut net = Net::new(members);
-        // A ring of honest members with some chords. The liar, if any, is linked to all of them.
-        (0..members).for_each(|n| net.link(n, (n + 1) % members));
+        // A ring of correct members with some chords. The attacker, if any, is linked to all of them.
+        for n in 0..members {
+    net.link(n, (n + 1) % members);
+        }
         for (a, b) in extra {
             if a % members != b % members {
                 net.link(a % members, b % members);
             }
         }
-        if let Some(kind) = liar {
+        if let Some(kind) = attacker {
             net.start(100);
-            let habits = [Habit::Silent, Habit::Garbler, Habit::Slow(700)];
-            net.set_habit(100, habits[usize::from(kind)]);
-            (0..members).for_each(|n| net.link(100, n));
+            let behaviours = [Behaviour::Silent, Behaviour::Corrupting, Behaviour::Slow(700)];
+            net.set_behaviour(100, behaviours[usize::from(kind)]);
+            for n in 0..members {
+    net.link(100, n);
+            }
         }
-        let mut said: BTreeMap<u8, u64> = BTreeMap::new();
-        for (act, a, b, ms) in acts {
+        let mut published: BTreeMap<u8, u64> = BTreeMap::new();
+        for (action, a, b, ms) in actions {
             let (a, b) = (a % members, b % members);
-            match act {
+            match action {
                 0 if a != b && net.shared.links.contains(&(a.min(b), a.max(b))) => {
-                    // The link breaks and is opened again. Frames in flight are lost.
-                    net.cut(a, b);
+                    // Drop and re-establish the link, losing the frames in flight.
+                    net.unlink(a, b);
                     net.link(a, b);
                 }
                 1 if a != 0 => {
                     net.restart(a);
-                    said.remove(&a);
+                    published.remove(&a);
                 }
                 _ => {
-                    let n = said.entry(a).or_default();
-                    net.say(a, n.to_string().as_bytes());
+                    let n = published.entry(a).or_default();
+                    net.publish(a, n.to_string().as_bytes());
                     *n += 1;
                 }
             }
@@ -353,13 +369,13 @@ proptest! {
         }
         net.run(LONG);
         net.check();
-        for (author, count) in said {
-            let run = net.ends[&author].life;
+        for (author, count) in published {
+            let run = net.ends[&author].run;
             for (n, end) in net.ends.iter().filter(|(n, _)| **n != author && **n < 100) {
-                let got = end.told.iter().filter(|told| {
-                    matches!(told, BroadcastEvent::Delivered(m) if m.run_id() == RunId { author: id(author), run })
+                let got = end.events.iter().filter(|event| {
+                    matches!(event, BroadcastEvent::Delivered(m) if m.run_id() == RunId { author: id(author), run })
                 });
-                prop_assert_eq!(got.count() as u64, count, "of {} at {}", author, n);
+                prop_assert_eq!(got.count() as u64, count, "author {}, member {}", author, n);
             }
         }
     }

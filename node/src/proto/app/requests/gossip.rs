@@ -1,7 +1,6 @@
-//! The application's gossip: its content goes to two neighbours at a time, and their answers come back.
+//! Application gossip: periodically sends the content to two neighbours and collects their replies.
 //!
-//! Each exchange is a request with a type of its own and counts
-//! towards the quotas of requests. If no answer arrives within a period, it is forgotten.
+//! Each exchange is a request with a dedicated stream type and counts towards the request quotas. An exchange is dropped if no reply arrives within one period.
 
 use super::outgoing::OutgoingRequests;
 use crate::{limits::GOSSIP_MAX, proto::app::io::Io};
@@ -9,12 +8,11 @@ use bytes::Bytes;
 use ifrit_core::{Mono, params::NetworkParams};
 use std::time::Duration;
 
-/// The content, and the current ring.
+/// The gossip content and schedule.
 #[derive(Debug)]
 pub(crate) struct Gossip {
     content: Option<Bytes>,
-    /// Δ, the time in which a change of a member's note reaches the others too. A shorter period would cost
-    /// more than the membership itself; a longer one would slow down applications that rely on gossip.
+    /// Interval between rounds. Equal to Δ, the time a note update takes to propagate. A shorter period would cost more than the membership protocol itself; a longer one would slow down applications that rely on gossip.
     period: Duration,
     due: Mono,
     /// The next ring to use.
@@ -28,7 +26,7 @@ impl Gossip {
         Self { content: None, period, due: Mono::default(), ring: 0, rings: network.rings }
     }
 
-    /// Sets the content; `None` ends the gossip. Returns false if it is too large.
+    /// Sets the content; `None` stops gossiping. Returns `false` if the content is too large.
     pub(crate) fn set(&mut self, content: Option<Bytes>) -> bool {
         let fits = content.as_ref().is_none_or(|content| content.len() <= GOSSIP_MAX);
         if fits {
@@ -41,14 +39,13 @@ impl Gossip {
         self.content.as_ref().map(|_| self.due)
     }
 
-    /// Sends the content to the nearest live members on both sides of the next ring, if a round is due. Neighbours
-    /// without a link are skipped.
+    /// If a round is due, sends the content to the nearest live member in each direction on the next ring. Neighbours without a link are skipped.
     pub(crate) fn wake(&mut self, outgoing: &mut OutgoingRequests, io: &mut Io<'_>) {
         let Some(content) = &self.content else { return };
         if self.due > io.now.mono {
             return;
         }
-        for neighbour in io.view.beside(self.ring) {
+        for neighbour in io.view.ring_neighbours(self.ring) {
             if io.transport.is_up(&neighbour) {
                 outgoing.gossip(neighbour, content.clone(), self.period, io);
             }

@@ -1,4 +1,4 @@
-//! Requests of other members.
+//! Incoming requests.
 
 use super::{Purpose, ledger::Ledger};
 use crate::{
@@ -17,15 +17,15 @@ use bytes::Bytes;
 use ifrit_core::MemberId;
 use std::collections::BTreeMap;
 
-/// The progress of a request.
+/// The state of an incoming request.
 #[derive(Debug)]
 enum State {
-    /// The body is arriving; this is the beginning of it.
-    Arriving(Vec<u8>),
-    /// The application works on the answer.
-    Handled,
-    /// The answer is being sent: its first byte, then the rest.
-    Answered { rest: Bytes, written: usize },
+    /// The body is being received. Holds the bytes read so far.
+    Receiving(Vec<u8>),
+    /// The application is preparing the response.
+    Handling,
+    /// The response is being sent: a header byte followed by `rest`.
+    Responding { rest: Bytes, written: usize },
 }
 
 #[derive(Debug)]
@@ -34,37 +34,36 @@ struct IncomingRequest {
     purpose: Purpose,
     stream: StreamKey,
     state: State,
-    /// Bytes counted against the peer: the request until it is answered, then the answer.
+    /// Request bytes charged to the peer. Once a response is queued, `response_bytes` is charged instead.
     bytes: usize,
-    answer: usize,
+    response_bytes: usize,
 }
 
-/// The requests of one peer.
+/// Resources used by one peer's requests.
 #[derive(Debug, Default)]
 struct PeerUsage {
     requests: usize,
     bytes: usize,
 }
 
-/// All requests of other members.
+/// All incoming requests in progress.
 #[derive(Debug, Default)]
 pub(crate) struct IncomingRequests {
     next: u64,
     requests: BTreeMap<RequestToken, IncomingRequest>,
     usage: BTreeMap<MemberId, PeerUsage>,
     bytes: usize,
-    /// Bytes of requests that are still arriving, and may be dropped to free memory. Those that the
-    /// application works on cannot.
-    arriving: Ledger<RequestToken>,
-    /// Bytes of answers that are being sent.
-    answers: Ledger<RequestToken>,
+    /// Bytes of partially received requests, which may be evicted to free memory. Requests already passed to the application cannot be evicted.
+    receiving: Ledger<RequestToken>,
+    /// Bytes of responses being sent.
+    responses: Ledger<RequestToken>,
 }
 
 impl IncomingRequests {
-    /// The bytes that a peer may still send, by its own quota and by the total one.
-    fn room(&self, from: &MemberId) -> usize {
-        let own = self.usage.get(from).map_or(0, |usage| usage.bytes);
-        (REQUEST_BYTES_PER_PEER - own).min(REQUEST_BYTES_TOTAL - self.bytes)
+    /// Returns the number of bytes a peer may still send under both the per-peer and global quotas.
+    fn capacity(&self, from: &MemberId) -> usize {
+        let used = self.usage.get(from).map_or(0, |usage| usage.bytes);
+        (REQUEST_BYTES_PER_PEER - used).min(REQUEST_BYTES_TOTAL - self.bytes)
     }
 
     #[cfg(test)]
@@ -77,43 +76,43 @@ impl IncomingRequests {
         self.usage.keys()
     }
 
-    fn charge(&mut self, token: RequestToken, more: usize) {
+    fn charge(&mut self, token: RequestToken, additional: usize) {
         let Some(request) = self.requests.get_mut(&token) else { return };
-        self.arriving.set(request.from, token, request.bytes, request.bytes + more);
-        request.bytes += more;
-        self.bytes += more;
-        self.usage.entry(request.from).or_default().bytes += more;
+        self.receiving.set(request.from, token, request.bytes, request.bytes + additional);
+        request.bytes += additional;
+        self.bytes += additional;
+        self.usage.entry(request.from).or_default().bytes += additional;
     }
 
-    /// The body is complete. It is counted until the request is answered.
-    fn arrived(&mut self, token: RequestToken) {
+    /// Marks a request as fully received and no longer evictable. Its bytes remain charged until the response is queued.
+    fn mark_received(&mut self, token: RequestToken) {
         if let Some(request) = self.requests.get(&token) {
-            self.arriving.set(request.from, token, request.bytes, 0);
+            self.receiving.set(request.from, token, request.bytes, 0);
         }
     }
 
-    /// Counts the answer instead of the request. Returns false if too many answers to this peer are unread.
-    fn charge_answer(&mut self, token: RequestToken, bytes: usize) -> bool {
+    /// Charges the response in place of the request. Returns `false` if the peer has too much unread response data.
+    fn charge_response(&mut self, token: RequestToken, bytes: usize) -> bool {
         let Some(request) = self.requests.get_mut(&token) else { return false };
-        let (own, all) = (self.answers.of(&request.from), self.answers.total());
-        if own + bytes > ANSWER_BYTES_PER_PEER || all + bytes > REQUEST_BYTES_TOTAL {
+        let (peer_bytes, total_bytes) = (self.responses.usage(&request.from), self.responses.total());
+        if peer_bytes + bytes > RESPONSE_BYTES_PER_PEER || total_bytes + bytes > REQUEST_BYTES_TOTAL {
             return false;
         }
-        let done = std::mem::take(&mut request.bytes);
-        self.usage.entry(request.from).or_default().bytes -= done;
-        self.bytes -= done;
-        self.answers.set(request.from, token, 0, bytes);
-        request.answer = bytes;
+        let released = std::mem::take(&mut request.bytes);
+        self.usage.entry(request.from).or_default().bytes -= released;
+        self.bytes -= released;
+        self.responses.set(request.from, token, 0, bytes);
+        request.response_bytes = bytes;
         true
     }
 
     fn remove(&mut self, token: RequestToken) -> Option<IncomingRequest> {
         let request = self.requests.remove(&token)?;
         self.bytes -= request.bytes;
-        if let State::Arriving(_) = request.state {
-            self.arriving.set(request.from, token, request.bytes, 0);
+        if let State::Receiving(_) = request.state {
+            self.receiving.set(request.from, token, request.bytes, 0);
         }
-        self.answers.set(request.from, token, request.answer, 0);
+        self.responses.set(request.from, token, request.response_bytes, 0);
         if let Some(usage) = self.usage.get_mut(&request.from) {
             usage.bytes -= request.bytes;
             usage.requests -= 1;
@@ -124,7 +123,7 @@ impl IncomingRequests {
         Some(request)
     }
 
-    /// Accepts the stream of a request; `None` refuses it.
+    /// Accepts a request stream. Returns `None` to refuse it.
     pub(crate) fn accept(
         &mut self,
         stream: StreamKey,
@@ -144,15 +143,15 @@ impl IncomingRequests {
             from,
             purpose,
             stream,
-            state: State::Arriving(Vec::new()),
+            state: State::Receiving(Vec::new()),
             bytes: 0,
-            answer: 0,
+            response_bytes: 0,
         };
         self.requests.insert(token, request);
         Some(Owner::In(token))
     }
 
-    /// Reads the body of a request. Returns the number of bytes.
+    /// Reads a request body. Returns the number of bytes read.
     pub(crate) fn read(
         &mut self,
         token: RequestToken,
@@ -161,23 +160,23 @@ impl IncomingRequests {
         io: &mut Io<'_>,
     ) -> usize {
         let Some(from) = self.requests.get(&token).map(|request| request.from) else { return 0 };
-        self.make_room(&from, |incoming| (incoming.bytes, &incoming.arriving), budget, io);
-        // One byte more than allowed shows that the body is too large.
-        let room = self.room(&from);
+        self.evict_to_fit(&from, |incoming| (incoming.bytes, &incoming.receiving), budget, io);
+        // Read one byte past the limit to detect an oversized body.
+        let capacity = self.capacity(&from);
         let Some(request) = self.requests.get_mut(&token) else { return 0 };
         let max = request.purpose.max();
-        let State::Arriving(body) = &mut request.state else { return 0 };
-        match io.transport.stream(stream).read(budget.min(room + 1), body) {
-            Read::Bytes(read) if body.len() <= max && read <= room => {
+        let State::Receiving(body) = &mut request.state else { return 0 };
+        match io.transport.stream(stream).read(budget.min(capacity + 1), body) {
+            Read::Bytes(read) if body.len() <= max && read <= capacity => {
                 io.counters.request_bytes_in += read as u64;
                 self.charge(token, read);
                 return read;
             }
             Read::Finished if io.view.admits(&from) => {
                 let body = Bytes::from(std::mem::take(body));
-                request.state = State::Handled;
+                request.state = State::Handling;
                 let purpose = request.purpose;
-                self.arrived(token);
+                self.mark_received(token);
                 tracing::trace!(?token, %from, ?purpose, len = body.len(), "received request");
                 match purpose {
                     Purpose::Request => io.events.push_back(NodeEvent::Request { token, from, body }),
@@ -198,37 +197,37 @@ impl IncomingRequests {
         0
     }
 
-    /// Sends the answer to a request. Does nothing if the requester is gone, or has an answer already.
-    pub(crate) fn respond(&mut self, token: RequestToken, answer: Result<Bytes, Failure>, io: &mut Io<'_>) {
+    /// Sends the response to a request. Does nothing if the requester is gone or a response has already been sent.
+    pub(crate) fn respond(&mut self, token: RequestToken, response: Result<Bytes, Failure>, io: &mut Io<'_>) {
         let Some(request) = self.requests.get(&token) else { return };
-        if !matches!(request.state, State::Handled) {
+        if !matches!(request.state, State::Handling) {
             return;
         }
-        let (from, (first, rest)) = (request.from, encode(answer));
+        let (from, (first, rest)) = (request.from, encode(response));
         let bytes = 1 + rest.len();
-        self.make_room(&from, |incoming| (incoming.answers.total(), &incoming.answers), bytes, io);
-        if !self.charge_answer(token, bytes) {
+        self.evict_to_fit(&from, |incoming| (incoming.responses.total(), &incoming.responses), bytes, io);
+        if !self.charge_response(token, bytes) {
             return self.refuse(token, io);
         }
         if let Some(request) = self.requests.get_mut(&token) {
-            request.state = State::Answered { rest, written: 0 };
+            request.state = State::Responding { rest, written: 0 };
             io.transport.stream(request.stream).set_header(first);
         }
         self.flush(token, io);
     }
 
-    /// When all memory is taken, drops the largest request or answer of the peer that uses most. Otherwise a
-    /// few peers that never finish a request, or never read an answer, lock out all others.
-    fn make_room(
+    /// If memory is exhausted, evicts the largest request or response of the peer with the most buffered data. This prevents a few peers that never finish a request or never read a response from locking out all other peers.
+    fn evict_to_fit(
         &mut self,
         from: &MemberId,
-        held: impl Fn(&Self) -> (usize, &Ledger<RequestToken>),
+        usage: impl Fn(&Self) -> (usize, &Ledger<RequestToken>),
         bytes: usize,
         io: &mut Io<'_>,
     ) {
         loop {
-            let (held, by) = held(self);
-            let largest = by.largest().filter(|(most, _)| most != from && held + bytes > REQUEST_BYTES_TOTAL);
+            let (used, ledger) = usage(self);
+            let largest =
+                ledger.largest().filter(|(peer, _)| peer != from && used + bytes > REQUEST_BYTES_TOTAL);
             let Some((_, token)) = largest.filter(|(_, token)| self.requests.contains_key(token)) else {
                 return;
             };
@@ -236,38 +235,37 @@ impl IncomingRequests {
         }
     }
 
-    /// Bytes of requests that arrive or are being handled.
+    /// Returns the total size of the requests being received or handled.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     #[cfg(test)]
-    pub(crate) fn answer_bytes(&self) -> usize {
-        self.answers.total()
+    pub(crate) fn response_bytes(&self) -> usize {
+        self.responses.total()
     }
 
-    /// Writes as much of an answer as flow control allows. Forgets the request if the requester has stopped
-    /// reading.
+    /// Writes as much of a response as flow control allows. Removes the request if the requester has stopped reading.
     pub(crate) fn flush(&mut self, token: RequestToken, io: &mut Io<'_>) {
         let Some(request) = self.requests.get_mut(&token) else { return };
         let stream = request.stream;
-        let State::Answered { rest, written } = &mut request.state else {
-            // Nothing to write yet; this finds out whether the requester has cancelled.
+        let State::Responding { rest, written } = &mut request.state else {
+            // There is no response yet, but an empty write detects whether the requester has cancelled.
             if io.transport.stream(stream).write(&[]).is_err() {
                 self.abandon(token, Reset::Dropped, io);
             }
             return;
         };
         match io.transport.stream(stream).write_part(rest, *written..rest.len()) {
-            Ok(more) => {
-                *written += more;
-                io.counters.request_bytes_out += more as u64;
+            Ok(len) => {
+                *written += len;
+                io.counters.request_bytes_out += len as u64;
             }
             Err(_) => return self.abandon(token, Reset::Dropped, io),
         }
         if *written == rest.len() && io.transport.stream(stream).is_header_sent() {
             io.transport.stream(stream).finish();
-            self.forget(token, io.streams);
+            self.release(token, io.streams);
         }
     }
 
@@ -277,35 +275,35 @@ impl IncomingRequests {
         self.abandon(token, Reset::Refused, io);
     }
 
-    fn abandon(&mut self, token: RequestToken, why: Reset, io: &mut Io<'_>) {
+    fn abandon(&mut self, token: RequestToken, reason: Reset, io: &mut Io<'_>) {
         if let Some(request) = self.requests.get(&token) {
-            io.transport.stream(request.stream).abandon(why);
+            io.transport.stream(request.stream).abandon(reason);
         }
-        self.forget(token, io.streams);
+        self.release(token, io.streams);
     }
 
-    /// Forgets a request, however it ended.
-    pub(crate) fn forget(&mut self, token: RequestToken, streams: &mut StreamTable) {
+    /// Removes a request and its stream table entry, regardless of how the request ended.
+    pub(crate) fn release(&mut self, token: RequestToken, streams: &mut StreamTable) {
         if let Some(request) = self.remove(token) {
             streams.remove(request.stream);
         }
     }
 }
 
-/// Encodes an answer: its first byte, and the rest.
-pub(crate) fn encode(answer: Result<Bytes, Failure>) -> (u8, Bytes) {
-    match answer {
+/// Encodes a response as a header byte and a payload.
+pub(crate) fn encode(response: Result<Bytes, Failure>) -> (u8, Bytes) {
+    match response {
         Ok(body) if body.len() > REQUEST_MAX => (REPLY_TOO_LARGE, Bytes::new()),
         Ok(body) => (REPLY_BODY, body),
         Err(Failure { code, text }) => {
-            let text = cut(&text, FAILURE_TEXT_MAX);
+            let text = truncate(&text, FAILURE_TEXT_MAX);
             (REPLY_FAILURE, [&code.to_be_bytes(), text.as_bytes()].concat().into())
         }
     }
 }
 
-/// The longest prefix that fits into `max` bytes and ends between characters.
-fn cut(text: &str, max: usize) -> &str {
+/// Returns the longest prefix of `text` that fits in `max` bytes and ends on a character boundary.
+fn truncate(text: &str, max: usize) -> &str {
     let mut end = max.min(text.len());
     while !text.is_char_boundary(end) {
         end -= 1;

@@ -1,14 +1,13 @@
-//! Counts the memory used for each member, and finds the largest entry.
+//! Tracks memory usage per member and finds the largest entry.
 
 use ifrit_core::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Bytes per member and key. No operation scans all entries, since a peer could otherwise cause a scan with
-/// every byte that it sends.
+/// Byte counts per member and key. No operation scans all entries, since a peer could otherwise trigger a scan with every byte it sends.
 #[derive(Debug)]
 pub(super) struct Ledger<K> {
-    of: BTreeMap<MemberId, Account<K>>,
-    /// Members by their number of bytes.
+    accounts: BTreeMap<MemberId, Account<K>>,
+    /// Members ordered by memory usage.
     sizes: BTreeSet<(usize, MemberId)>,
     total: usize,
 }
@@ -16,51 +15,52 @@ pub(super) struct Ledger<K> {
 #[derive(Debug)]
 struct Account<K> {
     bytes: usize,
-    each: BTreeSet<(usize, K)>,
+    entries: BTreeSet<(usize, K)>,
 }
 
 impl<K> Default for Ledger<K> {
     fn default() -> Self {
-        Self { of: BTreeMap::new(), sizes: BTreeSet::new(), total: 0 }
+        Self { accounts: BTreeMap::new(), sizes: BTreeSet::new(), total: 0 }
     }
 }
 
 impl<K: Ord + Copy> Ledger<K> {
-    /// The bytes of all members.
+    /// Returns the total number of bytes across all members.
     pub(super) fn total(&self) -> usize {
         self.total
     }
 
-    /// The bytes of one member.
-    pub(super) fn of(&self, member: &MemberId) -> usize {
-        self.of.get(member).map_or(0, |account| account.bytes)
+    /// Returns the number of bytes charged to `member`.
+    pub(super) fn usage(&self, member: &MemberId) -> usize {
+        self.accounts.get(member).map_or(0, |account| account.bytes)
     }
 
-    /// The entry `key` of a member changes from `old` to `new` bytes.
+    /// Changes the size of the member's entry `key` from `old` to `new` bytes.
     pub(super) fn set(&mut self, member: MemberId, key: K, old: usize, new: usize) {
         if old == new {
             return;
         }
-        let account = self.of.entry(member).or_insert_with(|| Account { bytes: 0, each: BTreeSet::new() });
+        let account =
+            self.accounts.entry(member).or_insert_with(|| Account { bytes: 0, entries: BTreeSet::new() });
         self.sizes.remove(&(account.bytes, member));
-        account.each.remove(&(old, key));
+        account.entries.remove(&(old, key));
         if new > 0 {
-            account.each.insert((new, key));
+            account.entries.insert((new, key));
         }
         account.bytes = account.bytes - old + new;
         self.total = self.total - old + new;
-        if account.each.is_empty() {
-            self.of.remove(&member);
+        if account.entries.is_empty() {
+            self.accounts.remove(&member);
         } else {
             self.sizes.insert((account.bytes, member));
         }
     }
 
-    /// The largest entry of the member with the most bytes.
+    /// Returns the largest entry of the member that uses the most memory.
     pub(super) fn largest(&self) -> Option<(MemberId, K)> {
-        let (_, most) = self.sizes.last()?;
-        let (_, key) = self.of.get(most)?.each.last()?;
-        Some((*most, *key))
+        let (_, member) = self.sizes.last()?;
+        let (_, key) = self.accounts.get(member)?.entries.last()?;
+        Some((*member, *key))
     }
 }
 
@@ -69,20 +69,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_of_whoever_has_most_gives_way() {
+    fn largest_returns_top_entry_of_heaviest_member() {
         let mut ledger = Ledger::default();
         let [a, b] = [1, 2].map(|n| MemberId([n; 32]));
         ledger.set(a, 1, 0, 50);
         ledger.set(b, 2, 0, 30);
         ledger.set(b, 3, 0, 10);
-        assert_eq!((ledger.total(), ledger.of(&b), ledger.largest()), (90, 40, Some((a, 1))));
+        assert_eq!((ledger.total(), ledger.usage(&b), ledger.largest()), (90, 40, Some((a, 1))));
         ledger.set(b, 3, 10, 25);
         assert_eq!(ledger.largest(), Some((b, 2)));
         ledger.set(b, 2, 30, 0);
         ledger.set(a, 1, 50, 0);
-        assert_eq!((ledger.total(), ledger.of(&a), ledger.largest()), (25, 0, Some((b, 3))));
+        assert_eq!((ledger.total(), ledger.usage(&a), ledger.largest()), (25, 0, Some((b, 3))));
         ledger.set(b, 3, 25, 0);
         assert_eq!((ledger.total(), ledger.largest()), (0, None));
-        assert!(ledger.of.is_empty() && ledger.sizes.is_empty());
+        assert!(ledger.accounts.is_empty() && ledger.sizes.is_empty());
     }
 }

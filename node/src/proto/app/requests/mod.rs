@@ -1,4 +1,4 @@
-//! Requests: one QUIC stream each, with a timeout and exactly one result.
+//! Requests. Each request uses one QUIC stream, has a timeout and produces exactly one result.
 //!
 //! The requester sends the body. The responder sends a status byte, followed by a body or a failure. The end of each
 //! half delimits its body. The link's certificate authenticates the requester. Either side resets the stream to cancel

@@ -29,7 +29,7 @@ use std::{
 pub enum Target {
     /// The application of this member.
     Member(MemberId),
-    /// The application of whichever member is at this address. [`NodeEvent::Reply`] identifies that member.
+    /// The application of whichever member listens on this address. [`NodeEvent::Reply`] identifies that member.
     Addr(SocketAddr),
     /// The node of this member, which echoes the body without involving its application. Use it as a ping.
     Echo(MemberId),
@@ -88,19 +88,19 @@ impl Requests<'_> {
         id
     }
 
-    /// Cancels a request. Its [`NodeEvent::Reply`] follows, unless it has already ended.
+    /// Cancels a request. A [`NodeEvent::Reply`] follows, unless the request has already completed.
     pub fn cancel(&mut self, id: RequestId) {
         self.0.parts.outgoing.end(id, Err(RequestError::Cancelled), &mut self.0.io);
         self.0.open_ready();
     }
 
-    /// Responds to a request or to gossip. Does nothing if the requester is gone or already has a response.
+    /// Responds to a request or to gossip. Does nothing if the requester is gone or a response was already sent.
     pub fn respond(&mut self, token: RequestToken, response: Result<Bytes, Failure>) {
         self.0.parts.incoming.respond(token, response, &mut self.0.io);
     }
 }
 
-/// A request that has not ended.
+/// A pending outgoing request.
 #[derive(Debug)]
 struct OutgoingRequest {
     to: Target,
@@ -109,53 +109,53 @@ struct OutgoingRequest {
     written: usize,
     finished: bool,
     stream: Option<StreamKey>,
-    answer: Vec<u8>,
-    /// Bytes of the answer counted against its peer.
+    response: Vec<u8>,
+    /// Number of response bytes charged to the peer.
     charged: usize,
     purpose: Purpose,
     #[cfg(test)]
-    held_back: bool,
+    is_last_byte_withheld: bool,
 }
 
 impl OutgoingRequest {
-    /// The largest size of an answer.
-    fn answer_max(&self) -> usize {
+    /// Returns the maximum response size, including the status byte.
+    fn response_max(&self) -> usize {
         1 + self.purpose.max()
     }
 
-    /// The part of the body that is still to be written.
-    fn rest(&self) -> Range<usize> {
+    /// Returns the range of the body that remains to be written.
+    fn remaining(&self) -> Range<usize> {
         #[cfg(test)]
-        if self.held_back {
+        if self.is_last_byte_withheld {
             return self.written..self.body.len() - 1;
         }
         self.written..self.body.len()
     }
 }
 
-/// All requests of this member.
+/// The pending outgoing requests of the local member.
 #[derive(Debug)]
 pub(crate) struct OutgoingRequests {
-    most: usize,
+    capacity: usize,
     next: u64,
     requests: BTreeMap<RequestId, OutgoingRequest>,
     deadlines: BTreeSet<(Mono, RequestId)>,
-    /// Bytes of all messages.
+    /// Total size of all request bodies, in bytes.
     bytes: usize,
-    /// Answers that are arriving.
-    answers: Ledger<RequestId>,
+    /// Memory used by partially received responses.
+    responses: Ledger<RequestId>,
 }
 
 impl OutgoingRequests {
-    /// Allows at most `most` at a time.
-    pub(crate) fn new(most: usize) -> Self {
+    /// Creates a table that holds at most `capacity` concurrent requests.
+    pub(crate) fn new(capacity: usize) -> Self {
         Self {
-            most,
+            capacity,
             next: 0,
             requests: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             bytes: 0,
-            answers: Ledger::default(),
+            responses: Ledger::default(),
         }
     }
 
@@ -180,7 +180,7 @@ impl OutgoingRequests {
         if body.len() > purpose.max() {
             return Err(RequestError::TooLarge { limit: purpose.max() });
         }
-        if self.requests.len() >= self.most || self.bytes + body.len() > REQUEST_BYTES_TOTAL {
+        if self.requests.len() >= self.capacity || self.bytes + body.len() > REQUEST_BYTES_TOTAL {
             return Err(RequestError::Busy);
         }
         match to {
@@ -206,17 +206,17 @@ impl OutgoingRequests {
             written: 0,
             finished: false,
             stream: None,
-            answer: Vec::new(),
+            response: Vec::new(),
             charged: 0,
             purpose,
             #[cfg(test)]
-            held_back: false,
+            is_last_byte_withheld: false,
         };
         self.requests.insert(id, request);
         Ok(())
     }
 
-    /// Sends gossip to a neighbour with a link, and waits up to `timeout` for the response.
+    /// Sends gossip to a connected neighbour and waits up to `timeout` for the response.
     pub(crate) fn gossip(&mut self, to: MemberId, content: Bytes, timeout: Duration, io: &mut Io<'_>) {
         let id = self.next_id();
         if let Err(error) = self.enqueue(id, Target::Member(to), Purpose::Gossip, content, timeout, io) {
@@ -224,7 +224,7 @@ impl OutgoingRequests {
         }
     }
 
-    /// The member at the request's address is known now, and has a link. It may be this one.
+    /// Sets the recipient of a request sent by address, once the member at that address is known and connected. The recipient may be the local member.
     pub(crate) fn set_owner(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) {
         if let Some(request) = self.requests.get_mut(&id) {
             request.to = Target::Member(to);
@@ -237,11 +237,11 @@ impl OutgoingRequests {
         RequestId(self.next - 1)
     }
 
-    /// Opens a stream for a request. Returns whether that was possible.
+    /// Opens a stream for a request. Returns `true` on success.
     pub(crate) fn open(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) -> bool {
         let purpose = self.requests.get(&id).map_or(Purpose::Request, |request| request.purpose);
         let Some(stream) = io.open_stream(to, purpose.stream_type(), Owner::Out(id)) else { return false };
-        io.addresses.forget(&to, Waiter::Request(id));
+        io.addresses.remove_waiter(&to, Waiter::Request(id));
         io.uses.begin(io.now, stream.link, LinkUse::Request, io.transport);
         if let Some(request) = self.requests.get_mut(&id) {
             request.stream = Some(stream);
@@ -256,10 +256,10 @@ impl OutgoingRequests {
         let Some(request) = self.requests.get_mut(&id) else { return };
         let Some(stream) = request.stream else { return };
         if request.finished {
-            // Only the answer is left. If the peer refuses the stream, reading shows that.
+            // Only the response is outstanding. If the peer refuses the stream, the next read reports it.
             return io.streams.mark_readable(stream);
         }
-        match io.transport.stream(stream).write_part(&request.body, request.rest()) {
+        match io.transport.stream(stream).write_part(&request.body, request.remaining()) {
             Ok(written) => {
                 request.written += written;
                 io.counters.request_bytes_out += written as u64;
@@ -274,31 +274,31 @@ impl OutgoingRequests {
     }
 
     #[cfg(test)]
-    pub(crate) fn answer_bytes(&self) -> usize {
-        self.requests.values().map(|request| request.answer.len()).sum()
+    pub(crate) fn response_bytes(&self) -> usize {
+        self.requests.values().map(|request| request.response.len()).sum()
     }
 
-    /// Leaves out the last byte of a request.
+    /// Withholds the last byte of a request so that it stays incomplete.
     #[cfg(test)]
-    pub(crate) fn hold_back(&mut self, id: RequestId) {
+    pub(crate) fn withhold_last_byte(&mut self, id: RequestId) {
         if let Some(request) = self.requests.get_mut(&id) {
-            request.held_back = true;
+            request.is_last_byte_withheld = true;
         }
     }
 
-    /// Reads the answer.
+    /// Reads up to `budget` bytes of the response and returns the number of bytes read.
     pub(crate) fn read(&mut self, id: RequestId, stream: StreamKey, budget: usize, io: &mut Io<'_>) -> usize {
         let Some(request) = self.requests.get_mut(&id) else { return 0 };
-        match io.transport.stream(stream).read(budget, &mut request.answer) {
-            Read::Bytes(read) if request.answer.len() <= request.answer_max() => {
+        match io.transport.stream(stream).read(budget, &mut request.response) {
+            Read::Bytes(read) if request.response.len() <= request.response_max() => {
                 io.counters.request_bytes_in += read as u64;
-                self.charge_answer(id, io);
+                self.charge_response(id, io);
                 return read;
             }
             Read::Bytes(_) => self.end(id, Err(RequestError::too_large()), io),
             Read::Finished => {
-                let answer = std::mem::take(&mut request.answer);
-                self.end(id, parse(answer.into()), io);
+                let response = std::mem::take(&mut request.response);
+                self.end(id, parse(response.into()), io);
             }
             Read::Reset(Reset::Refused) => self.end(id, Err(RequestError::Refused), io),
             Read::Reset(_) => self.end(id, Err(RequestError::Unreachable), io),
@@ -307,39 +307,37 @@ impl OutgoingRequests {
         0
     }
 
-    /// Counts the answer against its peer. If that exceeds the limit, the largest answer is dropped.
-    /// Otherwise a peer that receives many requests could fill the memory with answers that it never
-    /// finishes.
-    fn charge_answer(&mut self, id: RequestId, io: &mut Io<'_>) {
+    /// Charges the response to the peer that sends it. Drops this response if the per-peer limit is exceeded, and the largest responses if the total limit is. Otherwise a peer that receives many requests could exhaust memory with responses that it never completes.
+    fn charge_response(&mut self, id: RequestId, io: &mut Io<'_>) {
         let Some(request) = self.requests.get_mut(&id) else { return };
         // The request has a stream, so its peer is known.
         let Some(from) = request.to.member() else { return };
-        let before = std::mem::replace(&mut request.charged, request.answer.len());
-        self.answers.set(from, id, before, request.charged);
-        if self.answers.of(&from) > ANSWERS_FROM_PEER {
+        let before = std::mem::replace(&mut request.charged, request.response.len());
+        self.responses.set(from, id, before, request.charged);
+        if self.responses.usage(&from) > RESPONSE_BYTES_FROM_PEER {
             self.end(id, Err(RequestError::Busy), io);
         }
-        while self.answers.total() > ANSWERS_TOTAL {
-            let Some((_, largest)) = self.answers.largest() else { return };
+        while self.responses.total() > RESPONSE_BYTES_TOTAL {
+            let Some((_, largest)) = self.responses.largest() else { return };
             self.end(largest, Err(RequestError::Busy), io);
         }
     }
 
-    /// Ends the requests whose time is up.
+    /// Fails all requests whose deadline has passed.
     pub(crate) fn wake(&mut self, io: &mut Io<'_>) {
         while let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= io.now.mono) {
             self.end(id, Err(RequestError::Timeout), io);
         }
     }
 
-    /// Ends all requests of this member.
+    /// Cancels all pending requests.
     pub(crate) fn end_all(&mut self, io: &mut Io<'_>) {
         while let Some((&id, _)) = self.requests.first_key_value() {
             self.end(id, Err(RequestError::Cancelled), io);
         }
     }
 
-    /// Ends a request and reports the result. Later calls do nothing.
+    /// Completes a request and reports the result. Does nothing if the request has already completed.
     pub(crate) fn end(&mut self, id: RequestId, result: Result<Bytes, RequestError>, io: &mut Io<'_>) {
         let Some(request) = self.requests.remove(&id) else { return };
         self.deadlines.remove(&(request.deadline, id));
@@ -347,19 +345,21 @@ impl OutgoingRequests {
         let from = request.to.member();
         tracing::trace!(?id, ?from, error = ?result.as_ref().err(), "request ended");
         if let Some(from) = from {
-            self.answers.set(from, id, request.charged, 0);
+            self.responses.set(from, id, request.charged, 0);
         }
         match (request.stream, request.to) {
             (Some(stream), _) => {
                 io.streams.remove(stream);
-                // A request may be answered before it was sent completely. Its sending half would stay open.
+                // The response may arrive before the request is fully sent, which would leave the sending half open.
                 if result.is_err() || !request.finished {
                     io.transport.stream(stream).abandon(Reset::Dropped);
                 }
                 io.uses.end(io.now, stream.link, LinkUse::Request, io.transport);
             }
-            (None, Target::Member(to) | Target::Echo(to)) => io.addresses.forget(&to, Waiter::Request(id)),
-            (None, Target::Addr(addr)) => io.addresses.forget_at(addr, id),
+            (None, Target::Member(to) | Target::Echo(to)) => {
+                io.addresses.remove_waiter(&to, Waiter::Request(id))
+            }
+            (None, Target::Addr(addr)) => io.addresses.remove_addr_waiter(addr, id),
         }
         match (request.purpose, from, result) {
             (Purpose::Request | Purpose::Echo, from, result) => {
@@ -376,14 +376,14 @@ impl OutgoingRequests {
     }
 }
 
-/// Decodes an answer. An unknown format counts as none.
-fn parse(mut answer: Bytes) -> Result<Bytes, RequestError> {
-    match answer.first() {
+/// Decodes a response. A malformed response is reported as [`RequestError::Unreachable`].
+fn parse(mut response: Bytes) -> Result<Bytes, RequestError> {
+    match response.first() {
         Some(&REPLY_BODY) => {
-            answer.advance(1);
-            Ok(answer)
+            response.advance(1);
+            Ok(response)
         }
-        Some(&REPLY_FAILURE) => match answer[1..].split_first_chunk::<4>() {
+        Some(&REPLY_FAILURE) => match response[1..].split_first_chunk::<4>() {
             Some((code, text)) => {
                 let text = &text[..text.len().min(FAILURE_TEXT_MAX)];
                 let text = String::from_utf8_lossy(text).into_owned();

@@ -1,4 +1,4 @@
-//! Requests between a few members in virtual time.
+//! Tests of requests between a few members, in virtual time.
 
 use crate::{
     limits::*,
@@ -13,98 +13,98 @@ use std::{net::SocketAddr, time::Duration};
 
 const LONG: Duration = Duration::from_secs(30);
 
-fn ask(world: &mut World, from: u8, to: u8, body: &[u8], timeout: Duration) -> RequestId {
+fn send_request(world: &mut World, from: u8, to: u8, body: &[u8], timeout: Duration) -> RequestId {
     world.session(from).requests().send(id(to), Bytes::copy_from_slice(body), timeout)
 }
 
-fn answer(world: &mut World, n: u8, token: RequestToken, answer: Result<Vec<u8>, Failure>) {
-    world.session(n).requests().respond(token, answer.map(Bytes::from));
+fn respond(world: &mut World, n: u8, token: RequestToken, response: Result<Vec<u8>, Failure>) {
+    world.session(n).requests().respond(token, response.map(Bytes::from));
 }
 
-/// The requests that member `n` has received.
-fn asked(world: &mut World, n: u8) -> Vec<(RequestToken, MemberId, Vec<u8>)> {
+/// Returns the requests that member `n` has received.
+fn received(world: &mut World, n: u8) -> Vec<(RequestToken, MemberId, Vec<u8>)> {
     let request = |event: &NodeEvent| match event {
         NodeEvent::Request { token, from, body } => Some((*token, *from, body.to_vec())),
         _ => None,
     };
-    world.end(n).told.iter().filter_map(request).collect()
+    world.end(n).app_events.iter().filter_map(request).collect()
 }
 
-/// The results of a request. There must be only one.
-fn ends(world: &mut World, n: u8, of: RequestId) -> Vec<Result<Vec<u8>, RequestError>> {
+/// Returns all results reported for a request. There should be at most one.
+fn results(world: &mut World, n: u8, request: RequestId) -> Vec<Result<Vec<u8>, RequestError>> {
     let reply = |event: &NodeEvent| match event {
-        NodeEvent::Reply { id, result, .. } if *id == of => Some(result.clone().map(Vec::from)),
+        NodeEvent::Reply { id, result, .. } if *id == request => Some(result.clone().map(Vec::from)),
         _ => None,
     };
-    world.end(n).told.iter().filter_map(reply).collect()
+    world.end(n).app_events.iter().filter_map(reply).collect()
 }
 
-fn until_asked(world: &mut World, n: u8) -> RequestToken {
-    world.until(|world| !asked(world, n).is_empty());
-    asked(world, n)[0].0
+fn wait_for_request(world: &mut World, n: u8) -> RequestToken {
+    world.until(|world| !received(world, n).is_empty());
+    received(world, n)[0].0
 }
 
-/// Waits for the result of a request, and another minute for a second one.
-fn the_end(world: &mut World, n: u8, of: RequestId) -> Result<Vec<u8>, RequestError> {
-    world.until(|world| !ends(world, n, of).is_empty());
+/// Waits for the result of a request, then runs for another minute to check that no second result follows.
+fn wait_for_result(world: &mut World, n: u8, request: RequestId) -> Result<Vec<u8>, RequestError> {
+    world.until(|world| !results(world, n, request).is_empty());
     world.run(Duration::from_secs(60));
-    let mut ends = ends(world, n, of);
-    assert_eq!(ends.len(), 1, "exactly one end");
-    ends.remove(0)
+    let mut results = results(world, n, request);
+    assert_eq!(results.len(), 1, "request should have exactly one result");
+    results.remove(0)
 }
 
 #[test]
-fn the_text_of_a_failure_controls_no_terminal() {
+fn failure_display_escapes_control_characters() {
     let failure = Failure::new(1, "\u{1b}[2Jno\nroot");
     assert_eq!(failure.to_string(), "\\u{1b}[2Jno\\nroot (code 1)");
 }
 
 #[test]
-fn a_request_dials_and_is_answered() {
+fn request_dials_peer_and_receives_response() {
     let mut world = World::new(2);
-    let request = ask(&mut world, 1, 2, b"hello", LONG);
-    let token = until_asked(&mut world, 2);
-    assert_eq!(asked(&mut world, 2), [(token, id(1), b"hello".to_vec())]);
-    answer(&mut world, 2, token, Ok(b"world".to_vec()));
-    assert_eq!(the_end(&mut world, 1, request), Ok(b"world".to_vec()));
+    let request = send_request(&mut world, 1, 2, b"hello", LONG);
+    let token = wait_for_request(&mut world, 2);
+    assert_eq!(received(&mut world, 2), [(token, id(1), b"hello".to_vec())]);
+    respond(&mut world, 2, token, Ok(b"world".to_vec()));
+    assert_eq!(wait_for_result(&mut world, 1, request), Ok(b"world".to_vec()));
     assert!(world.ends.values().all(|end| end.app.streams.len() == 0));
 }
 
 #[test]
-fn a_request_and_its_answer_are_two_packets() {
+fn request_and_response_take_two_packets() {
     const TURNS: usize = 100;
     let mut world = World::pair();
     let sent =
         |world: &World| world.ends.values().map(|end| end.transport.counters().datagrams_out).sum::<u64>();
     let (mut before, mut turns) = (0, 0);
     while turns < 2 * TURNS {
-        // After these turns, the link has the credit of a busy one.
+        // After this warm-up, the link has the stream credit of a busy link.
         if turns == TURNS {
             before = sent(&world);
         }
-        let request = ask(&mut world, 1, 2, b"?", LONG);
-        world.until(|world| asked(world, 2).len() > turns);
-        let token = asked(&mut world, 2)[turns].0;
-        answer(&mut world, 2, token, Ok(b"!".to_vec()));
-        world.until(|world| !ends(world, 1, request).is_empty());
+        let request = send_request(&mut world, 1, 2, b"?", LONG);
+        world.until(|world| received(world, 2).len() > turns);
+        let token = received(&mut world, 2)[turns].0;
+        respond(&mut world, 2, token, Ok(b"!".to_vec()));
+        world.until(|world| !results(world, 1, request).is_empty());
         turns += 1;
     }
     let packets = sent(&world) - before;
-    // New credit is announced an eighth at a time, in a packet that is acknowledged.
+    // New credit is announced in steps of one eighth, each in a packet that must be acknowledged.
     let credit = TURNS as u64 / (STREAMS_BUSY / 8);
     assert!(packets <= 2 * TURNS as u64 + 3 * credit, "{packets}");
 }
 
 #[test]
-fn empty_and_largest_bodies_travel_both_ways() {
+fn empty_and_max_size_bodies_round_trip() {
     for size in [0, 1, REQUEST_MAX] {
         let mut world = World::pair();
         let body = vec![7; size];
-        let request = ask(&mut world, 2, 1, &body, LONG);
-        let token = until_asked(&mut world, 1);
-        assert_eq!(asked(&mut world, 1)[0].2, body);
-        answer(&mut world, 1, token, Ok(body.clone()));
-        assert_eq!(the_end(&mut world, 2, request), Ok(body));
+        let request = send_request(&mut world, 2, 1, &body, LONG);
+        let token = wait_for_request(&mut world, 1);
+        assert_eq!(received(&mut world, 1)[0].2, body);
+        respond(&mut world, 1, token, Ok(body.clone()));
+        assert_eq!(wait_for_result(&mut world, 2, request), Ok(body));
     }
 }
 
@@ -112,184 +112,189 @@ fn empty_and_largest_bodies_travel_both_ways() {
 fn requests_survive_loss() {
     let mut world = World::new(2);
     world.loss = 20;
-    let requests: Vec<_> = (0..20).map(|n| ask(&mut world, 1, 2, &[n; 5000], LONG * 10)).collect();
-    world.until(|world| asked(world, 2).len() == 20);
-    for (token, _, body) in asked(&mut world, 2) {
-        answer(&mut world, 2, token, Ok(body));
+    let requests: Vec<_> = (0..20).map(|n| send_request(&mut world, 1, 2, &[n; 5000], LONG * 10)).collect();
+    world.until(|world| received(world, 2).len() == 20);
+    for (token, _, body) in received(&mut world, 2) {
+        respond(&mut world, 2, token, Ok(body));
     }
     for (n, request) in requests.into_iter().enumerate() {
-        world.until(|world| !ends(world, 1, request).is_empty());
-        assert_eq!(ends(&mut world, 1, request), [Ok(vec![n as u8; 5000])]);
+        world.until(|world| !results(world, 1, request).is_empty());
+        assert_eq!(results(&mut world, 1, request), [Ok(vec![n as u8; 5000])]);
     }
 }
 
 #[test]
-fn a_failure_travels_as_code_and_text() {
+fn failure_carries_code_and_truncated_text() {
     let mut world = World::pair();
-    let request = ask(&mut world, 1, 2, b"?", LONG);
-    let token = until_asked(&mut world, 2);
+    let request = send_request(&mut world, 1, 2, b"?", LONG);
+    let token = wait_for_request(&mut world, 2);
     let text = "é".repeat(FAILURE_TEXT_MAX);
-    answer(&mut world, 2, token, Err(Failure { code: 418, text }));
-    let Err(RequestError::Remote(failure)) = the_end(&mut world, 1, request) else { panic!("a failure") };
+    respond(&mut world, 2, token, Err(Failure { code: 418, text }));
+    let Err(RequestError::Remote(failure)) = wait_for_result(&mut world, 1, request) else {
+        panic!("expected a remote failure")
+    };
     assert_eq!((failure.code, failure.text), (418, "é".repeat(FAILURE_TEXT_MAX / 2)));
 }
 
 #[test]
-fn a_deadline_ends_a_request_and_the_late_answer_is_ignored() {
+fn request_times_out_and_late_response_is_ignored() {
     let mut world = World::pair();
     let before = world.now;
-    let request = ask(&mut world, 1, 2, b"?", Duration::from_secs(2));
-    let token = until_asked(&mut world, 2);
-    world.until(|world| !ends(world, 1, request).is_empty());
+    let request = send_request(&mut world, 1, 2, b"?", Duration::from_secs(2));
+    let token = wait_for_request(&mut world, 2);
+    world.until(|world| !results(world, 1, request).is_empty());
     assert_eq!(world.now.since(before), Duration::from_secs(2));
     world.run(Duration::from_secs(1));
-    assert!(world.end(2).app.streams.len() == 0, "the answerer has heard of it");
-    answer(&mut world, 2, token, Ok(b"late".to_vec()));
-    assert_eq!(the_end(&mut world, 1, request), Err(RequestError::Timeout));
+    assert!(world.end(2).app.streams.len() == 0, "responder should have dropped the stream");
+    respond(&mut world, 2, token, Ok(b"late".to_vec()));
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::Timeout));
 }
 
 #[test]
-fn a_long_wait_keeps_the_link_alive() {
+fn pending_request_keeps_link_alive() {
     let mut world = World::pair();
-    let request = ask(&mut world, 1, 2, b"?", Duration::from_secs(1000));
-    let token = until_asked(&mut world, 2);
+    let request = send_request(&mut world, 1, 2, b"?", Duration::from_secs(1000));
+    let token = wait_for_request(&mut world, 2);
     world.run(IDLE_TIMEOUT * 5);
-    answer(&mut world, 2, token, Ok(b"at last".to_vec()));
-    world.until(|world| !ends(world, 1, request).is_empty());
-    assert_eq!(ends(&mut world, 1, request), [Ok(b"at last".to_vec())]);
+    respond(&mut world, 2, token, Ok(b"at last".to_vec()));
+    world.until(|world| !results(world, 1, request).is_empty());
+    assert_eq!(results(&mut world, 1, request), [Ok(b"at last".to_vec())]);
     world.until(|world| !world.linked(1, 2));
 }
 
 #[test]
-fn a_cancelled_request_ends_at_both_ends() {
+fn cancelled_request_is_dropped_on_both_sides() {
     let mut world = World::pair();
-    let request = ask(&mut world, 1, 2, b"?", LONG);
-    until_asked(&mut world, 2);
+    let request = send_request(&mut world, 1, 2, b"?", LONG);
+    wait_for_request(&mut world, 2);
     let now = world.at();
     let end = world.end(1);
     end.session(now).requests().cancel(request);
-    assert_eq!(the_end(&mut world, 1, request), Err(RequestError::Cancelled));
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::Cancelled));
     assert!(world.end(2).app.streams.len() == 0);
     assert_eq!(world.end(2).app.parts.incoming.usage().count(), 0);
 }
 
 #[test]
-fn what_is_too_large_is_never_sent() {
+fn oversized_bodies_are_never_sent() {
     let mut world = World::pair();
-    let request = ask(&mut world, 1, 2, &vec![0; REQUEST_MAX + 1], LONG);
-    assert_eq!(the_end(&mut world, 1, request), Err(RequestError::too_large()));
-    assert!(asked(&mut world, 2).is_empty());
-    let request = ask(&mut world, 1, 2, b"?", LONG);
-    let token = until_asked(&mut world, 2);
-    answer(&mut world, 2, token, Ok(vec![0; REQUEST_MAX + 1]));
-    assert_eq!(the_end(&mut world, 1, request), Err(RequestError::too_large()));
+    let request = send_request(&mut world, 1, 2, &vec![0; REQUEST_MAX + 1], LONG);
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::too_large()));
+    assert!(received(&mut world, 2).is_empty());
+    let request = send_request(&mut world, 1, 2, b"?", LONG);
+    let token = wait_for_request(&mut world, 2);
+    respond(&mut world, 2, token, Ok(vec![0; REQUEST_MAX + 1]));
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::too_large()));
 }
 
 #[test]
-fn an_unknown_member_is_told_at_once() {
+fn request_to_unknown_member_fails_immediately() {
     let mut world = World::new(1);
-    let request = ask(&mut world, 1, 99, b"?", LONG);
+    let request = send_request(&mut world, 1, 99, b"?", LONG);
     world.settle();
-    assert_eq!(ends(&mut world, 1, request), [Err(RequestError::UnknownMember)]);
+    assert_eq!(results(&mut world, 1, request), [Err(RequestError::UnknownMember)]);
 }
 
 #[test]
-fn a_member_that_nobody_reaches_ends_its_requests() {
+fn requests_to_unreachable_member_fail() {
     let mut world = World::new(1);
-    let requests = [ask(&mut world, 1, 9, b"1", LONG), ask(&mut world, 1, 9, b"2", LONG)];
+    let requests = [send_request(&mut world, 1, 9, b"1", LONG), send_request(&mut world, 1, 9, b"2", LONG)];
     for request in requests {
-        world.until(|world| !ends(world, 1, request).is_empty());
-        assert_eq!(ends(&mut world, 1, request), [Err(RequestError::Unreachable)]);
+        world.until(|world| !results(world, 1, request).is_empty());
+        assert_eq!(results(&mut world, 1, request), [Err(RequestError::Unreachable)]);
     }
-    // A third request right after that does not dial again.
+    // A third request immediately afterwards does not trigger another dial.
     let dials = world.end(1).transport.counters().dials;
-    let request = ask(&mut world, 1, 9, b"3", LONG);
+    let request = send_request(&mut world, 1, 9, b"3", LONG);
     world.settle();
-    assert_eq!(ends(&mut world, 1, request), [Err(RequestError::Unreachable)]);
+    assert_eq!(results(&mut world, 1, request), [Err(RequestError::Unreachable)]);
     assert_eq!(world.end(1).transport.counters().dials, dials);
 }
 
 #[test]
-fn the_next_address_is_tried() {
+fn dial_falls_back_to_next_address() {
     let mut world = World::new(2);
     world.end(1).view.stale = vec![addr(77)];
-    let request = ask(&mut world, 1, 2, b"?", LONG);
-    let token = until_asked(&mut world, 2);
-    answer(&mut world, 2, token, Ok(vec![]));
-    assert_eq!(the_end(&mut world, 1, request), Ok(vec![]));
+    let request = send_request(&mut world, 1, 2, b"?", LONG);
+    let token = wait_for_request(&mut world, 2);
+    respond(&mut world, 2, token, Ok(vec![]));
+    assert_eq!(wait_for_result(&mut world, 1, request), Ok(vec![]));
 }
 
 #[test]
-fn a_member_that_is_not_admitted_is_refused() {
+fn request_from_unadmitted_member_is_refused() {
     let mut world = World::pair();
     world.end(2).view.admits = false;
-    let request = ask(&mut world, 1, 2, b"?", LONG);
-    assert_eq!(the_end(&mut world, 1, request), Err(RequestError::Refused));
-    assert!(asked(&mut world, 2).is_empty());
+    let request = send_request(&mut world, 1, 2, b"?", LONG);
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::Refused));
+    assert!(received(&mut world, 2).is_empty());
     assert_eq!(world.end(2).app.counters().requests_refused, 1);
 }
 
 #[test]
-fn a_lost_link_ends_its_requests() {
+fn lost_link_fails_pending_requests() {
     let mut world = World::pair();
-    let request = ask(&mut world, 1, 2, b"?", Duration::from_secs(300));
-    until_asked(&mut world, 2);
-    world.black.insert(2);
-    assert_eq!(the_end(&mut world, 1, request), Err(RequestError::Unreachable));
+    let request = send_request(&mut world, 1, 2, b"?", Duration::from_secs(300));
+    wait_for_request(&mut world, 2);
+    world.blackholed.insert(2);
+    assert_eq!(wait_for_result(&mut world, 1, request), Err(RequestError::Unreachable));
 }
 
 #[test]
-fn more_requests_than_the_peers_credit_wait_their_turn() {
+fn requests_beyond_stream_credit_are_queued() {
     let mut world = World::new(2);
     let total = REQUESTS_PER_PEER * 2;
-    let requests: Vec<_> = (0..total).map(|_| ask(&mut world, 1, 2, b"?", LONG * 10)).collect();
+    let requests: Vec<_> = (0..total).map(|_| send_request(&mut world, 1, 2, b"?", LONG * 10)).collect();
     let mut answered = 0;
     while answered < total {
-        world.until(|world| asked(world, 2).len() > answered);
-        assert!(asked(&mut world, 2).len() - answered <= REQUESTS_PER_PEER, "no more than its credit");
-        for (token, ..) in asked(&mut world, 2).split_off(answered) {
-            answer(&mut world, 2, token, Ok(vec![1]));
+        world.until(|world| received(world, 2).len() > answered);
+        assert!(received(&mut world, 2).len() - answered <= REQUESTS_PER_PEER, "stream credit exceeded");
+        for (token, ..) in received(&mut world, 2).split_off(answered) {
+            respond(&mut world, 2, token, Ok(vec![1]));
             answered += 1;
         }
     }
     for request in requests {
-        world.until(|world| !ends(world, 1, request).is_empty());
-        assert_eq!(ends(&mut world, 1, request), [Ok(vec![1])]);
+        world.until(|world| !results(world, 1, request).is_empty());
+        assert_eq!(results(&mut world, 1, request), [Ok(vec![1])]);
     }
 }
 
 #[test]
-fn one_peer_cannot_fill_the_memory() {
+fn single_peer_cannot_exhaust_memory() {
     let mut world = World::pair();
     let requests: Vec<_> =
-        (0..8).map(|_| ask(&mut world, 1, 2, &vec![0; REQUEST_MAX - 1], LONG * 10)).collect();
+        (0..8).map(|_| send_request(&mut world, 1, 2, &vec![0; REQUEST_MAX - 1], LONG * 10)).collect();
     for request in &requests[4..] {
-        world.until(|world| !ends(world, 1, *request).is_empty());
+        world.until(|world| !results(world, 1, *request).is_empty());
     }
-    let taken = asked(&mut world, 2).len();
+    let accepted = received(&mut world, 2).len();
     let refused =
-        requests.iter().filter(|r| ends(&mut world, 1, **r) == [Err(RequestError::Refused)]).count();
-    assert!(taken <= REQUEST_BYTES_PER_PEER / REQUEST_MAX && taken + refused == 8, "{taken} {refused}");
+        requests.iter().filter(|r| results(&mut world, 1, **r) == [Err(RequestError::Refused)]).count();
+    assert!(
+        accepted <= REQUEST_BYTES_PER_PEER / REQUEST_MAX && accepted + refused == 8,
+        "{accepted} {refused}"
+    );
 }
 
 #[test]
-fn streams_of_an_unknown_type_are_turned_away() {
+fn stream_of_unknown_type_is_refused() {
     let mut world = World::pair();
-    let stream = world.end(1).transport.open_raw(id(2)).expect("credit");
+    let stream = world.end(1).transport.open_raw(id(2)).expect("stream credit is available");
     assert_eq!(world.end(1).transport.stream(stream).write(&[200, 1, 2, 3]), Ok(4));
     world.until(|world| world.end(2).app.counters().streams_refused == 1);
     world.until(|world| world.end(1).transport.stream(stream).write(b"more").is_err());
     assert!(world.end(2).app.streams.len() == 0);
-    let request = ask(&mut world, 1, 2, b"still", LONG);
-    let token = until_asked(&mut world, 2);
-    answer(&mut world, 2, token, Ok(vec![]));
-    assert_eq!(the_end(&mut world, 1, request), Ok(vec![]));
+    let request = send_request(&mut world, 1, 2, b"still", LONG);
+    let token = wait_for_request(&mut world, 2);
+    respond(&mut world, 2, token, Ok(vec![]));
+    assert_eq!(wait_for_result(&mut world, 1, request), Ok(vec![]));
 }
 
 #[test]
-fn requests_that_stall_leave_the_lanes_open() {
+fn stalled_requests_do_not_block_lanes() {
     let mut world = World::pair();
-    // The peer opens all streams that it may and sends half a request on each.
+    // The peer opens as many streams as it is allowed and sends a partial request on each.
     let mut open = 0;
     while let Some(stream) = world.end(1).transport.open_raw(id(2)) {
         assert!(world.end(1).transport.stream(stream).write(&[stream_type::REQUEST; 40_000]).is_ok());
@@ -304,29 +309,29 @@ fn requests_that_stall_leave_the_lanes_open() {
     let now = world.at();
     world.end(1).transport.close(now, id(2), ifrit_core::DisconnectReason::Idle);
     world.until(|world| world.end(2).app.streams.len() == 0);
-    assert_eq!(world.end(2).app.parts.incoming.usage().count(), 0, "nothing is kept of a lost link");
+    assert_eq!(world.end(2).app.parts.incoming.usage().count(), 0, "lost link should leave no state");
 }
 
 #[test]
-fn requests_that_were_not_sent_outlive_their_link() {
+fn unsent_requests_survive_link_loss() {
     let mut world = World::pair();
     let total = REQUESTS_PER_PEER + 8;
-    let requests: Vec<_> = (0..total).map(|_| ask(&mut world, 1, 2, b"?", LONG)).collect();
-    world.until(|world| asked(world, 2).len() >= 8);
+    let requests: Vec<_> = (0..total).map(|_| send_request(&mut world, 1, 2, b"?", LONG)).collect();
+    world.until(|world| received(world, 2).len() >= 8);
     let sent = world.end(1).app.counters().requests_out as usize;
-    assert!(sent < total, "some wait for credit");
+    assert!(sent < total, "some requests should be waiting for credit");
     let now = world.at();
     world.end(2).transport.close(now, id(1), ifrit_core::DisconnectReason::Idle);
-    world.until(|world| asked(world, 2).len() >= total - 8);
-    let lost = requests.iter().filter(|request| !ends(&mut world, 1, **request).is_empty()).count();
-    assert!(lost > 0 && lost < total, "{lost} of {total} were on their way");
+    world.until(|world| received(world, 2).len() >= total - 8);
+    let lost = requests.iter().filter(|request| !results(&mut world, 1, **request).is_empty()).count();
+    assert!(lost > 0 && lost < total, "{lost} of {total} requests were in flight");
 }
 
 #[test]
-fn urgent_frames_pass_requests() {
+fn urgent_frames_overtake_requests() {
     let mut world = World::pair();
     for _ in 0..8 {
-        ask(&mut world, 1, 2, &vec![0; REQUEST_MAX / 4], LONG);
+        send_request(&mut world, 1, 2, &vec![0; REQUEST_MAX / 4], LONG);
     }
     world.run(Duration::from_millis(20));
     let before = world.now;
@@ -337,181 +342,187 @@ fn urgent_frames_pass_requests() {
         "{:?}",
         world.now.since(before)
     );
-    assert!(asked(&mut world, 2).len() < 8, "the bulk is still on its way");
+    assert!(received(&mut world, 2).len() < 8, "bulk data should still be in flight");
 }
 
-/// Members from `first` to `last` send as many requests as allowed, and then lose their connection.
-fn takers(world: &mut World, first: u8, last: u8) {
+/// Makes members `first` to `last` send as many requests as allowed to member 2, and cuts them off before it responds.
+fn fill_with_unread_responses(world: &mut World, first: u8, last: u8) {
     for n in first..=last {
         for _ in 0..20 {
-            ask(world, n, 2, b"much", LONG);
+            send_request(world, n, 2, b"much", LONG);
         }
     }
-    let wanted = usize::from(last - first + 1) * 20;
-    world.until(|world| asked(world, 2).len() == wanted);
-    (first..=last).for_each(|n| _ = world.black.insert(n));
-    for (token, _, _) in asked(world, 2) {
-        answer(world, 2, token, Ok(vec![7; REQUEST_MAX]));
+    let expected = usize::from(last - first + 1) * 20;
+    world.until(|world| received(world, 2).len() == expected);
+    for n in first..=last {
+        world.blackholed.insert(n);
+    }
+    for (token, _, _) in received(world, 2) {
+        respond(world, 2, token, Ok(vec![7; REQUEST_MAX]));
     }
 }
 
 #[test]
-fn answers_that_nobody_takes_are_bounded_per_peer() {
+fn unread_responses_are_bounded_per_peer() {
     let mut world = World::new(3);
-    takers(&mut world, 3, 3);
-    let (_, answers) = world.end(2).app.held();
-    assert!(answers <= ANSWER_BYTES_PER_PEER && answers > ANSWER_BYTES_PER_PEER / 2, "{answers}");
+    fill_with_unread_responses(&mut world, 3, 3);
+    let (_, responses) = world.end(2).app.buffered_bytes();
+    assert!(responses <= RESPONSE_BYTES_PER_PEER && responses > RESPONSE_BYTES_PER_PEER / 2, "{responses}");
 }
 
 #[test]
-fn peers_that_take_no_answers_leave_room_for_others() {
+fn unread_responses_do_not_starve_other_peers() {
     let mut world = World::new(8);
-    takers(&mut world, 3, 8);
-    let (_, answers) = world.end(2).app.held();
-    assert!(answers <= REQUEST_BYTES_TOTAL && answers > REQUEST_BYTES_TOTAL - 2 * REQUEST_MAX, "{answers}");
-    world.end(2).told.clear();
-    let request = ask(&mut world, 1, 2, b"one", LONG);
-    let token = until_asked(&mut world, 2);
-    answer(&mut world, 2, token, Ok(vec![1; REQUEST_MAX]));
-    assert_eq!(the_end(&mut world, 1, request).map(|body| body.len()), Ok(REQUEST_MAX));
-    assert_eq!(world.end(2).app.held(), (0, 0), "dead links hold nothing");
+    fill_with_unread_responses(&mut world, 3, 8);
+    let (_, responses) = world.end(2).app.buffered_bytes();
+    assert!(
+        responses <= REQUEST_BYTES_TOTAL && responses > REQUEST_BYTES_TOTAL - 2 * REQUEST_MAX,
+        "{responses}"
+    );
+    world.end(2).app_events.clear();
+    let request = send_request(&mut world, 1, 2, b"one", LONG);
+    let token = wait_for_request(&mut world, 2);
+    respond(&mut world, 2, token, Ok(vec![1; REQUEST_MAX]));
+    assert_eq!(wait_for_result(&mut world, 1, request).map(|body| body.len()), Ok(REQUEST_MAX));
+    assert_eq!(world.end(2).app.buffered_bytes(), (0, 0), "dead links should hold no memory");
 }
 
 #[test]
-fn peers_that_end_no_request_leave_room_for_others() {
+fn incomplete_requests_do_not_starve_other_peers() {
     let mut world = World::new(23);
-    // The requests of one peer take long, and use its whole quota.
+    // One peer uses its whole quota for long-running requests.
     for _ in 0..4 {
-        ask(&mut world, 23, 2, &vec![7; REQUEST_MAX], Duration::from_secs(600));
+        send_request(&mut world, 23, 2, &vec![7; REQUEST_MAX], Duration::from_secs(600));
     }
-    world.until(|world| asked(world, 2).len() == 4);
-    world.end(2).told.clear();
-    // All others send four requests without the last byte, and keep their links.
+    world.until(|world| received(world, 2).len() == 4);
+    world.end(2).app_events.clear();
+    // Members 3 to 22 each send four requests without the last byte and keep their links open.
     for n in 3..=22 {
         for _ in 0..4 {
-            let request = ask(&mut world, n, 2, &vec![7; REQUEST_MAX], Duration::from_secs(600));
-            world.end(n).app.parts.outgoing.hold_back(request);
+            let request = send_request(&mut world, n, 2, &vec![7; REQUEST_MAX], Duration::from_secs(600));
+            world.end(n).app.parts.outgoing.withhold_last_byte(request);
         }
     }
-    world.until(|world| world.end(2).app.held().0 > REQUEST_BYTES_TOTAL - REQUEST_MAX);
-    let request = ask(&mut world, 1, 2, &vec![1; REQUEST_MAX], LONG);
-    let token = until_asked(&mut world, 2);
-    answer(&mut world, 2, token, Ok(vec![1]));
-    assert_eq!(the_end(&mut world, 1, request), Ok(vec![1]));
-    assert!(world.end(2).app.held().0 <= REQUEST_BYTES_TOTAL);
+    world.until(|world| world.end(2).app.buffered_bytes().0 > REQUEST_BYTES_TOTAL - REQUEST_MAX);
+    let request = send_request(&mut world, 1, 2, &vec![1; REQUEST_MAX], LONG);
+    let token = wait_for_request(&mut world, 2);
+    respond(&mut world, 2, token, Ok(vec![1]));
+    assert_eq!(wait_for_result(&mut world, 1, request), Ok(vec![1]));
+    assert!(world.end(2).app.buffered_bytes().0 <= REQUEST_BYTES_TOTAL);
 }
 
 #[test]
-fn answers_that_do_not_end_are_bounded() {
+fn incomplete_responses_are_bounded() {
     let mut world = World::new(3);
-    let count = ANSWERS_FROM_PEER / REQUEST_MAX + 4;
-    let requests: Vec<_> = (0..count).map(|_| ask(&mut world, 1, 2, b"?", LONG * 10)).collect();
-    world.until(|world| asked(world, 2).len() == count);
+    let count = RESPONSE_BYTES_FROM_PEER / REQUEST_MAX + 4;
+    let requests: Vec<_> = (0..count).map(|_| send_request(&mut world, 1, 2, b"?", LONG * 10)).collect();
+    world.until(|world| received(world, 2).len() == count);
     let streams = world.end(2).app.parts.incoming.streams();
     let mut left: Vec<_> = streams.into_iter().map(|stream| (stream, REQUEST_MAX)).collect();
     while left.iter().any(|(_, left)| *left > 0) {
         for (stream, left) in &mut left {
             let bytes = vec![REPLY_BODY; (*left).min(LINK_WINDOW as usize)];
-            // An error means that the requester has dropped the answer.
+            // An error means that the requester has dropped the response.
             *left -= world.end(2).transport.stream(*stream).write(&bytes).unwrap_or(*left);
         }
         world.settle();
         world.run(Duration::from_millis(1));
-        assert!(world.end(1).app.parts.outgoing.answer_bytes() <= ANSWERS_FROM_PEER);
+        assert!(world.end(1).app.parts.outgoing.response_bytes() <= RESPONSE_BYTES_FROM_PEER);
     }
     world.run(Duration::from_secs(1));
-    let ended = requests.iter().filter(|request| ends(&mut world, 1, **request) == [Err(RequestError::Busy)]);
+    let ended =
+        requests.iter().filter(|request| results(&mut world, 1, **request) == [Err(RequestError::Busy)]);
     assert!(ended.count() >= 3);
-    let request = ask(&mut world, 1, 3, b"one", LONG);
-    let token = until_asked(&mut world, 3);
-    answer(&mut world, 3, token, Ok(vec![1; REQUEST_MAX]));
-    assert_eq!(the_end(&mut world, 1, request).map(|body| body.len()), Ok(REQUEST_MAX));
+    let request = send_request(&mut world, 1, 3, b"one", LONG);
+    let token = wait_for_request(&mut world, 3);
+    respond(&mut world, 3, token, Ok(vec![1; REQUEST_MAX]));
+    assert_eq!(wait_for_result(&mut world, 1, request).map(|body| body.len()), Ok(REQUEST_MAX));
 }
 
 #[test]
-fn an_answer_to_half_a_request_leaves_no_stream_open() {
+fn response_to_partial_request_leaves_no_stream_open() {
     let mut world = World::new(2);
-    let request = ask(&mut world, 1, 2, &[7; 1000], LONG);
-    world.end(1).app.parts.outgoing.hold_back(request);
-    world.until(|world| world.end(2).app.held().0 == 999);
+    let request = send_request(&mut world, 1, 2, &[7; 1000], LONG);
+    world.end(1).app.parts.outgoing.withhold_last_byte(request);
+    world.until(|world| world.end(2).app.buffered_bytes().0 == 999);
     let stream = world.end(2).app.parts.incoming.streams()[0];
     assert_eq!(world.end(2).transport.stream(stream).write(&[REPLY_BODY]), Ok(1));
     world.end(2).transport.stream(stream).finish();
-    world.until(|world| ends(world, 1, request) == [Ok(vec![])]);
+    world.until(|world| results(world, 1, request) == [Ok(vec![])]);
     world.run(Duration::from_secs(1));
-    assert_eq!(world.end(2).transport.remote_streams(&id(1)), 0, "it is reset");
+    assert_eq!(world.end(2).transport.remote_streams(&id(1)), 0, "stream should have been reset");
 }
 
-fn ask_addr(world: &mut World, from: u8, addr: SocketAddr) -> RequestId {
+fn send_to_addr(world: &mut World, from: u8, addr: SocketAddr) -> RequestId {
     world.session(from).requests().send(addr, "whoever".into(), LONG)
 }
 
-/// The member that answered a request.
-fn answered_by(world: &mut World, n: u8, of: RequestId) -> Option<MemberId> {
+/// Returns the member that responded to a request.
+fn responder(world: &mut World, n: u8, request: RequestId) -> Option<MemberId> {
     let reply = |event: &NodeEvent| match event {
-        NodeEvent::Reply { id, from, .. } if *id == of => Some(*from),
+        NodeEvent::Reply { id, from, .. } if *id == request => Some(*from),
         _ => None,
     };
-    world.end(n).told.iter().find_map(reply).flatten()
+    world.end(n).app_events.iter().find_map(reply).flatten()
 }
 
 #[test]
-fn a_request_by_address_learns_whose_that_is() {
+fn request_by_address_identifies_responder() {
     let mut world = World::new(2);
-    // Two requests at once share a dial.
-    let requests = [ask_addr(&mut world, 1, addr(2)), ask_addr(&mut world, 1, addr(2))];
-    world.until(|world| asked(world, 2).len() == 2);
+    // Two concurrent requests share one dial.
+    let requests = [send_to_addr(&mut world, 1, addr(2)), send_to_addr(&mut world, 1, addr(2))];
+    world.until(|world| received(world, 2).len() == 2);
     assert_eq!(world.end(1).transport.counters().dials, 1);
-    for (token, from, body) in asked(&mut world, 2) {
+    for (token, from, body) in received(&mut world, 2) {
         assert_eq!((from, &body[..]), (id(1), &b"whoever"[..]));
-        answer(&mut world, 2, token, Ok(b"me".to_vec()));
+        respond(&mut world, 2, token, Ok(b"me".to_vec()));
     }
     for request in requests {
-        world.until(|world| !ends(world, 1, request).is_empty());
-        assert_eq!(ends(&mut world, 1, request), [Ok(b"me".to_vec())]);
-        assert_eq!(answered_by(&mut world, 1, request), Some(id(2)));
+        world.until(|world| !results(world, 1, request).is_empty());
+        assert_eq!(results(&mut world, 1, request), [Ok(b"me".to_vec())]);
+        assert_eq!(responder(&mut world, 1, request), Some(id(2)));
     }
-    // An existing link is used, no matter which side dialed it.
-    for (asker, of) in [(1, 2), (2, 1)] {
-        world.end(of).told.clear();
-        ask_addr(&mut world, asker, addr(of));
-        until_asked(&mut world, of);
+    // An existing link is reused, regardless of which side dialled it.
+    for (from, to) in [(1, 2), (2, 1)] {
+        world.end(to).app_events.clear();
+        send_to_addr(&mut world, from, addr(to));
+        wait_for_request(&mut world, to);
     }
     assert_eq!((world.end(1).transport.counters().dials, world.end(2).transport.counters().dials), (1, 0));
 }
 
 #[test]
-fn a_request_by_address_ends_once_whoever_is_not_there() {
+fn failed_request_by_address_reports_one_result() {
     let mut world = World::new(1);
-    let nobody = ask_addr(&mut world, 1, addr(9));
-    assert_eq!(the_end(&mut world, 1, nobody), Err(RequestError::Unreachable));
-    assert_eq!(answered_by(&mut world, 1, nobody), None);
-    let myself = ask_addr(&mut world, 1, addr(1));
-    assert_eq!(the_end(&mut world, 1, myself), Err(RequestError::Unreachable));
-    let cancelled = ask_addr(&mut world, 1, addr(9));
+    let unreachable = send_to_addr(&mut world, 1, addr(9));
+    assert_eq!(wait_for_result(&mut world, 1, unreachable), Err(RequestError::Unreachable));
+    assert_eq!(responder(&mut world, 1, unreachable), None);
+    let to_self = send_to_addr(&mut world, 1, addr(1));
+    assert_eq!(wait_for_result(&mut world, 1, to_self), Err(RequestError::Unreachable));
+    let cancelled = send_to_addr(&mut world, 1, addr(9));
     let now = world.at();
     let end = world.end(1);
     end.session(now).requests().cancel(cancelled);
-    assert_eq!(the_end(&mut world, 1, cancelled), Err(RequestError::Cancelled));
+    assert_eq!(wait_for_result(&mut world, 1, cancelled), Err(RequestError::Cancelled));
     let (now, short) = (world.at(), Duration::from_secs(1));
     let end = world.end(1);
     let late = end.session(now).requests().send(addr(9), "?".into(), short);
-    assert_eq!(the_end(&mut world, 1, late), Err(RequestError::Timeout));
+    assert_eq!(wait_for_result(&mut world, 1, late), Err(RequestError::Timeout));
     // A member of another network counts as unreachable.
-    let stranger = identity(&authority(1), 7);
-    world.start_as(7, &stranger);
-    let foreign = ask_addr(&mut world, 1, addr(7));
-    assert_eq!(the_end(&mut world, 1, foreign), Err(RequestError::Unreachable));
+    let outsider = identity(&authority(1), 7);
+    world.start_as(7, &outsider);
+    let foreign = send_to_addr(&mut world, 1, addr(7));
+    assert_eq!(wait_for_result(&mut world, 1, foreign), Err(RequestError::Unreachable));
 }
 
 #[test]
-fn an_echo_is_answered_by_the_node_and_its_application_hears_nothing() {
+fn echo_is_handled_without_notifying_application() {
     let mut world = World::new(2);
     let now = world.at();
     let end = world.end(1);
     let ping = end.session(now).requests().send(Target::Echo(id(2)), Bytes::new(), LONG);
-    assert_eq!(the_end(&mut world, 1, ping), Ok(vec![]));
-    assert!(world.end(2).told.is_empty(), "{:?}", world.end(2).told);
+    assert_eq!(wait_for_result(&mut world, 1, ping), Ok(vec![]));
+    assert!(world.end(2).app_events.is_empty(), "{:?}", world.end(2).app_events);
     assert_eq!(world.end(2).app.counters().requests_in, 0);
     assert!(world.ends.values().all(|end| end.app.streams.len() == 0));
     world.end(2).view.admits = false;
@@ -519,8 +530,8 @@ fn an_echo_is_answered_by_the_node_and_its_application_hears_nothing() {
     let end = world.end(1);
     let ping = end.session(now).requests().send(Target::Echo(id(2)), Bytes::new(), LONG);
     assert_eq!(
-        the_end(&mut world, 1, ping),
+        wait_for_result(&mut world, 1, ping),
         Err(RequestError::Refused),
-        "only members that are live are answered"
+        "only live members should get a response"
     );
 }

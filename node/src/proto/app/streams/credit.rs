@@ -1,13 +1,8 @@
-//! Flow control of message streams: a window that is small at first, and grows while the program reads.
+//! Flow control for message streams. Each window starts small and grows as the application reads.
 //!
-//! QUIC uses one window size for all streams of a link, and fixes it when the link is made. It has to be as
-//! large as a single stream may need ([`STREAM_WINDOW`]). But a stream that nobody reads must hold less, or a
-//! few of them would block the link. So the reader grants bytes, and the writer keeps to that.
+//! QUIC uses one window size for all streams of a link, fixed when the link is established. It must be as large as any single stream may need ([`STREAM_WINDOW`]). An unread stream must buffer less than that, or a few such streams would block the link. The reader therefore grants credit, and the writer stays within it.
 //!
-//! One stream per link and direction carries the grants. Each has 16 bytes: the stream (QUIC's number, u64,
-//! big-endian), and the total number of bytes that may be written to it (u64, big-endian). A peer that writes
-//! more than granted blocks only its own link, and costs no more memory: the link's window is the sum of all
-//! grants.
+//! One stream per link and direction carries the grants. A grant is 16 bytes long: the QUIC stream id (u64, big-endian) and the total number of bytes that may be written to that stream (u64, big-endian). A peer that exceeds its credit blocks only its own link and uses no additional memory, because the link's window is the sum of all grants.
 
 use crate::{
     limits::*,
@@ -23,91 +18,96 @@ use crate::{
 use ifrit_core::MemberId;
 use std::collections::BTreeMap;
 
-/// Size of a grant.
-const GRANT: usize = 16;
+/// Size of an encoded grant, in bytes.
+const GRANT_LEN: usize = 16;
 
-/// A grant: QUIC's number of the stream, and how many bytes it may carry in total.
+/// Encodes a grant from a QUIC stream id and the total number of bytes that the stream may carry.
 pub(crate) fn encode(stream: u64, granted: u64) -> Vec<u8> {
     [stream, granted].map(u64::to_be_bytes).concat()
 }
 
-/// The window of one stream, in both directions.
+/// Flow control state of one stream, for both directions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Window {
-    /// Bytes that the peer has granted, and bytes written.
+    /// Total bytes granted by the peer.
     limit: u64,
     written: u64,
-    /// Bytes granted to the peer, and bytes read.
+    /// Total bytes granted to the peer.
     granted: u64,
     read: u64,
-    /// How far the peer may be ahead of the reader.
-    width: u64,
+    /// Size of the receive window: the number of bytes by which the peer may be ahead of the reader.
+    size: u64,
 }
 
 impl Default for Window {
     fn default() -> Self {
-        Self { limit: STREAM_FIRST, written: 0, granted: STREAM_FIRST, read: 0, width: STREAM_FIRST }
+        Self {
+            limit: STREAM_INITIAL_WINDOW,
+            written: 0,
+            granted: STREAM_INITIAL_WINDOW,
+            read: 0,
+            size: STREAM_INITIAL_WINDOW,
+        }
     }
 }
 
 impl Window {
-    /// How many of `bytes` may be written now.
-    pub(crate) fn room(&self, bytes: usize) -> usize {
+    /// Returns the number of bytes that may be written now, up to `bytes`.
+    pub(crate) fn send_capacity(&self, bytes: usize) -> usize {
         usize::try_from(self.limit - self.written).unwrap_or(usize::MAX).min(bytes)
     }
 
-    pub(crate) fn wrote(&mut self, bytes: usize) {
+    pub(crate) fn on_written(&mut self, bytes: usize) {
         self.written += bytes as u64;
     }
 
-    /// The bytes it uses beyond the first window, and whether the peer has granted more than that.
-    fn share(&self) -> (u64, bool) {
-        (self.width - STREAM_FIRST, self.limit > STREAM_FIRST)
+    /// Returns the growth of the receive window beyond its initial size, and whether the peer has granted more than the initial window.
+    fn usage(&self) -> (u64, bool) {
+        (self.size - STREAM_INITIAL_WINDOW, self.limit > STREAM_INITIAL_WINDOW)
     }
 }
 
-/// The grants of one link.
+/// Flow control state of one link.
 #[derive(Debug, Default)]
 struct LinkCredit {
-    /// Bytes granted to its streams beyond [`STREAM_FIRST`] each.
-    wide: u64,
-    /// Streams for which the peer has granted more than that.
-    granted: u64,
-    /// New grants that were not sent yet.
-    due: BTreeMap<StreamKey, u64>,
-    /// The grant being written, and the stream that carries the grants.
-    grant: Vec<u8>,
-    own: Option<StreamKey>,
-    /// The peer's stream of grants, and the bytes of an incomplete grant.
-    theirs: Option<StreamKey>,
-    arriving: Vec<u8>,
+    /// Total bytes granted to the link's streams in excess of [`STREAM_INITIAL_WINDOW`] each.
+    extra: u64,
+    /// Number of streams for which the peer has granted more than [`STREAM_INITIAL_WINDOW`].
+    extended_streams: u64,
+    /// Grants that have not been sent yet.
+    pending: BTreeMap<StreamKey, u64>,
+    /// Unwritten bytes of the grant that is being sent on `send_stream`.
+    send_buf: Vec<u8>,
+    send_stream: Option<StreamKey>,
+    /// The peer's credit stream. An incomplete grant is buffered in `recv_buf`.
+    recv_stream: Option<StreamKey>,
+    recv_buf: Vec<u8>,
 }
 
-/// The grants of all links.
+/// Flow control state of all links.
 #[derive(Debug, Default)]
 pub(crate) struct Credit {
-    shares: BTreeMap<LinkKey, LinkCredit>,
-    /// Bytes granted to all streams beyond [`STREAM_FIRST`] each.
-    wide: u64,
+    links: BTreeMap<LinkKey, LinkCredit>,
+    /// Total bytes granted to all streams in excess of [`STREAM_INITIAL_WINDOW`] each.
+    extra: u64,
 }
 
 impl Credit {
-    /// By how much a window of this width may grow.
-    fn more(&self, link: LinkKey, width: u64) -> u64 {
-        let of_peer = self.shares.get(&link).map_or(0, |share| share.wide);
-        let left = (STREAM_WIDE_TOTAL - self.wide) as usize;
-        let share = fair_share(STREAM_WIDE_PER_PEER as usize, left, 2) as u64;
-        width.min(STREAM_WIDE - width).min(share.saturating_sub(of_peer))
+    /// Returns the number of bytes by which a window of the given size may grow.
+    fn max_growth(&self, link: LinkKey, size: u64) -> u64 {
+        let peer_extra = self.links.get(&link).map_or(0, |share| share.extra);
+        let left = (STREAM_EXTRA_WINDOW_TOTAL - self.extra) as usize;
+        let share = fair_share(STREAM_EXTRA_WINDOW_PER_PEER as usize, left, 2) as u64;
+        size.min(STREAM_WINDOW_MAX - size).min(share.saturating_sub(peer_extra))
     }
 
-    pub(crate) fn forget(&mut self, link: LinkKey) {
-        if let Some(share) = self.shares.remove(&link) {
-            self.wide -= share.wide;
+    pub(crate) fn remove_link(&mut self, link: LinkKey) {
+        if let Some(share) = self.links.remove(&link) {
+            self.extra -= share.extra;
         }
     }
 
-    /// The program has read `read` bytes. Once it has read half of the window, the peer may write more, and
-    /// the window grows.
+    /// Records that the application has read `read` bytes. Once half of the window is consumed, grows the window and grants the peer more credit.
     pub(crate) fn grant(
         &mut self,
         to: MemberId,
@@ -117,64 +117,64 @@ impl Credit {
         io: &mut Io<'_>,
     ) {
         window.read += read as u64;
-        if window.granted.saturating_sub(window.read) > window.width / 2 {
+        if window.granted.saturating_sub(window.read) > window.size / 2 {
             return;
         }
-        let more = self.more(key.link, window.width);
-        window.width += more;
-        window.granted = window.read + window.width;
-        // The entry is removed when the link is gone, and this stream shows that the link still exists.
-        let share = self.shares.entry(key.link).or_default();
-        share.wide += more;
-        self.wide += more;
-        share.due.insert(key, window.granted);
-        io.uses.widen(io.now, key.link, share.wide, io.transport);
+        let growth = self.max_growth(key.link, window.size);
+        window.size += growth;
+        window.granted = window.read + window.size;
+        // The entry is removed when the link closes. This cannot recreate it, since the stream's link still exists.
+        let share = self.links.entry(key.link).or_default();
+        share.extra += growth;
+        self.extra += growth;
+        share.pending.insert(key, window.granted);
+        io.uses.set_extra_window(io.now, key.link, share.extra, io.transport);
         self.send(to, key.link, io);
     }
 
-    /// A stream has ended. Others may use its share.
-    pub(crate) fn take_back(&mut self, key: StreamKey, window: &Window, io: &mut Io<'_>) {
-        let Some(share) = self.shares.get_mut(&key.link) else { return };
-        let (wide, is_granted) = window.share();
-        share.due.remove(&key);
-        share.wide -= wide;
-        self.wide -= wide;
-        share.granted -= u64::from(is_granted);
-        io.transport.flow_control(key.link).scale_send_window(share.granted);
-        io.uses.widen(io.now, key.link, share.wide, io.transport);
+    /// Releases the credit of a closed stream for use by other streams.
+    pub(crate) fn release(&mut self, key: StreamKey, window: &Window, io: &mut Io<'_>) {
+        let Some(share) = self.links.get_mut(&key.link) else { return };
+        let (extra, is_granted) = window.usage();
+        share.pending.remove(&key);
+        share.extra -= extra;
+        self.extra -= extra;
+        share.extended_streams -= u64::from(is_granted);
+        io.transport.flow_control(key.link).scale_send_window(share.extended_streams);
+        io.uses.set_extra_window(io.now, key.link, share.extra, io.transport);
     }
 
-    /// Sends due grants over a link, as far as flow control allows. A peer may refuse grants.
+    /// Sends a link's pending grants as far as flow control allows. The peer may refuse them.
     pub(crate) fn send(&mut self, to: MemberId, link: LinkKey, io: &mut Io<'_>) {
-        let Some(share) = self.shares.get_mut(&link) else { return };
+        let Some(share) = self.links.get_mut(&link) else { return };
         loop {
-            if share.grant.is_empty() {
-                let Some((key, granted)) = share.due.pop_first() else { return };
-                share.grant = encode(key.number(), granted);
+            if share.send_buf.is_empty() {
+                let Some((key, granted)) = share.pending.pop_first() else { return };
+                share.send_buf = encode(key.number(), granted);
             }
-            if share.own.is_none() {
-                share.own = io.open_stream(to, stream_type::CREDIT, Owner::Credit(to));
+            if share.send_stream.is_none() {
+                share.send_stream = io.open_stream(to, stream_type::CREDIT, Owner::Credit(to));
             }
-            let Some(own) = share.own else { return };
-            match io.transport.stream(own).write(&share.grant) {
+            let Some(send_stream) = share.send_stream else { return };
+            match io.transport.stream(send_stream).write(&share.send_buf) {
                 Ok(0) => return,
-                Ok(written) => drop(share.grant.drain(..written)),
-                Err(_) => return share.due.clear(),
+                Ok(written) => drop(share.send_buf.drain(..written)),
+                Err(_) => return share.pending.clear(),
             }
         }
     }
 
-    /// Accepts the peer's stream of grants. There can be only one.
+    /// Accepts the peer's credit stream. Returns `None` if the link already has one.
     pub(crate) fn accept(&mut self, key: StreamKey, from: MemberId) -> Option<Owner> {
-        let share = self.shares.entry(key.link).or_default();
-        if share.theirs.is_some() {
+        let share = self.links.entry(key.link).or_default();
+        if share.recv_stream.is_some() {
             return None;
         }
-        share.theirs = Some(key);
+        share.recv_stream = Some(key);
         Some(Owner::Credit(from))
     }
 
-    /// Reads grants of the peer. Returns the number of bytes, and for each stream how many bytes it may carry.
+    /// Reads grants from the peer. Returns the number of bytes read and the new send limit of each affected stream.
     pub(crate) fn read(
         &mut self,
         key: StreamKey,
@@ -182,11 +182,11 @@ impl Credit {
         io: &mut Io<'_>,
     ) -> (usize, Vec<(StreamId, u64)>) {
         let none = (0, Vec::new());
-        let Some(share) = self.shares.get_mut(&key.link) else { return none };
-        if share.theirs != Some(key) {
+        let Some(share) = self.links.get_mut(&key.link) else { return none };
+        if share.recv_stream != Some(key) {
             return none;
         }
-        let read = match io.transport.stream(key).read(budget, &mut share.arriving) {
+        let read = match io.transport.stream(key).read(budget, &mut share.recv_buf) {
             Read::Bytes(read) => read,
             Read::Blocked => return none,
             Read::Finished | Read::Reset(_) => {
@@ -195,11 +195,12 @@ impl Credit {
                 return none;
             }
         };
-        let whole = share.arriving.len() / GRANT * GRANT;
+        let complete_len = share.recv_buf.len() / GRANT_LEN * GRANT_LEN;
         let mut grants = Vec::new();
-        for grant in share.arriving.drain(..whole).collect::<Vec<_>>().chunks_exact(GRANT) {
-            let word = |at: usize| u64::from_be_bytes(grant[at..at + 8].try_into().expect("eight bytes"));
-            let stream = key.of_same_link(word(0)).and_then(|stream| io.streams.owner(stream));
+        for grant in share.recv_buf.drain(..complete_len).collect::<Vec<_>>().chunks_exact(GRANT_LEN) {
+            let word =
+                |at: usize| u64::from_be_bytes(grant[at..at + 8].try_into().expect("slice is 8 bytes long"));
+            let stream = key.on_same_link(word(0)).and_then(|stream| io.streams.owner(stream));
             if let Some(Owner::Messages(id)) = stream {
                 grants.push((id, word(8)));
             }
@@ -207,16 +208,16 @@ impl Credit {
         (read, grants)
     }
 
-    /// The peer has granted `limit` bytes of a stream in total. Returns whether that is more than before.
+    /// Raises a stream's total send limit to `limit` bytes, as granted by the peer. Returns `true` if the limit increased.
     pub(crate) fn extend(&mut self, link: LinkKey, window: &mut Window, limit: u64, io: &mut Io<'_>) -> bool {
         if limit <= window.limit {
             return false;
         }
-        let is_first = window.limit == STREAM_FIRST;
+        let is_first = window.limit == STREAM_INITIAL_WINDOW;
         window.limit = limit;
-        if is_first && let Some(share) = self.shares.get_mut(&link) {
-            share.granted += 1;
-            io.transport.flow_control(link).scale_send_window(share.granted);
+        if is_first && let Some(share) = self.links.get_mut(&link) {
+            share.extended_streams += 1;
+            io.transport.flow_control(link).scale_send_window(share.extended_streams);
         }
         true
     }

@@ -53,9 +53,9 @@ pub(crate) struct Framing {
     /// Bytes reserved for each peer's incoming messages.
     reserved: BTreeMap<MemberId, usize>,
     reserved_total: usize,
-    /// Streams that wait for their peer's memory quota, oldest first.
+    /// Streams waiting for their peer's memory quota, oldest first.
     waiting: BTreeMap<MemberId, VecDeque<StreamId>>,
-    /// Peers whose memory was released, so that their waiting streams should be woken.
+    /// Peers that have released memory and whose waiting streams should be woken.
     released: BTreeSet<MemberId>,
 }
 
@@ -70,7 +70,7 @@ struct Outgoing {
 #[derive(Debug)]
 struct Incoming {
     peer: MemberId,
-    /// The prefix or the body, as far as it has arrived.
+    /// The bytes of the prefix or body received so far.
     buf: Vec<u8>,
     state: ReadState,
 }
@@ -80,7 +80,7 @@ enum ReadState {
     Prefix,
     /// The prefix is complete, and the stream is queued for memory.
     Waiting,
-    /// Removed from the front of that queue, and reported as readable.
+    /// The stream was removed from the front of the memory queue and reported as readable.
     Woken,
     /// Reading a body for which this many bytes are reserved.
     Body(usize),
@@ -193,7 +193,7 @@ impl Framing {
                 StreamRead::Bytes(_) => {}
                 StreamRead::Blocked => return Ok(Received::Blocked),
                 StreamRead::Finished if is_between_messages => return Ok(Received::Finished),
-                StreamRead::Finished => return Err(StreamError::Cut),
+                StreamRead::Finished => return Err(StreamError::Truncated),
             }
         }
     }
@@ -240,8 +240,10 @@ impl Framing {
     /// complete a message could starve all others. Returns `false` if there is nothing to evict.
     fn evict(&mut self, streams: &mut Messages, io: &mut Io<'_>) -> bool {
         let Some((&peer, _)) = self.reserved.iter().max_by_key(|(_, bytes)| **bytes) else { return false };
-        let of_peer = self.incoming.iter().filter(|(_, message)| message.peer == peer);
-        let Some((&id, _)) = of_peer.max_by_key(|(_, message)| message.reserved()) else { return false };
+        let peer_messages = self.incoming.iter().filter(|(_, message)| message.peer == peer);
+        let Some((&id, _)) = peer_messages.max_by_key(|(_, message)| message.reserved()) else {
+            return false;
+        };
         tracing::debug!(?id, %peer, "evicting a partial message");
         self.drop_incoming(id);
         streams.stop(id, CODE_BUSY, io);
@@ -249,7 +251,7 @@ impl Framing {
         true
     }
 
-    /// Returns a waiting stream to report as readable, after memory of its peer was released.
+    /// Returns a waiting stream to report as readable after its peer's memory was released.
     ///
     /// Memory is reserved only when the application reads the stream. An unread stream therefore yields its place to the
     /// next one, and a stream that still does not fit stops the wake-ups.

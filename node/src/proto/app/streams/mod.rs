@@ -1,4 +1,4 @@
-//! Message streams: ordered messages in both directions, each of which ends separately.
+//! Message streams: bidirectional, ordered sequences of messages. Each direction is closed independently.
 //!
 //! `framing` splits the bytes of a stream into messages, `table` tracks both halves of each stream, and `credit` gives
 //! each stream its own window. The window starts small and grows while the application reads, so an unread stream blocks
@@ -36,8 +36,7 @@ impl Stream<'_> {
     /// Sends a message of up to [`STREAM_MESSAGE_MAX`](crate::limits::STREAM_MESSAGE_MAX) bytes.
     ///
     /// # Errors
-    /// [`StreamError::TooLarge`], or [`StreamError::Busy`] while the previous message is [pending](Sent::Pending): the
-    /// stream remains usable. Any other error means that the sending half has ended.
+    /// Returns [`StreamError::TooLarge`] if the message exceeds the limit, or [`StreamError::Busy`] while the previous message is [pending](Sent::Pending). In both cases the stream remains usable. Any other error means that the sending half has ended.
     pub fn send(&mut self, message: Bytes) -> Result<Sent, StreamError> {
         self.session.parts.framing.enqueue(self.id, message)?;
         self.flush()
@@ -46,9 +45,9 @@ impl Stream<'_> {
     /// Sends bytes without a length prefix, to test how the peer handles malformed messages.
     ///
     /// # Errors
-    /// As for [`Stream::send`].
+    /// Same as [`Stream::send`].
     #[cfg(any(test, feature = "fault-injection"))]
-    pub fn send_as_is(&mut self, bytes: Bytes) -> Result<Sent, StreamError> {
+    pub fn send_raw(&mut self, bytes: Bytes) -> Result<Sent, StreamError> {
         self.session.parts.framing.enqueue_unframed(self.id, bytes)?;
         self.flush()
     }
@@ -56,17 +55,16 @@ impl Stream<'_> {
     /// Continues sending a [pending](Sent::Pending) message.
     ///
     /// # Errors
-    /// The peer has stopped reading, or the sending half has ended.
+    /// Fails if the peer has stopped reading or the sending half has ended.
     pub fn flush(&mut self) -> Result<Sent, StreamError> {
         let Session { parts, io } = &mut self.session;
         parts.framing.flush(self.id, &mut parts.messages, io)
     }
 
-    /// Receives the next message. Reads at most what is left of [`TURN_WORK`](crate::limits::TURN_WORK) in this turn.
+    /// Receives the next message. Reads no more than the remaining [`TURN_WORK`](crate::limits::TURN_WORK) budget of this turn.
     ///
     /// # Errors
-    /// The peer has reset the stream, finished it within a message or exceeded the message size limit, or the receiving
-    /// half has ended.
+    /// Fails if the peer has reset the stream, finished it in the middle of a message or exceeded the message size limit, or if the receiving half has ended.
     pub fn recv(&mut self) -> Result<Received, StreamError> {
         let Session { parts, io } = &mut self.session;
         parts.framing.recv(self.id, self.budget, &mut parts.messages, io)
@@ -76,8 +74,7 @@ impl Stream<'_> {
     /// received all messages.
     ///
     /// # Errors
-    /// [`StreamError::Busy`] while a message is [pending](Sent::Pending). Otherwise, the peer has stopped reading or
-    /// the sending half has ended.
+    /// Returns [`StreamError::Busy`] while a message is [pending](Sent::Pending). Also fails if the peer has stopped reading or the sending half has ended.
     pub fn finish(&mut self) -> Result<(), StreamError> {
         let Session { parts, io } = &mut self.session;
         if parts.framing.is_sending(self.id) {

@@ -1,7 +1,6 @@
-//! Message streams of the application: bytes in both directions, each of which ends separately.
+//! State of the application's message streams. Each stream is bidirectional, and its two halves close independently.
 //!
-//! The application reads when it wants to. Unread bytes stay in the QUIC window of their stream, and block
-//! only that one.
+//! The application reads at its own pace. Unread bytes stay in the stream's QUIC window and block only that stream.
 
 #[cfg(test)]
 mod tests;
@@ -30,41 +29,40 @@ use std::{
 /// The result of reading a message stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StreamRead {
-    /// This many bytes were appended.
+    /// The given number of bytes was appended to the buffer.
     Bytes(usize),
-    /// Nothing is available now. [`StreamEvent::Readable`] tells
-    /// when to try again.
+    /// No data is available. Try again after [`StreamEvent::Readable`].
     Blocked,
-    /// The peer has finished, and all bytes were read.
+    /// The peer has finished the stream, and all bytes have been read.
     Finished,
 }
 
-/// The progress of one half of a stream.
+/// The state of one half of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Half {
+enum HalfState {
     Open,
-    /// All bytes are written, or the end was received but not reported yet.
-    Ending,
-    Over,
+    /// All bytes have been written, or the end of the stream has been received but not yet reported.
+    Finishing,
+    Closed,
 }
 
 /// One message stream.
 #[derive(Debug)]
 struct AppStream {
     peer: MemberId,
-    /// Who opened it: [`LinkUse::Own`] or [`LinkUse::Theirs`].
-    opened: LinkUse,
-    /// `None` while it waits for a link.
+    /// The side that opened the stream: [`LinkUse::LocalStream`] or [`LinkUse::RemoteStream`].
+    initiator: LinkUse,
+    /// The QUIC stream, or `None` while waiting for a link.
     key: Option<StreamKey>,
-    sending: Half,
-    receiving: Half,
-    /// The application has finished it before the byte of its type was written.
-    finish_later: bool,
-    /// A write was incomplete. The application waits for `Writable`.
+    sending: HalfState,
+    receiving: HalfState,
+    /// Whether the application finished the stream before its type byte was written.
+    is_finish_pending: bool,
+    /// Whether the last write was incomplete, so that the application is waiting for `Writable`.
     blocked: bool,
-    /// The application has received `Readable`, and has not read everything since.
-    told: bool,
-    /// When opening it times out.
+    /// Whether `Readable` has been reported and the application has not drained the stream since.
+    is_readable_reported: bool,
+    /// Deadline for opening the stream.
     deadline: Option<Mono>,
     window: Window,
 }
@@ -73,12 +71,12 @@ struct AppStream {
 #[derive(Debug, Default)]
 pub(crate) struct Messages {
     next: u64,
-    all: BTreeMap<StreamId, AppStream>,
+    streams: BTreeMap<StreamId, AppStream>,
     deadlines: BTreeSet<(Mono, StreamId)>,
-    /// Streams per peer: opened by this member, and by the peer.
-    of: BTreeMap<MemberId, [usize; 2]>,
+    /// Number of streams per peer, as `[locally opened, remotely opened]`.
+    per_peer: BTreeMap<MemberId, [usize; 2]>,
     total: [usize; 2],
-    /// Streams that could not be read because the turn's budget was used up.
+    /// Streams that could not be read because the turn's budget was exhausted.
     deferred: BTreeSet<StreamId>,
     pub(crate) credit: Credit,
 }
@@ -89,65 +87,65 @@ impl Messages {
     }
 
     pub(crate) fn peer(&self, id: StreamId, io: &Io<'_>) -> Result<MemberId, StreamError> {
-        Ok(self.all.get(&id).ok_or_else(|| why_gone(id, io))?.peer)
+        Ok(self.streams.get(&id).ok_or_else(|| close_reason(id, io))?.peer)
     }
 
     /// Returns an error unless the sending half is open.
     pub(crate) fn check_sending(&self, id: StreamId, io: &Io<'_>) -> Result<(), StreamError> {
-        let stream = self.all.get(&id).ok_or_else(|| why_gone(id, io))?;
-        if stream.sending == Half::Open { Ok(()) } else { Err(StreamError::Closed) }
+        let stream = self.streams.get(&id).ok_or_else(|| close_reason(id, io))?;
+        if stream.sending == HalfState::Open { Ok(()) } else { Err(StreamError::Closed) }
     }
 
-    fn is_full(&self, peer: &MemberId, opened: LinkUse) -> bool {
-        let side = usize::from(opened == LinkUse::Theirs);
-        let of = self.of.get(peer).map_or(0, |of| of[side]);
+    fn is_full(&self, peer: &MemberId, initiator: LinkUse) -> bool {
+        let side = usize::from(initiator == LinkUse::RemoteStream);
+        let count = self.per_peer.get(peer).map_or(0, |counts| counts[side]);
         let left = STREAMS_TOTAL - self.total[side];
-        match opened {
-            LinkUse::Theirs => of >= fair_share(STREAMS_FROM_PEER, left, 2),
-            _ => of >= STREAMS_PER_PEER || left == 0,
+        match initiator {
+            LinkUse::RemoteStream => count >= fair_share(STREAMS_FROM_PEER, left, 2),
+            _ => count >= STREAMS_PER_PEER || left == 0,
         }
     }
 
-    fn add(&mut self, peer: MemberId, opened: LinkUse, key: Option<StreamKey>) -> StreamId {
-        let side = usize::from(opened == LinkUse::Theirs);
-        self.of.entry(peer).or_default()[side] += 1;
+    fn add(&mut self, peer: MemberId, initiator: LinkUse, key: Option<StreamKey>) -> StreamId {
+        let side = usize::from(initiator == LinkUse::RemoteStream);
+        self.per_peer.entry(peer).or_default()[side] += 1;
         self.total[side] += 1;
         let id = StreamId(self.next);
         self.next += 1;
         let stream = AppStream {
             peer,
-            opened,
+            initiator,
             key,
-            sending: Half::Open,
-            receiving: Half::Open,
-            finish_later: false,
+            sending: HalfState::Open,
+            receiving: HalfState::Open,
+            is_finish_pending: false,
             blocked: false,
-            told: false,
+            is_readable_reported: false,
             deadline: None,
             window: Window::default(),
         };
-        self.all.insert(id, stream);
+        self.streams.insert(id, stream);
         id
     }
 
     fn remove(&mut self, id: StreamId) -> Option<AppStream> {
-        let stream = self.all.remove(&id)?;
+        let stream = self.streams.remove(&id)?;
         self.deferred.remove(&id);
         if let Some(at) = stream.deadline {
             self.deadlines.remove(&(at, id));
         }
-        let side = usize::from(stream.opened == LinkUse::Theirs);
+        let side = usize::from(stream.initiator == LinkUse::RemoteStream);
         self.total[side] -= 1;
-        if let Some(of) = self.of.get_mut(&stream.peer) {
-            of[side] -= 1;
-            if *of == [0; 2] {
-                self.of.remove(&stream.peer);
+        if let Some(counts) = self.per_peer.get_mut(&stream.peer) {
+            counts[side] -= 1;
+            if *counts == [0; 2] {
+                self.per_peer.remove(&stream.peer);
             }
         }
         Some(stream)
     }
 
-    /// Opens a stream to a member. Exactly one `Connected` follows.
+    /// Opens a stream to a member. Exactly one `Connected` event follows.
     pub(crate) fn open(
         &mut self,
         to: MemberId,
@@ -157,9 +155,8 @@ impl Messages {
     ) -> StreamId {
         let admitted = match io.addresses.admit(io.now, to, io.transport, io.view) {
             _ if is_closed => Err(StreamError::Stopped),
-            _ if self.is_full(&to, LinkUse::Own) => Err(StreamError::Busy),
-            // The link to a dead member may take a minute to time out, and no time limit applies once it is
-            // used.
+            _ if self.is_full(&to, LinkUse::LocalStream) => Err(StreamError::Busy),
+            // A link to a crashed member can take a minute to time out, and the stream's own timeout no longer applies once the stream is open.
             Ok(_) if !io.view.admits(&to) => Err(StreamError::Unreachable),
             Ok(addrs) => Ok(addrs),
             Err(AddressError::Unknown) => Err(StreamError::UnknownMember),
@@ -167,10 +164,10 @@ impl Messages {
         };
         match admitted {
             Ok(addrs) => {
-                let id = self.add(to, LinkUse::Own, None);
+                let id = self.add(to, LinkUse::LocalStream, None);
                 let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
                 self.deadlines.insert((deadline, id));
-                self.all.entry(id).and_modify(|stream| stream.deadline = Some(deadline));
+                self.streams.entry(id).and_modify(|stream| stream.deadline = Some(deadline));
                 io.addresses.wait_for_stream(io.now, to, Waiter::Stream(id), addrs, io.transport);
                 id
             }
@@ -183,13 +180,13 @@ impl Messages {
         }
     }
 
-    /// There is a link for a stream of this member. Returns whether there was credit, too.
+    /// Opens the QUIC stream for an outgoing stream once a link is available. Returns `false` if there is no stream credit.
     pub(crate) fn connect(&mut self, id: StreamId, to: MemberId, io: &mut Io<'_>) -> bool {
         let owner = Owner::Messages(id);
         let Some(key) = io.open_stream(to, stream_type::MESSAGES, owner) else { return false };
-        io.addresses.forget(&to, Waiter::Stream(id));
-        io.uses.begin(io.now, key.link, LinkUse::Own, io.transport);
-        if let Some(stream) = self.all.get_mut(&id) {
+        io.addresses.remove_waiter(&to, Waiter::Stream(id));
+        io.uses.begin(io.now, key.link, LinkUse::LocalStream, io.transport);
+        if let Some(stream) = self.streams.get_mut(&id) {
             stream.key = Some(key);
             if let Some(at) = stream.deadline.take() {
                 self.deadlines.remove(&(at, id));
@@ -201,21 +198,21 @@ impl Messages {
         true
     }
 
-    /// A stream of this member could not be opened.
+    /// Removes an outgoing stream that failed to open, and reports the error.
     pub(crate) fn fail(&mut self, id: StreamId, error: StreamError, io: &mut Io<'_>) {
         if let Some(stream) = self.remove(id) {
-            io.addresses.forget(&stream.peer, Waiter::Stream(id));
+            io.addresses.remove_waiter(&stream.peer, Waiter::Stream(id));
             io.events.push_back(NodeEvent::Stream(StreamEvent::Connected { id, result: Err(error) }));
         }
     }
 
-    /// Accepts a stream of a peer; `None` refuses it.
+    /// Accepts an incoming stream. Returns `None` to refuse it.
     pub(crate) fn accept(&mut self, key: StreamKey, from: MemberId, io: &mut Io<'_>) -> Option<Owner> {
-        if self.is_full(&from, LinkUse::Theirs) || !io.view.admits(&from) {
+        if self.is_full(&from, LinkUse::RemoteStream) || !io.view.admits(&from) {
             return None;
         }
-        let id = self.add(from, LinkUse::Theirs, Some(key));
-        io.uses.begin(io.now, key.link, LinkUse::Theirs, io.transport);
+        let id = self.add(from, LinkUse::RemoteStream, Some(key));
+        io.uses.begin(io.now, key.link, LinkUse::RemoteStream, io.transport);
         tracing::trace!(?id, %from, "accepted stream");
         io.counters.streams_in += 1;
         io.events.push_back(NodeEvent::Stream(StreamEvent::Incoming { id, from }));
@@ -231,25 +228,25 @@ impl Messages {
         into: &mut Vec<u8>,
         io: &mut Io<'_>,
     ) -> Result<StreamRead, StreamError> {
-        if *budget == 0 && self.all.contains_key(&id) {
+        if *budget == 0 && self.streams.contains_key(&id) {
             self.deferred.insert(id);
             return Ok(StreamRead::Blocked);
         }
-        let stream = self.all.get_mut(&id).ok_or_else(|| why_gone(id, io))?;
+        let stream = self.streams.get_mut(&id).ok_or_else(|| close_reason(id, io))?;
         let key = stream.key.ok_or(StreamError::Closed)?;
-        if stream.receiving == Half::Over {
-            return Err(why_gone(id, io));
+        if stream.receiving == HalfState::Closed {
+            return Err(close_reason(id, io));
         }
         let (read, outcome) = match stream.receiving {
-            // The end arrived with the last bytes.
-            Half::Ending => (0, Read::Finished),
+            // The end of the stream arrived with the previous read.
+            HalfState::Finishing => (0, Read::Finished),
             _ => io.transport.stream(key).read_all(max.min(*budget), into),
         };
         *budget -= read;
         io.counters.stream_bytes_in += read as u64;
         if read > 0 {
             if outcome == Read::Finished {
-                stream.receiving = Half::Ending;
+                stream.receiving = HalfState::Finishing;
             } else {
                 self.credit.grant(stream.peer, key, &mut stream.window, read, io);
             }
@@ -257,34 +254,34 @@ impl Messages {
         }
         match outcome {
             Read::Finished => {
-                stream.receiving = Half::Over;
-                self.settle(id, io);
+                stream.receiving = HalfState::Closed;
+                self.remove_if_closed(id, io);
                 Ok(StreamRead::Finished)
             }
-            Read::Reset(why) => {
-                stream.receiving = Half::Over;
-                self.settle(id, io);
-                Err(why.into())
+            Read::Reset(cause) => {
+                stream.receiving = HalfState::Closed;
+                self.remove_if_closed(id, io);
+                Err(cause.into())
             }
             Read::Blocked | Read::Bytes(_) => {
-                stream.told = false;
+                stream.is_readable_reported = false;
                 Ok(StreamRead::Blocked)
             }
         }
     }
 
-    /// Whether a stream waits for the next turn's budget.
+    /// Returns `true` if any stream is waiting for the next turn's budget.
     pub(crate) fn has_deferred(&self) -> bool {
         !self.deferred.is_empty()
     }
 
-    /// A new turn: streams that found no budget in the last one can be read.
+    /// Reports streams that ran out of budget in the previous turn as readable.
     pub(crate) fn resume_deferred(&mut self, events: &mut VecDeque<NodeEvent>) {
         let deferred = std::mem::take(&mut self.deferred);
         events.extend(deferred.into_iter().map(|id| NodeEvent::Stream(StreamEvent::Readable { id })));
     }
 
-    /// Writes as much of a message, from the byte `from` on, as flow control allows.
+    /// Writes as much of `message` as flow control allows, starting at offset `from`.
     pub(crate) fn write(
         &mut self,
         id: StreamId,
@@ -292,53 +289,53 @@ impl Messages {
         from: usize,
         io: &mut Io<'_>,
     ) -> Result<usize, StreamError> {
-        let stream = self.all.get_mut(&id).ok_or_else(|| why_gone(id, io))?;
+        let stream = self.streams.get_mut(&id).ok_or_else(|| close_reason(id, io))?;
         let key = stream.key.ok_or(StreamError::Closed)?;
-        if stream.sending != Half::Open || stream.finish_later {
+        if stream.sending != HalfState::Open || stream.is_finish_pending {
             return Err(StreamError::Closed);
         }
         let left = message.len().saturating_sub(from);
         let begin = message.len() - left;
-        let part = begin..begin + stream.window.room(left);
+        let part = begin..begin + stream.window.send_capacity(left);
         match io.transport.stream(key).write_part(message, part) {
             Ok(written) => {
-                stream.window.wrote(written);
+                stream.window.on_written(written);
                 io.counters.stream_bytes_out += written as u64;
                 stream.blocked = written < left;
                 Ok(written)
             }
-            Err(why) => {
+            Err(cause) => {
                 self.on_stopped(id, io);
-                Err(why.into())
+                Err(cause.into())
             }
         }
     }
 
-    /// The peer has stopped reading, so the sending half ends.
+    /// Closes the sending half after the peer has stopped reading.
     fn on_stopped(&mut self, id: StreamId, io: &mut Io<'_>) {
-        let Some(stream) = self.all.get_mut(&id) else { return };
-        stream.sending = Half::Over;
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        stream.sending = HalfState::Closed;
         if let Some(key) = stream.key {
             io.transport.stream(key).reset(Reset::Dropped);
         }
-        self.settle(id, io);
+        self.remove_if_closed(id, io);
     }
 
-    /// Ends the sending half. `Delivered` tells whether the peer has received everything.
+    /// Finishes the sending half. A `Delivered` event reports whether the peer has received all data.
     pub(crate) fn finish(&mut self, id: StreamId, io: &mut Io<'_>) -> Result<(), StreamError> {
-        let stream = self.all.get_mut(&id).ok_or_else(|| why_gone(id, io))?;
+        let stream = self.streams.get_mut(&id).ok_or_else(|| close_reason(id, io))?;
         let key = stream.key.ok_or(StreamError::Closed)?;
-        if stream.sending != Half::Open {
+        if stream.sending != HalfState::Open {
             return Err(StreamError::Closed);
         }
-        if let Some(why) = io.transport.stream(key).stopped() {
+        if let Some(cause) = io.transport.stream(key).stopped() {
             self.on_stopped(id, io);
-            return Err(why.into());
+            return Err(cause.into());
         }
-        // Without the byte of its type, the peer could not handle the stream.
-        stream.finish_later = !io.transport.stream(key).is_header_sent();
-        if !stream.finish_later {
-            stream.sending = Half::Ending;
+        // The peer cannot dispatch the stream without its type byte, so that must be sent first.
+        stream.is_finish_pending = !io.transport.stream(key).is_header_sent();
+        if !stream.is_finish_pending {
+            stream.sending = HalfState::Finishing;
             io.transport.stream(key).finish();
         }
         Ok(())
@@ -346,79 +343,79 @@ impl Messages {
 
     /// Resets the sending half with an error code.
     pub(crate) fn reset(&mut self, id: StreamId, code: u32, io: &mut Io<'_>) {
-        let Some(stream) = self.all.get_mut(&id) else { return };
+        let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(key) = stream.key else { return self.fail(id, StreamError::Closed, io) };
-        if stream.sending != Half::Over {
-            stream.sending = Half::Over;
+        if stream.sending != HalfState::Closed {
+            stream.sending = HalfState::Closed;
             io.transport.stream(key).reset(Reset::Code(code));
-            self.settle(id, io);
+            self.remove_if_closed(id, io);
         }
     }
 
     /// Stops the receiving half with an error code.
     pub(crate) fn stop(&mut self, id: StreamId, code: u32, io: &mut Io<'_>) {
-        let Some(stream) = self.all.get_mut(&id) else { return };
+        let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(key) = stream.key else { return self.fail(id, StreamError::Closed, io) };
-        if stream.receiving != Half::Over {
-            stream.receiving = Half::Over;
+        if stream.receiving != HalfState::Closed {
+            stream.receiving = HalfState::Closed;
             io.transport.stream(key).stop(Reset::Code(code));
-            self.settle(id, io);
+            self.remove_if_closed(id, io);
         }
     }
 
-    /// Data has arrived.
+    /// Handles the arrival of data on a stream.
     pub(crate) fn on_readable(&mut self, id: StreamId, io: &mut Io<'_>) {
-        if let Some(stream) = self.all.get_mut(&id)
-            && stream.receiving != Half::Over
-            && !std::mem::replace(&mut stream.told, true)
+        if let Some(stream) = self.streams.get_mut(&id)
+            && stream.receiving != HalfState::Closed
+            && !std::mem::replace(&mut stream.is_readable_reported, true)
         {
             io.events.push_back(NodeEvent::Stream(StreamEvent::Readable { id }));
         }
     }
 
-    /// Flow control allows more, or the peer has stopped reading.
+    /// Handles a stream becoming writable or being stopped by the peer.
     pub(crate) fn on_writable(&mut self, id: StreamId, io: &mut Io<'_>) {
-        let Some(stream) = self.all.get_mut(&id) else { return };
+        let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(key) = stream.key else { return };
-        if stream.sending == Half::Over {
+        if stream.sending == HalfState::Closed {
             return;
         }
-        if let Some(why) = io.transport.stream(key).stopped() {
-            if stream.sending == Half::Ending || stream.finish_later {
+        if let Some(cause) = io.transport.stream(key).stopped() {
+            if stream.sending == HalfState::Finishing || stream.is_finish_pending {
                 io.events
-                    .push_back(NodeEvent::Stream(StreamEvent::Delivered { id, result: Err(why.into()) }));
+                    .push_back(NodeEvent::Stream(StreamEvent::Delivered { id, result: Err(cause.into()) }));
                 self.on_stopped(id, io);
             } else if std::mem::take(&mut stream.blocked) {
-                // The next write returns the reason.
+                // The next write returns the error.
                 io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
             }
             return;
         }
         let _ = io.transport.stream(key).write(&[]);
-        if stream.finish_later && io.transport.stream(key).is_header_sent() {
-            stream.finish_later = false;
-            stream.sending = Half::Ending;
+        if stream.is_finish_pending && io.transport.stream(key).is_header_sent() {
+            stream.is_finish_pending = false;
+            stream.sending = HalfState::Finishing;
             io.transport.stream(key).finish();
         } else if std::mem::take(&mut stream.blocked) {
             io.events.push_back(NodeEvent::Stream(StreamEvent::Writable { id }));
         }
     }
 
-    /// The peer has received everything that was written.
+    /// Handles the peer's acknowledgement of all written data.
     pub(crate) fn on_delivered(&mut self, id: StreamId, io: &mut Io<'_>) {
-        let Some(stream) = self.all.get_mut(&id) else { return };
-        if stream.sending == Half::Ending {
-            stream.sending = Half::Over;
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        if stream.sending == HalfState::Finishing {
+            stream.sending = HalfState::Closed;
             io.events.push_back(NodeEvent::Stream(StreamEvent::Delivered { id, result: Ok(()) }));
-            self.settle(id, io);
+            self.remove_if_closed(id, io);
         }
     }
 
-    /// Reads grants of the peer, and reports the streams that can be written again.
+    /// Reads the peer's grants and reports the streams that have become writable.
     pub(crate) fn read_grants(&mut self, key: StreamKey, budget: usize, io: &mut Io<'_>) -> usize {
         let (read, grants) = self.credit.read(key, budget, io);
         for (id, limit) in grants {
-            let Some(stream) = self.all.get_mut(&id) else { continue };
+            let Some(stream) = self.streams.get_mut(&id) else { continue };
             if self.credit.extend(key.link, &mut stream.window, limit, io)
                 && std::mem::take(&mut stream.blocked)
             {
@@ -428,37 +425,38 @@ impl Messages {
         read
     }
 
-    /// Forgets a stream once both halves have ended.
-    fn settle(&mut self, id: StreamId, io: &mut Io<'_>) {
-        let over = |stream: &AppStream| (stream.sending, stream.receiving) == (Half::Over, Half::Over);
-        if !self.all.get(&id).is_some_and(over) {
+    /// Removes a stream if both of its halves are closed.
+    fn remove_if_closed(&mut self, id: StreamId, io: &mut Io<'_>) {
+        let is_closed =
+            |stream: &AppStream| (stream.sending, stream.receiving) == (HalfState::Closed, HalfState::Closed);
+        if !self.streams.get(&id).is_some_and(is_closed) {
             return;
         }
         let Some(stream) = self.remove(id) else { return };
         if let Some(key) = stream.key {
             io.streams.remove(key);
-            self.credit.take_back(key, &stream.window, io);
-            io.uses.end(io.now, key.link, stream.opened, io.transport);
+            self.credit.release(key, &stream.window, io);
+            io.uses.end(io.now, key.link, stream.initiator, io.transport);
         }
     }
 
-    /// The stream's link is gone, and the table has removed its QUIC stream.
-    pub(crate) fn on_lost(&mut self, id: StreamId, why: StreamError, io: &mut Io<'_>) {
+    /// Handles the loss of a stream's link. The QUIC stream has already been removed from the stream table.
+    pub(crate) fn on_lost(&mut self, id: StreamId, cause: StreamError, io: &mut Io<'_>) {
         if self.remove(id).is_some() {
-            io.events.push_back(NodeEvent::Stream(StreamEvent::Ended { id, reason: why }));
+            io.events.push_back(NodeEvent::Stream(StreamEvent::Ended { id, reason: cause }));
         }
     }
 
-    /// Ends the streams that could not be opened in time.
+    /// Fails all streams that could not be opened before their deadline.
     pub(crate) fn wake(&mut self, io: &mut Io<'_>) {
         while let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= io.now.mono) {
             self.fail(id, StreamError::Timeout, io);
         }
     }
 
-    /// Ends all streams, because the node stops.
+    /// Ends all streams when the node shuts down.
     pub(crate) fn end_all(&mut self, io: &mut Io<'_>) {
-        while let Some((&id, stream)) = self.all.first_key_value() {
+        while let Some((&id, stream)) = self.streams.first_key_value() {
             match stream.key {
                 Some(key) => {
                     io.streams.remove(key);
@@ -471,21 +469,21 @@ impl Messages {
 
     #[cfg(test)]
     pub(crate) fn count(&self) -> [usize; 2] {
-        assert_eq!(self.total[0] + self.total[1], self.all.len());
-        assert_eq!(self.of.values().flatten().sum::<usize>(), self.all.len());
+        assert_eq!(self.total[0] + self.total[1], self.streams.len());
+        assert_eq!(self.per_peer.values().flatten().sum::<usize>(), self.streams.len());
         self.total
     }
 
     #[cfg(test)]
     pub(crate) fn window(&mut self, id: StreamId) -> Option<&mut Window> {
-        self.all.get_mut(&id).map(|stream| &mut stream.window)
+        self.streams.get_mut(&id).map(|stream| &mut stream.window)
     }
 }
 
-/// Why a stream does not exist. Its end may be among the events that the program has not polled yet.
-fn why_gone(id: StreamId, io: &Io<'_>) -> StreamError {
+/// Returns the error for a stream that no longer exists. The cause may be in an event that the application has not polled yet.
+fn close_reason(id: StreamId, io: &Io<'_>) -> StreamError {
     let end = |event: &NodeEvent| match event {
-        NodeEvent::Stream(StreamEvent::Ended { id: ended, reason: why }) if *ended == id => Some(*why),
+        NodeEvent::Stream(StreamEvent::Ended { id: ended, reason: cause }) if *ended == id => Some(*cause),
         NodeEvent::Stream(StreamEvent::Evicted { id: evicted }) if *evicted == id => Some(StreamError::Busy),
         _ => None,
     };
@@ -493,8 +491,8 @@ fn why_gone(id: StreamId, io: &Io<'_>) -> StreamError {
 }
 
 impl From<Reset> for StreamError {
-    fn from(why: Reset) -> Self {
-        match why {
+    fn from(cause: Reset) -> Self {
+        match cause {
             Reset::Refused => Self::Refused,
             Reset::Dropped => Self::Lost,
             Reset::Code(code) => Self::Reset { code },

@@ -1,10 +1,10 @@
-//! Hostile peers and strangers.
+//! Tests with malicious and unknown peers.
 
 use super::world::*;
 use crate::{
     limits::{
-        ACCEPT_REFILL_PER_HOST, ACCEPTS_PER_HOST, HALF_OPEN_MAX, HALF_OPEN_PATIENCE, PINGS_BURST,
-        PINGS_PER_SECOND, RETRY_TOKEN_LIFETIME, UNPROVED_BURST, UNPROVED_REFILL,
+        ACCEPT_REFILL_PER_HOST, ACCEPTS_PER_HOST, HALF_OPEN_GRACE, HALF_OPEN_MAX, PINGS_BURST,
+        PINGS_PER_SECOND, RETRY_TOKEN_LIFETIME, UNVALIDATED_BURST, UNVALIDATED_REFILL,
     },
     proto::transport::LinkEvent,
 };
@@ -12,53 +12,56 @@ use ifrit_core::{Lane, RngSeed, Wall};
 use std::time::Duration;
 
 #[test]
-fn a_wrong_id_is_refused_by_the_dialer() {
+fn dialer_rejects_wrong_id() {
     let mut world = World::new(2);
     let now = world.at();
     world.end(1).transport.dial(now, id(9), addr(2));
-    world.until(|world| world.end(1).ups(id(9)) == [false]);
-    assert!(world.now.since(ifrit_core::Mono(0)) < Duration::from_secs(1), "at once");
+    world.until(|world| world.end(1).link_states(id(9)) == [false]);
+    assert!(world.now.since(ifrit_core::Mono(0)) < Duration::from_secs(1), "dial should fail immediately");
     world.run(Duration::from_secs(1));
     assert!(world.end(2).events.is_empty(), "{:?}", world.end(2).events);
 }
 
 #[test]
-fn a_certificate_of_another_ca_is_refused_by_both() {
+fn foreign_ca_certificate_is_rejected_by_both_sides() {
     for (dialer, acceptor) in [(1, 2), (2, 1)] {
         let mut world = World::new(1);
         let foreign = identity(&authority(1), 2);
         world.start_as(2, &foreign);
         world.dial(dialer, acceptor);
-        world.until(|world| world.end(dialer).ups(id(acceptor)) == [false]);
-        assert!(world.now.since(ifrit_core::Mono(0)) < Duration::from_secs(1), "at once");
+        world.until(|world| world.end(dialer).link_states(id(acceptor)) == [false]);
+        assert!(
+            world.now.since(ifrit_core::Mono(0)) < Duration::from_secs(1),
+            "dial should fail immediately"
+        );
         world.run(Duration::from_secs(1));
         assert!(world.end(acceptor).events.is_empty());
     }
 }
 
 #[test]
-fn a_dialer_that_is_refused_was_never_up() {
-    // Member 2 accepts member 1's certificate, but its own has expired for member 1.
+fn rejected_dialer_never_reports_link_up() {
+    // Member 2 accepts member 1's certificate, but member 1 rejects member 2's as expired.
     let mut world = World::new(1);
-    let short = identity_until(&world.authority, 2, Wall(START.0 + DAY));
-    world.start_as(2, &short);
+    let short_lived = identity_until(&world.authority, 2, Wall(START.0 + DAY));
+    world.start_as(2, &short_lived);
     world.wall_ahead = Duration::from_secs(3 * 24 * 3600);
     world.dial(2, 1);
-    world.until(|world| world.end(2).ups(id(1)) == [false]);
+    world.until(|world| world.end(2).link_states(id(1)) == [false]);
     assert!(world.end(1).events.is_empty());
 }
 
 #[test]
-fn an_expired_certificate_is_refused_and_the_allowance_is_honoured() {
-    let allowance = authority(0).root().params.max_clock_skew_s;
-    for (past, good) in [(allowance - 1, true), (allowance + 1, false)] {
+fn expired_certificate_is_rejected_beyond_max_clock_skew() {
+    let max_clock_skew = authority(0).root().params.max_clock_skew_s;
+    for (past, is_accepted) in [(max_clock_skew - 1, true), (max_clock_skew + 1, false)] {
         let mut world = World::new(1);
-        let short = identity_until(&world.authority, 2, Wall(START.0 + DAY));
-        world.start_as(2, &short);
+        let short_lived = identity_until(&world.authority, 2, Wall(START.0 + DAY));
+        world.start_as(2, &short_lived);
         world.wall_ahead = Duration::from_millis(DAY) + Duration::from_secs(u64::from(past));
         world.dial(1, 2);
-        world.until(|world| !world.end(1).ups(id(2)).is_empty());
-        assert_eq!(world.end(1).ups(id(2)), [good], "{past} s past its end");
+        world.until(|world| !world.end(1).link_states(id(2)).is_empty());
+        assert_eq!(world.end(1).link_states(id(2)), [is_accepted], "{past} s after expiry");
     }
 }
 
@@ -75,13 +78,13 @@ fn garbage_is_counted_and_harmless() {
     assert_eq!(world.end(1).transport.counters().panics, 0);
     world.frame(1, 2, Lane::Records, b"still here");
     world.until(|world| world.end(2).frames.len() == 1);
-    assert_eq!(world.end(1).ups(id(2)), [true]);
+    assert_eq!(world.end(1).link_states(id(2)), [true]);
 }
 
 #[test]
-fn flipped_bits_harm_no_more_than_loss() {
+fn bit_flips_are_equivalent_to_packet_loss() {
     let mut world = World::new(2);
-    world.noise = 20;
+    world.corruption = 20;
     world.dial(1, 2);
     world.until(|world| world.linked(1, 2));
     for n in 0..100_u8 {
@@ -93,30 +96,30 @@ fn flipped_bits_harm_no_more_than_loss() {
 }
 
 #[test]
-fn a_black_hole_delays_nobody() {
+fn black_holes_do_not_starve_other_dials() {
     let mut world = World::new(2);
-    for bypass in 10..40 {
-        world.dial(1, bypass);
+    for black_hole in 10..40 {
+        world.dial(1, black_hole);
     }
     world.dial(1, 2);
     let before = world.now;
     world.until(|world| world.linked(1, 2));
-    // 31 dials, four at a time. Each counts towards the limit for one second without an answer.
+    // 31 dials, four at a time. An unanswered dial counts towards the limit for one second.
     assert!(world.now.since(before) <= Duration::from_secs(8), "{:?}", world.now.since(before));
-    world.until(|world| (10..40).all(|bypass| world.end(1).ups(id(bypass)) == [false]));
+    world.until(|world| (10..40).all(|black_hole| world.end(1).link_states(id(black_hole)) == [false]));
 }
 
 #[test]
-fn a_panic_in_one_connection_costs_that_link_only() {
+fn connection_panic_affects_only_its_link() {
     let mut world = World::new(3);
     world.dial(1, 2);
     world.dial(1, 3);
     world.until(|world| world.linked(1, 2) && world.linked(1, 3));
-    let slot = world.end(1).transport.active(&id(2)).expect("up");
-    world.end(1).transport.connections.get_mut(slot).expect("a link").panic_on_next_transmit();
+    let slot = world.end(1).transport.active(&id(2)).expect("link should be up");
+    world.end(1).transport.connections.get_mut(slot).expect("link should exist").panic_on_next_transmit();
     world.frame(1, 2, Lane::Records, b"lost");
     world.frame(1, 3, Lane::Records, b"not lost");
-    world.until(|world| world.end(1).ups(id(2)) == [true, false]);
+    world.until(|world| world.end(1).link_states(id(2)) == [true, false]);
     world.until(|world| world.end(3).frames.len() == 1);
     assert_eq!(world.end(1).transport.counters().panics, 1);
     world.dial(1, 2);
@@ -124,27 +127,27 @@ fn a_panic_in_one_connection_costs_that_link_only() {
 }
 
 #[test]
-fn broken_framing_ends_the_link() {
+fn invalid_framing_closes_link() {
     for length in [0_u32, 64 * 1024 + 1, u32::MAX] {
         let mut world = World::pair();
         world.frame(1, 2, Lane::Records, b"good");
         world.until(|world| world.end(2).frames.len() == 1);
-        let links = &mut world.end(1).transport;
-        let slot = links.active(&id(2)).expect("up");
-        links
+        let transport = &mut world.end(1).transport;
+        let slot = transport.active(&id(2)).expect("link should be up");
+        transport
             .connections
             .with(slot, |link| link.lane_out(Lane::Records).push_raw(length.to_be_bytes().to_vec()));
-        links.connections.mark_busy(slot);
-        world.until(|world| world.end(1).ups(id(2)) == [true, false]);
+        transport.connections.mark_busy(slot);
+        world.until(|world| world.end(1).link_states(id(2)) == [true, false]);
         assert_eq!(world.end(2).transport.counters().malformed, 1);
-        assert_eq!(world.end(2).ups(id(1)), [true, false]);
+        assert_eq!(world.end(2).link_states(id(1)), [true, false]);
     }
 }
 
 #[test]
-fn a_flood_of_handshakes_is_answered_with_retry_and_honest_dials_go_on() {
+fn handshake_flood_triggers_retry_without_failing_dials() {
     let mut world = World::new(40);
-    // 39 members dial the first at once. Above 16 handshakes in progress, each must prove its address.
+    // 39 members dial member 1 concurrently. Address validation is required once more than 16 handshakes are in progress.
     for n in 2..=40 {
         world.dial(n, 1);
     }
@@ -155,7 +158,7 @@ fn a_flood_of_handshakes_is_answered_with_retry_and_honest_dials_go_on() {
 }
 
 #[test]
-fn overload_forces_a_retry_and_its_token_is_accepted_once() {
+fn overload_forces_retry_with_single_use_token() {
     let mut world = World::new(2);
     world.end(1).transport.acceptor().on_lag(Duration::from_secs(1), ifrit_core::Mono(0));
     world.dial(2, 1);
@@ -169,8 +172,8 @@ fn overload_forces_a_retry_and_its_token_is_accepted_once() {
     assert_eq!(world.end(1).transport.counters().retries, 1);
     world.ends.remove(&2);
     world.until(|world| world.end(1).transport.acceptor.half_open() == 0);
-    assert!(world.now.since(ifrit_core::Mono(0)) + RTT < RETRY_TOKEN_LIFETIME, "the token has expired");
-    world.inject(2, 1, initial.expect("the Initial with the token"));
+    assert!(world.now.since(ifrit_core::Mono(0)) + RTT < RETRY_TOKEN_LIFETIME, "token should still be valid");
+    world.inject(2, 1, initial.expect("Initial with token should have been captured"));
     world.run(RTT);
     assert_eq!(
         (world.end(1).transport.acceptor.half_open(), world.end(1).transport.counters().refusals),
@@ -179,11 +182,11 @@ fn overload_forces_a_retry_and_its_token_is_accepted_once() {
 }
 
 #[test]
-fn a_lane_that_the_core_refuses_waits_and_the_others_go_on() {
+fn backpressured_lane_does_not_block_other_lanes() {
     let mut world = World::pair();
-    world.end(2).refuse.insert(Lane::Records);
+    world.end(2).blocked_lanes.insert(Lane::Records);
     let frame = vec![3; 30_000];
-    // More than the window of the whole link.
+    // Send more than the connection-level flow control window.
     for _ in 0..40 {
         world.frame(1, 2, Lane::Records, &frame);
         world.run(Duration::from_millis(100));
@@ -193,20 +196,20 @@ fn a_lane_that_the_core_refuses_waits_and_the_others_go_on() {
     world.until(|world| world.end(2).frames.len() == 2);
     assert!(world.end(2).transport.lanes().has_deferred());
     world.run(Duration::from_secs(10));
-    assert_eq!(world.end(2).frames.len(), 2, "flow control holds the rest");
-    world.end(2).refuse.clear();
+    assert_eq!(world.end(2).frames.len(), 2, "flow control should hold back the remaining frames");
+    world.end(2).blocked_lanes.clear();
     world.end(2).transport.retry_frames();
     world.until(|world| world.end(2).frames.len() == 42);
-    assert_eq!(world.end(2).transport.lanes.wide(), 0, "what the lane had for itself is taken back");
+    assert_eq!(world.end(2).transport.lanes.wide(), 0, "lane's enlarged window should be reclaimed");
     assert!(!world.end(1).saw(&LinkEvent::Down { member: id(2) }));
 }
 
-/// Strangers without a certificate of this network stall as many handshakes as allowed, and continue.
-fn besieged(hosts: impl Fn(u8) -> u8) -> World {
+/// Returns a world in which peers without a valid certificate keep stalling the maximum number of handshakes.
+fn with_stalled_handshakes(hosts: impl Fn(u8) -> u8) -> World {
     let mut world = World::new(2);
-    let stranger = identity(&authority(1), 40);
+    let attacker = identity(&authority(1), 40);
     for n in 40..120 {
-        world.start_as(n, &stranger);
+        world.start_as(n, &attacker);
         world.deaf.insert(n);
         world.hosts.insert(n, hosts(n));
         world.dial(n, 1);
@@ -217,62 +220,62 @@ fn besieged(hosts: impl Fn(u8) -> u8) -> World {
 }
 
 #[test]
-fn handshakes_that_one_host_stalls_keep_nobody_out() {
-    let mut world = besieged(|_| 40);
+fn stalled_handshakes_from_one_host_do_not_block_peers() {
+    let mut world = with_stalled_handshakes(|_| 40);
     world.dial(2, 1);
     let before = world.now;
-    world.until(|world| !world.end(2).ups(id(1)).is_empty());
-    assert_eq!(world.end(2).ups(id(1)), [true]);
-    assert!(world.now.since(before) < Duration::from_millis(50), "at once");
+    world.until(|world| !world.end(2).link_states(id(1)).is_empty());
+    assert_eq!(world.end(2).link_states(id(1)), [true]);
+    assert!(world.now.since(before) < Duration::from_millis(50), "link should come up immediately");
     assert!(world.end(1).transport.counters().accepts_displaced > 0);
 }
 
 #[test]
-fn handshakes_that_one_host_stalls_from_many_addresses_keep_nobody_out() {
-    let mut world = besieged(|_| MANY_ADDRS);
+fn stalled_handshakes_from_multi_address_host_do_not_block_peers() {
+    let mut world = with_stalled_handshakes(|_| MANY_ADDRS);
     world.dial(2, 1);
     let before = world.now;
-    world.until(|world| !world.end(2).ups(id(1)).is_empty());
-    assert_eq!(world.end(2).ups(id(1)), [true]);
-    assert!(world.now.since(before) < Duration::from_millis(50), "at once");
+    world.until(|world| !world.end(2).link_states(id(1)).is_empty());
+    assert_eq!(world.end(2).link_states(id(1)), [true]);
+    assert!(world.now.since(before) < Duration::from_millis(50), "link should come up immediately");
 }
 
 #[test]
-fn handshakes_that_many_hosts_stall_give_way_after_a_second() {
-    let mut world = besieged(|n| n);
-    world.run(HALF_OPEN_PATIENCE);
+fn stalled_handshakes_from_many_hosts_are_evicted_after_timeout() {
+    let mut world = with_stalled_handshakes(|n| n);
+    world.run(HALF_OPEN_GRACE);
     world.dial(2, 1);
-    world.until(|world| !world.end(2).ups(id(1)).is_empty());
-    assert_eq!(world.end(2).ups(id(1)), [true]);
+    world.until(|world| !world.end(2).link_states(id(1)).is_empty());
+    assert_eq!(world.end(2).link_states(id(1)), [true]);
 }
 
-/// Quinn keeps a failed handshake for a time that depends on the peer's round trips and delays.
+/// Quinn retains a failed handshake for a period that depends on the peer's round-trip time and delays.
 #[test]
-fn handshakes_that_fail_are_half_open_until_they_are_forgotten() {
+fn failed_handshakes_count_as_half_open_until_drained() {
     let mut world = World::new(2);
     world.rtt = Duration::from_millis(500);
-    let stranger = identity(&authority(1), 40);
+    let attacker = identity(&authority(1), 40);
     for n in 40..190 {
-        world.start_as(n, &stranger);
+        world.start_as(n, &attacker);
         world.dial(n, 1);
         world.run(Duration::from_millis(40));
-        let links = &world.end(1).transport;
-        assert!(links.endpoint.open_connections() <= HALF_OPEN_MAX, "{:?}", links.queues());
+        let transport = &world.end(1).transport;
+        assert!(transport.endpoint.open_connections() <= HALF_OPEN_MAX, "{:?}", transport.queues());
     }
     let counters = world.end(1).transport.counters();
-    assert!(counters.retries > 0, "newcomers prove their address: {counters:?}");
+    assert!(counters.retries > 0, "address validation should be required: {counters:?}");
     world.dial(2, 1);
-    world.until(|world| !world.end(2).ups(id(1)).is_empty());
-    assert_eq!(world.end(2).ups(id(1)), [true]);
+    world.until(|world| !world.end(2).link_states(id(1)).is_empty());
+    assert_eq!(world.end(2).link_states(id(1)), [true]);
 }
 
 #[test]
-fn packets_with_a_forged_address_keep_its_host_connected() {
+fn spoofed_packets_do_not_lock_out_spoofed_host() {
     let mut world = World::new(3);
     world.dial(3, 1);
     world.settle();
-    let (_, _, mut initial) = world.wire.pop_first().expect("the first packet of a dial").1;
-    *initial.last_mut().expect("it has bytes") ^= 1;
+    let (_, _, mut initial) = world.wire.pop_first().expect("dial should send a packet").1;
+    *initial.last_mut().expect("packet should not be empty") ^= 1;
     for _ in 0..2_000 {
         world.inject(2, 1, initial.clone());
         world.run(Duration::from_millis(2));
@@ -280,13 +283,13 @@ fn packets_with_a_forged_address_keep_its_host_connected() {
     let before = world.now;
     world.dial(2, 1);
     world.until(|world| world.linked(1, 2));
-    assert!(world.now.since(before) < Duration::from_millis(50), "at once");
+    assert!(world.now.since(before) < Duration::from_millis(50), "link should come up immediately");
 }
 
-/// Members can dial again and again, too. Each handshake costs much more CPU than bytes.
+/// Valid members can also flood a peer with dials. A handshake is far more expensive in CPU time than in bandwidth.
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn a_host_that_dials_without_end_is_cut_and_costs_others_no_link() {
+fn dial_flood_is_rate_limited_without_blocking_other_peers() {
     let mut world = World::new(2);
     let before = world.now;
     while world.now.since(before) < Duration::from_secs(10) {
@@ -295,17 +298,18 @@ fn a_host_that_dials_without_end_is_cut_and_costs_others_no_link() {
         world.run(Duration::from_millis(10));
     }
     let refills = |every: Duration| (Duration::from_secs(10).as_millis() / every.as_millis()) as u32;
-    let most = ACCEPTS_PER_HOST + refills(ACCEPT_REFILL_PER_HOST) + UNPROVED_BURST + refills(UNPROVED_REFILL);
-    let taken = world.end(1).transport.connections.generations();
-    assert!(taken <= most + 1 && taken > most / 2, "{taken} of 1,000");
+    let limit =
+        ACCEPTS_PER_HOST + refills(ACCEPT_REFILL_PER_HOST) + UNVALIDATED_BURST + refills(UNVALIDATED_REFILL);
+    let accepted = world.end(1).transport.connections.generations();
+    assert!(accepted <= limit + 1 && accepted > limit / 2, "{accepted} of 1,000");
     let before = world.now;
     world.dial(2, 1);
     world.until(|world| world.linked(1, 2));
-    assert!(world.now.since(before) < Duration::from_millis(50), "at once");
+    assert!(world.now.since(before) < Duration::from_millis(50), "link should come up immediately");
 }
 
 #[test]
-fn a_flood_of_pings_is_cut_and_costs_others_none() {
+fn ping_flood_does_not_starve_other_peers() {
     let mut world = World::new(3);
     world.dial(1, 2);
     world.dial(1, 3);
@@ -320,13 +324,14 @@ fn a_flood_of_pings_is_cut_and_costs_others_none() {
         }
         world.run(Duration::from_millis(1));
     }
-    let of = |world: &mut World, n: u8| {
-        let is = |event: &LinkEvent| matches!(event, LinkEvent::Datagram { from, .. } if *from == id(n));
-        world.end(1).events.iter().filter(|(_, event)| is(event)).count() as u32
+    let pings_from = |world: &mut World, n: u8| {
+        let is_match =
+            |event: &LinkEvent| matches!(event, LinkEvent::Datagram { from, .. } if *from == id(n));
+        world.end(1).events.iter().filter(|(_, event)| is_match(event)).count() as u32
     };
     world.run(Duration::from_millis(10));
-    let most = PINGS_BURST + PINGS_PER_SECOND * world.now.since(before).as_secs() as u32 + 1;
-    let (flood, honest) = (of(&mut world, 2), of(&mut world, 3));
-    assert!(flood <= most && flood > most / 2, "{flood} of 10,000");
-    assert_eq!(honest, 20);
+    let limit = PINGS_BURST + PINGS_PER_SECOND * world.now.since(before).as_secs() as u32 + 1;
+    let (flood, correct) = (pings_from(&mut world, 2), pings_from(&mut world, 3));
+    assert!(flood <= limit && flood > limit / 2, "{flood} of 10,000");
+    assert_eq!(correct, 20);
 }

@@ -1,5 +1,4 @@
-//! Links between a few members in virtual time, with latency, reproducible loss, and addresses that never
-//! answer.
+//! Transport tests that run a few members in virtual time, with latency, deterministic loss and unresponsive addresses.
 
 mod attack;
 mod basic;
@@ -20,9 +19,9 @@ impl Transport {
         Some(StreamKey::new(key, self.connections.by_key(key)?.quic().streams().open(Dir::Bi)?))
     }
 
-    /// Returns the number of open streams that a member has initiated.
+    /// Returns the number of open streams initiated by `member`.
     pub(crate) fn remote_streams(&mut self, member: &MemberId) -> u64 {
         let link = self.link_to(member).and_then(|key| self.connections.by_key(key));
-        link.expect("the link is up").quic().streams().remote_open_streams(Dir::Bi)
+        link.expect("link should be up").quic().streams().remote_open_streams(Dir::Bi)
     }
 }

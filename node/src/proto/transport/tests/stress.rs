@@ -1,4 +1,4 @@
-//! Loss and congestion.
+//! Tests under loss and congestion.
 
 use super::world::*;
 use crate::proto::transport::LinkEvent;
@@ -24,7 +24,7 @@ fn frames_arrive_in_order_under_loss() {
 }
 
 #[test]
-fn pings_pass_under_congestion() {
+fn pings_are_sent_under_congestion() {
     let mut world = World::pair();
     world.loss = 40;
     let mut sent = 0;
@@ -33,7 +33,7 @@ fn pings_pass_under_congestion() {
             world.frame(1, 2, Lane::Records, &[1; 20_000]);
         }
         let before = world.end(1).transport.counters().datagrams_out;
-        assert!(world.ping(1, 2, &round.to_be_bytes()), "round {round} reached the wire");
+        assert!(world.ping(1, 2, &round.to_be_bytes()), "ping {round} should be sent");
         assert_eq!(world.end(1).transport.counters().datagrams_out, before + 1);
         sent += 1;
         world.run(Duration::from_millis(200));
@@ -44,20 +44,20 @@ fn pings_pass_under_congestion() {
 }
 
 #[test]
-fn pings_reach_the_wire_towards_a_dead_peer() {
+fn pings_are_still_sent_to_dead_peer() {
     let mut world = World::pair();
     world.frame(1, 2, Lane::Records, &[1; 60_000]);
     world.settle();
-    world.black.insert(2);
+    world.blackholed.insert(2);
     for round in 0..50 {
         assert!(world.ping(1, 2, b"ping"), "round {round}");
         world.run(Duration::from_millis(200));
     }
-    assert!(world.end(1).at(|event| matches!(event, LinkEvent::Acked { .. })).is_none());
+    assert!(world.end(1).time_of(|event| matches!(event, LinkEvent::Acked { .. })).is_none());
 }
 
 #[test]
-fn urgent_frames_pass_bulk() {
+fn urgent_frames_overtake_bulk_data() {
     let mut world = World::pair();
     for _ in 0..20 {
         world.frame(1, 2, Lane::Sync, &[7; 25_000]);
@@ -67,5 +67,5 @@ fn urgent_frames_pass_bulk() {
     let before = world.now;
     world.until(|world| world.end(2).frames.iter().any(|frame| frame.lane == Lane::Urgent));
     assert!(world.now.since(before) <= RTT * 2, "{:?}", world.now.since(before));
-    assert!(world.end(2).frames.len() < 21, "the bulk is still on its way");
+    assert!(world.end(2).frames.len() < 21, "bulk data should still be in flight");
 }

@@ -1,4 +1,4 @@
-//! A transport and an application layer without the core, as hosts of the test network.
+//! Test network hosts that consist of a transport and an application layer, without the core.
 
 pub(crate) use crate::proto::tests::network::*;
 use crate::{
@@ -16,32 +16,32 @@ use ifrit_core::{
 };
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
-/// One member: its links, and everything that they have reported.
+/// A test member: its transport and everything the transport has reported.
 pub(crate) struct End {
     pub(crate) transport: Transport,
     pub(crate) offenders: Offenders,
     pub(crate) events: Vec<(Mono, LinkEvent)>,
     pub(crate) frames: Vec<Frame>,
     pub(crate) app: App,
-    /// The events of its application.
-    pub(crate) told: Vec<NodeEvent>,
-    pub(crate) view: Known,
-    /// Refuses frames of these lanes, like a core that is busy.
-    pub(crate) refuse: BTreeSet<Lane>,
+    /// Events emitted by the application layer.
+    pub(crate) app_events: Vec<NodeEvent>,
+    pub(crate) view: FakeView,
+    /// Lanes whose frames are deferred, to simulate backpressure from the core.
+    pub(crate) blocked_lanes: BTreeSet<Lane>,
 }
 
-/// A view that knows all members below a number.
+/// A fake view containing all members numbered less than `limit`.
 #[derive(Clone, Debug)]
-pub(crate) struct Known {
-    below: u8,
+pub(crate) struct FakeView {
+    limit: u8,
     pub(crate) admits: bool,
-    /// Outdated addresses, which are tried first.
+    /// Stale addresses, which are tried first.
     pub(crate) stale: Vec<SocketAddr>,
-    /// Its ring neighbours.
-    pub(crate) near: Vec<u8>,
+    /// Ring neighbours of the local member.
+    pub(crate) ring_neighbours: Vec<u8>,
 }
 
-impl Directory for Known {
+impl Directory for FakeView {
     fn admits(&self, _: &MemberId) -> bool {
         self.admits
     }
@@ -49,22 +49,22 @@ impl Directory for Known {
     fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>> {
         let mut addrs = self.stale.clone();
         addrs.push(addr(member.0[0]));
-        (member.0[0] < self.below).then_some(addrs)
+        (member.0[0] < self.limit).then_some(addrs)
     }
 
     fn key(&self, member: &MemberId) -> Option<PublicKey> {
-        (member.0[0] < self.below).then(|| signer(member.0[0]).public_key())
+        (member.0[0] < self.limit).then(|| signer(member.0[0]).public_key())
     }
 
     fn neighbours(&self) -> Vec<MemberId> {
-        self.near.iter().map(|n| id(*n)).collect()
+        self.ring_neighbours.iter().map(|n| id(*n)).collect()
     }
 
     fn is_neighbour(&self, member: &MemberId) -> bool {
-        self.near.contains(&member.0[0])
+        self.ring_neighbours.contains(&member.0[0])
     }
 
-    fn beside(&self, _: u8) -> Vec<MemberId> {
+    fn ring_neighbours(&self, _: u8) -> Vec<MemberId> {
         self.neighbours()
     }
 
@@ -73,7 +73,7 @@ impl Directory for Known {
     }
 
     fn successor(&self, ring: u8) -> Option<MemberId> {
-        self.near.get(usize::from(ring) % self.near.len().max(1)).map(|n| id(*n))
+        self.ring_neighbours.get(usize::from(ring) % self.ring_neighbours.len().max(1)).map(|n| id(*n))
     }
 }
 
@@ -86,18 +86,18 @@ impl End {
         self.events.iter().any(|(_, seen)| seen == event)
     }
 
-    /// The ups and downs of the links to one member, in order.
-    pub(crate) fn ups(&self, member: MemberId) -> Vec<bool> {
-        let of = |event: &LinkEvent| match event {
+    /// Returns the link events for `member` in order: `true` for up, `false` for down.
+    pub(crate) fn link_states(&self, member: MemberId) -> Vec<bool> {
+        let state_of = |event: &LinkEvent| match event {
             LinkEvent::Up { member: of, .. } if *of == member => Some(true),
             LinkEvent::Down { member: of } if *of == member => Some(false),
             _ => None,
         };
-        self.events.iter().filter_map(|(_, event)| of(event)).collect()
+        self.events.iter().filter_map(|(_, event)| state_of(event)).collect()
     }
 
-    pub(crate) fn at(&self, find: impl Fn(&LinkEvent) -> bool) -> Option<Mono> {
-        self.events.iter().find(|(_, event)| find(event)).map(|(at, _)| *at)
+    pub(crate) fn time_of(&self, predicate: impl Fn(&LinkEvent) -> bool) -> Option<Mono> {
+        self.events.iter().find(|(_, event)| predicate(event)).map(|(at, _)| *at)
     }
 }
 
@@ -134,11 +134,11 @@ impl Host for End {
             while self.session(now).read(64 * 1024).is_some() {
                 busy = true;
             }
-            self.told.extend(std::iter::from_fn(|| self.app.next_event()));
+            self.app_events.extend(std::iter::from_fn(|| self.app.next_event()));
             for lane in Lane::ALL {
                 while let Some(frame) = self.transport.next_frame(now, lane) {
                     busy = true;
-                    if self.refuse.contains(&lane) {
+                    if self.blocked_lanes.contains(&lane) {
                         self.transport.defer_frame(frame);
                     } else {
                         self.frames.push(frame);
@@ -152,7 +152,7 @@ impl Host for End {
     }
 
     fn describe(&self) -> String {
-        let ups: Vec<_> = (1..6).map(|of| self.ups(id(of))).collect();
+        let ups: Vec<_> = (1..6).map(|of| self.link_states(id(of))).collect();
         format!("ups {ups:?} {:?} {:?}", self.transport, self.transport.counters())
     }
 }
@@ -176,14 +176,14 @@ impl World {
     pub(crate) fn start_as(&mut self, n: u8, identity: &Identity) {
         let transport = Transport::new(identity, self.seed(n), self.origin, Arc::new(provider()));
         let end = End {
-            transport: transport.expect("the identity is valid"),
+            transport: transport.expect("identity should be valid"),
             offenders: Offenders::default(),
             events: Vec::new(),
             frames: Vec::new(),
             app: App::new(AppSigner::new(identity), &Limits::default()),
-            told: Vec::new(),
-            view: Known { below: 50, admits: true, stale: Vec::new(), near: Vec::new() },
-            refuse: BTreeSet::new(),
+            app_events: Vec::new(),
+            view: FakeView { limit: 50, admits: true, stale: Vec::new(), ring_neighbours: Vec::new() },
+            blocked_lanes: BTreeSet::new(),
         };
         self.ends.insert(n, end);
     }
@@ -201,7 +201,7 @@ impl World {
 
     pub(crate) fn frame(&mut self, from: u8, to: u8, lane: Lane, bytes: &[u8]) {
         let now = self.at();
-        assert!(self.end(from).transport.send_frame(now, id(to), lane, bytes), "a link");
+        assert!(self.end(from).transport.send_frame(now, id(to), lane, bytes), "link should be up");
     }
 
     pub(crate) fn ping(&mut self, from: u8, to: u8, bytes: &[u8]) -> bool {
@@ -209,7 +209,7 @@ impl World {
         self.end(from).transport.send_ping(now, id(to), bytes)
     }
 
-    /// Two members with a link between them.
+    /// Creates a world with two connected members.
     pub(crate) fn pair() -> Self {
         let mut world = Self::new(2);
         world.dial(1, 2);

@@ -1,4 +1,4 @@
-//! Neighbours that do not send what they offer, send what nobody requested, or never read.
+//! Tests with Byzantine neighbours that withhold offered broadcasts, send unsolicited ones or never read.
 
 use super::{net::*, *};
 use std::cell::Cell;
@@ -7,94 +7,111 @@ fn run_of(author: u8, run: u64) -> RunId {
     RunId { author: id(author), run }
 }
 
-fn range(of: RunId, numbers: Range<u64>) -> RelayFrame {
-    RelayFrame::Range { of, first: numbers.start, next: numbers.end, tip: Default::default() }
+fn range(run_id: RunId, numbers: Range<u64>) -> RelayFrame {
+    RelayFrame::Range { run_id, first: numbers.start, next: numbers.end, tip: Default::default() }
 }
 
-fn made(of: RunId, sequence: u64, text: &[u8]) -> BroadcastMessage {
-    BroadcastMessage::new(&network(), of, sequence, Wall(0), text, |body| sign(of.author, body))
+fn signed_message(run_id: RunId, sequence: u64, text: &[u8]) -> BroadcastMessage {
+    BroadcastMessage::new(&network(), run_id, sequence, Wall(0), text, |body| sign(run_id.author, body))
 }
 
 fn body(message: &BroadcastMessage) -> RelayFrame {
     RelayFrame::Body(message.signed().bytes().to_vec())
 }
 
-/// A member with these neighbours, which send nothing by themselves.
-fn among(neighbours: Range<u8>) -> BroadcastState {
-    let mut casts = BroadcastState::new(network(), id(0), BROADCAST_KEPT_BYTES);
-    neighbours.for_each(|n| casts.up(id(n)));
-    casts
+/// Creates a member with the given neighbours, which send nothing unless the test injects it.
+fn with_neighbours(neighbours: Range<u8>) -> BroadcastState {
+    let mut state = BroadcastState::new(network(), id(0), BROADCAST_STORED_BYTES);
+    for n in neighbours {
+        state.add_peer(id(n));
+    }
+    state
 }
 
 #[test]
-fn who_takes_nothing_of_what_it_is_asked_grows_nothing() {
-    let mut casts = among(1..2);
+fn state_is_bounded_when_peer_never_reads_requests() {
+    let mut state = with_neighbours(1..2);
     for n in 0..10_000u64 {
-        let of = run_of(10 + (n % 50) as u8, 1);
+        let run_id = run_of(10 + (n % 50) as u8, 1);
         for numbers in [n * 32..(n + 1) * 32, 0..0] {
-            casts.receive(Mono(MS), id(1), range(of, numbers), &Known(u8::MAX));
+            state.receive(Mono(MS), id(1), range(run_id, numbers), &Known(u8::MAX));
         }
     }
-    let (entries, _) = casts.load();
+    let (entries, _) = state.load();
     assert!(entries <= 4 * BROADCAST_PULLS_PER_PEER, "{entries} entries");
 }
 
 #[test]
-fn what_a_liar_offers_and_never_gives_is_not_its_authors_to_pay() {
-    let mut casts = among(1..2);
+fn unfulfilled_offers_do_not_consume_author_quota() {
+    let mut state = with_neighbours(1..2);
     for n in 0..10_000u64 {
         for numbers in [n * 32..(n + 1) * 32, 0..0] {
-            casts.receive(Mono(MS), id(1), range(run_of(10, 1), numbers), &Known(u8::MAX));
-            while casts.next_pull(&id(1)).is_some() {}
+            state.receive(Mono(MS), id(1), range(run_of(10, 1), numbers), &Known(u8::MAX));
+            while state.next_pull(&id(1)).is_some() {}
         }
     }
     assert!(
-        casts.store.quota(Mono(MS), id(10)).has(1, AUTHOR_LIMIT, Mono(MS)),
-        "its own broadcasts are asked for at once"
+        state.store.quota(Mono(MS), id(10)).has(1, AUTHOR_LIMIT, Mono(MS)),
+        "author's quota should still allow immediate requests"
     );
 }
 
 #[test]
-fn however_much_liars_are_asked_for_there_is_room_to_ask_others() {
-    let mut casts = among(1..30);
-    for liar in 1..20 {
+fn attackers_cannot_exhaust_request_capacity() {
+    let mut state = with_neighbours(1..30);
+    for attacker in 1..20 {
         for run in 1..=3 {
-            casts.receive(Mono(MS), id(liar), range(run_of(liar, run), 0..1000), &Known(u8::MAX));
+            state.receive(Mono(MS), id(attacker), range(run_of(attacker, run), 0..1000), &Known(u8::MAX));
         }
     }
-    for honest in 20..30 {
-        let of = run_of(40 + honest, 1);
-        casts.receive(Mono(MS), id(honest), range(of, 0..3), &Known(u8::MAX));
-        assert!(casts.next_pull(&id(honest)).is_some(), "{honest} is asked at once");
+    for correct in 20..30 {
+        let run_id = run_of(40 + correct, 1);
+        state.receive(Mono(MS), id(correct), range(run_id, 0..3), &Known(u8::MAX));
+        assert!(
+            state.next_pull(&id(correct)).is_some(),
+            "member {correct} should be sent a request immediately"
+        );
     }
 }
 
-/// The first 500 broadcasts of the run are gone, as for every member that joins late.
+/// The run's first 500 broadcasts are no longer available, as is typical for a late joiner.
 #[test]
-fn a_gap_is_passed_whatever_a_liar_says_to_have_of_it() {
-    let of = run_of(7, 1);
+fn gap_is_skipped_despite_false_offers() {
+    let run_id = run_of(7, 1);
     let claims: [fn(u64) -> Range<u64>; 3] =
         [|next| next + 2..next + 2, |next| next + 1..next + 2, |next| next..600];
     for claim in claims {
         let mut net = Net::new(3);
-        let honest = &mut net.ends.get_mut(&0).expect("there").casts;
-        honest.open(Mono(MS), of);
-        honest.store.skip(Mono(MS), of, 500);
-        (500..510).for_each(|n| honest.store.append(Mono(MS), made(of, n, &n.to_string().into_bytes())));
+        let correct = &mut net.ends.get_mut(&0).expect("member should exist").state;
+        correct.open(Mono(MS), run_id);
+        correct.store.skip(Mono(MS), run_id, 500);
+        for n in 500..510 {
+            correct.store.append(Mono(MS), signed_message(run_id, n, &n.to_string().into_bytes()));
+        }
         net.link(0, 1);
         net.link(1, 2);
         let before = net.now;
-        let mut own = 0;
+        let mut attacker_sequence = 0;
         while net.bodies(1, 7).len() < 10 {
-            assert!(net.now.since(before) < Duration::from_secs(60), "it comes in the end");
+            assert!(net.now.since(before) < Duration::from_secs(60), "timed out waiting for delivery");
             let known = net.shared.known;
-            let casts = &mut net.ends.get_mut(&1).expect("there").casts;
-            let next = casts.store.next(of).expect("not over");
-            casts.receive(net.now, id(2), range(of, claim(next)), &known);
-            // Sending its own broadcasts keeps the liar trusted.
-            casts.receive(net.now, id(2), range(run_of(2, 1), own..own + 1), &known);
-            casts.receive(net.now, id(2), body(&made(run_of(2, 1), own, b"own")), &known);
-            own += 1;
+            let state = &mut net.ends.get_mut(&1).expect("member should exist").state;
+            let next = state.store.next(run_id).expect("run should not have ended");
+            state.receive(net.now, id(2), range(run_id, claim(next)), &known);
+            // The attacker stays trusted by serving its own broadcasts.
+            state.receive(
+                net.now,
+                id(2),
+                range(run_of(2, 1), attacker_sequence..attacker_sequence + 1),
+                &known,
+            );
+            state.receive(
+                net.now,
+                id(2),
+                body(&signed_message(run_of(2, 1), attacker_sequence, b"own")),
+                &known,
+            );
+            attacker_sequence += 1;
             net.settle();
             net.run(Duration::from_millis(50));
         }
@@ -103,26 +120,28 @@ fn a_gap_is_passed_whatever_a_liar_says_to_have_of_it() {
 }
 
 #[test]
-fn what_a_neighbour_is_given_is_bounded_however_often_it_comes_anew() {
-    let (mut casts, of) = (among(1..2), run_of(0, 1));
-    casts.open(Mono(MS), of);
-    (0..60).for_each(|n| casts.store.append(Mono(MS), made(of, n, &[7; 60_000])));
+fn reconnecting_does_not_reset_upload_quota() {
+    let (mut state, run_id) = (with_neighbours(1..2), run_of(0, 1));
+    state.open(Mono(MS), run_id);
+    for n in 0..60 {
+        state.store.append(Mono(MS), signed_message(run_id, n, &[7; 60_000]));
+    }
     let mut uploaded = 0;
     for _ in 0..100 {
-        casts.down(Mono(MS), &id(1), &Known(u8::MAX));
-        casts.up(id(1));
-        casts.receive(Mono(MS), id(1), RelayFrame::Pull { of, from: 0, count: 60 }, &Known(u8::MAX));
-        let content = std::iter::from_fn(|| casts.next_content(Mono(MS), &id(1)));
+        state.remove_peer(Mono(MS), &id(1), &Known(u8::MAX));
+        state.add_peer(id(1));
+        state.receive(Mono(MS), id(1), RelayFrame::Pull { run_id, from: 0, count: 60 }, &Known(u8::MAX));
+        let content = std::iter::from_fn(|| state.next_content(Mono(MS), &id(1)));
         uploaded += content.map(|frame| frame.encode().len() as u64).sum::<u64>();
     }
-    assert!(uploaded <= BROADCAST_GIVEN_BURST + 2 * BroadcastMessage::MAX as u64, "{uploaded} bytes");
-    assert!(uploaded >= BROADCAST_GIVEN_BURST, "{uploaded} bytes");
+    assert!(uploaded <= BROADCAST_UPLOAD_BURST + 2 * BroadcastMessage::MAX as u64, "{uploaded} bytes");
+    assert!(uploaded >= BROADCAST_UPLOAD_BURST, "{uploaded} bytes");
 }
 
-/// Counts signature checks.
-struct Counting(Cell<usize>);
+/// A validator that counts signature checks.
+struct CountingValidator(Cell<usize>);
 
-impl Validator for Counting {
+impl Validator for CountingValidator {
     fn knows(&self, _: &MemberId) -> bool {
         true
     }
@@ -142,37 +161,38 @@ impl Validator for Counting {
 }
 
 #[test]
-fn of_an_author_that_signs_many_for_one_number_two_are_checked() {
-    let (mut casts, of, validator) = (among(1..2), run_of(1, 1), Counting(Cell::new(0)));
-    casts.receive(Mono(MS), id(1), range(of, 0..1), &validator);
+fn repeated_equivocation_costs_two_signature_checks() {
+    let (mut state, run_id, validator) =
+        (with_neighbours(1..2), run_of(1, 1), CountingValidator(Cell::new(0)));
+    state.receive(Mono(MS), id(1), range(run_id, 0..1), &validator);
     for n in 0..100 {
-        casts.receive(Mono(MS), id(1), body(&made(of, 0, &[n])), &validator);
+        state.receive(Mono(MS), id(1), body(&signed_message(run_id, 0, &[n])), &validator);
     }
     assert_eq!(validator.0.get(), 2);
-    let told: Vec<_> = std::iter::from_fn(|| casts.next_event()).collect();
+    let events: Vec<_> = std::iter::from_fn(|| state.next_event()).collect();
     assert!(
-        matches!(told[..], [BroadcastEvent::Delivered(_), BroadcastEvent::Equivocation { .. }]),
-        "{told:?}"
+        matches!(events[..], [BroadcastEvent::Delivered(_), BroadcastEvent::Equivocation { .. }]),
+        "{events:?}"
     );
 }
 
 #[test]
-fn nobody_is_blamed_for_an_author_that_has_gone_meanwhile() {
-    let (mut casts, of) = (among(1..2), run_of(9, 1));
-    casts.receive(Mono(MS), id(1), range(of, 0..2), &Known(u8::MAX));
-    // The lease of its note has ended here.
-    casts.receive(Mono(MS), id(1), body(&made(of, 0, b"0")), &Known(9));
-    assert_eq!(casts.next_event(), None);
-    assert!(casts.peers[&id(1)].deaf_until.is_none());
+fn relay_is_not_penalised_when_author_leaves_view() {
+    let (mut state, run_id) = (with_neighbours(1..2), run_of(9, 1));
+    state.receive(Mono(MS), id(1), range(run_id, 0..2), &Known(u8::MAX));
+    // The lease on the author's note has expired locally since the request.
+    state.receive(Mono(MS), id(1), body(&signed_message(run_id, 0, b"0")), &Known(9));
+    assert_eq!(state.next_event(), None);
+    assert!(state.peers[&id(1)].ignored_until.is_none());
 }
 
-/// A view with a clock.
-struct Later {
+/// A validator that also checks timestamps against `now`.
+struct ClockedValidator {
     known: Known,
     now: Mono,
 }
 
-impl Validator for Later {
+impl Validator for ClockedValidator {
     fn knows(&self, author: &MemberId) -> bool {
         self.known.knows(author)
     }
@@ -190,85 +210,89 @@ impl Validator for Later {
     }
 }
 
-/// Either the author was out of the view for so long that it is forgotten, and comes back, or the receiver
-/// has restarted. A liar has kept the old broadcasts.
+/// An attacker replays old broadcasts, either after the receiver has evicted a long-absent author that then returns, or after the receiver has restarted.
 #[test]
-fn what_was_said_long_ago_is_told_to_nobody_as_new() {
-    let (of, mut now) = (run_of(9, 1), Mono(MS));
-    let told = |casts: &mut BroadcastState, now: Mono| {
-        let validator = Later { known: Known(u8::MAX), now };
-        casts.receive(now, id(1), range(of, 0..2), &validator);
-        (0..2).for_each(|n| casts.receive(now, id(1), body(&made(of, n, b"said")), &validator));
-        std::iter::from_fn(|| casts.next_event()).collect::<Vec<_>>()
+fn expired_broadcasts_cannot_be_replayed() {
+    let (run_id, mut now) = (run_of(9, 1), Mono(MS));
+    let replay = |state: &mut BroadcastState, now: Mono| {
+        let validator = ClockedValidator { known: Known(u8::MAX), now };
+        state.receive(now, id(1), range(run_id, 0..2), &validator);
+        for n in 0..2 {
+            state.receive(now, id(1), body(&signed_message(run_id, n, b"said")), &validator);
+        }
+        std::iter::from_fn(|| state.next_event()).collect::<Vec<_>>()
     };
-    let mut casts = among(1..2);
-    assert_eq!(told(&mut casts, now).len(), 2);
+    let mut state = with_neighbours(1..2);
+    assert_eq!(replay(&mut state, now).len(), 2);
     for _ in 0..6 * 60 {
         now = now + Duration::from_secs(10);
-        casts.wake(now, &Later { known: Known(9), now });
+        state.wake(now, &ClockedValidator { known: Known(9), now });
     }
-    assert_eq!(casts.store.next(of), Some(0), "all is forgotten");
-    assert_eq!(told(&mut casts, now), []);
-    assert_eq!(told(&mut among(1..2), now), []);
+    assert_eq!(state.store.next(run_id), Some(0), "author's state should have been pruned");
+    assert_eq!(replay(&mut state, now), []);
+    assert_eq!(replay(&mut with_neighbours(1..2), now), []);
 }
 
 #[test]
-fn an_author_that_nobody_knows_for_a_moment_is_not_forgotten() {
-    let (of, mut now) = (run_of(9, 1), Mono(MS));
-    let mut casts = among(1..2);
-    let validator = |known, now| Later { known: Known(known), now };
-    casts.receive(now, id(1), range(of, 0..1), &validator(u8::MAX, now));
-    casts.receive(now, id(1), body(&made(of, 0, b"said")), &validator(u8::MAX, now));
-    let kept = BROADCAST_KEPT_TIME + Duration::from_secs(20);
-    while now < Mono(MS) + kept {
+fn briefly_unknown_author_is_not_pruned() {
+    let (run_id, mut now) = (run_of(9, 1), Mono(MS));
+    let mut state = with_neighbours(1..2);
+    let validator = |known, now| ClockedValidator { known: Known(known), now };
+    state.receive(now, id(1), range(run_id, 0..1), &validator(u8::MAX, now));
+    state.receive(now, id(1), body(&signed_message(run_id, 0, b"said")), &validator(u8::MAX, now));
+    let past_retention = BROADCAST_RETENTION + Duration::from_secs(20);
+    while now < Mono(MS) + past_retention {
         now = now + Duration::from_secs(10);
-        casts.wake(now, &validator(9, now));
+        state.wake(now, &validator(9, now));
     }
-    assert_eq!((casts.store.bytes(), casts.store.next(of)), (0, Some(1)));
+    assert_eq!((state.store.bytes(), state.store.next(run_id)), (0, Some(1)));
 }
 
-/// A tenth of the members sends nothing, sends no bodies, or sends wrong ones.
+/// 10% of members are Byzantine: they send nothing, withhold bodies or corrupt them.
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn all_correct_members_get_each_broadcast_among_a_tenth_of_liars() {
+fn delivery_succeeds_with_ten_percent_byzantine_members() {
     let mut net = Net::on_rings(120, 17);
-    net.shared.ping_turns = 100;
-    let habits = [Habit::Mute, Habit::Silent, Habit::Garbler];
-    for (n, habit) in (0..12).zip(habits.into_iter().cycle()) {
-        net.set_habit(n * 10 + 1, habit);
+    net.shared.ping_interval = 100;
+    let behaviours = [Behaviour::Mute, Behaviour::Silent, Behaviour::Corrupting];
+    for (n, behaviour) in (0..12).zip(behaviours.into_iter().cycle()) {
+        net.set_behaviour(n * 10 + 1, behaviour);
     }
     let is_correct = |n: u8| n % 10 != 1;
-    let (mut took, mut late) = (Duration::ZERO, 0);
+    let (mut max_latency, mut late) = (Duration::ZERO, 0);
     for author in (0..120).filter(|n| is_correct(*n)).step_by(3) {
         let since = net.now;
-        net.say(author, b"0");
+        net.publish(author, b"0");
         let lacks = |net: &Net, n: u8| n != author && is_correct(n) && net.bodies(n, author).is_empty();
         net.run(Duration::from_millis(300));
         late += (0..120).filter(|n| lacks(&net, *n)).count();
         while (0..120).any(|n| lacks(&net, n)) {
             net.run(Duration::from_millis(100));
-            assert!(net.now.since(since) < Duration::from_secs(10), "somebody hears nothing of {author}");
+            assert!(
+                net.now.since(since) < Duration::from_secs(10),
+                "broadcast from {author} did not reach every correct member"
+            );
         }
-        took = took.max(net.now.since(since));
+        max_latency = max_latency.max(net.now.since(since));
     }
-    // The rings that are told at once miss one in a thousand.
-    assert!(late <= 36 * 108 / 200, "{late} had to wait for a ping, the last one {took:?}");
+    // Eager announcements miss about one member in a thousand.
+    assert!(late <= 36 * 108 / 200, "{late} deliveries waited for a ping; the slowest took {max_latency:?}");
     net.check();
 }
 
 #[test]
-fn whoever_is_asked_for_a_broadcast_that_it_named_announces_it() {
-    let (mut casts, of) = (among(1..2), run_of(0, 1));
-    casts.open(Mono(MS), of);
-    casts.store.append(Mono(MS), made(of, 0, b"0"));
-    let tip = store::tip(casts.store.get(of, 0).expect("kept"));
-    while casts.next_content(Mono(MS), &id(1)).is_some() {}
-    casts.receive(Mono(MS), id(1), RelayFrame::Unknown(vec![[9; 8], tip]), &Known(u8::MAX));
-    let told = RelayFrame::Range { of, first: 0, next: 1, tip };
-    assert_eq!(casts.next_content(Mono(MS), &id(1)), Some(told));
-    assert_eq!(casts.next_content(Mono(MS), &id(1)), None);
-    // It knows what it is told here, and asks for the rest.
-    casts.receive(Mono(MS), id(1), RelayFrame::Tips(vec![[9; 8], tip]), &Known(u8::MAX));
-    assert_eq!(casts.next_pull(&id(1)), Some(RelayFrame::Unknown(vec![[9; 8]])));
-    assert_eq!(casts.next_pull(&id(1)), None);
+fn unknown_tip_is_answered_with_announcement() {
+    let (mut state, run_id) = (with_neighbours(1..2), run_of(0, 1));
+    state.open(Mono(MS), run_id);
+    state.store.append(Mono(MS), signed_message(run_id, 0, b"0"));
+    let tip = store::tip(state.store.get(run_id, 0).expect("message should be stored"));
+    while state.next_content(Mono(MS), &id(1)).is_some() {}
+    state.receive(Mono(MS), id(1), RelayFrame::Unknown(vec![[9; 8], tip]), &Known(u8::MAX));
+    let announcement = RelayFrame::Range { run_id, first: 0, next: 1, tip };
+    assert_eq!(state.next_content(Mono(MS), &id(1)), Some(announcement));
+    assert_eq!(state.next_content(Mono(MS), &id(1)), None);
+    // On receiving tips, the member queries only those it does not recognise.
+    state.receive(Mono(MS), id(1), RelayFrame::Tips(vec![[9; 8], tip]), &Known(u8::MAX));
+    assert_eq!(state.next_pull(&id(1)), Some(RelayFrame::Unknown(vec![[9; 8]])));
+    assert_eq!(state.next_pull(&id(1)), None);
 }

@@ -1,4 +1,4 @@
-//! Several state machines over simulated links: frames are delayed, links break, some relays lie.
+//! Test harness that connects state machines over simulated links, with delays, link failures and Byzantine relays.
 
 use super::*;
 pub(super) use crate::proto::tests::network::id;
@@ -10,23 +10,23 @@ pub(super) const MS: u64 = 1_000_000;
 pub(super) fn network() -> NetworkParams {
     let patience = Some(Duration::from_millis(1470)); // Δ = 0.8 s
     NetworkParams::new(NetworkId([9; 32]), &NetworkSpec { patience, ..NetworkSpec::default() })
-        .expect("valid")
+        .expect("network parameters should be valid")
 }
 
-/// A fake signature: the first byte of the author's id, and the last byte of the body.
+/// Creates a fake signature from the first byte of the author's ID and the last byte of the body.
 pub(super) fn sign(author: MemberId, body: &[u8]) -> Signature {
     let mut bytes = [0; 64];
     bytes[0] = author.0[0];
-    bytes[1] = *body.last().expect("a body");
+    bytes[1] = *body.last().expect("body should not be empty");
     Signature(bytes)
 }
 
-/// Both clocks.
+/// Returns the monotonic and wall-clock times corresponding to `now`.
 pub(super) fn clocks(now: Mono) -> Now {
     Now { mono: now, wall: Wall(now.0 / MS) }
 }
 
-/// Knows all members with ids below this number.
+/// A validator that knows all members with IDs below the given number.
 #[derive(Clone, Copy)]
 pub(super) struct Known(pub(super) u8);
 
@@ -50,13 +50,13 @@ impl Validator for Known {
     }
 }
 
-/// What one member knows: also who comes next on each ring.
-pub(super) struct Near {
+/// A member's validator that also provides its successor on each ring.
+pub(super) struct RingValidator {
     known: Known,
-    next: Vec<u8>,
+    successors: Vec<u8>,
 }
 
-impl Validator for Near {
+impl Validator for RingValidator {
     fn knows(&self, author: &MemberId) -> bool {
         self.known.knows(author)
     }
@@ -70,19 +70,19 @@ impl Validator for Near {
     }
 
     fn successor(&self, ring: u8) -> Option<MemberId> {
-        self.next.get(usize::from(ring) % self.next.len().max(1)).copied().map(id)
+        self.successors.get(usize::from(ring) % self.successors.len().max(1)).copied().map(id)
     }
 }
 
-/// How a member answers requests.
+/// How a member responds to requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Habit {
-    Honest,
-    /// Offers everything and sends nothing.
+pub(super) enum Behaviour {
+    Correct,
+    /// Offers everything but never sends a body.
     Silent,
-    /// Offers everything and sends it with a wrong signature.
-    Garbler,
-    /// Takes this many ms longer.
+    /// Offers everything but sends bodies with invalid signatures.
+    Corrupting,
+    /// Delays its frames by this many milliseconds.
     Slow(u64),
     /// Sends nothing.
     Mute,
@@ -90,34 +90,40 @@ pub(super) enum Habit {
 
 pub(super) struct End {
     n: u8,
-    pub(super) casts: BroadcastState,
-    pub(super) habit: Habit,
-    pub(super) told: Vec<BroadcastEvent>,
-    pub(super) life: u64,
+    pub(super) state: BroadcastState,
+    pub(super) behaviour: Behaviour,
+    pub(super) events: Vec<BroadcastEvent>,
+    pub(super) run: u64,
     /// Time of the next round of pings.
     ping_at: Mono,
 }
 
 pub(super) struct Topology {
-    /// Links that are up, lower member first.
+    /// Established links, with the lower-numbered member first.
     pub(super) links: BTreeSet<(u8, u8)>,
-    /// The order of the members on each ring. If there are no rings, linked members follow each other.
+    /// Order of the members on each ring. If empty, a member's linked peers act as its successors.
     rings: Vec<Vec<u8>>,
     pub(super) known: Known,
-    /// Each link carries a ping once in this many rounds of 100 ms.
-    pub(super) ping_turns: usize,
+    /// Ping interval of each link, in rounds of 100 ms.
+    pub(super) ping_interval: usize,
     /// Number of broadcast bodies sent.
     pub(super) bodies: u64,
 }
 
 impl Default for Topology {
     fn default() -> Self {
-        Self { links: BTreeSet::new(), rings: Vec::new(), known: Known(u8::MAX), ping_turns: 20, bodies: 0 }
+        Self {
+            links: BTreeSet::new(),
+            rings: Vec::new(),
+            known: Known(u8::MAX),
+            ping_interval: 20,
+            bodies: 0,
+        }
     }
 }
 
 impl Topology {
-    fn near(&self, n: u8) -> Near {
+    fn validator(&self, n: u8) -> RingValidator {
         let after = |order: &Vec<u8>| {
             let at = order.iter().position(|other| *other == n)?;
             order.get((at + 1) % order.len()).copied()
@@ -127,7 +133,7 @@ impl Topology {
             next = self.links.iter().filter_map(|link| other_end(*link, n)).collect();
             next.sort_by_key(|other| other.wrapping_sub(n));
         }
-        Near { known: self.known, next }
+        RingValidator { known: self.known, successors: next }
     }
 }
 
@@ -142,61 +148,64 @@ impl Host for End {
         let SocketAddr::V4(from) = from else { unreachable!("all members use IPv4") };
         let mut reader = FrameReader::default();
         reader.fill().extend(bytes);
-        let frame = reader.next().ok().flatten().expect("each datagram is one valid frame");
-        self.casts.receive(now.mono, id(from.ip().octets()[3]), frame, &topology.near(self.n));
+        let frame = reader.next().ok().flatten().expect("datagram should contain one valid frame");
+        self.state.receive(now.mono, id(from.ip().octets()[3]), frame, &topology.validator(self.n));
     }
 
     fn deadline(&self) -> Option<Mono> {
-        self.casts.deadline().into_iter().chain([self.ping_at]).min()
+        self.state.deadline().into_iter().chain([self.ping_at]).min()
     }
 
     fn wake(&mut self, now: Now, topology: &mut Topology) {
         if self.ping_at <= now.mono {
             let round = now.mono.0 / (100 * MS);
-            let links =
-                topology.links.iter().skip(round as usize % topology.ping_turns).step_by(topology.ping_turns);
+            let links = topology
+                .links
+                .iter()
+                .skip(round as usize % topology.ping_interval)
+                .step_by(topology.ping_interval);
             for peer in links.filter_map(|link| other_end(*link, self.n)) {
-                self.casts.on_ping(&id(peer));
+                self.state.on_ping(&id(peer));
             }
             self.ping_at = Mono((round + 1) * 100 * MS);
         }
-        if self.casts.deadline().is_some_and(|due| due <= now.mono) {
-            self.casts.wake(now.mono, &topology.near(self.n));
+        if self.state.deadline().is_some_and(|due| due <= now.mono) {
+            self.state.wake(now.mono, &topology.validator(self.n));
         }
     }
 
     fn poll(&mut self, now: Now, topology: &mut Topology) -> Vec<(SocketAddr, Vec<u8>)> {
         let mut sent = Vec::new();
-        while let Some(to) = self.casts.next_active() {
-            let mut frames: Vec<_> = std::iter::from_fn(|| self.casts.next_content(now.mono, &to)).collect();
-            frames.extend(std::iter::from_fn(|| self.casts.next_pull(&to)));
+        while let Some(to) = self.state.next_active() {
+            let mut frames: Vec<_> = std::iter::from_fn(|| self.state.next_content(now.mono, &to)).collect();
+            frames.extend(std::iter::from_fn(|| self.state.next_pull(&to)));
             let to = to.0[0];
             if !topology.links.contains(&(self.n.min(to), self.n.max(to))) {
                 continue;
             }
-            for frame in frames.into_iter().filter_map(|frame| self.habit.apply(frame)) {
+            for frame in frames.into_iter().filter_map(|frame| self.behaviour.apply(frame)) {
                 topology.bodies += u64::from(matches!(frame, RelayFrame::Body(_)));
                 sent.push((addr(to), frame.encode()));
             }
         }
-        self.told.extend(std::iter::from_fn(|| self.casts.next_event()));
+        self.events.extend(std::iter::from_fn(|| self.state.next_event()));
         sent
     }
 
     fn describe(&self) -> String {
-        format!("{:?}, {} events", self.habit, self.told.len())
+        format!("{:?}, {} events", self.behaviour, self.events.len())
     }
 }
 
-impl Habit {
-    /// Returns the frame that a member with this behaviour sends instead.
+impl Behaviour {
+    /// Returns the frame, if any, that a member with this behaviour sends in place of `frame`.
     fn apply(self, frame: RelayFrame) -> Option<RelayFrame> {
         match (self, frame) {
-            (Self::Silent | Self::Garbler, RelayFrame::Range { of, tip, .. }) => {
-                Some(RelayFrame::Range { of, first: 0, next: 1 << 40, tip })
+            (Self::Silent | Self::Corrupting, RelayFrame::Range { run_id, tip, .. }) => {
+                Some(RelayFrame::Range { run_id, first: 0, next: 1 << 40, tip })
             }
             (Self::Silent, RelayFrame::Body(_)) | (Self::Mute, _) => None,
-            (Self::Garbler, RelayFrame::Body(mut bytes)) => {
+            (Self::Corrupting, RelayFrame::Body(mut bytes)) => {
                 *bytes.last_mut()? ^= 1;
                 Some(RelayFrame::Body(bytes))
             }
@@ -219,7 +228,7 @@ impl Net {
         net
     }
 
-    /// Links the members in a line, so that every member is needed.
+    /// Links the members in a line, so that there are no redundant paths.
     pub(super) fn line(count: u8) -> Self {
         let mut net = Self::new(count);
         for n in 1..count {
@@ -236,7 +245,7 @@ impl Net {
         net
     }
 
-    /// Places the members on rings in random orders, and links the neighbours.
+    /// Places the members on randomly ordered rings and links ring neighbours.
     pub(super) fn on_rings(count: u8, rings: u8) -> Self {
         let mut net = Self::new(count);
         let mut state = 7_u64;
@@ -257,23 +266,26 @@ impl Net {
     }
 
     pub(super) fn start(&mut self, n: u8) {
-        let casts = BroadcastState::new(network(), id(n), BROADCAST_KEPT_BYTES);
-        let life = self.ends.get(&n).map_or(1, |end| end.life + 1);
+        let state = BroadcastState::new(network(), id(n), BROADCAST_STORED_BYTES);
+        let run = self.ends.get(&n).map_or(1, |end| end.run + 1);
         self.delays.remove(&n);
-        self.ends
-            .insert(n, End { n, casts, habit: Habit::Honest, told: Vec::new(), life, ping_at: self.now });
+        self.ends.insert(
+            n,
+            End { n, state, behaviour: Behaviour::Correct, events: Vec::new(), run, ping_at: self.now },
+        );
     }
 
-    pub(super) fn set_habit(&mut self, n: u8, habit: Habit) {
-        self.end(n).habit = habit;
-        self.delays.insert(n, Duration::from_millis(if let Habit::Slow(ms) = habit { ms } else { 0 }));
+    pub(super) fn set_behaviour(&mut self, n: u8, behaviour: Behaviour) {
+        self.end(n).behaviour = behaviour;
+        self.delays
+            .insert(n, Duration::from_millis(if let Behaviour::Slow(ms) = behaviour { ms } else { 0 }));
     }
 
-    /// Restarts a member without its state, and reopens its links.
+    /// Restarts a member with empty state and re-establishes its links.
     pub(super) fn restart(&mut self, n: u8) {
         let peers: Vec<_> = self.shared.links.iter().filter_map(|link| other_end(*link, n)).collect();
         for peer in &peers {
-            self.cut(n, *peer);
+            self.unlink(n, *peer);
         }
         self.start(n);
         for peer in peers {
@@ -284,17 +296,17 @@ impl Net {
     pub(super) fn link(&mut self, a: u8, b: u8) {
         self.drop_in_flight(a, b);
         self.shared.links.insert((a.min(b), a.max(b)));
-        self.end(a).casts.up(id(b));
-        self.end(b).casts.up(id(a));
+        self.end(a).state.add_peer(id(b));
+        self.end(b).state.add_peer(id(a));
         self.settle();
     }
 
-    pub(super) fn cut(&mut self, a: u8, b: u8) {
+    pub(super) fn unlink(&mut self, a: u8, b: u8) {
         self.drop_in_flight(a, b);
         self.shared.links.remove(&(a.min(b), a.max(b)));
         for (from, to) in [(a, b), (b, a)] {
-            let (now, near) = (self.now, self.shared.near(from));
-            self.end(from).casts.down(now, &id(to), &near);
+            let (now, validator) = (self.now, self.shared.validator(from));
+            self.end(from).state.remove_peer(now, &id(to), &validator);
         }
         self.settle();
     }
@@ -304,48 +316,50 @@ impl Net {
             .retain(|_, (from, to, _)| ![(addr(a), addr(b)), (addr(b), addr(a))].contains(&(*from, *to)));
     }
 
-    pub(super) fn say(&mut self, n: u8, bytes: &[u8]) -> u64 {
-        let (now, near) = (clocks(self.now), self.shared.near(n));
+    pub(super) fn publish(&mut self, n: u8, bytes: &[u8]) -> u64 {
+        let (now, validator) = (clocks(self.now), self.shared.validator(n));
         let end = self.end(n);
-        let sequence = end.casts.publish(now, end.life, bytes, |body| sign(id(n), body), &near);
+        let sequence = end.state.publish(now, end.run, bytes, |body| sign(id(n), body), &validator);
         self.settle();
-        sequence.expect("within the rate limit")
+        sequence.expect("broadcast should be within the rate limit")
     }
 
-    /// The bodies and missed numbers that `n` has received from an author.
-    pub(super) fn heard(&self, n: u8, author: u8) -> Vec<Result<Vec<u8>, Range<u64>>> {
-        let of = |told: &BroadcastEvent| match told {
+    /// Returns the bodies and missed ranges that member `n` has received from `author`.
+    pub(super) fn received(&self, n: u8, author: u8) -> Vec<Result<Vec<u8>, Range<u64>>> {
+        let from_author = |event: &BroadcastEvent| match event {
             BroadcastEvent::Delivered(message) if message.run_id().author == id(author) => {
                 Some(Ok(message.bytes().to_vec()))
             }
-            BroadcastEvent::Missed { of, numbers } if of.author == id(author) => Some(Err(numbers.clone())),
+            BroadcastEvent::Missed { run_id, numbers } if run_id.author == id(author) => {
+                Some(Err(numbers.clone()))
+            }
             _ => None,
         };
-        self.ends[&n].told.iter().filter_map(of).collect()
+        self.ends[&n].events.iter().filter_map(from_author).collect()
     }
 
     pub(super) fn bodies(&self, n: u8, author: u8) -> Vec<Vec<u8>> {
-        self.heard(n, author).into_iter().filter_map(Result::ok).collect()
+        self.received(n, author).into_iter().filter_map(Result::ok).collect()
     }
 
-    /// Checks all members and runs: in order, without duplicates, and every gap reported.
+    /// Asserts that every member delivered every run in order, without duplicates or unreported gaps.
     pub(super) fn check(&self) {
         for (n, end) in &self.ends {
             let mut next: BTreeMap<RunId, u64> = BTreeMap::new();
-            for told in &end.told {
-                match told {
+            for event in &end.events {
+                match event {
                     BroadcastEvent::Delivered(message) => {
                         let expected = next.entry(message.run_id()).or_default();
-                        assert_eq!(message.sequence(), *expected, "at {n}: {:?}", message.run_id());
+                        assert_eq!(message.sequence(), *expected, "member {n}: {:?}", message.run_id());
                         *expected += 1;
                     }
-                    BroadcastEvent::Missed { of, numbers } => {
-                        let expected = next.entry(*of).or_default();
-                        assert_eq!(numbers.start, *expected, "at {n}: {of:?}");
+                    BroadcastEvent::Missed { run_id, numbers } => {
+                        let expected = next.entry(*run_id).or_default();
+                        assert_eq!(numbers.start, *expected, "member {n}: {run_id:?}");
                         assert!(numbers.end > numbers.start);
                         *expected = numbers.end;
                     }
-                    BroadcastEvent::Equivocation { .. } | BroadcastEvent::Garbage { .. } => {}
+                    BroadcastEvent::Equivocation { .. } | BroadcastEvent::InvalidData { .. } => {}
                 }
             }
         }

@@ -1,10 +1,10 @@
-//! Peers that start messages and never complete them, against whole nodes in virtual time.
+//! Tests of peers that start messages and never complete them, using full nodes in virtual time.
 
 use super::*;
 use crate::proto::tests::{World, network::id};
 use std::time::Duration;
 
-/// Number of messages of the maximum size that exhaust one peer's quota.
+/// Number of maximum-size messages that exhaust one peer's quota.
 const PER_PEER: usize = STREAM_BYTES_PER_PEER / STREAM_MESSAGE_MAX;
 
 /// The application of member 1, which reads every stream until it is blocked.
@@ -20,7 +20,7 @@ struct Reader {
 
 impl Reader {
     fn poll(&mut self, world: &mut World) {
-        for event in std::mem::take(&mut world.end(1).told) {
+        for event in std::mem::take(&mut world.end(1).events) {
             let id = match event {
                 NodeEvent::Stream(StreamEvent::Incoming { id, from }) => {
                     self.peers.insert(id, from);
@@ -82,7 +82,7 @@ fn start_messages(world: &mut World, from: u8, count: usize, len: usize) {
     for stream in streams {
         let start = [&(len as u32).to_be_bytes()[..], &[7; 1000]].concat().into();
         assert_eq!(
-            world.call(from, |node, now| node.stream(now, stream).send_as_is(start)),
+            world.call(from, |node, now| node.stream(now, stream).send_raw(start)),
             Ok(Sent::Complete)
         );
     }

@@ -19,7 +19,7 @@ struct Victim {
 impl Victim {
     /// Starts the agent and waits until it has signed wills addressed to two peers.
     fn start(&self, world: &World) -> Agent {
-        let args = ["--keeper", "--listen", &self.listen, "--seed-addr", &self.seed];
+        let args = ["--supervisor", "--listen", &self.listen, "--seed-addr", &self.seed];
         let agent = world.agent("victim", &args).started();
         let pid = agent_pid(&agent);
         let is_ready = || {
@@ -75,7 +75,7 @@ fn r25_supervisor_reports_cause_and_forwards_exit_code() {
 
     let mut agent = victim.start(&world);
     a.wait_for_state(&world, &agent.id, "live");
-    let mut second = world.agent("victim", &["--keeper"]);
+    let mut second = world.agent("victim", &["--supervisor"]);
     second.process.expect_failure(1, &["in use"]);
     agent.process.signal("-TERM");
     assert_eq!(agent.process.wait(), Some(0));
@@ -87,7 +87,7 @@ fn signal_to_agent_and_supervisor_is_handled_once() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     ca.issue(&world, "a");
-    let mut agent = world.agent("a", &["--keeper", "--leave-on-stop"]).started();
+    let mut agent = world.agent("a", &["--supervisor", "--leave-on-stop"]).started();
     let both = [agent_pid(&agent), agent.process.child.id().to_string()];
     assert!(Command::new("kill").arg("-TERM").args(both).status().unwrap().success());
     assert_eq!(agent.process.wait(), Some(0));
