@@ -7,12 +7,13 @@ use crate::{
             Request, Response,
             client::{ask, unexpected},
         },
-        model::{EVENTS, EventRow, text},
+        model::{EventRow, text},
     },
     output::Out,
 };
 use anyhow::bail;
 use clap::Args;
+use clap::builder::PossibleValuesParser;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -24,7 +25,7 @@ pub(crate) struct MonitorArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
     /// Print only these events (comma-separated).
-    #[arg(long, value_delimiter = ',', value_parser = EVENTS)]
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(EventRow::kinds()))]
     pub(crate) event: Vec<String>,
 }
 

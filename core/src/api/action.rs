@@ -119,7 +119,6 @@ pub enum WaitReason {
 
 /// A protocol violation by a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Misbehaviour {
     /// A known frame or datagram that fails to parse.
     Malformed,
@@ -135,7 +134,6 @@ pub enum Misbehaviour {
 
 /// A notification for the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Notification {
     /// This member has joined (R16).
     Joined {

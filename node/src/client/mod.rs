@@ -140,9 +140,9 @@ pub struct PastEvent {
 /// Returns the event history, oldest first, optionally restricted to events concerning one member.
 fn past_events(node: &Node, of: Option<MemberId>) -> Vec<PastEvent> {
     let all = node.history().iter().filter(|seen| of.is_none() || seen.notice.subject() == of);
-    all.filter_map(|seen| {
-        let event = Event::at_epoch(&seen.notice, &node.view(), seen.epoch)?;
-        Some(PastEvent { at: seen.at, wall: seen.wall, event })
+    all.map(|seen| {
+        let event = Event::at_epoch(&seen.notice, &node.view(), seen.epoch);
+        PastEvent { at: seen.at, wall: seen.wall, event }
     })
     .collect()
 }

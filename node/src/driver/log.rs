@@ -40,7 +40,19 @@ impl EventLog {
             | Event::Down { .. }
             | Event::Expired { .. }
             | Event::AccusedMyself { .. } => info!(event = kind, suppressed, "{event}"),
-            _ => warn!(event = kind, suppressed, "{event}"),
+            Event::Degraded { .. }
+            | Event::Revoked { .. }
+            | Event::RootRotated { .. }
+            | Event::Equivocation { .. }
+            | Event::ValuesEquivocation { .. }
+            | Event::IdentityInUse { .. }
+            | Event::Misbehaviour { .. }
+            | Event::ClockWrong { .. }
+            | Event::Slow { .. }
+            | Event::NoteFlood { .. }
+            | Event::EpochOverrun { .. }
+            | Event::Lagged { .. }
+            | Event::SeedsUnreachable => warn!(event = kind, suppressed, "{event}"),
         }
     }
 

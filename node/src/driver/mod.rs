@@ -382,10 +382,9 @@ impl<R: Runtime> Driver<R> {
                 {
                     renewer.check_soon(now.mono);
                 }
-                if let Some(event) = Event::new(&notification, &self.node.view()) {
-                    self.log.write(&event, self.tasks.runtime.now());
-                    self.events.publish(&event);
-                }
+                let event = Event::new(&notification, &self.node.view());
+                self.log.write(&event, self.tasks.runtime.now());
+                self.events.publish(&event);
             }
             NodeEvent::Reply { id, from, result } => self.requests.complete(id, from, result),
             NodeEvent::Request { token, from, body } => {

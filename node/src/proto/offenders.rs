@@ -25,7 +25,6 @@ impl Offence {
             Self::Core(Misbehaviour::IllegalMask) => "illegal_mask",
             Self::Core(Misbehaviour::TooLarge) => "too_large",
             Self::Core(Misbehaviour::ForeignCertificate) => "foreign_certificate",
-            Self::Core(_) => "other",
             Self::Framing => "framing",
             Self::Broadcast => "broadcast",
         }

@@ -9,6 +9,7 @@ use ifrit_core::{
 };
 use serde::{Deserialize, Serialize};
 use std::{fmt, time::Duration};
+use strum::{IntoStaticStr, VariantNames};
 
 /// An event observed by the local member. Serialises as a JSON object tagged with the key `event`, and displays as a sentence.
 ///
@@ -25,7 +26,8 @@ use std::{fmt, time::Duration};
 ///     }
 /// }
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
 #[serde(tag = "event", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Event {
@@ -211,20 +213,23 @@ impl From<&Accusation> for Evidence {
 }
 
 impl Event {
-    /// Converts a notification from the core into an event, looking up member details in `view`. Returns `None` if the notification is not relevant to applications.
-    pub fn new(notification: &Notification, view: &View<'_>) -> Option<Self> {
+    /// All values that [`Event::kind`] can return.
+    pub const KINDS: &[&str] = Self::VARIANTS;
+
+    /// Converts a notification from the core into an event, looking up member details in `view`.
+    pub fn new(notification: &Notification, view: &View<'_>) -> Self {
         Self::at_epoch(notification, view, None)
     }
 
     /// Like [`Event::new`], but for a past notification. `epoch` is the member's epoch at that time.
-    pub(crate) fn at_epoch(notification: &Notification, view: &View<'_>, epoch: Option<u64>) -> Option<Self> {
+    pub(crate) fn at_epoch(notification: &Notification, view: &View<'_>, epoch: Option<u64>) -> Self {
         let member = |id: &MemberId, state| {
             let member = Member::in_view(*id, view, state);
             Member { epoch: epoch.unwrap_or(member.epoch), ..member }
         };
         let accused =
             |accusation: &Accusation, state| (member(&accusation.accused, state), accusation.into());
-        Some(match notification {
+        match notification {
             Notification::Joined { unconfirmed } => Self::Joined { unconfirmed: *unconfirmed },
             Notification::Up { member: id, .. } => Self::Up { member: member(id, State::Live) },
             Notification::Accused { accusation } => {
@@ -273,8 +278,7 @@ impl Event {
             },
             Notification::EpochOverrun { epoch } => Self::EpochOverrun { epoch: *epoch },
             Notification::SeedsUnreachable => Self::SeedsUnreachable,
-            _ => return None,
-        })
+        }
     }
 
     /// Returns the member that the event is about, or `None` if it concerns the local member or the network as a whole.
@@ -319,32 +323,7 @@ impl Event {
 
     /// Returns the name of the event's kind, as used in JSON.
     pub fn kind(&self) -> &'static str {
-        match self {
-            Self::Joined { .. } => "joined",
-            Self::Up { .. } => "up",
-            Self::Accused { .. } => "accused",
-            Self::Rebutted { .. } => "rebutted",
-            Self::Cleared { .. } => "cleared",
-            Self::Down { .. } => "down",
-            Self::Degraded { .. } => "degraded",
-            Self::Left { .. } => "left",
-            Self::Expired { .. } => "expired",
-            Self::Revoked { .. } => "revoked",
-            Self::Updated { .. } => "updated",
-            Self::ValuesChanged { .. } => "values-changed",
-            Self::RootRotated { .. } => "root-rotated",
-            Self::AccusedMyself { .. } => "accused-myself",
-            Self::Equivocation { .. } => "equivocation",
-            Self::ValuesEquivocation { .. } => "values-equivocation",
-            Self::IdentityInUse { .. } => "identity-in-use",
-            Self::Misbehaviour { .. } => "misbehaviour",
-            Self::ClockWrong { .. } => "clock-wrong",
-            Self::Slow { .. } => "slow",
-            Self::NoteFlood { .. } => "note-flood",
-            Self::EpochOverrun { .. } => "epoch-overrun",
-            Self::SeedsUnreachable => "seeds-unreachable",
-            Self::Lagged { .. } => "lagged",
-        }
+        self.into()
     }
 }
 
@@ -448,6 +427,5 @@ fn misbehaviour(kind: Misbehaviour) -> &'static str {
         Misbehaviour::IllegalMask => "sent a note with an invalid ring mask",
         Misbehaviour::TooLarge => "exceeded a size limit",
         Misbehaviour::ForeignCertificate => "sent a certificate from another network",
-        _ => "violated the protocol",
     }
 }

@@ -45,47 +45,25 @@ pub(crate) struct EventRow {
     pub(crate) detail: Option<String>,
 }
 
-/// Names of all event kinds.
-pub(crate) const EVENTS: [&str; 25] = [
-    "watching",
-    "lagged",
-    "joined",
-    "up",
-    "accused",
-    "rebutted",
-    "cleared",
-    "down",
-    "degraded",
-    "left",
-    "expired",
-    "revoked",
-    "updated",
-    "values-changed",
-    "root-rotated",
-    "accused-myself",
-    "equivocation",
-    "values-equivocation",
-    "identity-in-use",
-    "misbehaviour",
-    "clock-wrong",
-    "slow",
-    "note-flood",
-    "epoch-overrun",
-    "seeds-unreachable",
-];
-
 impl EventRow {
+    /// The kind of the first row that a subscriber receives.
+    const WATCHING: &str = "watching";
+
+    /// Returns all values of [`EventRow::event`].
+    pub(crate) fn kinds() -> Vec<&'static str> {
+        [&[Self::WATCHING], Event::KINDS].concat()
+    }
+
     /// Creates the initial event of an `ifrit monitor` stream. The subscriber receives all subsequent events.
     pub(crate) fn watching(me: MemberId, live: usize) -> Self {
         let detail = format!("{live} members are live; waiting for events");
         let member = Some(me.to_string());
-        Self { event: "watching".to_owned(), member, detail: Some(detail), ..Self::default() }
+        Self { event: Self::WATCHING.to_owned(), member, detail: Some(detail), ..Self::default() }
     }
 }
 
 impl From<&Event> for EventRow {
     fn from(event: &Event) -> Self {
-        debug_assert!(EVENTS.contains(&event.kind()), "{} is missing from EVENTS", event.kind());
         let member = event.member();
         let accused = || event.evidence().map(|evidence| evidence.accused.to_string());
         Self {
