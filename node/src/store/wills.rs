@@ -99,14 +99,21 @@ pub fn publish_will(dir: &Path, pid: u32, cause: Cause) -> io::Result<()> {
     let will = content.wills.get(&cause.signed().to_string());
     let will = will.and_then(|will| HEXLOWER.decode(will.as_bytes()).ok());
     let will = will.ok_or(io::ErrorKind::InvalidData)?;
-    let mut result = Ok(());
+    send_copies(&content.to, |to| send(&will, to))
+}
+
+/// Calls `send` for each contact after each of the [`SEND_DELAYS`]. Fails only if every call fails.
+fn send_copies(
+    contacts: &[SocketAddr],
+    mut send: impl FnMut(SocketAddr) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut results = Vec::new();
     for delay in SEND_DELAYS {
         #[expect(clippy::disallowed_methods, reason = "the caller is a supervisor, not a runtime")]
         thread::sleep(delay);
-        let sent: Vec<_> = content.to.iter().map(|to| send(&will, *to)).collect();
-        result = sent.into_iter().reduce(Result::or).unwrap_or(Ok(()));
+        results.extend(contacts.iter().copied().map(&mut send));
     }
-    result
+    results.into_iter().reduce(Result::or).unwrap_or(Ok(()))
 }
 
 fn send(will: &[u8], to: SocketAddr) -> io::Result<()> {
@@ -121,6 +128,18 @@ fn send(will: &[u8], to: SocketAddr) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::store::Store;
+
+    #[test]
+    fn publishing_succeeds_if_any_copy_is_sent() {
+        let contacts = [(Ipv4Addr::LOCALHOST, 1).into()];
+        for succeeding in 0..=SEND_DELAYS.len() {
+            let mut calls = 0..;
+            let result = send_copies(&contacts, |_| {
+                if calls.next() == Some(succeeding) { Ok(()) } else { Err(io::ErrorKind::Other.into()) }
+            });
+            assert_eq!(result.is_ok(), succeeding < SEND_DELAYS.len(), "copy {succeeding}");
+        }
+    }
 
     #[test]
     fn r25_will_of_running_member_is_not_published() {
