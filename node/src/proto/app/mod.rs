@@ -157,13 +157,9 @@ impl App {
     pub(crate) fn queues(&self) -> [Queue; 3] {
         let Parts { outgoing, incoming, relay, .. } = &self.parts;
         [
-            Queue { name: "outgoing requests", depth: outgoing.len(), limit: REQUESTS_OUT_MAX },
+            Queue { name: "outgoing requests", depth: outgoing.len(), limit: outgoing.capacity() },
             Queue { name: "incoming request bytes", depth: incoming.bytes(), limit: REQUEST_BYTES_TOTAL },
-            Queue {
-                name: "stored broadcast bytes",
-                depth: relay.stored_bytes(),
-                limit: BROADCAST_STORED_BYTES,
-            },
+            Queue { name: "stored broadcast bytes", depth: relay.stored_bytes(), limit: relay.capacity() },
         ]
     }
 

@@ -138,8 +138,8 @@ impl World {
         self.start_as(identity(&self.authority, n), n, seeds);
     }
 
-    fn start_as(&mut self, identity: Identity, n: u8, seeds: &[u8]) {
-        let config = NodeConfig {
+    fn config(&self, identity: Identity, n: u8, seeds: &[u8]) -> NodeConfig {
+        NodeConfig {
             identity,
             addrs: vec![addr(n)],
             tags: vec![n],
@@ -149,7 +149,11 @@ impl World {
             seed: self.seed(n),
             limits: Limits::default(),
             recovery: RecoveryPolicy::default(),
-        };
+        }
+    }
+
+    fn start_as(&mut self, identity: Identity, n: u8, seeds: &[u8]) {
+        let config = self.config(identity, n, seeds);
         let node = Node::new(config, self.origin, self.at()).expect("the configuration is valid");
         self.ends.insert(n, NodeHost { n, node, events: Vec::new(), deadline: None });
         self.settle();
@@ -432,4 +436,16 @@ fn eight_idle_members_stay_within_budget_and_detect_crash() {
     let before = world.now;
     world.until(|world| world.all_live(7));
     assert!(world.now.since(before) < Duration::from_secs(10), "{:?}", world.now.since(before));
+}
+
+#[test]
+fn queues_report_configured_limits() {
+    let world = World::new();
+    let mut config = world.config(identity(&world.authority, 1), 1, &[]);
+    config.limits.requests = 7;
+    config.limits.broadcast_kept = 5 << 20;
+    let queues = Node::new(config, world.origin, world.at()).expect("the configuration is valid").queues();
+    let limit = |name| queues.iter().find(|queue| queue.name == name).map(|queue| queue.limit);
+    assert_eq!(limit("outgoing requests"), Some(7));
+    assert_eq!(limit("stored broadcast bytes"), Some(5 << 20));
 }

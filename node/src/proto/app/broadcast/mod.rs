@@ -145,6 +145,11 @@ impl BroadcastState {
         }
     }
 
+    /// Returns the maximum number of bytes stored for relaying.
+    pub(crate) fn capacity(&self) -> usize {
+        self.store.capacity()
+    }
+
     /// Returns the number of bytes stored for relaying.
     pub(crate) fn stored_bytes(&self) -> usize {
         self.store.bytes()

@@ -111,6 +111,10 @@ impl Relay {
         self.broadcasts.stored_bytes()
     }
 
+    pub(crate) fn capacity(&self) -> usize {
+        self.broadcasts.capacity()
+    }
+
     /// Returns the time at which [`Relay::wake`] must next be called.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.broadcasts.deadline()

@@ -65,6 +65,10 @@ impl MessageStore {
         Self { capacity, authors: BTreeMap::new(), sizes: BTreeSet::new(), tips: BTreeMap::new(), bytes: 0 }
     }
 
+    pub(super) fn capacity(&self) -> usize {
+        self.capacity
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }

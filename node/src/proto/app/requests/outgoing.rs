@@ -163,6 +163,10 @@ impl OutgoingRequests {
         Some(self.deadlines.first()?.0)
     }
 
+    pub(crate) fn capacity(&self) -> usize {
+        self.capacity
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.requests.len()
     }
