@@ -31,8 +31,17 @@ fn junk_flooder() {
 fn slow_acker() {
     let mut world = run_attack("slow-acker", "", s(15));
     assert!(stats(&world).sent > 20, "attacker should request everything");
-    let dropped = world.correct().into_iter().map(|node| world.member(node).counters().dropped).sum::<u64>();
-    assert!(dropped == 0 || world.correct().len() > 2, "unread data should be dropped rather than buffered");
+    for node in world.correct() {
+        let (_, buffered, limit) = world
+            .member(node)
+            .view()
+            .load()
+            .each()
+            .into_iter()
+            .find(|(name, ..)| *name == "lane bytes")
+            .unwrap();
+        assert!(buffered <= limit, "member {node} buffers {buffered} bytes on a lane");
+    }
     assert_crash_detected(&mut world, 2);
 }
 
