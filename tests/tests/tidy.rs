@@ -1,5 +1,4 @@
-//! House rules that no other tool checks. CONTRIBUTING.md gives the reasons. If a rule is wrong, change it
-//! here, in a commit that says why. No file is exempt by name.
+//! Project conventions that no other tool checks. See CONTRIBUTING.md for the rationale. If a rule is wrong, change it here and explain why in the commit message. No file is exempt by name.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,13 +7,11 @@ use std::{
     process::Command,
 };
 
-/// In a longer file, newcomers no longer find what they look for. Up to this length, a type and its methods
-/// stay together.
+/// Maximum number of lines per file. Longer files are hard to navigate, while this limit still lets a type and its methods stay together.
 const LINES_MAX: usize = 850;
 
-/// The folders of CONTRIBUTING.md, and the files that tools expect at the top. Names that begin with a dot
-/// are allowed.
-const TOP: [&str; 17] = [
+/// Allowed top-level entries: the directories listed in CONTRIBUTING.md and the files that tools expect there. Dotfiles are always allowed.
+const TOP_LEVEL: [&str; 17] = [
     "CHANGELOG.md",
     "CONTRIBUTING.md",
     "Cargo.lock",
@@ -35,7 +32,7 @@ const TOP: [&str; 17] = [
 ];
 
 fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ lies in the workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ is inside the workspace")
 }
 
 fn read(path: impl AsRef<Path>) -> String {
@@ -43,17 +40,17 @@ fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// All existing text files that git tracks or would track, with their text.
+/// Returns the path and contents of every existing text file that git tracks or would track.
 fn files() -> Vec<(PathBuf, String)> {
     let mut git = Command::new("git");
     git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]).current_dir(root());
-    let output = git.output().expect("git is there: the rules are about what is tracked");
+    let output = git.output().expect("git is required to list tracked files");
     assert!(output.status.success(), "git: {}", String::from_utf8_lossy(&output.stderr));
     let paths: BTreeSet<_> =
-        String::from_utf8(output.stdout).expect("UTF-8").split('\0').map(PathBuf::from).collect();
+        String::from_utf8(output.stdout).expect("valid UTF-8").split('\0').map(PathBuf::from).collect();
     let text = |path: PathBuf| fs::read_to_string(root().join(&path)).ok().map(|text| (path, text));
     let files: Vec<_> = paths.into_iter().filter_map(text).collect();
-    assert!(files.len() > 20, "git told of {} files only", files.len());
+    assert!(files.len() > 20, "git listed only {} files", files.len());
     files
 }
 
@@ -61,40 +58,40 @@ fn rust_files() -> impl Iterator<Item = (PathBuf, String)> {
     files().into_iter().filter(|(path, _)| path.extension().is_some_and(|ext| ext == "rs"))
 }
 
-/// All lines for which `is_bad` is true, as `path:line: text`.
+/// Returns all lines that match `is_bad`, formatted as `path:line: text`.
 fn lines(files: impl IntoIterator<Item = (PathBuf, String)>, is_bad: impl Fn(&str) -> bool) -> Vec<String> {
-    let told = |(path, text): (PathBuf, String)| -> Vec<String> {
+    let violations = |(path, text): (PathBuf, String)| -> Vec<String> {
         let bad = text.lines().enumerate().filter(|(_, line)| is_bad(line));
         bad.map(|(at, line)| format!("{}:{}: {}", path.display(), at + 1, line.trim())).collect()
     };
-    files.into_iter().flat_map(told).collect()
+    files.into_iter().flat_map(violations).collect()
 }
 
 fn assert_none(found: &[String], rule: &str) {
     assert!(found.is_empty(), "{rule}:\n{}", found.join("\n"));
 }
 
-/// The packages of the workspace, as the root manifest lists them.
+/// Returns the workspace members listed in the root manifest.
 fn members() -> Vec<String> {
-    let manifest: toml::Table = read("Cargo.toml").parse().expect("TOML");
-    let list = manifest["workspace"]["members"].as_array().expect("a list").clone();
-    list.iter().map(|member| member.as_str().expect("a path").to_owned()).collect()
+    let manifest: toml::Table = read("Cargo.toml").parse().expect("valid TOML");
+    let list = manifest["workspace"]["members"].as_array().expect("value is an array").clone();
+    list.iter().map(|member| member.as_str().expect("path is a string").to_owned()).collect()
 }
 
 #[test]
-fn files_stay_readable() {
+fn rust_files_are_within_line_limit() {
     let long = rust_files().filter_map(|(path, text)| {
         let count = text.lines().count();
         (count > LINES_MAX).then(|| format!("{}: {count} lines", path.display()))
     });
-    assert_none(&long.collect::<Vec<_>>(), "a Rust file has at most 850 lines, its tests included");
+    assert_none(&long.collect::<Vec<_>>(), "Rust files must not exceed 850 lines, including tests");
 }
 
-/// The paths that the file at `path` imports outside its tests, each from the crate's root on.
+/// Returns the paths imported by the non-test code in `path`, relative to the crate root.
 fn imports(path: &Path, text: &str) -> BTreeSet<Vec<String>> {
     let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
     let code: String = code.lines().map(|line| line.split("//").next().unwrap_or_default()).collect();
-    // The path of the module that `super` means here.
+    // Path of the module that `super` refers to.
     let mut parent: Vec<String> =
         path.with_extension("").iter().map(|part| part.to_string_lossy().into()).collect();
     parent.pop();
@@ -104,15 +101,16 @@ fn imports(path: &Path, text: &str) -> BTreeSet<Vec<String>> {
     let mut found = BTreeSet::new();
     for (start, base) in [("crate::", Vec::new()), ("super::", parent)] {
         for rest in code.split(start).skip(1) {
-            let end = matching(rest);
-            found.extend(flat(&rest[..end]).into_iter().map(|path| [base.clone(), path].concat()));
+            let end = path_end(rest);
+            found
+                .extend(flatten_use_tree(&rest[..end]).into_iter().map(|path| [base.clone(), path].concat()));
         }
     }
     found
 }
 
-/// Where a path ends, including everything in its braces.
-fn matching(text: &str) -> usize {
+/// Returns the end offset of the path at the start of `text`, including any braced group.
+fn path_end(text: &str) -> usize {
     let mut depth = 0_i32;
     for (at, c) in text.char_indices() {
         match c {
@@ -128,8 +126,8 @@ fn matching(text: &str) -> usize {
     text.len()
 }
 
-/// `a::{b, c::d}` as the paths `a::b` and `a::c::d`.
-fn flat(tree: &str) -> Vec<Vec<String>> {
+/// Expands `a::{b, c::d}` into the paths `a::b` and `a::c::d`.
+fn flatten_use_tree(tree: &str) -> Vec<Vec<String>> {
     let (head, rest) = tree.split_once('{').map_or((tree, None), |(head, rest)| (head, Some(rest)));
     let head: Vec<String> =
         head.split("::").map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect();
@@ -139,69 +137,174 @@ fn flat(tree: &str) -> Vec<Vec<String>> {
         depth += i32::from(c == '{') - i32::from(c == '}');
         match c {
             ',' if depth == 0 => items.push(String::new()),
-            c => items.last_mut().expect("never empty").push(c),
+            c => items.last_mut().expect("items is never empty").push(c),
         }
     }
-    let paths = items.iter().filter(|item| !item.trim().is_empty()).flat_map(|item| flat(item));
+    let paths = items.iter().filter(|item| !item.trim().is_empty()).flat_map(|item| flatten_use_tree(item));
     paths.map(|path| [head.clone(), path].concat()).collect()
 }
 
-/// Modules that import each other in a circle, if there are any.
-fn circle(edges: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> {
-    let mut left = edges.clone();
-    // A module that imports none of the others left is in no circle.
-    while let Some(done) = left.iter().find(|(_, to)| !to.iter().any(|to| left.contains_key(to))) {
+/// Returns the modules involved in an import cycle, if any.
+fn find_cycle(edges: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> {
+    let mut remaining = edges.clone();
+    // A module that imports none of the remaining modules is not part of a cycle.
+    while let Some(done) = remaining.iter().find(|(_, to)| !to.iter().any(|to| remaining.contains_key(to))) {
         let done = done.0.clone();
-        left.remove(&done);
+        remaining.remove(&done);
     }
-    (!left.is_empty()).then(|| left.into_keys().collect())
+    (!remaining.is_empty()).then(|| remaining.into_keys().collect())
 }
 
-#[test]
-fn no_modules_of_the_core_import_each_other_in_a_circle() {
-    let source = Path::new("core/src");
-    let files: Vec<_> = rust_files().filter(|(path, _)| path.starts_with(source)).collect();
-    let modules: BTreeSet<PathBuf> = files
-        .iter()
-        .map(|(path, _)| path.strip_prefix(source).expect("just filtered").with_extension(""))
-        .map(|path| if path.ends_with("mod") { path.parent().expect("a folder").to_owned() } else { path })
-        .collect();
-    // The parts of the crate, and the modules in each part's folder. A part and its own modules count as one,
-    // because these use its types.
-    let mut levels: BTreeMap<PathBuf, BTreeMap<String, BTreeSet<String>>> = BTreeMap::new();
-    for (path, text) in &files {
-        let path = path.strip_prefix(source).expect("just filtered");
-        if path == Path::new("lib.rs") || path.ends_with("tests.rs") {
-            continue;
+/// The source directories of all crates.
+const SOURCES: [&str; 7] = [
+    "core/src",
+    "node/src",
+    "driver-tokio/src",
+    "driver-smol/src",
+    "cli/src",
+    "sim/src",
+    "sim/src/bin/ifrit-sim",
+];
+
+/// Returns the module path of a file, given relative to its crate's source directory.
+fn module_of(file: &Path) -> Vec<String> {
+    let mut path: Vec<String> =
+        file.with_extension("").iter().map(|part| part.to_string_lossy().into()).collect();
+    path.pop_if(|last| ["mod", "lib", "main"].contains(&last.as_str()));
+    path
+}
+
+/// Returns the imports of each module of a crate, outside tests. An import of an item that a parent module
+/// re-exports counts as an import of the module that defines the item.
+fn import_graph(source: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>> {
+    let mut files = BTreeMap::new();
+    for (path, text) in rust_files() {
+        let Ok(file) = path.strip_prefix(source) else { continue };
+        let module = module_of(file);
+        if !module.iter().any(|part| part == "tests" || part == "bin") {
+            files.insert(module, (file.to_owned(), text));
         }
-        let own = path.with_extension("");
-        let own = if own.ends_with("mod") { own.parent().expect("a folder").to_owned() } else { own };
-        for import in imports(path, text) {
-            let to: PathBuf = import.iter().collect();
-            let shared = own.iter().zip(to.iter()).take_while(|(a, b)| a == b).count();
-            let level: PathBuf = own.iter().take(shared).collect();
-            let step = |path: &Path| path.iter().nth(shared).map(|part| part.to_string_lossy().into_owned());
-            let (Some(from), Some(to)) = (step(&own), step(&to)) else { continue };
-            if modules.contains(&level.join(&to)) {
-                levels.entry(level).or_default().entry(from).or_default().insert(to);
+    }
+    let mut reexports = BTreeMap::new();
+    for (module, (_, text)) in &files {
+        for tree in text.split("\npub use ").skip(1).chain(text.split("\npub(crate) use ").skip(1)) {
+            for path in flatten_use_tree(&tree[..path_end(tree)]) {
+                let target = match path[0].as_str() {
+                    "crate" => path[1..].to_vec(),
+                    "self" => [module, &path[1..]].concat(),
+                    _ => [&module[..], &path].concat(),
+                };
+                reexports.insert([module, &path[path.len() - 1..]].concat(), target);
             }
         }
     }
-    assert!(levels[Path::new("")].len() > 15, "the parts were found");
-    for (level, edges) in levels {
-        assert_eq!(circle(&edges), None, "in core/src/{}: {edges:#?}", level.display());
+    let resolve = |mut path: Vec<String>| {
+        while let Some((len, target)) =
+            (1..=path.len()).filter(|len| !files.contains_key(&path[..*len])).find_map(|len| {
+                Some((len, reexports.get(&path[..len]).filter(|target| **target != path[..len])?))
+            })
+        {
+            path = [target, &path[len..]].concat();
+        }
+        while !files.contains_key(&path) {
+            path.pop();
+        }
+        path
+    };
+    let imports_of = |file, text| imports(file, text).into_iter().map(&resolve).collect();
+    files.iter().map(|(module, (file, text))| (module.clone(), imports_of(file, text))).collect()
+}
+
+#[test]
+fn no_crate_has_import_cycles() {
+    let mut cycles = Vec::new();
+    for source in SOURCES {
+        // One graph for the children of each module. A child may use its parent's types, which does not count as an edge.
+        let mut levels: BTreeMap<String, BTreeMap<String, BTreeSet<String>>> = BTreeMap::new();
+        for (from, imports) in import_graph(source) {
+            for to in imports {
+                let shared = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
+                if let (Some(a), Some(b)) = (from.get(shared), to.get(shared)) {
+                    levels
+                        .entry(from[..shared].join("/"))
+                        .or_default()
+                        .entry(a.clone())
+                        .or_default()
+                        .insert(b.clone());
+                }
+            }
+        }
+        assert!(
+            source.starts_with("driver") || levels.len() > 1 || source.contains("bin"),
+            "no imports found in {source}"
+        );
+        for (level, mut edges) in levels {
+            if let Some(cycle) = find_cycle(&edges) {
+                edges.retain(|module, _| cycle.contains(module));
+                edges.values_mut().for_each(|imports| imports.retain(|module| cycle.contains(module)));
+                cycles.push(format!("{source}/{level}: {edges:?}"));
+            }
+        }
+    }
+    assert_none(&cycles, "import cycles");
+}
+
+/// The modules of `ifrit-node` that perform no I/O: `proto` and everything below it.
+const SANS_IO: [&str; 4] = ["proto", "pki", "types", "limits"];
+
+#[test]
+fn proto_performs_no_io() {
+    let is_sans_io = |module: &[String]| module.first().is_some_and(|top| SANS_IO.contains(&top.as_str()));
+    for (module, imports) in import_graph("node/src").into_iter().filter(|(module, _)| is_sans_io(module)) {
+        let upward: Vec<_> = imports.iter().filter(|import| !is_sans_io(import)).collect();
+        assert!(upward.is_empty(), "{module:?} imports {upward:?}");
+    }
+
+    let sockets = "UdpSocket TcpStream TcpListener UnixStream ToSocketAddrs socket2 quinn_udp";
+    let files = "fs File OpenOptions tempfile env process stdin stdout stderr";
+    let threads = "thread tokio smol async";
+    let clocks = "elapsed";
+    let forbidden: Vec<_> =
+        [sockets, files, threads, clocks].into_iter().flat_map(|words| words.split(' ')).collect();
+    let does_io = |line: &str| {
+        // Skip comments and string literals.
+        let code = line.split("//").next().unwrap_or_default().split('"').step_by(2).collect::<String>();
+        let mut words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
+        code.contains("Instant::now")
+            || code.contains("SystemTime::now")
+            || words.any(|word| forbidden.contains(&word))
+    };
+    assert!(does_io("use std::{fs, io};") && does_io("Instant::now()"), "check must detect a violation");
+    let sources = rust_files().filter_map(|(path, text)| {
+        let module = module_of(path.strip_prefix("node/src").ok()?);
+        let code = text.split("#[cfg(test)]\nmod tests {").next()?.to_owned();
+        (is_sans_io(&module) && !module.iter().any(|part| part == "tests")).then_some((path, code))
+    });
+    assert_none(&lines(sources, does_io), "sockets, files, threads or clocks in a sans-IO module");
+}
+
+#[test]
+fn libraries_have_at_most_eight_public_modules() {
+    for source in ["core/src", "node/src", "driver-tokio/src", "driver-smol/src", "sim/src"] {
+        let files = rust_files().filter(|(path, _)| path.starts_with(source));
+        // `planted` exists only with `--cfg ifrit_bug`.
+        let public =
+            lines(files, |line| line.trim_start().starts_with("pub mod ") && line != "pub mod planted;");
+        assert!(public.len() <= 8, "{public:#?}");
     }
 }
 
 #[test]
-fn a_circle_is_found() {
+fn import_cycle_is_detected() {
     let edges = |list: &[(&str, &str)]| {
         let mut edges: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        list.iter().for_each(|(a, b)| _ = edges.entry((*a).into()).or_default().insert((*b).into()));
+        for (a, b) in list {
+            edges.entry((*a).into()).or_default().insert((*b).into());
+        }
         edges
     };
-    assert_eq!(circle(&edges(&[("a", "b"), ("b", "c"), ("a", "c")])), None);
-    assert!(circle(&edges(&[("a", "b"), ("b", "c"), ("c", "a")])).is_some());
+    assert_eq!(find_cycle(&edges(&[("a", "b"), ("b", "c"), ("a", "c")])), None);
+    assert!(find_cycle(&edges(&[("a", "b"), ("b", "c"), ("c", "a")])).is_some());
     let text = "use crate::{a::{b, c}, d};\nuse super::e::F;\nfn f() { crate::g::h() }";
     let found = imports(Path::new("x/y.rs"), text);
     let found: Vec<String> = found.iter().map(|path| path.join("::")).collect();
@@ -209,63 +312,66 @@ fn a_circle_is_found() {
 }
 
 #[test]
-fn the_top_has_only_known_entries() {
-    let is_known = |name: &str| name.starts_with('.') || name == "tests" || TOP.contains(&name);
+fn top_level_has_only_known_entries() {
+    let is_known = |name: &str| name.starts_with('.') || name == "tests" || TOP_LEVEL.contains(&name);
     let tops: BTreeSet<_> =
         files().iter().filter_map(|(path, _)| path.iter().next()?.to_str().map(str::to_owned)).collect();
-    let strange: Vec<_> = tops.into_iter().filter(|name| !is_known(name)).collect();
-    assert_none(&strange, "`TOP` does not name these top-level entries");
+    let unknown: Vec<_> = tops.into_iter().filter(|name| !is_known(name)).collect();
+    assert_none(&unknown, "top-level entries not listed in `TOP_LEVEL`");
 }
 
 #[test]
-fn no_file_names_a_path_of_one_machine() {
-    // Assembled here, so that this file passes its own test.
+fn no_machine_specific_paths() {
+    // Built at run time so that this file passes its own check.
     let homes = ["work", "farm", "home", "root", "Users"].map(|home| format!("/{home}/"));
-    let names_one = |line: &str| {
+    let has_local_path = |line: &str| {
         homes.iter().any(|home| {
             let mut before = line.match_indices(home.as_str()).map(|(at, _)| line[..at].chars().next_back());
             before.any(|c| c.is_none_or(|c| !(c.is_alphanumeric() || "_.-/$}".contains(c))))
         })
     };
-    assert!(names_one(&format!("at \"{}x\"", homes[0])), "the rule can fail");
-    assert_none(&lines(files(), names_one), "a path of one machine");
+    assert!(has_local_path(&format!("at \"{}x\"", homes[0])), "check must detect a violation");
+    assert_none(&lines(files(), has_local_path), "machine-specific paths");
 }
 
 #[test]
-fn nothing_is_unfinished_or_switched_off() {
-    // Clippy finds `todo!` and the like. Assembled here, so that this file passes its own test.
+fn no_unfinished_code_or_disabled_tests() {
+    // Clippy catches `todo!` and similar macros. The markers are split so that this file passes its own check.
     let marks = [concat!("FIX", "ME"), concat!("XX", "X"), concat!("HA", "CK"), concat!("#[ign", "ore")];
-    // A test that contributors would wait for too long may run in CI only, if CI runs it.
-    let long = concat!("#[ign", "ore = \"long: .ci/run runs it\"]");
-    let ci = fs::read_to_string(root().join(".ci/run")).expect("it is there");
-    assert!(ci.contains("cargo test --workspace --lib --tests -- --ignored"), "nobody runs the long tests");
+    // Tests that are too slow for contributors may be ignored, provided that CI runs them.
+    let long = concat!("#[ign", "ore = \"slow; run by .ci/run\"]");
+    let ci = fs::read_to_string(root().join(".ci/run")).expect(".ci/run exists");
+    assert!(
+        ci.contains("cargo test --workspace --lib --tests -- --ignored"),
+        "CI does not run the long tests"
+    );
     let is_marked = |line: &str| marks.iter().any(|mark| line.contains(mark)) && line.trim() != long;
-    assert_none(&lines(rust_files(), is_marked), "unfinished or switched off");
+    assert_none(&lines(rust_files(), is_marked), "unfinished code or disabled tests");
 }
 
 #[test]
-fn public_bounds_of_the_core_stand_in_limits() {
+fn public_core_limits_are_defined_in_limits_rs() {
     let is_bound = |line: &str| {
         let name = line.trim_start().strip_prefix("pub const ").and_then(|rest| rest.split(':').next());
         name.is_some_and(|name| {
             name.ends_with("_MAX") || name.starts_with("MAX_") || name.ends_with("_LIMIT")
         })
     };
-    assert!(is_bound("    pub const X_MAX: u8 = 1;"), "the rule can fail");
+    assert!(is_bound("    pub const X_MAX: u8 = 1;"), "check must detect a violation");
     let is_elsewhere = |path: &Path| path.starts_with("core/src") && !path.ends_with("limits.rs");
     let elsewhere = rust_files().filter(|(path, _)| is_elsewhere(path));
     assert_none(
         &lines(elsewhere, is_bound),
-        "a public bound of the core belongs into core/src/limits.rs, with its reason",
+        "public core limits must be defined in core/src/limits.rs, with a rationale",
     );
 }
 
 #[test]
-fn each_crate_says_what_it_is_for() {
+fn every_crate_has_crate_level_docs() {
     for member in members() {
         let [lib, main] = ["lib", "main"].map(|name| format!("{member}/src/{name}.rs"));
         let path = if root().join(&lib).exists() { lib } else { main };
-        assert!(read(&path).starts_with("//! "), "{path} does not begin with the crate's documentation");
+        assert!(read(&path).starts_with("//! "), "{path} does not begin with crate-level documentation");
     }
 }
 
@@ -279,38 +385,44 @@ fn core_and_node_forbid_unsafe_code_and_undocumented_items() {
 }
 
 #[test]
-fn versions_edition_and_lints_stand_in_one_place() {
+fn versions_edition_and_lints_are_inherited() {
     for member in members() {
-        let manifest: toml::Table = read(format!("{member}/Cargo.toml")).parse().expect("TOML");
+        let manifest: toml::Table = read(format!("{member}/Cargo.toml")).parse().expect("valid TOML");
         let is_shared =
             |value: &toml::Value| value.get("workspace").and_then(toml::Value::as_bool) == Some(true);
         for key in ["version", "edition", "rust-version", "license"] {
-            assert!(is_shared(&manifest["package"][key]), "{member}: {key} is not the workspace's");
+            assert!(
+                is_shared(&manifest["package"][key]),
+                "{member}: {key} is not inherited from the workspace"
+            );
         }
-        assert!(is_shared(&manifest["lints"]), "{member}: the lints are not the workspace's");
+        assert!(is_shared(&manifest["lints"]), "{member}: lints are not inherited from the workspace");
         for kind in ["dependencies", "dev-dependencies", "build-dependencies"] {
             for (name, value) in manifest.get(kind).and_then(toml::Value::as_table).into_iter().flatten() {
-                assert!(is_shared(value), "{member}: the version of {name} is not the workspace's");
+                assert!(
+                    is_shared(value),
+                    "{member}: the version of {name} is not inherited from the workspace"
+                );
             }
         }
     }
 }
 
-/// The paths that a clippy.toml bans.
+/// Returns the method paths that a clippy.toml disallows.
 fn bans(path: &str) -> BTreeSet<String> {
-    let table: toml::Table = read(path).parse().expect("TOML");
-    let entries = table["disallowed-methods"].as_array().expect("a list").clone();
+    let table: toml::Table = read(path).parse().expect("valid TOML");
+    let entries = table["disallowed-methods"].as_array().expect("value is an array").clone();
     entries
         .iter()
         .map(|entry| {
-            assert!(entry.get("reason").is_some(), "{path}: a ban without a reason: {entry}");
-            entry["path"].as_str().expect("a path").to_owned()
+            assert!(entry.get("reason").is_some(), "{path}: ban has no reason: {entry}");
+            entry["path"].as_str().expect("path is a string").to_owned()
         })
         .collect()
 }
 
 #[test]
-fn every_clippy_toml_repeats_the_bans_of_the_root() {
+fn every_clippy_toml_includes_root_bans() {
     let shared = bans("clippy.toml");
     for path in ["core/clippy.toml", "node/clippy.toml", "sim/clippy.toml"] {
         let own = bans(path);
