@@ -55,18 +55,18 @@
 //! ```
 //!
 //! # Walkthrough: a crash
-//! [`detector`] pings the members that the local member monitors. A ping that times out is a miss and triggers faster pings. After enough consecutive misses, `Protocol::accuse` signs an [`accusation`] for each ring on which the local member is the closest live predecessor, and sends it to the accused. [`dissemination`] pushes it to other members, together with all the records it depends on.
+//! [`detector`] pings the members that the local member monitors. A ping that times out is a miss and triggers faster pings. After enough consecutive misses, `Protocol::accuse` signs an [accusation](records::Accusation) for each ring on which the local member is the closest live predecessor, and sends it to the accused. [`dissemination`] pushes it to other members, together with all the records it depends on.
 //!
-//! On each receiver, [`intake`] parses the accusation, compares it with the stored records, and verifies its signature last. In [`membership`], `verdict` decides whether the accusation is valid, and `ages` tracks how long it has been valid. When the rebuttal timeout expires, all queued records about the accused are processed first. Then **`Membership::on_timeout` marks the member down** and emits [`Notification::Down`](action::Notification::Down) with the evidence.
+//! On each receiver, [`intake`] parses the accusation, compares it with the stored records, and verifies its signature last. In [`membership`], `verdict` decides whether the accusation is valid, and `ages` tracks how long it has been valid. When the rebuttal timeout expires, all queued records about the accused are processed first. Then **`Membership::on_timeout` marks the member down** and emits [`Notification::Down`] with the evidence.
 //!
 //! # Walkthrough: a rebuttal
-//! [`intake`] passes an accusation against the local member to [`rebuttal`], where **`LocalNote::must_rebut` decides whether to rebut it**. The rebuttal is a note with a higher epoch, which may also disable the false accuser's ring. It is pushed in full. On other members it supersedes all accusations for older epochs and emits [`Notification::Rebutted`](action::Notification::Rebutted).
+//! [`intake`] passes an accusation against the local member to [`rebuttal`], where **`LocalNote::must_rebut` decides whether to rebut it**. The rebuttal is a note with a higher epoch, which may also disable the false accuser's ring. It is pushed in full. On other members it supersedes all accusations for older epochs and emits [`Notification::Rebutted`].
 //!
 //! # Walkthrough: a join
-//! [`bootstrap`] dials seeds and members remembered from an earlier run. The member syncs its whole view with each such contact (`dissemination::sync`) and requests the missing records. **`Bootstrap::poll_join` decides when the member has joined**, which emits [`Notification::Joined`](action::Notification::Joined). Other members consider a newcomer live as soon as they accept its first note in `Membership::apply_note`, which emits [`Notification::Up`](action::Notification::Up).
+//! [`bootstrap`] dials seeds and members remembered from an earlier run. The member syncs its whole view with each such contact (`dissemination::sync`) and requests the missing records. **`Bootstrap::poll_join` decides when the member has joined**, which emits [`Notification::Joined`]. Other members consider a newcomer live as soon as they accept its first note in `Membership::apply_note`, which emits [`Notification::Up`].
 //!
 //! # Walkthrough: a value update
-//! [`Command::SetValues`](event::Command::SetValues) is handled by [`values`], which signs a new set of all values and announces it. Each member requests the changes, verifies the hash of the whole set, re-announces it, and emits [`Notification::ValuesChanged`](action::Notification::ValuesChanged).
+//! [`Command::SetValues`] is handled by [`values`], which signs a new set of all values and announces it. Each member requests the changes, verifies the hash of the whole set, re-announces it, and emits [`Notification::ValuesChanged`].
 //!
 //! `RULES.md` in this crate's directory lists the module and the tests of each rule. `cargo doc --document-private-items` documents the private modules too. The `planted!` and `mark!` macros are test hooks that are compiled out of normal builds.
 #![no_std]

@@ -241,7 +241,9 @@ fn no_crate_has_import_cycles() {
         for (level, mut edges) in levels {
             if let Some(cycle) = find_cycle(&edges) {
                 edges.retain(|module, _| cycle.contains(module));
-                edges.values_mut().for_each(|imports| imports.retain(|module| cycle.contains(module)));
+                for imports in edges.values_mut() {
+                    imports.retain(|module| cycle.contains(module));
+                }
                 cycles.push(format!("{source}/{level}: {edges:?}"));
             }
         }

@@ -154,10 +154,10 @@ impl Relay {
         let mut buffer = [0; NOTIFICATION_MAX];
         let received = socket.recv(&mut buffer).await;
         let text = received.ok().and_then(|len| std::str::from_utf8(&buffer[..len]).ok());
-        if let Some(text) = text {
-            if let Err(error) = sd_notify::notify(&[NotifyState::Custom(text.trim_end())]) {
-                tracing::debug!("failed to notify systemd: {error}");
-            }
+        if let Some(text) = text
+            && let Err(error) = sd_notify::notify(&[NotifyState::Custom(text.trim_end())])
+        {
+            tracing::debug!("failed to notify systemd: {error}");
         }
     }
 }

@@ -99,7 +99,7 @@ pub enum Event<'a> {
     Wake,
     /// A command from the application or operator.
     Command(Command),
-    /// A will (R25) from any sender. Use [`Note::begins`](crate::records::Note::begins) to distinguish wills from other packets.
+    /// A will (R25) from any sender. Use [`Note::has_header`](crate::records::Note::has_header) to distinguish wills from other packets.
     Will {
         /// The signed note.
         bytes: &'a [u8],

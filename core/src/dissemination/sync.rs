@@ -270,7 +270,9 @@ mod tests {
     #[test]
     fn r13_syncs_run_one_at_a_time_and_skip_stalled_peer() {
         let (mut sync, mine) = (sync(), ShortHash([1; 16]));
-        (0..4).for_each(|n| sync.on_difference(peer(n), at(1_000)));
+        for n in 0..4 {
+            sync.on_difference(peer(n), at(1_000));
+        }
         assert_eq!(
             sync.next_peer(mine, false, 0, DELTA, at(1_000)),
             Some(peer(1)),

@@ -345,7 +345,7 @@ impl<R: Runtime> Builder<R> {
         let delta = network.delta();
         let provider = self.runtime.crypto();
         let (stored, seed) = (loaded.stored, fresh_seed(&provider)?);
-        let ca = loaded.ca.filter(|_| self.renew && !identity.root.is_open());
+        let ca = if self.renew && !identity.root.is_open() { loaded.ca } else { None };
         let renewer = ca.map(|ca| CertificateRenewer::new(ca, identity.clone(), &seed, clock.now().mono));
         let (limits, recovery) = (self.limits, self.recovery);
         // Without a CA, no contacts will be supplied later.

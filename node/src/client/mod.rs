@@ -340,7 +340,7 @@ impl Client {
 
     /// Checks whether a member is responsive, dialling it if there is no link. The reply comes from the peer's node, not from its application.
     ///
-    /// To measure the round-trip time, time this call. For monitored members, it is already available from [`View::watched`].
+    /// To measure the round-trip time, time this call. For monitored members, it is already available from [`View::monitored`].
     ///
     /// # Errors
     /// Same as [`Client::request`].

@@ -181,7 +181,7 @@ impl Node {
         let (protocol, recorder) =
             new_protocol(core, config.identity.local(), config.stored, config.seed.child("core"))?;
         let mut node = Self {
-            protocol: protocol,
+            protocol,
             recorder,
             transport,
             offenders: Offenders::default(),

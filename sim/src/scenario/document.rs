@@ -123,7 +123,7 @@ impl<'a> Document<'a> {
                     array.and_then(|array: &[_]| array.get(index)).ok_or(offset)?;
                 // An entry of an array of tables starts at its first key, not at its header.
                 let keys = element.get_ref().as_table().into_iter().flat_map(DeTable::keys);
-                offset = keys.map(|key| key.span().start).min().unwrap_or(element.span().start);
+                offset = keys.map(|key| key.span().start).min().unwrap_or_else(|| element.span().start);
                 element.get_ref()
             } else {
                 let (name, value) = table.and_then(|table| table.get_key_value(segment)).ok_or(offset)?;

@@ -1,4 +1,4 @@
-//! The trace of a run: everything that a report shows, and everything that [`replay`] needs to verify that a rerun is identical.
+//! The trace of a run: everything that a report shows, and everything that [`rerun`] needs to verify that a rerun is identical.
 //!
 //! ```text
 //!   run ── notifications, seconds ──► TraceRecorder ──► Trace ── JSON ──► report, replay

@@ -12,9 +12,9 @@
 //! |---|---|
 //! | `run` | event delivery to processes, and execution of their actions |
 //! | `schedule`, `cpu` | event ordering, process incarnations and CPU time |
-//! | `process`, [`state_machine`], [`quic`] | a member's machine and the program that runs on it |
-//! | [`net`] | links, handshakes, latency, loss, partitions |
-//! | [`interceptor`] | Byzantine behaviour |
+//! | `process`, `state_machine`, `quic` | a member's machine and the program that runs on it |
+//! | `net` | links, handshakes, latency, loss, partitions |
+//! | `interceptor` | Byzantine behaviour |
 //! | `control`, `views`, `converged` | actions and queries for tests; a world that has already converged |
 
 mod control;
@@ -119,7 +119,7 @@ impl Setup {
         }
     }
 
-    /// Uses [full nodes](quic), which implies real signatures.
+    /// Uses [full nodes](Stack::Node), which implies real signatures.
     pub fn quic(mut self) -> Self {
         self.stack = Stack::Node;
         self.crypto = Crypto::Real;

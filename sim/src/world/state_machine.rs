@@ -27,11 +27,11 @@ pub struct ProcessInit {
 
 /// A state machine with the core's contract.
 pub trait StateMachine: fmt::Debug {
-    /// See [`Member::handle`].
+    /// See [`Protocol::handle`].
     fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused>;
-    /// See [`Member::poll_action`].
+    /// See [`Protocol::poll_action`].
     fn poll_action(&mut self) -> Action<'_>;
-    /// Returns the state for downcasting in tests. The world tries to downcast it to a [`Member`].
+    /// Returns the state for downcasting in tests. The world tries to downcast it to a [`Protocol`].
     fn as_any(&self) -> &dyn Any;
 }
 

@@ -108,7 +108,9 @@ pub(crate) async fn ca_start_errors_are_actionable<D: Driver>() {
     let (dir, server) = server().await;
     let other = dir.path().join("other");
     let taken = ca::serve(&other, server.local_addr()).await.expect_err("address is in use");
-    assert!(matches!(&taken, ServeError::Listen { .. }) && taken.to_string().contains("choose a different one"));
+    assert!(
+        matches!(&taken, ServeError::Listen { .. }) && taken.to_string().contains("choose a different one")
+    );
     let wildcard = ca::serve(&other, "0.0.0.0:0").await.expect_err("no address to put in invites");
     assert!(matches!(wildcard, ServeError::NoAddress(_)), "{wildcard}");
     let missing = ca::builder(&other).start().await.expect_err("CA was never created");

@@ -18,7 +18,7 @@ pub enum NodeEvent {
         /// The reply body, or the reason the request failed.
         result: Result<Bytes, RequestError>,
     },
-    /// A request from a live member. Reply with [`Node::respond`](crate::Node::respond).
+    /// A request from a live member. Reply with [`Requests::respond`](crate::Requests::respond).
     Request {
         /// Token used to respond to the request.
         token: RequestToken,
@@ -27,7 +27,7 @@ pub enum NodeEvent {
         /// The request body.
         body: Bytes,
     },
-    /// Application gossip from a neighbour. Optionally reply with [`Node::respond`](crate::Node::respond).
+    /// Application gossip from a neighbour. Optionally reply with [`Requests::respond`](crate::Requests::respond).
     Gossip {
         /// Token used to respond to the gossip.
         token: RequestToken,

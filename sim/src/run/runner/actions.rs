@@ -79,7 +79,8 @@ impl Runner<'_> {
                     for member in &members {
                         self.chooser.release(*member);
                         let fact = &mut self.state.truth.facts[*member];
-                        (fact.paused_from, fact.paused_until) = (self.state.world.now(), until);
+                        fact.paused_from = self.state.world.now();
+                        fact.paused_until = until;
                     }
                     members
                 } else {

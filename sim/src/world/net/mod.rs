@@ -198,7 +198,8 @@ impl Net {
         let Some(end) = self.end(node, link) else { return false };
         let (count, acks) = (end.count(), end.acks);
         let uplink = self.conditions.uplink(node, wire_size(&payload), sent);
-        let Some(uplink) = uplink.filter(|_| !self.conditions.loses(node, link.peer, count)) else {
+        let is_lost = uplink.is_some() && self.conditions.loses(node, link.peer, count);
+        let (Some(uplink), false) = (uplink, is_lost) else {
             // The lost packet would have acknowledged the peer's ping.
             self.schedule_probe(schedule, link.peer, other_end(node, link));
             return false;
@@ -293,7 +294,10 @@ impl Net {
     fn schedule_probe(&mut self, schedule: &mut Schedule, node: usize, link: Link) {
         let wait = self.conditions.probe_timeout();
         let Some(end) = self.end(node, link) else { return };
-        let Some(ping) = end.pinged.filter(|_| end.probing != end.pinged) else { return };
+        let Some(ping) = end.pinged else { return };
+        if end.probing == end.pinged {
+            return;
+        }
         end.probing = end.pinged;
         let at = (ping + wait).max(schedule.now());
         schedule_link_event(schedule, node, at, LinkEvent::Probe { link, ping, attempt: 0 });
