@@ -40,7 +40,7 @@ fn large_rings_match_brute_force() {
             0..4 => model.extend(subset(round)),
             _ => {
                 for i in subset(round) {
-                    assert!(model.remove(&i) || !model.contains(&i));
+                    model.remove(&i);
                 }
             }
         }

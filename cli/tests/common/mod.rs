@@ -203,7 +203,7 @@ impl Process {
 
     /// Waits until the CA prints that it is listening. Its port opens earlier, but invites may not contain its address until then.
     pub(crate) fn serving(self) -> Self {
-        let is_listening = || self.output()[0].contains("listening on").then_some(());
+        let is_listening = || self.output()[0].contains("answers on").then_some(());
         wait_with_context("the CA is listening", is_listening, || self.output().concat());
         self
     }

@@ -92,6 +92,7 @@ fn frame(bytes: &[u8]) -> String {
         Some(&codes::FRAME_WALK_TELL) => "a walk response",
         Some(&codes::FRAME_REDIRECT) => "a redirect",
         Some(&codes::FRAME_CLOCK) => "a clock report",
+        Some(&codes::FRAME_CLOCK_ASK) => "a clock request",
         Some(&codes::FRAME_HOLDS) => "a revocation list version",
         Some(&codes::FRAME_REVOCATIONS) => "a revocation list",
         Some(&codes::FRAME_DOWN_ASK) => "a down report request",

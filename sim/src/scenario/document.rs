@@ -56,6 +56,36 @@ impl<'a> Document<'a> {
         }
     }
 
+    /// Rejects shapes that serde would accept: a list in place of a struct, and a table in place of a unit variant.
+    ///
+    /// `lists` and `strings` are the names of the keys that have these types.
+    pub(super) fn check_shapes(&self, lists: &[&str], strings: &[&str]) -> Result<(), Error> {
+        let root = self.root.get_ref().iter();
+        let mut pending: Vec<_> = root.map(|(name, value)| (name.to_string(), value.get_ref())).collect();
+        while let Some((key, value)) = pending.pop() {
+            let name = key.rsplit('.').next().unwrap_or(&key);
+            match value {
+                // Strategies check their own parameters.
+                DeValue::Table(_) if name == "params" => {}
+                DeValue::Table(_) if strings.contains(&name) => {
+                    return Err(self.error(&key, "must be a string"));
+                }
+                DeValue::Table(table) => {
+                    pending
+                        .extend(table.iter().map(|(name, value)| (format!("{key}.{name}"), value.get_ref())));
+                }
+                DeValue::Array(list) if lists.contains(&name) => {
+                    pending.extend(
+                        list.iter().enumerate().map(|(i, value)| (format!("{key}[{i}]"), value.get_ref())),
+                    );
+                }
+                DeValue::Array(_) => return Err(self.error(&key, "must not be a list")),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn deserialize<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_path_to_error::deserialize(Deserializer::from(self.root.clone())).map_err(|error| {
             let path = error.path().to_string();

@@ -13,6 +13,11 @@ use serde::Deserialize;
 /// Maximum number of members in a run.
 const MEMBERS_MAX: usize = 1 << 20;
 
+/// Keys whose values are lists.
+const LISTS: &[&str] = &["seeds", "adversary", "at", "groups", "ids", "violations", "violations_allowed"];
+/// Keys whose values name an enum variant.
+const STRINGS: &[&str] = &["start", "preset", "crypto", "stack", "contacts", "kind"];
+
 /// The only key that all format versions share.
 #[derive(Deserialize)]
 struct Version {
@@ -24,7 +29,19 @@ pub(super) fn parse(file: &str, text: &str, members: Option<usize>) -> Result<Sc
     if document.deserialize::<Version>()?.format != 1 {
         return Err(document.error("format", "this program reads format 1"));
     }
-    let mut scenario: Scenario = document.deserialize()?;
+    let mut scenario = match (document.deserialize::<Scenario>(), document.check_shapes(LISTS, STRINGS)) {
+        // A misspelt key also looks like a wrong shape, but serde's error has the suggestion.
+        (Err(error), Err(shape)) if error.key == shape.key && error.reason.starts_with("unknown key") => {
+            return Err(error);
+        }
+        (_, Err(error)) | (Err(error), _) => return Err(error),
+        (Ok(scenario), Ok(())) => scenario,
+    };
+    if !(1..=MEMBERS_MAX).contains(&scenario.members)
+        || members.is_some_and(|n| !(1..=MEMBERS_MAX).contains(&n))
+    {
+        return Err(document.error("members", format!("must be from 1 to {MEMBERS_MAX}")));
+    }
     scenario.file = file.into();
     scenario.members = members.unwrap_or(scenario.members);
     for (i, adversary) in scenario.adversary.iter_mut().enumerate() {
@@ -45,8 +62,6 @@ struct Validator<'a> {
 impl Validator<'_> {
     fn validate(&self) -> Result<(), Error> {
         let scenario = self.scenario;
-        self.ensure(scenario.members > 0, "members", "must be at least 1")?;
-        self.at_most("members", scenario.members, MEMBERS_MAX)?;
         self.ensure(!scenario.seeds.is_empty(), "seeds", "must not be empty")?;
         match scenario.cpu {
             Some(Cpu::Share(share)) => {

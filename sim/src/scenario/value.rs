@@ -147,37 +147,55 @@ pub(super) mod seeds {
 pub(super) mod latency {
     use super::*;
 
+    // An internally tagged enum would lose the key path in errors.
     #[derive(Serialize, Deserialize)]
-    #[serde(tag = "kind", rename_all = "lowercase", deny_unknown_fields, expecting = "a table with a `kind`")]
-    enum Table {
-        Uniform { min: Span, max: Span },
-        Exp { min: Span, mean: Span, max: Span },
-        Fixed { value: Span },
+    #[serde(deny_unknown_fields)]
+    struct Table {
+        kind: Kind,
+        min: Option<Span>,
+        mean: Option<Span>,
+        max: Option<Span>,
+        value: Option<Span>,
     }
 
-    #[derive(Serialize, Deserialize, PartialEq, PartialOrd)]
+    #[derive(Serialize, Deserialize)]
+    #[serde(rename_all = "lowercase")]
+    enum Kind {
+        Uniform,
+        Exp,
+        Fixed,
+    }
+
+    #[derive(Serialize, Deserialize)]
     #[serde(transparent)]
     struct Span(#[serde(with = "duration")] Duration);
 
     pub(crate) fn serialize<S: Serializer>(latency: &Latency, serializer: S) -> Result<S::Ok, S::Error> {
-        let table = match *latency {
-            Latency::Fixed(value) => Table::Fixed { value: Span(value) },
-            Latency::Uniform(min, max) => Table::Uniform { min: Span(min), max: Span(max) },
-            Latency::Exponential { min, mean, max } => {
-                Table::Exp { min: Span(min), mean: Span(mean), max: Span(max) }
-            }
+        let (kind, spans) = match *latency {
+            Latency::Fixed(value) => (Kind::Fixed, [None, None, None, Some(value)]),
+            Latency::Uniform(min, max) => (Kind::Uniform, [Some(min), None, Some(max), None]),
+            Latency::Exponential { min, mean, max } => (Kind::Exp, [Some(min), Some(mean), Some(max), None]),
         };
-        table.serialize(serializer)
+        let [min, mean, max, value] = spans.map(|span| span.map(Span));
+        Table { kind, min, mean, max, value }.serialize(serializer)
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Latency, D::Error> {
-        match Table::deserialize(deserializer)? {
-            Table::Fixed { value } => Ok(Latency::Fixed(value.0)),
-            Table::Uniform { min, max } if min <= max => Ok(Latency::Uniform(min.0, max.0)),
-            Table::Exp { min, mean, max } if min <= mean && mean <= max => {
-                Ok(Latency::Exponential { min: min.0, mean: mean.0, max: max.0 })
+        let Table { kind, min, mean, max, value } = Table::deserialize(deserializer)?;
+        let spans = [min, mean, max, value].map(|span| span.map(|span| span.0));
+        let latency = match (kind, spans) {
+            _ if !spans[..3].iter().flatten().is_sorted() => {
+                Err("min, mean and max must be in ascending order")
             }
-            _ => Err(de::Error::custom("min, mean and max must be in ascending order")),
-        }
+            (Kind::Fixed, [None, None, None, Some(value)]) => Ok(Latency::Fixed(value)),
+            (Kind::Uniform, [Some(min), None, Some(max), None]) => Ok(Latency::Uniform(min, max)),
+            (Kind::Exp, [Some(min), Some(mean), Some(max), None]) => {
+                Ok(Latency::Exponential { min, mean, max })
+            }
+            (Kind::Fixed, _) => Err("kind `fixed` requires `value` and no other keys"),
+            (Kind::Uniform, _) => Err("kind `uniform` requires `min`, `max` and no other keys"),
+            (Kind::Exp, _) => Err("kind `exp` requires `min`, `mean`, `max` and no other keys"),
+        };
+        latency.map_err(de::Error::custom)
     }
 }

@@ -82,6 +82,17 @@ fn invalid_values_are_reported() {
 }
 
 #[test]
+fn values_of_wrong_shape_are_rejected() {
+    assert_eq!(parse_error("seed = [1]"), "x.toml:5: seed: unknown key; did you mean `seeds`?");
+    assert_eq!(parse_error("expect = [0, 1]"), "x.toml:5: expect: must not be a list");
+    assert_eq!(parse_error("[[links]]\nloss = 0"), "x.toml:5: links: must not be a list");
+    assert_eq!(parse_error("at = [[\"0s\"]]"), "x.toml:5: at[0]: must not be a list");
+    assert_eq!(parse_error("start = { bootstrap = {} }"), "x.toml:5: start: must be a string");
+    let error = parse_error("[links.latency]\nkind = \"fixed\"\nvalue = \"x\"");
+    assert!(error.starts_with("x.toml:7: links.latency.value: "), "{error}");
+}
+
+#[test]
 fn missing_keys_are_reported() {
     let missing = |text| Scenario::parse("x.toml", text, None).unwrap_err().to_string();
     assert_eq!(missing("format = 1\nname = \"x\"\nuntil = \"5s\""), "x.toml:1: members: is missing");

@@ -57,6 +57,8 @@ pub(crate) struct Framing {
     waiting: BTreeMap<MemberId, VecDeque<StreamId>>,
     /// Peers that have released memory and whose waiting streams should be woken.
     released: BTreeSet<MemberId>,
+    /// The stream most recently returned by [`Framing::wake_next`].
+    woken: Option<StreamId>,
 }
 
 #[derive(Debug)]
@@ -80,8 +82,6 @@ enum ReadState {
     Prefix,
     /// The prefix is complete, and the stream is queued for memory.
     Waiting,
-    /// The stream was removed from the front of the memory queue and reported as readable.
-    Woken,
     /// Reading a body for which this many bytes are reserved.
     Body(usize),
 }
@@ -221,10 +221,10 @@ impl Framing {
                 }
             }
             (false, ReadState::Waiting) => {}
-            (false, state) => {
+            (false, _) => {
                 message.state = ReadState::Waiting;
                 let queue = self.waiting.entry(peer).or_default();
-                if state == ReadState::Woken {
+                if self.woken == Some(id) {
                     // The stream keeps its place, and later streams wait behind it.
                     queue.push_front(id);
                     self.released.remove(&peer);
@@ -256,11 +256,13 @@ impl Framing {
     /// Memory is reserved only when the application reads the stream. An unread stream therefore yields its place to the
     /// next one, and a stream that still does not fit stops the wake-ups.
     pub(crate) fn wake_next(&mut self) -> Option<StreamId> {
+        self.woken = None;
         while let Some(&peer) = self.released.first() {
             if let Some(&id) = self.waiting.get(&peer).and_then(VecDeque::front) {
                 self.dequeue(peer, id);
-                self.incoming.get_mut(&id)?.state = ReadState::Woken;
-                return Some(id);
+                self.incoming.get_mut(&id)?.state = ReadState::Prefix;
+                self.woken = Some(id);
+                return self.woken;
             }
             self.released.pop_first();
         }
@@ -305,7 +307,7 @@ impl Incoming {
     fn reserved(&self) -> usize {
         match self.state {
             ReadState::Body(len) => len,
-            ReadState::Prefix | ReadState::Waiting | ReadState::Woken => 0,
+            ReadState::Prefix | ReadState::Waiting => 0,
         }
     }
 }

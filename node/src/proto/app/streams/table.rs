@@ -228,14 +228,14 @@ impl Messages {
         into: &mut Vec<u8>,
         io: &mut Io<'_>,
     ) -> Result<StreamRead, StreamError> {
-        if *budget == 0 && self.streams.contains_key(&id) {
-            self.deferred.insert(id);
-            return Ok(StreamRead::Blocked);
-        }
         let stream = self.streams.get_mut(&id).ok_or_else(|| close_reason(id, io))?;
         let key = stream.key.ok_or(StreamError::Closed)?;
         if stream.receiving == HalfState::Closed {
             return Err(close_reason(id, io));
+        }
+        if *budget == 0 {
+            self.deferred.insert(id);
+            return Ok(StreamRead::Blocked);
         }
         let (read, outcome) = match stream.receiving {
             // The end of the stream arrived with the previous read.

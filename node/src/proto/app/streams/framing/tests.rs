@@ -168,3 +168,36 @@ fn pending_message_blocks_send_and_finish() {
         reader.received == [(id(2), STREAM_MESSAGE_MAX)]
     });
 }
+
+#[test]
+fn late_read_of_woken_stream_does_not_cancel_other_wakeups() {
+    let (mut world, mut reader) = saturated(2);
+    start_messages(&mut world, 2, 1, STREAM_MESSAGE_MAX);
+    reader.until(&mut world, |_, framing| waiting(framing).len() == 1);
+    let unread = waiting(framing(&world))[0];
+    reader.ignored.insert(unread);
+    let first = reserving(&world)[0];
+    stop(&mut world, first);
+    start_messages(&mut world, 2, 2, STREAM_MESSAGE_MAX / 2);
+    reader.until(&mut world, |_, framing| framing.reserved_total == STREAM_BYTES_PER_PEER);
+    start_messages(&mut world, 2, 1, 1000);
+    reader.until(&mut world, |_, framing| waiting(framing).len() == 1);
+    let half = *reserving(&world).last().unwrap();
+    world.call(1, |node, now| {
+        node.stream(now, half).stop(0);
+        assert_eq!(node.stream(now, unread).recv(), Ok(Received::Blocked));
+    });
+    reader.until(&mut world, |reader, _| reader.count(2) == 1);
+}
+
+#[test]
+fn reading_stopped_stream_without_budget_leaves_no_state() {
+    let (mut world, _) = saturated(2);
+    let stream = reserving(&world)[0];
+    stop(&mut world, stream);
+    let result = world.call(1, |node, now| {
+        node.session(now).with(|parts, io| parts.framing.recv(stream, &mut 0, &mut parts.messages, io))
+    });
+    assert_eq!(result, Err(StreamError::Closed));
+    assert!(!framing(&world).incoming.contains_key(&stream));
+}
