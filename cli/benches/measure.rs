@@ -29,7 +29,7 @@ fn network(world: &World, members: usize, more: &[&str]) -> Vec<Agent> {
 fn measure_kill_detection(members: usize, supervisor_flag: &str) {
     let world = World::new();
     let mut agents = network(&world, members, &[supervisor_flag]);
-    // Wills are written together with the first view snapshots.
+    // Wait for the wills, which are written with the first view snapshot.
     pause(INTERVAL);
     for _ in 0..3 {
         let victim = agents.remove(0);
@@ -84,7 +84,7 @@ fn measure_idle_traffic() {
     for members in [8, 32] {
         let world = World::new();
         let agents = network(&world, members, &[]);
-        // Skip the join traffic in the first intervals.
+        // Wait for the join traffic to subside.
         pause(5 * INTERVAL);
         let before: Vec<f64> = agents.iter().map(|agent| sent(&world, agent)).collect();
         pause(INTERVAL);

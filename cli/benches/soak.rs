@@ -31,7 +31,7 @@ const QUIET: Duration = Duration::from_secs(20);
 const MINUTE: Duration = Duration::from_secs(60);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Stats that must not grow in a steady state, each with its slack. The final minutes may exceed the first by 50 % plus the slack.
+/// Stats that must not grow in a steady state, with the slack allowed for each. Final values may exceed initial values by 50 % plus the slack.
 const STATS: [(&str, f64); 5] = [
     ("ms CPU per minute", 100.0),
     ("kB memory", 2048.0),
@@ -183,7 +183,7 @@ impl Soak {
     }
 
     fn report_failure(&mut self, what: &str) {
-        let message = format!("WRONG after {} minutes: {what}", self.minutes.len());
+        let message = format!("FAILED after {} minutes: {what}", self.minutes.len());
         println!("{message}");
         self.failures.push(message);
     }
@@ -256,10 +256,10 @@ impl Soak {
                 let all = 0..=self.site.agents.len();
                 let far: Vec<_> =
                     all.filter(|host| *host != one && (fault == Fault::CutOff || *host == other)).collect();
-                let deaf = |drop_from| Faults { drop_from, ..Faults::default() };
-                self.site.lab.set(one, &deaf(far.clone()));
+                let dropping_from = |drop_from| Faults { drop_from, ..Faults::default() };
+                self.site.lab.set(one, &dropping_from(far.clone()));
                 for host in &far {
-                    self.site.lab.set(*host, &deaf(vec![one]));
+                    self.site.lab.set(*host, &dropping_from(vec![one]));
                 }
                 self.generate_load(self.detection, &[one, other]);
                 for host in far.iter().chain([&one]) {
@@ -269,7 +269,7 @@ impl Soak {
         }
     }
 
-    /// Once per second, has a random agent not in `out` send a request to another agent and to the broadcaster.
+    /// Once per second, sends a request from a random agent to another agent and to the broadcaster. Agents in `out` are skipped.
     fn generate_load(&mut self, time: Duration, out: &[usize]) {
         let began = Instant::now();
         let agents: Vec<_> = (0..self.site.agents.len()).filter(|agent| !out.contains(agent)).collect();
@@ -296,7 +296,7 @@ impl Soak {
             while members().iter().filter(|member| member["state"] == "live").count() != all {
                 if began.elapsed() > RECOVERY {
                     self.report_failure(&format!(
-                        "agent {agent} does not see all {all} live after {RECOVERY:?}"
+                        "agent {agent} does not see all {all} members live after {RECOVERY:?}"
                     ));
                     break;
                 }
@@ -317,7 +317,7 @@ impl Soak {
         }
     }
 
-    /// Checks that all other agents reported the agent `out`. Any other report is false unless it came from that agent.
+    /// Checks that all other agents reported agent `out` as down or degraded. Any other report counts as false, unless `out` itself made it.
     fn check_reports(&mut self, out: Option<usize>) {
         self.read_logs();
         let reports = std::mem::take(&mut self.reports);
@@ -331,7 +331,7 @@ impl Soak {
         let is_expected = |line: &str| id.as_ref().is_some_and(|id| is_subject(line, id));
         for agent in (0..self.read.len()).filter(|agent| out.is_some_and(|out| out != *agent)) {
             if !reports.iter().any(|(by, line)| *by == agent && is_expected(line)) {
-                self.report_failure(&format!("agent {agent} did not report {out:?}"));
+                self.report_failure(&format!("agent {agent} did not report agent {out:?} down"));
             }
         }
         for (by, line) in reports.iter().filter(|(by, line)| Some(*by) != out && !is_expected(line)) {

@@ -64,7 +64,7 @@ fn identity_can_be_issued_offline() {
 }
 
 #[test]
-fn invites_can_be_created_with_or_without_service() {
+fn invites_can_be_created_with_ca_running_or_stopped() {
     let world = World::new();
     let ca = world.path("ca");
     world.ok(&["ca", "init", "--dir", text(&ca)]);
@@ -105,7 +105,7 @@ fn invites_can_be_created_with_or_without_service() {
 }
 
 #[test]
-fn certificates_and_invites_can_be_listed_and_withdrawn() {
+fn ca_lists_certificates_and_withdraws_invites() {
     let world = World::new();
     let mut ca = common::Ca::init(&world, "ca").serve(&world);
     let rows = |args: &[&str]| common::json_lines(&world.ok(&[args, &["--json", "--dir", &ca.dir]].concat()));

@@ -1,4 +1,4 @@
-//! Repeatedly kills the CA during concurrent enrolments. It must never lose a confirmed enrolment or grant anything twice.
+//! Repeatedly kills the CA during concurrent enrolments. It must never lose a confirmed enrolment or issue a duplicate certificate.
 //!
 //! `IFRIT_KILLS=500 cargo test -p ifrit ca_crash::` overrides the number of kills. Add `--nocapture` to print statistics.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
@@ -25,7 +25,7 @@ const NEWCOMERS: usize = 6;
 /// Number of uses per invite, fewer than the number of enrolment attempts.
 const USES: u32 = 3;
 
-/// Certificates received by new members, mapped to the id of the invite used.
+/// Maps each certificate received by a new member to the id of the invite that was used.
 type Received = Mutex<BTreeMap<Vec<u8>, String>>;
 
 fn wall() -> Wall {
@@ -83,7 +83,7 @@ fn killed_ca_never_loses_certificates_or_overuses_invites() {
                     received.lock().unwrap().values().any(|invite| *invite == current).then_some(())
                 });
             }
-            // Kill the CA at a random point, anywhere from its first request to many requests later.
+            // Kill the CA after a random delay, which may fall during its first request or many requests later.
             let random = u64::from_le_bytes(generate_key().scalar()[..8].try_into().unwrap());
             pause(Duration::from_micros(random % 60_000));
             ca.stop();

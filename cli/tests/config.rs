@@ -1,4 +1,4 @@
-//! End-to-end tests of agent settings and their reloading on SIGHUP.
+//! End-to-end tests of agent settings, including reloading on SIGHUP.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{self, Agent, Ca, Process, World, ifrit, json_lines, wait_with_context};
@@ -38,12 +38,12 @@ fn sighup_applies_live_settings_and_logs_deferred_ones() {
     let mut a = world.agent("a", &[]).started();
     let b = world.agent("b", &[]).started();
 
-    // Agent a finds b through the new seed.
+    // Agent `a` discovers `b` through the new seed.
     write(&world, "a", &format!("seed_addr = [\"{}\"]\n", b.addr));
     send_sighup(&a, "setting seed_addr is now [");
     a.wait_for_live(&world, 2);
 
-    // Agent b learns the new address.
+    // Agent `b` learns the new address.
     write(&world, "a", &format!("seed_addr = [\"{}\"]\nadvertise = [\"127.0.0.9:0\"]\n", b.addr));
     send_sighup(&a, "setting advertise is now [\"127.0.0.9:0\"] (");
     let port = a.addr.rsplit_once(':').unwrap().1;
@@ -114,7 +114,7 @@ fn env_overrides_file_and_flags_override_env() {
         (output.status.code(), out, err)
     };
     let numbers = [("IFRIT_EVENTS", "2"), ("IFRIT_HANDLERS", "2"), ("IFRIT_SEED_ADDR", "a:1,b:2")];
-    // An empty variable (as set by Docker Compose), a misspelt one, and one for a CA in the same container.
+    // Add an empty variable (as set by Docker Compose), a misspelt variable, and a variable meant for a CA in the same container.
     let others = [("IFRIT_LISTEN", ""), ("IFRIT_LISTNE", "x"), ("IFRIT_CA_LISTEN", "x")];
     let (code, out, err) = show(&[numbers, others].concat(), &["--handlers", "3"]);
     assert_eq!(code, Some(0), "{err}");
@@ -144,13 +144,13 @@ fn limits_from_config_file_are_applied() {
     let b = world.agent("b", &["--seed-addr", &a.addr]).started();
     b.wait_for_live(&world, 2);
     a.wait_for_live(&world, 2);
-    // Agent a rejects all messages.
+    // Agent `a` rejects all messages.
     world
         .run(&["send", "--dir", b.dir(), &a.id, "hello"])
         .expect_code(1)
         .expect_stderr(&["too many concurrent requests"]);
     assert_eq!(world.ok(&["send", "--dir", a.dir(), &b.id, "hello"]), "hello\n");
-    // Agent b retains only the last of the up, accused and down events.
+    // Agent `b` retains only the last of the up, accused and down events.
     a.process.kill();
     b.wait_for_state(&world, &a.id, "down");
     let kept = b.query(&world, "explain", &[&a.id])[0]["history"].as_array().unwrap().len();
@@ -232,7 +232,7 @@ fn patience_determines_rebuttal_timeout() {
         past.unwrap_or_else(|| panic!("no {event} in {explanation:#}"))["ago_ms"].as_u64().unwrap()
     };
     let waited = ago("accused") - ago("down");
-    // Expect 3.1 s, minus the delay in recording the first event. The preset's default would give 1.3 s.
+    // The expected interval is 3.1 s, minus the delay in recording the first event. The preset's default would give 1.3 s.
     assert!(waited > 2_000, "down {waited} ms after it was accused: {explanation:#}");
 }
 

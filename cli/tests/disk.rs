@@ -21,7 +21,6 @@ impl Tmpfs {
         mount.output().is_ok_and(|done| done.status.success()).then_some(Self(path))
     }
 
-    /// Fills the disk.
     fn fill(&self) {
         let mut file = File::create(self.0.join("full")).unwrap();
         while file.write_all(&[7; 512]).is_ok() {}
@@ -52,7 +51,7 @@ fn wait_for_log(agent: &Agent, text: &str) {
     );
 }
 
-/// Returns the upper bound of the epochs that the agent has reserved.
+/// Returns the agent's persisted epoch ceiling.
 fn ceiling(dir: &Path) -> u64 {
     let file = fs::read(dir.join("epoch")).unwrap();
     u64::from_be_bytes(file[18..26].try_into().unwrap())

@@ -109,7 +109,7 @@ fn web_service_counts_visits_and_lists_members() {
 }
 
 #[test]
-fn hyper_serves_over_stream_and_identifies_caller() {
+fn hyper_example_identifies_caller() {
     let network = Network::new();
     let service = network.start("hyper", "service", &[]);
     let id = wait_for_line(&service, "is serving").split(' ').next().unwrap().to_owned();

@@ -18,7 +18,7 @@ fn seeded_rng(label: &str) -> Rng {
     RngSeed([env_or("SEED", 1) as u8; 32]).child(label).rng()
 }
 
-/// Samples a delay such that the kill can hit an agent during startup, joining or saving.
+/// Returns a random delay, so that the agent may be killed while starting, joining or saving state.
 fn kill_delay(rng: &mut Rng) -> Duration {
     let (from, to) = [(0, 60), (0, 250), (0, 250), (200, 900), (900, 3_000)][rng.below(5) as usize];
     Duration::from_millis(from + rng.below(to - from))
@@ -130,7 +130,7 @@ fn interrupted_enrolment_creates_exactly_one_member() {
         for _ in 0..3 {
             start_and_kill(&world, &name, &["--join", &invite], &mut rng);
         }
-        // The invite is single-use, and an interrupted enrolment must not waste it.
+        // The invite is single-use, and an interrupted enrolment must not use it up.
         members.insert(world.agent(&name, &["--join", &invite]).started().id.clone());
     }
     let listed = json_lines(&world.ok(&["ca", "list", "--json", "--dir", &ca.dir]));

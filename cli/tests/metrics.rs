@@ -151,7 +151,7 @@ fn metrics_reflect_crash_and_traffic() {
             value_of(f, "ifrit_queue{queue=\"links\"}") <= value_of(f, "ifrit_queue_limit{queue=\"links\"}")
         );
     }
-    // Not every agent misses a ping and accuses. In such a small network, an agent may not precede the crashed member on any ring, or may accuse without a miss because the member is already down (R6).
+    // Check the sum, because not every agent misses a ping and sends an accusation. In such a small network, an agent may not precede the crashed member on any ring, or may send an accusation without a missed ping because the member is already down (R6).
     for name in [
         "ifrit_pings_missed_total",
         "ifrit_probe_failures_total",
@@ -170,7 +170,7 @@ fn metrics_reflect_crash_and_traffic() {
 }
 
 #[test]
-fn agent_is_healthy_when_responsive_and_ready_when_joined() {
+fn healthz_and_readyz_reflect_agent_state() {
     let world = World::new();
     let (first, port) = agent(&world, &Ca::init(&world, "ca"), "first", &[]);
     wait_for("the agent is ready", || (get(port, "/readyz")?.status == 200).then_some(()));
@@ -188,7 +188,7 @@ fn agent_is_healthy_when_responsive_and_ready_when_joined() {
 }
 
 #[test]
-fn writes_are_rejected_and_idle_connections_are_closed() {
+fn metrics_server_rejects_posts_and_evicts_idle_clients() {
     let world = World::new();
     let (_agent, port) = agent(&world, &Ca::init(&world, "ca"), "node", &[]);
     assert_eq!(request(port, "POST", "/metrics", &["Content-Length: 0"]).unwrap().status, 405);

@@ -97,14 +97,14 @@ fn leave_and_verify(mut agent: Agent, others: &[Agent], world: &World) {
 
 fn wait_for_left(agent: &Agent, world: &World, id: &str) {
     wait_with_context(
-        "the member is reported as left",
+        "the member is reported as having left",
         || matches!(agent.state_of(world, id).as_str(), "left" | "").then_some(()),
         || format!("{:#?}", agent.query(world, "explain", &[id])),
     );
 }
 
 #[test]
-fn stopped_agent_keeps_identity_and_can_leave_on_stop() {
+fn agent_keeps_identity_and_honours_leave_on_stop() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     ca.issue(&world, "a");

@@ -64,7 +64,7 @@ impl HelpCache {
     }
 }
 
-/// Returns the problem with a documented command line, or `None` if it is valid or not a command line.
+/// Checks a documented command line. Returns an error message, or `None` if the line is valid or is not a command.
 fn check_command(line: &str, helps: &mut HelpCache) -> Option<String> {
     let mut path = Vec::new();
     let mut words = line.split_whitespace().peekable();
@@ -105,7 +105,7 @@ fn command_lines(text: &str) -> Vec<&str> {
 }
 
 #[test]
-fn every_documented_command_exists_with_its_flags() {
+fn documented_commands_and_flags_exist() {
     let mut helps = HelpCache::default();
     let (mut seen, mut faults) = (0, Vec::new());
     for (name, text) in pages() {

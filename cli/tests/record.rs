@@ -18,7 +18,7 @@ fn replayed(file: &Path) -> Replayed {
 }
 
 #[test]
-fn recordings_replay_even_after_sigkill() {
+fn recording_can_be_replayed_after_sigkill() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");
     for name in ["one", "two"] {

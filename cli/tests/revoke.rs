@@ -166,7 +166,7 @@ fn r14_agents_renew_their_certificates() {
     let (id, addr) = (a.id.clone(), a.addr.clone());
     drop(a);
     let restarted = world.agent("a", &["--listen", &addr]).started();
-    assert_eq!(restarted.id, id, "the id should be unchanged");
+    assert_eq!(restarted.id, id);
     restarted.wait_for_live(&world, 2);
     b.wait_for_live(&world, 2);
 }

@@ -39,7 +39,7 @@ fn r14_root_can_be_rotated_without_downtime() {
     world.run(&patience).expect_code(2).expect_stderr(&["the patience must be between"]);
     let rings = ["ca", "rotate", "--dir", &ca.dir, "--rings", "31"];
     world.run(&rings).expect_code(2).expect_stderr(&["only --patience can change", "ifrit ca init"]);
-    // Agents renew in the first half of the overlap. On a busy machine, the rest of the test needs the second half.
+    // Agents renew in the first half of the overlap period. The second half leaves time for the rest of the test on a busy machine.
     let output = world.ok(&[
         "ca",
         "rotate",
@@ -87,7 +87,7 @@ fn r14_root_can_be_rotated_without_downtime() {
     let log = world.ok(&["ca", "log", "--dir", &ca.dir]);
     assert!(log.contains("rotate") && log.contains("the patience is 5000 ms"), "{log}");
 
-    // Agent a has been running since before the rotation, when the patience was 2 s.
+    // Agent `a` has been running since before the rotation, when the patience was 2 s.
     let mut b = b;
     b.process.kill();
     a.wait_for_state(&world, &b.id, "down");

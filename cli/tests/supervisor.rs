@@ -10,7 +10,7 @@ fn agent_pid(agent: &Agent) -> String {
     fs::read_to_string(agent.dir.join("lock")).unwrap().trim().to_owned()
 }
 
-/// Starts a supervised agent repeatedly on the same port.
+/// A supervised agent that is repeatedly restarted on the same port.
 struct Victim {
     listen: String,
     seed: String,

@@ -33,7 +33,7 @@ impl Manager {
         Self { path, received }
     }
 
-    /// Returns an `ifrit` command configured as systemd would for a `Type=notify` unit.
+    /// Returns an `ifrit` command with the environment that systemd sets for a `Type=notify` unit.
     fn command(&self) -> Command {
         let mut command = ifrit();
         command.env("NOTIFY_SOCKET", &self.path);

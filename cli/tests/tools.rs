@@ -33,7 +33,7 @@ fn text(value: &Value) -> &str {
 }
 
 #[test]
-fn members_shows_and_filters_names_tags_and_rtts() {
+fn members_command_lists_and_filters_members() {
     let world = World::new();
     let mut agents = network(&world, 3);
     let names = |args: &[&str]| -> Vec<String> {
@@ -95,7 +95,7 @@ fn members_shows_and_filters_names_tags_and_rtts() {
 }
 
 #[test]
-fn round_trips_and_pings_are_measured() {
+fn ping_command_reports_round_trip_times() {
     let world = World::new();
     let mut agents = network(&world, 3);
     // The agent monitors at least one of its two peers.
@@ -182,7 +182,7 @@ fn assert_bundle_contents(out: &str, agent: &Agent, invite: &str) {
     assert!(
         read("about.json").contains(env!("CARGO_PKG_VERSION")) && read("directory.jsonl").contains("key.pem")
     );
-    assert!(read("log.txt").lines().any(|line| !line.is_empty()), "the log should not be empty");
+    assert!(read("log.txt").lines().any(|line| !line.is_empty()));
     assert!(read("explain.jsonl").contains(&agent.id) && read("cert.pem").contains("BEGIN CERTIFICATE"));
     let key = fs::read_to_string(agent.dir.join("key.pem")).unwrap();
     let body: Vec<_> = key.lines().filter(|line| !line.starts_with('-')).collect();

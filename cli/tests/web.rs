@@ -145,7 +145,7 @@ fn page_is_disabled_by_default_and_loopback_only() {
     assert_eq!(request(port, "GET", "/", &[&bearer(&new)]).unwrap().status, 200);
 }
 
-/// Creates a network with a crashed member and waits until the first agent's page has a traffic chart.
+/// Creates a network with a crashed member and waits until the first agent's page shows a traffic chart.
 fn network_with_crash(world: &World) -> (Vec<Agent>, u16, String) {
     let ca = Ca::init(world, "ca");
     let (first, port) = agent(world, &ca, "node0", &["--name", "first", "--tags", "role=db"]);

@@ -18,7 +18,7 @@ const CHANGES: u32 = 1_000;
 
 fn main() {
     let ids: Vec<MemberId> = (0..N).map(|i| MemberId(hash(b"bench", &[&i.to_be_bytes()]))).collect();
-    // At 40,000 members the runs have just been split and are at their shortest.
+    // At 40,000 members the trie's runs have just been split and are at their shortest.
     for count in [1_000, 3_000, 10_000, 30_000, 40_000, 65_000, N] {
         let before = live();
         let trie = build(&ids, count);
@@ -44,12 +44,12 @@ fn main() {
     drop(snapshot);
     for depth in 0..5 {
         let node = |id| (Prefix::of(id, depth), ShortHash([7; 16]));
-        let ask = WalkRequest { nodes: ids[..WALK_MAX].iter().map(node).collect() };
-        let (tell, respond_time, _) = cost(|| respond(&trie, &ids, &ask));
-        let (_, compared, _) = cost(|| black_box(compare(&trie, &ids, &tell)));
-        let bytes = tell.encode().len();
+        let request = WalkRequest { nodes: ids[..WALK_MAX].iter().map(node).collect() };
+        let (response, respond_time, _) = cost(|| respond(&trie, &ids, &request));
+        let (_, compared, _) = cost(|| black_box(compare(&trie, &ids, &response)));
+        let bytes = response.encode().len();
         println!(
-            "{WALK_MAX} nodes at depth {depth}: answer {respond_time:?}, {bytes} bytes; compare {compared:?}"
+            "{WALK_MAX} nodes at depth {depth}: respond {respond_time:?}, {bytes} bytes; compare {compared:?}"
         );
     }
     walk(&ids, &trie);
@@ -82,10 +82,10 @@ fn walk(ids: &[MemberId], mine: &Trie) {
         theirs.settle(ids);
         let (mut todo, mut found, mut bytes) = (WalkRequest::root(mine).nodes, 0, 0);
         while !todo.is_empty() {
-            let ask = WalkRequest { nodes: todo.split_off(todo.len().saturating_sub(WALK_MAX)) };
-            let tell = respond(&theirs, ids, &ask);
-            bytes += ask.encode().len() + tell.encode().len();
-            let differences = compare(mine, ids, &tell);
+            let request = WalkRequest { nodes: todo.split_off(todo.len().saturating_sub(WALK_MAX)) };
+            let response = respond(&theirs, ids, &request);
+            bytes += request.encode().len() + response.encode().len();
+            let differences = compare(mine, ids, &response);
             todo.extend(differences.deeper);
             found += differences.members.len();
         }

@@ -14,9 +14,9 @@ use crate::{
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// Number of voters. If a tenth of all members are faulty, they hold a majority of four in one out of 370 votes.
+/// Number of voters. If a tenth of all members are faulty, they win a majority in one vote out of 370.
 const VOTERS: usize = 7;
-/// Minimum number of voters. With fewer, the only other clock may be the wrong one. This happens right after startup, when most links are not yet up. The vote is then repeated, and only the last attempt may count with so few voters.
+/// Minimum number of voters; with fewer, a single wrong clock could decide the vote. Voters are scarce right after startup, when most links are not yet up. The vote is then retried, and only the last attempt may go below this minimum.
 const VOTERS_MIN: usize = 3;
 /// Minimum interval between votes triggered by peers.
 const VOTE_INTERVAL: Duration = Duration::from_secs(60);
@@ -29,7 +29,7 @@ pub(crate) struct ClockCheck {
     pending: Vec<MemberId>,
     /// Number of members queried.
     count: usize,
-    /// Whether as many members were queried as can be expected.
+    /// Whether enough members were queried, given the number of live members.
     has_enough_voters: bool,
     /// Offset of each response from the local clock, in milliseconds.
     offsets: Vec<i64>,
@@ -85,7 +85,7 @@ impl ClockCheck {
         starts
     }
 
-    /// Starts a vote among the ring neighbours, since an attacker cannot choose to be one. If too few of them have a link, as happens when this member rejects all notes because of their timestamps, any linked member may be queried. `live` is the number of other live members.
+    /// Starts a vote among the ring neighbours, since attackers cannot choose their ring positions. If too few of them have a link, as happens when this member rejects all notes because of their timestamps, any linked member may be queried. `live` is the number of other live members.
     pub(crate) fn start_vote(
         &mut self,
         neighbours: &IdSet,
@@ -164,7 +164,7 @@ mod tests {
         MemberId([n; 32])
     }
 
-    /// Starts a vote among `peers` neighbours, the first of which respond with `answers`.
+    /// Starts a vote among `peers` neighbours, and records `answers` as their responses.
     fn vote(peers: u8, live: usize, answers: &[i64]) -> ClockCheck {
         let mut out = Outbox::default();
         for n in 0..peers {
@@ -205,11 +205,7 @@ mod tests {
             "two voters are not enough"
         );
         let mut starting = vote(3, 5, &[HOUR, HOUR, 0]);
-        assert_eq!(
-            starting.poll(MAX_CLOCK_SKEW, Mono(9)),
-            None,
-            "two of five clocks are wrong, but three have no link yet"
-        );
+        assert_eq!(starting.poll(MAX_CLOCK_SKEW, Mono(9)), None, "only three of five members are connected");
         assert_eq!(starting.poll(MAX_CLOCK_SKEW, Mono(10)), Some(ClockStep::Retry));
     }
 }

@@ -91,9 +91,9 @@ pub const HASH_BUCKET: &[u8] = b"ifrit bucket 1";
 pub const HASH_NODE: &[u8] = b"ifrit node 1";
 /// Hash domain for a view combined with its revocation list.
 pub const HASH_VIEW: &[u8] = b"ifrit view 1";
-/// Hash domain for the accusations sent to the accused.
+/// Hash domain for the set of accusations sent to an accused member.
 pub const HASH_CHARGES: &[u8] = b"ifrit charges 1";
-/// Hash domain for the pairs of a value set.
+/// Hash domain for the key-value pairs of a value set.
 pub const HASH_VALUES: &[u8] = b"ifrit values 1";
 /// Hash domain for the digest of all value sets in a pong.
 pub const HASH_VALUES_DIGEST: &[u8] = b"ifrit shown 1";

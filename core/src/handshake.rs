@@ -34,7 +34,7 @@ pub(crate) struct Handshakes {
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
     minor: Option<u16>,
-    /// Earliest time at which the peer may be sent another message that is limited to once per Δ.
+    /// Earliest time at which the peer may be sent another rate-limited message (one per Δ).
     next_notice: Mono,
     /// Earliest time at which the peer's next clock query is answered.
     next_clock: Mono,
@@ -202,7 +202,7 @@ impl Handshakes {
         }
     }
 
-    /// Sends a peer its own newest note, because it sent an older one and so does not know its latest epoch (R15).
+    /// Echoes a peer's newest note back to it. The peer sent an older note, so it does not know its latest epoch (R15).
     pub(crate) fn echo_note(&mut self, peer: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
         if let Some(ix) = members.ix(&peer)
             && self.try_acquire_notice(&peer, members, now)
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn r3_down_peer_is_notified_per_delta_then_sent_accusations() {
+    fn r3_down_peer_is_notified_before_accusations_are_sent() {
         let (mut members, mut handshakes, mut out) = link_to_accused();
         let delta = members.delta();
         let down = members.next_timer().expect("peer should be accused");
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn r3_new_note_is_sent_to_peers_that_see_owner_down() {
+    fn r3_new_note_is_sent_to_peers_that_report_member_down() {
         let (members, mut handshakes, mut out) = link_to_accused();
         let me = ix(&members, ME);
         let mut notes = |down_at| {

@@ -22,7 +22,7 @@ use core::time::Duration;
 /// Value reported by a member that has too few samples.
 const UNKNOWN: u8 = 255;
 
-/// Returns the percentage of late responses on the links to other members, as reported to `peer`.
+/// Returns the percentage of late responses to report to `peer`, measured on the links to all other members.
 pub(crate) fn report(detector: &Detector, peer: &MemberId, params: &Params, now: Mono) -> u8 {
     if recent(detector.isolation(), params, now).is_some() || detector.is_nearly_isolated(peer) {
         return 100;
@@ -30,7 +30,7 @@ pub(crate) fn report(detector: &Detector, peer: &MemberId, params: &Params, now:
     detector.late_percent(peer).unwrap_or(UNKNOWN)
 }
 
-/// Returns the isolation if it was long enough to get this member marked down, and is ongoing or has just ended.
+/// Returns the isolation if it lasted long enough for this member to be marked down, and is ongoing or has just ended.
 fn recent(isolation: Option<Isolation>, params: &Params, now: Mono) -> Option<Isolation> {
     isolation.filter(|isolation| {
         is_long(isolation, params, now)
@@ -38,7 +38,7 @@ fn recent(isolation: Option<Isolation>, params: &Params, now: Mono) -> Option<Is
     })
 }
 
-/// Returns `true` if the isolation is long enough to count. Shorter isolations can result from a single lost ping, or from peers pausing within the patience plus the time needed to ping them again.
+/// Returns `true` if the isolation is long enough to count. Shorter isolations can result from a single lost ping, or from peers that pause for up to the patience and then have to be pinged again.
 fn is_long(isolation: &Isolation, params: &Params, now: Mono) -> bool {
     isolation.until.unwrap_or(now).since(isolation.since) >= params.rebuttal_timeout + params.delta
 }
@@ -48,7 +48,6 @@ fn is_long(isolation: &Isolation, params: &Params, now: Mono) -> bool {
 pub(crate) struct Health {
     config: RecoveryPolicy,
     is_degraded: bool,
-    /// Most recent strike.
     strike: Option<Strike>,
     /// Time without isolation that is required before the member becomes live again.
     probation: Duration,
@@ -64,7 +63,7 @@ struct Strike {
     at: Mono,
     /// Whether another strike occurred shortly before this one.
     is_repeat: bool,
-    /// Whether peers had healthy links at this strike or the previous one. The previous strike counts because a member that receives nothing cannot check now.
+    /// Whether peers had healthy links at this strike or the previous one. The previous strike counts because a fully isolated member receives no current reports.
     is_own_fault: bool,
 }
 
@@ -74,7 +73,6 @@ impl Health {
         Self { config, is_degraded: false, strike: None, probation, recovers: None, recovered: None, reports }
     }
 
-    /// Returns `true` if this member is degraded. It then makes no accusations, because missed pings may be caused by its own links (R8).
     pub(crate) fn is_degraded(&self) -> bool {
         self.is_degraded
     }

@@ -17,7 +17,7 @@ const SHORT_LEN: usize = 8;
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct MemberId(pub [u8; 32]);
 
-/// Lexicographic byte order. The first eight bytes almost always decide, in a single instruction.
+/// Lexicographic byte order. Comparing the first eight bytes takes one instruction and is almost always enough.
 impl Ord for MemberId {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {

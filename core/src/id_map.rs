@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct IdMap<V> {
-    /// First two bytes of each id. Ids are random, so these almost always decide a lookup.
+    /// First two bytes of each id. Ids are random, so a prefix is almost always enough for a lookup.
     prefixes: Vec<u16>,
     entries: Vec<(MemberId, V)>,
 }

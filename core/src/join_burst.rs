@@ -3,7 +3,7 @@
 use crate::time::Mono;
 use core::time::Duration;
 
-/// A burst ends after a pause of Δ/8.
+/// Divisor of Δ that gives the pause after which a burst ends.
 const PAUSE: u32 = 8;
 /// Maximum time to wait for a burst to end, in multiples of Δ. Without this limit, a peer that keeps announcing new members could prevent this member from joining and opening links.
 pub(crate) const BURST_DELTAS_MAX: u32 = 4;
@@ -17,7 +17,6 @@ pub(crate) struct JoinBurst {
 }
 
 impl JoinBurst {
-    /// Records the discovery of a new member.
     pub(crate) fn on_new_member(&mut self, now: Mono, delta: Duration) {
         if self.count == 0 || now.since(self.last) >= delta / PAUSE {
             self.first = now;
@@ -35,7 +34,6 @@ impl JoinBurst {
         }
     }
 
-    /// Returns `true` if the burst has at least `threshold` members.
     pub(crate) fn is_bulk(&self, threshold: usize) -> bool {
         self.count >= threshold
     }

@@ -20,7 +20,7 @@ pub const RECORD_MAX: usize = 2048;
 pub const REVOKED_MAX: usize = 1024;
 /// Maximum gossip frame size in bytes. Larger responses are split into pages.
 pub const FRAME_MAX: usize = 64 * 1024;
-/// Size in bytes at which a page of records is closed. Pages from eight links do not fill a connection window.
+/// Target size of a page of records in bytes, small enough that pages from eight links do not fill a connection window.
 pub const PAGE: usize = 16 * 1024;
 /// Maximum gossip datagram size in bytes. A datagram must fit in the smallest QUIC packet, including headers.
 pub const DATAGRAM_MAX: usize = 256;
@@ -28,7 +28,7 @@ pub const DATAGRAM_MAX: usize = 256;
 pub const ANNOUNCE_MAX: usize = 256;
 /// Maximum number of members along a ring that a push examines to find a healthy one (R7). If half of all members are down, one push in 65,000 finds none and falls back to random members.
 pub const RING_SEARCH_MAX: usize = 16;
-/// Number of members discovered in one burst at which announcements are batched for longer (R7), and new ring neighbours are dialled only after the burst ends (R16).
+/// Size from which a burst of new members counts as bulk: announcements are batched for longer (R7), and new ring neighbours are dialled only after the burst ends (R16).
 pub const BULK: usize = 16;
 /// Maximum number of requests in a `Want` frame.
 pub const WANT_MAX: usize = 256;
@@ -42,9 +42,9 @@ pub const FLOOD_REPORT_EVERY: Duration = Duration::from_secs(600);
 pub const FLOOD_ACCUSERS_MAX: usize = 8;
 /// Maximum number of members in a `Down` frame, which is about one page.
 pub const DOWN_PAGE_MAX: usize = 1024;
-/// Maximum number of members that one contact may report as down (R16), which takes about 1 MB of memory while joining. Any further members are marked down through their accusations alone, which takes longer.
+/// Maximum number of members that one contact may report as down (R16), which takes about 1 MB of memory while joining. Additional members are marked down through their accusations alone, which takes longer.
 pub const DOWN_REPORT_MAX: usize = 32 * 1024;
-/// Maximum number of trie nodes in a `WalkAsk` or `WalkTell` frame.
+/// Maximum number of trie nodes in a sync request or response.
 pub const WALK_MAX: usize = 32;
 /// Maximum number of bytes queued per peer and lane. Above this limit, pushes to the peer stop and sync takes over.
 pub const LANE_QUEUE_MAX: usize = 256 * 1024;
@@ -54,7 +54,7 @@ pub const OUTBOX_HIGH_WATER: usize = 4 * 1024 * 1024;
 pub const VERIFIES_PER_EVENT: u32 = 64;
 /// Number of valid accusations that keep a member down (R6), if it has enough rings, so that two can be invalidated at the same time. One accusation per ring would account for most of the records and traffic caused by a crash.
 pub const SUPPORTS: usize = 3;
-/// Outage threshold (R6): if more than one in this many members has just gone down, they are not accused further. A quarter of the network is unlikely to crash at once, so the local member is probably partitioned.
+/// Outage threshold (R6): if more than one in this many members has just gone down, no further accusations are made against them. A quarter of the network is unlikely to crash at once, so the local member is probably partitioned.
 pub const OUTAGE_SHARE: usize = 4;
 /// Maximum number of signatures created per event; the rest are deferred. One is reserved for the local note, so a rebuttal is never delayed.
 pub const SIGNS_PER_EVENT: u32 = 16;
@@ -62,7 +62,7 @@ pub const SIGNS_PER_EVENT: u32 = 16;
 pub const QUEUE_PER_LINK: usize = 1024;
 /// Maximum number of bytes per link awaiting signature verification: one QUIC connection window, and seven times the amount requested from one peer at a time ([`ASKED_MAX`]). Above this limit, the link's frames are rejected.
 pub const INBOX_BYTES_MAX: usize = 256 * 1024;
-/// Number of cached pairs of payload and invalid signature. If an evicted pair is repeated, its link is charged for another verification.
+/// Number of (payload, signature) pairs cached as invalid. If an evicted pair is received again, the link is charged for another verification.
 pub const FAILED_MEMORY: usize = 1024;
 /// Number of ping timeouts after which a dial counts as a miss (R5). A handshake needs more round trips than a ping, plus CPU time on both sides, and can take seconds on a machine where a hundred members start concurrently.
 pub const DIAL_PINGS: u32 = 16;
@@ -72,7 +72,7 @@ pub const DIALS_AHEAD: usize = 2;
 pub const MISSES_MAX: u32 = 16;
 /// Number of missed pings per monitored member for which a late pong still counts (R5): as many as can precede an accusation.
 pub const LATE_PONGS_MAX: usize = MISSES_MAX as usize;
-/// Time over which the maximum accusation backoff under overload decays (R5). On a machine that stalls constantly, this allows about one false accusation per minute.
+/// Time for the accusation backoff to decay from its maximum to zero (R5). On a machine that stalls constantly, this allows about one false accusation per minute.
 pub const BACKOFF_DECAY: Duration = Duration::from_secs(120);
 /// Number of other members (witnesses) that a monitor pings before making an accusation (R5). If half of all members pause, nine in ten monitors find [`WITNESSES_SILENT`] witnesses unresponsive; if 1 % crash, one in 700 does.
 pub const WITNESSES: usize = 6;
@@ -82,7 +82,7 @@ pub const WITNESSES_SILENT: usize = 2;
 pub const WITNESS_MISSES_MAX: u32 = 6;
 /// Suspicion threshold that indicates a common cause (R5): one in this many live members is suspected, and more than [`WITNESSES_SILENT`] in total. A crash of 1 % of the members stays well below it.
 pub const SUSPECTS_SHARE: usize = 32;
-/// Number of round trips to a member that must all be too slow for the preset before this is reported (R5). A single slow sample may be a stall.
+/// Number of round-trip samples needed to report a member as too distant for the preset (R5). A single slow sample may be a stall.
 pub const DISTANT_SAMPLES: u64 = 3;
 /// Minimum number of other monitored members needed to use the median of their loss rates (R5).
 pub const MEDIAN_OTHERS_MIN: usize = 3;
@@ -102,13 +102,13 @@ pub const SHARED_LATE_PERCENT_MIN: u8 = 40;
 pub const DIAL_BACKOFF_MIN: Duration = Duration::from_secs(5);
 /// Maximum backoff between dials to a member (R12).
 pub const DIAL_BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// Maximum backoff between useless syncs with a peer (R13).
+/// Maximum backoff between unproductive syncs with a peer (R13).
 pub const WALK_SPACING_MAX: Duration = Duration::from_secs(60);
-/// Number of useless syncs allowed before backoff starts (R13).
+/// Number of unproductive syncs allowed before backoff starts (R13).
 pub const WALKS_FREE: u8 = 3;
 /// Maximum number of peers with a differing digest queued for a sync (R13). Later pings rediscover the rest, one peer per 1/R.
 pub const WALKS_WAITING: usize = 3;
-/// Initial backoff after [`WALKS_FREE`] useless syncs (R13). Doubles up to [`WALK_SPACING_MAX`].
+/// Initial backoff after [`WALKS_FREE`] unproductive syncs (R13). Doubles up to [`WALK_SPACING_MAX`].
 pub const WALK_SPACING_MIN: Duration = Duration::from_secs(1);
 /// Minimum number of bytes per hour served to a newcomer, and to a member by each of its suppliers (R13); large networks use 1.5 KiB per member. Also the minimum size of the reserve shared by all peers; large networks use 1 KiB per member.
 pub const SERVED_MIN: u64 = 512 * 1024;
@@ -152,7 +152,7 @@ pub const RING_DISABLE_MIN: Duration = Duration::from_secs(600);
 pub const RING_DISABLE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of consecutive new notes that a peer can trigger by reporting this member as down (R3). The second note covers the loss of the first while a partition heals.
 pub const RENEWAL_BURST: u8 = 2;
-/// Interval at which such a peer can trigger another new note after [`RENEWAL_BURST`] is exhausted (R3).
+/// Interval at which a peer can trigger another new note after [`RENEWAL_BURST`] is exhausted (R3).
 pub const RENEW_FOR_PEER: Duration = Duration::from_secs(600);
 /// Size of each block of epochs reserved on disk, in ms (R15). The disk is therefore written at most twice a minute, and the first note after a restart is dated at most a minute ahead.
 pub const EPOCH_BLOCK: u64 = 60_000;
@@ -176,21 +176,21 @@ pub const ASKED_MAX: u32 = 64;
 pub const WANTS_WAITING: usize = 8192;
 /// Maximum number of in-flight record requests across all peers. Each request also tracks the other neighbours that announced the record.
 pub const PULLS_MAX: usize = 16_384;
-/// Maximum number of notes deferred by their owner's rate limit (R12). Each of 46 ring neighbours has capacity for 267 owners that exhaust their limit, which would cause more than 500 kB/s.
+/// Maximum number of notes deferred by their owner's rate limit (R12). This lets each of 46 ring neighbours queue notes from 267 rate-limited owners, which would generate more than 500 kB/s.
 pub const WAITING_NOTES_MAX: usize = 16_384;
-/// Queue length up to which non-neighbours may add deferred notes. The rest is reserved for the paths that the proof relies on.
+/// Queue length up to which non-neighbours may add deferred notes. The rest is reserved for ring neighbours, on which the safety proof relies.
 pub const WAITING_NOTES_SHARED: usize = 4096;
 /// Delay before each of the first two view snapshots. The delay doubles after that.
 pub const SNAPSHOT_FIRST: Duration = Duration::from_secs(2);
 /// Maximum interval between snapshots of a changing view.
 pub const SNAPSHOT_EVERY: Duration = Duration::from_secs(60);
-/// Time after its arrival during which a certificate is attached to pushed notes, because peers may not have it yet.
+/// Time for which a newly received certificate is attached to pushed notes, because peers may not have it yet.
 pub const CERTIFICATE_PUSH_WINDOW: Duration = Duration::from_secs(30);
 /// Inverse of the maximum fraction of time for which accusation ages may be paused after partitions (R4): one quarter. Without this limit, flapping members could keep crashed members alive.
 pub const FREEZE_SHARE: u32 = 4;
 /// Maximum interval between attempts to reach a member that is down: half the time allowed for healing. An unanswered dial costs six padded packets, or 7.4 kB.
 pub const HEAL_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Time after a member returns, in multiples of Δ, during which every member dials other down members at two per Δ.
+/// Time after a down member returns, in multiples of Δ, during which every member dials two other down members per Δ.
 pub const HEAL_DELTAS: u32 = 8;
 /// Number of members that dial a given down member in each heal interval: enough that they are not all Byzantine.
 pub const HEAL_DIALERS: u64 = 8;
@@ -200,9 +200,9 @@ pub const VALUES_MAX: usize = 16 * 1024;
 pub const VALUE_KEY_MAX: usize = 128;
 /// Maximum total size in bytes of the removed keys that a set retains (R20). Above this limit, they are dropped and the next change is sent as a full set.
 pub const VALUES_REMOVED_MAX: usize = 1024;
-/// Maximum traffic in bytes per second that all Byzantine members combined can cause a member by changing their values (R21). Each member has an equal share but uses only half of it, because views of different sizes yield different shares.
+/// Maximum traffic in bytes per second that all Byzantine members combined can impose on a member by changing their values (R21). Each member has an equal share but uses only half of it, because views of different sizes yield different shares.
 pub const VALUES_RATE: u64 = 2_000;
-/// Maximum number of bytes of changes that one member may cause in a burst (R21): two full sets, so that the first set after a restart is not delayed.
+/// Maximum size in bytes of a burst of value changes from one member (R21): two full sets, so that the first set after a restart is not delayed.
 pub const VALUES_BURST: u64 = 32 * 1024;
 /// Fixed overhead in bytes charged per change, for announcements, requests, the signature and packet headers (R21).
 pub const VALUES_CHANGE: usize = 768;
@@ -214,7 +214,7 @@ pub const VALUES_ASKED_PER_PEER: usize = 8;
 pub const VALUES_SOURCES_MAX: usize = 4;
 /// Time for which no values are requested from a peer that failed to send a set it announced (R22).
 pub const VALUES_MUTE: Duration = Duration::from_secs(10);
-/// Maximum number of bytes queued for a peer on the last lane when a set is added (R22), which bounds the delay for records on that lane. Large enough for all the sets that a peer requests at a time, whatever their size.
+/// Maximum number of bytes queued for a peer on the last lane when a value set is added (R22), which bounds the delay for records on that lane. Large enough for all the sets that a peer requests at a time, whatever their size.
 pub const VALUES_LANE_MAX: usize = VALUES_ASKED_PER_PEER * VALUES_MAX;
 /// Budget in bytes per second for syncing values with peers (R22): about one sync every 10 s.
 pub const VALUES_WALK_RATE: u64 = 300;

@@ -30,7 +30,7 @@ pub struct NetworkParams {
     pub epsilon_ppm: u32,
     /// Deployment environment.
     pub preset: Preset,
-    /// Longest pause for which a healthy member is not reported down, in milliseconds (R4).
+    /// Longest pause that a healthy member can survive without being reported down, in milliseconds (R4).
     pub patience_ms: u32,
     /// Lease duration of a note, in seconds (R9).
     pub lease_s: u32,
@@ -171,12 +171,12 @@ impl NetworkParams {
         *self == Self { patience_ms: self.patience_ms, ..*former }
     }
 
-    /// Returns the longest pause for which a healthy member is not reported down (R4).
+    /// Returns the longest pause that a healthy member can survive without being reported down (R4).
     pub fn patience(&self) -> Duration {
         Duration::from_millis(self.patience_ms.into())
     }
 
-    /// Returns the time that an accused member has to rebut (R4). A member that is accused at the start of a pause as long as the patience still has one push time left for its rebuttal.
+    /// Returns the time that an accused member has to rebut (R4). A member that pauses for the full patience after being accused still has one push time left to rebut.
     pub fn rebuttal_timeout(&self) -> Duration {
         self.patience() + push_time(self.members, self.preset)
     }
@@ -192,9 +192,11 @@ impl NetworkParams {
         self.rings / 2
     }
 
-    /// Returns the number of Byzantine members that are unable to hide a crash among `members` live members, except with probability ε (R17).
+    /// Returns the largest number of Byzantine members that can hide a crash among `members` live members with probability at most ε (R17).
     pub fn tolerated_byzantine(&self, members: u32) -> u32 {
-        tolerated_byzantine(members, epsilon(self.epsilon_ppm), |liars| self.risk_with(members, liars))
+        tolerated_byzantine(members, epsilon(self.epsilon_ppm), |attackers| {
+            self.risk_with(members, attackers)
+        })
     }
 
     /// Returns an upper bound on the probability that `byzantine` out of `members` members can hide the crash of some correct member (R17).
@@ -223,7 +225,7 @@ impl NetworkParams {
 
 /// Number of Byzantine members tolerated by clusters of five or more, even if it exceeds the fraction p (R17).
 const SMALL_CLUSTER_BYZANTINE: u32 = 2;
-/// Minimum network size used to choose k. Smaller networks disable fewer rings instead: four members would need 99 rings to disable t.
+/// Minimum network size used to choose k. Smaller networks disable fewer rings instead: four members would need 99 rings before t of them could be disabled.
 const SIZED_FOR_MIN: u32 = 7;
 
 /// Limits the number of rings that a member may disable (R3).
@@ -274,7 +276,7 @@ pub fn rings_for(members: u32, byzantine_ppm: u32, epsilon_ppm: u32) -> Result<u
         .step_by(2)
         .find(|rings| risk(*rings, byzantine_count(sized_for, byzantine_ppm)) <= epsilon)
         .ok_or_else(|| {
-            let max = tolerated_byzantine(sized_for, epsilon, |liars| risk(RINGS_MAX, liars.into()));
+            let max = tolerated_byzantine(sized_for, epsilon, |attackers| risk(RINGS_MAX, attackers.into()));
             ParamsError::TooManyByzantine { members: sized_for, max }
         })
 }
@@ -282,7 +284,7 @@ pub fn rings_for(members: u32, byzantine_ppm: u32, epsilon_ppm: u32) -> Result<u
 /// Maximum number of rings, limited by the size of a ring mask.
 const RINGS_MAX: u8 = 255;
 
-/// Returns how many of `members` may be Byzantine, which is at least one.
+/// Returns how many of `members` may be Byzantine (at least one).
 fn byzantine_count(members: u32, byzantine_ppm: u32) -> f64 {
     (f64::from(members) * f64::from(byzantine_ppm) / 1e6).max(1.0)
 }
@@ -299,7 +301,7 @@ fn tolerated_byzantine(members: u32, epsilon: f64, risk: impl Fn(u32) -> f64) ->
 
 /// Computes [`NetworkParams::risk`] for `byzantine` attackers when members disable up to `disabled` rings.
 ///
-/// Ids are random, so on each ring every other member is equally likely to be the predecessor. A replacement changes the predecessor of at most k members for the departure and k for the join, and the newcomer has its own k predecessors. That makes 2k + 1 trials.
+/// Ids are random, so on each ring every other member is equally likely to be the predecessor. Replacing a member adds 2k + 1 trials: the departure and the join each change the predecessor of at most k members, and the newcomer is one more.
 fn risk(rings: u8, disabled: u8, members: u32, byzantine: f64, replaced: u32) -> f64 {
     let share = byzantine / f64::from(members.max(2) - 1);
     if share > 0.5 {
@@ -413,13 +415,13 @@ impl Timings {
 /// Values derived from the network parameters and the preset. Used by members, the simulator and the calculator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Params {
-    /// Longest pause for which a healthy member is not reported down (R4).
+    /// Longest pause that a healthy member can survive without being reported down (R4).
     pub patience: Duration,
     /// Time that an accused member has to rebut (R4). At least 2Δ.
     pub rebuttal_timeout: Duration,
     /// Time allowed for a message to reach all correct members (Δ).
     pub delta: Duration,
-    /// Time for a note accepted by one correct member to reach all correct members, even if its owner keeps their rate limits exhausted (R12). Δ/2 per hop.
+    /// Time for a note accepted by one correct member to reach all correct members, even if its owner keeps their rate limits exhausted (R12). Each hop adds Δ/2.
     pub note_spread: Duration,
     /// Number of rings (k).
     pub rings: u8,
@@ -625,7 +627,7 @@ mod tests {
     }
 
     #[test]
-    fn r17_default_network_tolerates_one_attacker_from_three_members_and_two_from_five() {
+    fn r17_small_clusters_tolerate_one_or_two_attackers() {
         let network =
             NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default()).expect("default spec is valid");
         let params = Params::derive(&network);
@@ -677,7 +679,7 @@ mod tests {
     }
 
     #[test]
-    fn r4_rebuttal_has_one_push_time_after_longest_pause() {
+    fn r4_rebuttal_timeout_is_patience_plus_push_time() {
         for preset in [Preset::Local, Preset::Lan, Preset::Wan] {
             for members in [1, 4, 100, 1_000, 100_000, u32::MAX] {
                 let (push, min) = (push_time(members, preset), min_patience(members, preset));

@@ -38,7 +38,7 @@ impl Persistence {
         self.ceilings.remove(&sequence)
     }
 
-    /// Schedules a snapshot for as soon as there is a new record.
+    /// Requests a snapshot as soon as there is a new record.
     pub(crate) fn save_soon(&mut self, now: Mono) {
         self.next = now;
     }

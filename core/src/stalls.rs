@@ -16,7 +16,7 @@ impl Stalls {
         Self { counted_to: now, was_late: false }
     }
 
-    /// Returns how long the event loop may have been stalled, if the delay is significant. The loop last ran at `last` and was due to run at `expected`. The stall may have begun at any point in between, so that interval is included. If the loop is late repeatedly, only the delay counts, because accusations would otherwise never age.
+    /// Returns how long the event loop may have been stalled, if the delay is significant. The loop last ran at `last` and was due to run at `expected`. The stall may have begun at any point in between, so that interval is included. If the loop is late repeatedly, only the time since `expected` counts, because accusations would otherwise never age.
     pub(crate) fn loop_stall(
         &mut self,
         last: Mono,
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn r4_time_before_late_timer_counts_unless_always_late() {
+    fn r4_stall_includes_idle_time_unless_repeatedly_late() {
         let at = |ms: u64| Mono(ms * 1_000_000);
         let ms = Duration::from_millis;
         let mut stalls = Stalls::new(at(0));

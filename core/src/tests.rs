@@ -1,4 +1,4 @@
-//! Checks that this version's encodings match the examples in WIRE.md byte for byte. Any change breaks compatibility with the members of a running network.
+//! Checks that this version's encodings match the examples in WIRE.md byte for byte. Any change breaks compatibility with deployed members.
 
 use crate::{
     codes::{HASH_BUCKET, HASH_LEAF, HASH_RING},
@@ -129,8 +129,8 @@ impl Records {
         let accusation = Bundle { accusations: vec![self.accusation.signed().bytes()], ..bundle(OTHER) };
         let want =
             Want { id, epoch: EPOCH, note: [9; 8], certificate: false, accusations: Some(vec![[8; 4]]) };
-        let ask = WalkRequest { nodes: vec![(Prefix::ROOT, short), (Prefix::of(&OTHER, 3), short)] };
-        let tell = WalkResponse {
+        let request = WalkRequest { nodes: vec![(Prefix::ROOT, short), (Prefix::of(&OTHER, 3), short)] };
+        let response = WalkResponse {
             nodes: vec![
                 (Prefix::ROOT, RemoteNode::Inner(Box::new([short; 16]))),
                 (Prefix::of(&OTHER, 1), RemoteNode::Same),
@@ -143,8 +143,8 @@ impl Records {
             ("frame records", Frame::Records(vec![note, accusation])),
             ("frame announce", Frame::Announce(vec![summary])),
             ("frame want", Frame::Want(vec![want])),
-            ("frame walk-ask", Frame::Ask(ask.clone())),
-            ("frame walk-tell", Frame::Tell(tell.clone())),
+            ("frame walk-ask", Frame::Ask(request.clone())),
+            ("frame walk-tell", Frame::Tell(response.clone())),
             ("frame redirect", Frame::Redirect(vec![summary])),
             ("frame clock", Frame::Clock(EPOCH)),
             ("frame clock-ask", Frame::ClockAsk),
@@ -159,8 +159,8 @@ impl Records {
             ("frame values-announce", Frame::ValuesAnnounce(vec![advertised])),
             ("frame values-want", Frame::ValuesWant(vec![advertised])),
             ("frame values", Frame::Values(self.values.change_since(EPOCH))),
-            ("frame values-ask", Frame::ValuesAsk(ask)),
-            ("frame values-tell", Frame::ValuesTell(tell)),
+            ("frame values-ask", Frame::ValuesAsk(request)),
+            ("frame values-tell", Frame::ValuesTell(response)),
         ];
         let mut all: Vec<_> = frames.iter().map(|(name, frame)| (*name, frame.encode())).collect();
         assert!(
@@ -213,10 +213,6 @@ fn encodings_match_wire_spec() {
     let mismatches = all.into_iter().filter(|(name, bytes)| examples.remove(name).as_ref() != Some(bytes));
     let mismatches: Vec<String> =
         mismatches.map(|(name, bytes)| format!("{name}: {}", HEXLOWER.encode(&bytes))).collect();
-    assert!(
-        mismatches.is_empty(),
-        "encodings missing from or different in WIRE.md:\n{}",
-        mismatches.join("\n")
-    );
+    assert!(mismatches.is_empty(), "encodings that do not match WIRE.md:\n{}", mismatches.join("\n"));
     assert!(examples.is_empty(), "examples in WIRE.md without a matching encoding: {:?}", examples.keys());
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct Mono(pub u64);
 
 impl Mono {
-    /// A time in the infinite future.
+    /// A time that is never reached.
     pub const NEVER: Self = Self(u64::MAX);
 
     /// Returns the time elapsed since `earlier`, or zero if `earlier` is later than `self`.

@@ -18,7 +18,7 @@ use alloc::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BadSignature;
 
-/// The trusted root, the signature verifier, and the interner through which members in one process share identical records.
+/// The trusted root, the signature verifier, and the interner that deduplicates records across the members in a process.
 #[derive(Debug)]
 pub(crate) struct Trust {
     network: NetworkParams,
@@ -65,7 +65,7 @@ impl Trust {
         self.check(certificate.der(), |trust| certificate.verify(&trust.root, &*trust.verifier))
     }
 
-    /// Verifies a revocation list and returns the root to trust from then on (R14). Returns `None` if the list must be ignored through no fault of the sender: it was signed by the former root, or its root requires a later version.
+    /// Verifies a revocation list and returns the root to trust from then on (R14). Returns `None` if the list must be ignored without blaming the sender: it was signed by the former root, or its root requires a newer version.
     ///
     /// # Errors
     /// Fails if the list was not signed by the trusted root, its successor or the former root.
@@ -111,7 +111,6 @@ impl Trust {
         (self.checked, self.failed)
     }
 
-    /// Returns the number of cached invalid signatures.
     pub(crate) fn cached_failures(&self) -> usize {
         self.bad.order.len()
     }

@@ -83,7 +83,7 @@ fn large_trie_matches_brute_force() {
     let (ids, mut trie, mut model) = (ids(), Trie::new(), BTreeMap::new());
     for round in 0..8 {
         for i in subset(round) {
-            // The last rounds remove leaves, so that inner nodes collapse into runs.
+            // Later rounds remove leaves, so that inner nodes collapse into runs.
             let leaf = (round < 4).then_some([round as u8; 32]);
             trie.set(&ids, i, leaf);
             match leaf {

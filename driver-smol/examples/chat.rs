@@ -5,7 +5,6 @@ use smol::stream::StreamExt;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// The next input to handle.
 enum Input {
     Line(Option<std::io::Result<String>>),
     Broadcast(Option<Broadcast>),
@@ -36,7 +35,7 @@ async fn chat() -> Result<(), Error> {
             Input::Line(Some(line)) => _ = me.broadcast(line?).await?,
             Input::Line(None) => return Ok(me.leave().await?),
             Input::Broadcast(Some(Broadcast::Message { author, body, .. })) => {
-                // Replace control characters, so that peers cannot control the terminal.
+                // Replace control characters, so that peers cannot inject escape sequences.
                 let line = String::from_utf8_lossy(&body).replace(char::is_control, "?");
                 println!("{}: {line}", name_of(&me, author).await?);
             }

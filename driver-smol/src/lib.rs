@@ -126,7 +126,7 @@ impl Socket for SmolSocket {
         self.0.writable().await
     }
 
-    // The socket is non-blocking, so attempting the read is cheaper than checking possibly stale readiness.
+    // The socket is non-blocking, so attempting the read is cheaper than checking a readiness flag that may be stale.
     fn try_receive(&mut self, into: &mut ReadBuffer) -> io::Result<()> {
         self.1.receive(self.0.get_ref(), into)
     }

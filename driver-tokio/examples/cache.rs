@@ -6,7 +6,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Maximum number of entries. A limit is needed because peers control how much data arrives.
+/// Maximum number of entries. A limit is needed because the data comes from untrusted peers.
 const ENTRIES_MAX: usize = 100_000;
 
 #[derive(Clone, Default)]
@@ -48,7 +48,7 @@ impl Shard {
 async fn request_owner(me: &Client, key: &str, text: String) -> Result<String, Error> {
     let owner = me.owner(key).await?.ok_or("no live members")?;
     let reply = me.request(owner.id, text).await?;
-    // Replace control characters, so that peers cannot control the terminal.
+    // Replace control characters, so that peers cannot inject escape sequences.
     let reply = String::from_utf8_lossy(&reply).replace(char::is_control, "?");
     Ok(format!("{reply} (from {})", owner.id.short()))
 }

@@ -10,7 +10,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .on_request(|context, _| async move { Ok(format!("hello {}", context.from)) })
         .start()
         .await
-        .map_err(|error| error.to_string())?; // the message suggests a fix
+        .map_err(|error| error.to_string())?; // the error message suggests a fix
     let mut events = me.events();
     println!("waiting for peers");
     me.joined().await?;

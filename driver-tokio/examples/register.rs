@@ -6,10 +6,10 @@ use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Maximum number of keys. A limit is needed because peers control how much data arrives.
+/// Maximum number of keys. A limit is needed because the data comes from untrusted peers.
 const KEYS_MAX: usize = 10_000;
 
-/// Lamport timestamp and author of a write, which together order all writes.
+/// Lamport timestamp and author of a write, which together define a total order on writes.
 type Stamp = (u64, MemberId);
 
 #[derive(Clone, Default)]
@@ -28,7 +28,7 @@ impl Register {
         let stamp = (time.parse().ok()?, author.parse().ok()?);
         let mut entries = self.entries();
         if entries.get(key).map_or(entries.len() < KEYS_MAX, |(stored, _)| *stored < stamp) {
-            // Replace control characters, so that peers cannot control the terminal.
+            // Replace control characters, so that peers cannot inject escape sequences.
             entries.insert(key.to_owned(), (stamp, value.replace(char::is_control, "?")));
         }
         Some(())

@@ -1,4 +1,4 @@
-// A web service built on axum. Run `web DIR ADDR:PORT`. Any instance can serve a request, by forwarding it to the member that owns the visitor's counter.
+// A web service built on axum. Run `web DIR ADDR:PORT`. Any instance can serve a request by forwarding it to the member that owns the visitor's counter.
 //   curl http://127.0.0.1:8080/visit/alice    curl http://127.0.0.1:8080/members
 use axum::extract::{Path, State};
 use axum::{Json, Router, http::StatusCode, routing::get};

@@ -34,7 +34,6 @@ enum Message {
     Kill,
 }
 
-/// A message and its sender.
 type Envelope = (MemberId, Message);
 
 /// In-memory transport that tracks the running members and the links between them.

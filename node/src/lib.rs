@@ -19,13 +19,15 @@
 //!
 //! | module | contents | I/O |
 //! |---|---|---|
-//! | [`limits`] | every limit of this crate with its rationale, and rate limiters | none |
+//! | [`limits`] | resource limits with their rationale, and rate limiters | none |
 //! | [`pki`] | identities, invites and certificate issuance | none |
 //! | [`store`] | a member's directory: identity, epochs, last view and wills | files; UDP for wills |
 //! | [`enrol`] | obtaining an identity from a CA, or in an open network | blocking HTTPS, files |
 //! | `ca` (feature `ca`) | the certificate authority, with its database and server | files, TCP |
 //! | `client`, `driver` (feature `client`) | the async API and its event loop, for any runtime | UDP, files, DNS |
 //! | `testing` (features `ca` and `client`) | an in-process network for application tests | as `driver` |
+//!
+//! The feature `metrics` adds Prometheus metrics. The feature `fault-injection` adds hooks that violate the protocol, for tests and demonstrations.
 //!
 //! # Delivery guarantees
 //!

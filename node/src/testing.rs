@@ -44,7 +44,7 @@ macro_rules! networks_for {
     };
 }
 
-/// Minimum network size that test parameters are derived for.
+/// Lower bound on the network size used to derive the test network's parameters.
 const MEMBERS_MIN: u32 = 8;
 /// Lifetime of the invite used to enrol the members.
 const INVITE_LIFETIME: Duration = Duration::from_secs(600);
@@ -109,7 +109,6 @@ pub async fn network<R: Runtime>(
     Ok(Network { members, ca, _dir: dir })
 }
 
-/// Waits until all members see each other.
 async fn wait_for_convergence(runtime: &impl Runtime, members: &[Client]) -> Result<(), NetworkError> {
     let count = members.len();
     let waits =

@@ -1,4 +1,4 @@
-//! Measures the CPU cost of links and signatures on this machine, which provides most of the table in `sim/src/world/cpu.rs`.
+//! Measures the CPU cost of links and signatures on this machine. The results supply most of the cost table in `sim/src/world/cpu.rs`.
 //!
 //! Run with `cargo bench -p ifrit-sim --bench cpu`. Two members communicate over QUIC and TLS in a single thread. Operating system overhead is not included.
 

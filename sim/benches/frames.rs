@@ -31,7 +31,7 @@ use ifrit_core::{Event, Lane};
 use ifrit_sim::wire::{Bundle, records};
 use std::time::Duration;
 
-/// Number of full bursts that the peer sends. Makes each run long enough for a clock with a resolution of a few milliseconds.
+/// Number of full bursts that the peer sends. Chosen so that each run is long enough to measure on a clock with a resolution of a few milliseconds.
 const BURSTS: usize = 10;
 /// Number of new members introduced to the victim.
 const NEWCOMERS: u32 = 1000;

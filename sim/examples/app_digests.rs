@@ -49,7 +49,7 @@ async fn service<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> 
                     return;
                 }
             }
-            // The digest covers the outcome.
+            // Ignore the result, which is already reflected in the packet digest.
             let _ = stream.finish().await;
         });
     let member = builder.start().await?;
@@ -71,7 +71,9 @@ fn requests(net: &mut Network, members: &[Client]) {
         assert!(me.request_with(peer, "late", Duration::from_millis(10)).await.is_err());
         assert!(tokio::time::timeout(Duration::from_millis(10), me.request(peer, "dropped")).await.is_err());
         me.request(me.id(), "local").await.expect("the local handler responds");
-        me.request_addr(members[2].local_addr(), "by address").await.expect("a member is there");
+        me.request_addr(members[2].local_addr(), "by address")
+            .await
+            .expect("a member listens at this address");
         assert!(me.request_addr_with(([10, 0, 0, 99], 7000).into(), "", SECOND).await.is_err());
         me.ping(peer, SECOND * 10).await.expect("the peer responds");
     });
@@ -82,16 +84,16 @@ fn streams(net: &mut Network, members: &[Client]) {
         let open = || members[0].open_stream(members[1].id());
         let mut stream = open().await.expect("the peer is reachable");
         for len in [0, 10, 70_000, 600_000] {
-            stream.send(payload(len)).await.expect("the peer reads");
+            stream.send(payload(len)).await.expect("send succeeds");
             assert_eq!(stream.recv().await, Ok(Some(payload(len))));
         }
-        stream.finish().await.expect("the peer reads");
+        stream.finish().await.expect("stream finishes cleanly");
         assert_eq!(stream.recv().await, Ok(None));
 
         let mut stream = open().await.expect("the peer is reachable");
-        stream.send("reset").await.expect("the peer reads");
+        stream.send("reset").await.expect("send succeeds");
         assert!(stream.recv().await.is_err());
-        open().await.expect("the peer is reachable").send("dropped").await.expect("the peer reads");
+        open().await.expect("the peer is reachable").send("dropped").await.expect("send succeeds");
     });
 }
 

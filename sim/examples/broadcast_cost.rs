@@ -12,7 +12,7 @@ use std::time::Duration;
 const MEMBERS: usize = 100;
 /// Number of broadcasts of each size.
 const COUNT: u32 = 5;
-/// Time allowed per broadcast. Longer than a round of pings, which members use to send reminders.
+/// Time allowed per broadcast. Exceeds one ping round, because broadcast tips are piggybacked on pings.
 const SPAN: Duration = Duration::from_secs(12);
 const SIZES: [usize; 3] = [200, 1024, 64 * 1024];
 

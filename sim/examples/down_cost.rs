@@ -6,8 +6,8 @@ use ifrit_sim::{Setup, World};
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Time for which members are down before the measurement starts. The measurement lasts for `SPAN`.
-const AFTER: Duration = Duration::from_secs(300);
+/// Delay between the crashes and the start of the measurement, which lasts for `SPAN`.
+const WARM_UP: Duration = Duration::from_secs(300);
 const SPAN: Duration = Duration::from_secs(120);
 
 /// Measures the traffic in bytes per second per live member.
@@ -27,7 +27,7 @@ fn down(setup: Setup, down: usize) {
     for member in 0..down {
         world.crash(members - 1 - member);
     }
-    world.run_for(AFTER);
+    world.run_for(WARM_UP);
     control.run_for(SECOND * 10);
     let (with, without) = (traffic(&mut world), traffic(&mut control));
     println!("{down:>4} of {members:<4} down, {stack:?}: {with} B/s per live member, {:+}", with - without);

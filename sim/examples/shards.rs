@@ -22,7 +22,6 @@ const KEYS: [&str; 8] = ["ant", "bee", "cat", "dog", "eel", "fox", "gnu", "hen"]
 /// Number of times each member increments each key.
 const INCREMENTS: u64 = 100;
 
-/// The counters stored on one member.
 #[derive(Clone, Default)]
 struct Counters(Arc<Mutex<BTreeMap<String, u64>>>);
 

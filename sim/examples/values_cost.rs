@@ -13,7 +13,6 @@ fn sent(world: &World) -> u64 {
     (0..world.len()).map(|member| world.sent(member)).sum()
 }
 
-/// Publishes a value and prints its cost.
 fn publish(world: &mut World, owner: usize, label: &str, bytes: usize, idle: u64) {
     let (before, since) = (sent(world), world.now());
     world.publish(owner, &format!("key/{bytes}"), Some(&vec![7; bytes]));

@@ -18,7 +18,7 @@
 //! | [`adversary`] | Byzantine strategies |
 //! | [`invariant`] | properties that must hold in every run, and the flaws that they cover |
 //! | [`trace`] | recordings of runs, for reports and replay |
-//! | [`app`] | your service on real nodes, in virtual time |
+//! | [`app`] | a harness that runs your service on real nodes, in virtual time |
 //! | [`search`] | the search for new attacks |
 //! | [`wire`] | frame encoding, for attackers and tests |
 //!
@@ -46,10 +46,10 @@
 //! # Ok::<(), ifrit_sim::scenario::Error>(())
 //! ```
 //!
-//! A run fails if an expectation is not met or an invariant is violated. `ifrit-sim shrink FILE --seed N` then writes a minimised scenario that fails in the same way. Add it to `../tests/regressions/`.
+//! A run fails if an expectation is not met or an invariant is violated. `ifrit-sim shrink FILE --seed N` then writes a minimised scenario that fails in the same way. Add it to `tests/regressions/`.
 //!
 //! # Add a strategy
-//! Create a file in `src/adversary/strategies/` that defines a `STRATEGY`, and add it to [`STRATEGIES`](adversary::STRATEGIES). A strategy creates an [`Interceptor`](world::Interceptor), which can inspect and modify the messages that its member sends and receives, and can inject messages signed with the member's key. Begin the file with the attacker's goal and the rule that defeats the attack. Test that the strategy actually attacks, because an inert strategy proves nothing.
+//! Create a file in `sim/src/adversary/strategies/` that defines a `STRATEGY`, and add it to [`STRATEGIES`](adversary::STRATEGIES). A strategy creates an [`Interceptor`](world::Interceptor), which can inspect and modify the messages that its member sends and receives, and can inject messages signed with the member's key. Begin the file with the attacker's goal and the rule that defeats the attack. Test that the strategy actually attacks, because an inert strategy proves nothing.
 //!
 //! # Search for attacks
 //! `ifrit-sim search` explores the messages that a few Byzantine members can send until a correct member is removed. Run it after every change to a rule about notes, accusations or their ages:
@@ -101,7 +101,7 @@
 //! ```
 //!
 //! # Add an invariant
-//! Create a file in `src/invariant/` with a type that implements [`Invariant`](invariant::Invariant), and add it to [`all`](invariant::all). The invariant receives a [`Snapshot`](world::Snapshot) on every notification, every virtual second, and at the end of the run. Check incrementally, because runs have up to 10⁴ members. To show that the invariant can fail, plant a bug that it catches (`core/src/planted.rs`).
+//! Create a file in `sim/src/invariant/` with a type that implements [`Invariant`](invariant::Invariant), and add it to [`all`](invariant::all). The invariant receives a [`Snapshot`](world::Snapshot) on every notification, every virtual second, and at the end of the run. Check incrementally, because runs have up to 10⁴ members. To show that the invariant can fail, plant a bug that it catches (`core/src/planted.rs`).
 //!
 //! # Test your service
 //! [`app`] runs your service in virtual time. Handlers, requests, streams and events work as they do with `ifrit-tokio`. `examples/shards.rs` uses it to find a bug in a sharded service.

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn decisions_are_pure_function_of_all_inputs() {
+    fn decision_is_deterministic_and_depends_on_every_input() {
         let bits =
             |seed, class, source, destination, n| CounterRng::new(seed).bits(class, source, destination, n);
         let one = bits(1, Decision::Loss, 2, 3, 4);

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-/// Long enough for a crashed member to be reported down.
+/// A delay long enough for a crashed member to be reported down.
 const SETTLE_TIME: Duration = Duration::from_secs(20);
 
 async fn echo<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {

@@ -68,11 +68,10 @@ fn full_nodes_are_deterministic_across_processes() {
     let exe = std::env::current_exe().expect("path of the test binary is available");
     let other =
         Command::new(exe).args([name, "--exact", "--nocapture"]).env("IFRIT_SIM_DIGEST", "1").output();
-    let printed = String::from_utf8(other.expect("child process starts").stdout).expect("text");
+    let printed = String::from_utf8(other.expect("child process starts").stdout).expect("output is UTF-8");
     assert!(printed.contains(&format!("digest={mine:016x}")), "{printed}");
 }
 
-/// The link model produces about the same traffic as the real stack.
 #[test]
 fn link_model_traffic_matches_full_nodes() {
     for loss_ppm in [0, 100_000] {

@@ -27,7 +27,7 @@ impl Net {
     fn set_gossip(&mut self, number: u32) {
         let content = Some(number.to_be_bytes().to_vec().into());
         let set = self.world.with_node(0, |node, now| node.set_gossip(now, content));
-        set.expect("member is running").expect("small");
+        set.expect("member is running").expect("content is within the size limit");
     }
 
     /// Runs for one Δ, which is long enough for one ring's turn, including the replies.
@@ -72,7 +72,7 @@ impl Net {
         self.sides().into_keys().collect()
     }
 
-    /// Runs turns until `all` members have received `content`.
+    /// Runs turns until `content` has reached the number of members given by `all`.
     fn until_all_have(&mut self, content: u32, all: usize) {
         for _ in 0..60 {
             if self.received.keys().filter(|(_, number)| *number == content).count() == all {
@@ -118,7 +118,7 @@ fn gossip_reaches_ring_neighbours_once_per_turn() {
     assert!(
         neighbours.iter().all(|(member, times)| got[member] >= *times) && sum(&got) <= sum(&neighbours) + 2
     );
-    assert_eq!(net.received, net.replies, "every delivery should get a reply without loss");
+    assert_eq!(net.received, net.replies, "with no loss, every delivery should get a reply");
     let cleared = net.received.clone();
     for _ in 0..rings {
         net.turn();
@@ -134,7 +134,7 @@ fn gossip_continues_under_loss_partition_and_restart() {
     let (all, last) = (neighbours.len(), *neighbours.last().expect("member 0 has neighbours"));
     net.set_gossip(1);
     net.until_all_have(1, all);
-    // A partitioned member receives nothing, and gets the current content after the heal.
+    // A partitioned member receives nothing, and gets the current content once the partition heals.
     net.world.partition(&[vec![last]], false);
     net.turn();
     net.turn();

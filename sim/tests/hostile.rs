@@ -61,7 +61,7 @@ fn spin_checked(members: usize, seed: u64, rings: u8) -> Setup {
 }
 
 #[test]
-fn section3_wake_at_deadline_makes_progress_when_alone() {
+fn lone_member_does_not_spin() {
     let mut world = World::converged(spin_checked(1, 1, 3));
     let before = world.events_handled();
     world.run_for(SECOND * 3600);
@@ -75,7 +75,7 @@ fn section3_wake_at_deadline_makes_progress_when_alone() {
 
 /// R6: a sole survivor accuses on all 51 rings at once, which exceeds the signing budget of one event. The remaining accusations stay pending only until three are valid.
 #[test]
-fn r6_accusations_over_signing_budget_do_not_spin() {
+fn r6_exceeding_signing_budget_does_not_cause_spinning() {
     let mut world = World::converged(spin_checked(3, 2, 51));
     for node in [1, 2] {
         world.crash(node);
@@ -94,7 +94,7 @@ fn r6_accusations_over_signing_budget_do_not_spin() {
 }
 
 #[test]
-fn section3_wake_at_deadline_makes_progress_under_churn() {
+fn members_do_not_spin_under_churn() {
     let mut world = World::converged(spin_checked(12, 3, 5));
     world.crash(3);
     world.converge_within(SECOND * 30);
@@ -111,7 +111,7 @@ fn section3_wake_at_deadline_makes_progress_under_churn() {
     world.converge_within(SECOND * 60);
 }
 
-/// R16: a remembered contact without an address cannot respond, so joining does not wait for it. R5: a missing link counts as a failed ping, so that member still goes Down when it crashes.
+/// R16: a remembered contact without an address cannot respond, so joining does not wait for it. R5: a missing link counts as a failed ping, so that member is still declared down when it crashes.
 #[test]
 fn r16_contact_without_address_does_not_block_joining() {
     let mut world = World::converged(spin_checked(4, 5, 3));
@@ -124,7 +124,7 @@ fn r16_contact_without_address_does_not_block_joining() {
     world.converge_within(SECOND * 60);
 }
 
-/// R5: a member without an address maintains the links to its monitors itself.
+/// R5: a member without an address stays linked to its monitors by dialling them.
 #[test]
 fn r5_member_without_address_stays_live() {
     let mut world = World::converged(spin_checked(9, 6, 5));

@@ -109,7 +109,7 @@ struct StreamPair {
     bytes: Vec<u8>,
     written: usize,
     received: Vec<u8>,
-    /// The error with which the stream ended, for each end.
+    /// The error that terminated the stream, as seen by each end.
     errors: [Option<StreamError>; 2],
 }
 

@@ -18,7 +18,7 @@ const PREFIX: usize = 1 + 4 + 8;
 const EVENT: u8 = 2;
 const CHECK: u8 = 4;
 
-/// The traces of all members, and the verifier of their signatures.
+/// The traces of all members, and the signature verifier.
 type Run = (Vec<(usize, Vec<u8>)>, Arc<dyn Verifier>);
 
 /// Records a run in which members join, one crashes and restarts, and one leaves.
@@ -37,7 +37,6 @@ fn eventful<const WAITING_MAX: usize>(members: usize, crypto: Crypto) -> Run {
     (take_traces(), verifier)
 }
 
-/// Returns the longest trace.
 fn longest(traces: &[(usize, Vec<u8>)]) -> &Vec<u8> {
     traces.iter().map(|(_, trace)| trace).max_by_key(|trace| trace.len()).unwrap()
 }
@@ -147,7 +146,7 @@ fn corrupted_byte_is_reported_at_its_record() {
 }
 
 #[test]
-fn modified_event_is_reported_as_readable_difference() {
+fn modified_event_produces_readable_diff() {
     let (traces, verifier) = eventful::<{ usize::MAX }>(3, Crypto::Ideal);
     let trace = longest(&traces);
     let all = records(trace);
@@ -196,7 +195,7 @@ impl Verifier for RestrictedVerifier {
 }
 
 #[test]
-fn changed_core_fails_at_first_differing_record() {
+fn diverging_replay_fails_at_first_differing_record() {
     let setup = Setup { spawn: recorded::<{ usize::MAX }>, crypto: Crypto::Real, ..Setup::new(3, 1) };
     let mut world = World::bootstrapped(setup.rings(3));
     world.run_for(SECOND);

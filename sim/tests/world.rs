@@ -1,4 +1,4 @@
-//! Tests the world with a toy state machine in place of the core: time, loss, partitions, and link setup and teardown.
+//! Tests of the simulator itself, using a toy state machine instead of the protocol: time, loss, partitions, and link setup and teardown.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 use ifrit_core::{

@@ -33,9 +33,9 @@ fn resource_usage() -> (usize, String, String) {
 
 fn identities() -> [Identity; 2] {
     let begin = Wall(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64);
-    let wish = NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
+    let spec = NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
     let network = NetworkId(generate_key().scalar());
-    let ca = Authority::create(generate_key(), network, &wish, begin, begin + HOUR * 24).unwrap();
+    let ca = Authority::create(generate_key(), network, &spec, begin, begin + HOUR * 24).unwrap();
     [2, 3].map(|serial| {
         let (key, id) = (generate_key(), MemberId(generate_key().scalar()));
         let certificate = ca.issue(&key.public_key(), id, begin, begin + HOUR * 24, serial);
@@ -43,7 +43,7 @@ fn identities() -> [Identity; 2] {
     })
 }
 
-async fn measure_stop<R: Runtime>(runtime: R, dir: &std::path::Path, server: &Client) {
+async fn run_cycle<R: Runtime>(runtime: R, dir: &std::path::Path, server: &Client) {
     let builder = Builder::new(runtime).data_dir(dir).seed_addr(server.local_addr());
     let member = builder.start().await.unwrap();
     member.joined().await.unwrap();
@@ -60,7 +60,7 @@ async fn measure<R: Runtime>(name: &str, runtime: R, starts: usize, tasks: impl 
     second.save(dir.path()).unwrap();
     let began = Instant::now();
     for start in 1..=starts {
-        measure_stop(runtime.clone(), dir.path(), &server).await;
+        run_cycle(runtime.clone(), dir.path(), &server).await;
         if start % (starts / 10).max(1) == 0 {
             let ((files, threads, memory), tasks) = (resource_usage(), tasks());
             let elapsed = began.elapsed().as_secs_f64();
@@ -78,6 +78,6 @@ fn main() {
     let metrics = tokio.metrics();
     tokio.block_on(measure("tokio", ifrit_tokio::Tokio, starts, move || metrics.num_alive_tasks()));
     drop(tokio);
-    // smol does not expose a task count, but a leaked task would show up as a leaked socket or memory.
+    // smol does not expose a task count, but a leaked task would show up as a socket or memory leak.
     smol::block_on(measure("smol", ifrit_smol::Smol, starts, || 0));
 }

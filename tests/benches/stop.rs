@@ -24,15 +24,15 @@ const STREAMS: usize = 8;
 const REQUESTS: usize = 64;
 /// Size of a stream message in bytes.
 const MESSAGE: usize = 64 * 1024;
-/// Number of bytes that must be received before stopping, to ensure that the member is under full load.
+/// Number of bytes that must be received before the member is stopped, to ensure that it is under full load.
 const WARM_UP_BYTES: u64 = 32 * 1024 * 1024;
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn identities() -> [Identity; 2] {
     let begin = Wall(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64);
-    let wish = NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
+    let spec = NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
     let network = NetworkId(generate_key().scalar());
-    let ca = Authority::create(generate_key(), network, &wish, begin, begin + HOUR).unwrap();
+    let ca = Authority::create(generate_key(), network, &spec, begin, begin + HOUR).unwrap();
     [2, 3].map(|serial| {
         let (key, id) = (generate_key(), MemberId(generate_key().scalar()));
         let certificate = ca.issue(&key.public_key(), id, begin, begin + HOUR, serial);
@@ -76,7 +76,7 @@ fn load<R: Runtime>(runtime: &R, from: &Client, to: MemberId) {
     }
 }
 
-async fn measure_stop<R: Runtime>(runtime: &R) -> Duration {
+async fn run_cycle<R: Runtime>(runtime: &R) -> Duration {
     let [first, second] = identities();
     let peer = start(runtime, first, None).await;
     let target = start(runtime, second, Some(&peer)).await;
@@ -96,7 +96,7 @@ async fn measure_stop<R: Runtime>(runtime: &R) -> Duration {
 async fn measure<R: Runtime>(name: &str, runtime: R, rounds: usize) {
     let mut durations = Vec::new();
     for _ in 0..rounds {
-        durations.push(measure_stop(&runtime).await);
+        durations.push(run_cycle(&runtime).await);
     }
     durations.sort();
     println!("{name}: {rounds} stops, median {:?}, max {:?}", durations[rounds / 2], durations[rounds - 1]);

@@ -90,7 +90,7 @@ fn documentation_links_resolve() {
     assert!(seen > 10, "too few links found");
 }
 
-/// Parses the examples in core/WIRE.md or in the decoder's output into names and lines of words.
+/// Parses the examples in core/WIRE.md or in the decoder's output into their names and whitespace-separated fields.
 fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
     let blocks =
         page.split("```vector ").skip(1).filter_map(|block| block.split("\n```").next()?.split_once('\n'));
@@ -136,7 +136,7 @@ fn every_wire_tag_has_tested_example() {
     }
 }
 
-/// The decoder shares no code with Ifrit, so anything that it cannot decode is missing from core/WIRE.md.
+/// The decoder shares no code with Ifrit, so anything that it cannot decode indicates a gap in core/WIRE.md.
 #[test]
 fn independent_decoder_reads_wire_format() {
     let page = root().join("core/WIRE.md");

@@ -1,6 +1,6 @@
 //! Golden transcripts: a line-by-line log of one small network per rule.
 //!
-//! R11 and R17 have no transcript: fairness between links only shows under too much load to be readable, and the guarantee is probabilistic. `sim/tests/rules` and the scenarios cover them.
+//! R11 and R17 have no transcript: fairness between links (R11) only matters under loads that would make a transcript unreadable, and the guarantee (R17) is probabilistic. `sim/tests/rules` and the scenarios cover them.
 //!
 //! `UPDATE=1 cargo test -p ifrit-tests golden::` regenerates the transcripts. Review the diff before committing.
 
@@ -12,7 +12,6 @@ use ifrit_sim::{
 };
 use std::{fs, path::Path, time::Duration};
 
-/// Shorthand for `Duration::from_secs`.
 fn s(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
@@ -39,7 +38,7 @@ fn golden(name: &str, text: &str) {
 /// Creates a converged network of five members on three rings.
 fn five_members(seed: u64) -> World {
     let mut world = World::bootstrapped(Setup::new(5, seed).rings(3));
-    // Run for longer than 4Δ, so that no member was recently unknown or non-live (R3).
+    // Run for longer than 4Δ, so that no member counts as recently unknown or non-live (R3).
     world.run_for(s(5));
     world
 }
@@ -70,7 +69,7 @@ fn r16_join() {
 }
 
 #[test]
-fn r4_silence() {
+fn r4_silent_member_is_marked_down() {
     let mut world = five_members(1);
     let mut transcript = Transcript::new(
         &world,
@@ -104,7 +103,7 @@ fn r3_rebuttal() {
 }
 
 #[test]
-fn r3_rings() {
+fn r3_false_accusation_disables_ring() {
     let mut world = World::bootstrapped(Setup::new(7, 3).rings(5));
     world.run_for(s(2));
     let victim = 0;
@@ -112,7 +111,7 @@ fn r3_rings() {
         &world,
         "R3: a false accusation costs the accuser its ring",
         "Each valid accusation that A rebuts disables the accuser's ring. At most t rings are disabled at a time, and at most t
-         predecessors on the other t + 1 can be Byzantine. The same accusation on a disabled ring is invalid in every view.",
+         predecessors on the other t + 1 rings can be Byzantine. The same accusation on a disabled ring is invalid in every view.",
     );
     for ring in [0, 1, 0] {
         let attacker = world.along(ring, victim, -1);
@@ -125,14 +124,14 @@ fn r3_rings() {
 }
 
 #[test]
-fn r1_closest() {
+fn r1_only_closest_predecessor_may_accuse() {
     let mut world = five_members(4);
     let victim = 1;
     let attacker = world.along(0, victim, -2);
     let mut transcript = Transcript::new(
         &world,
         "R1: only the closest live predecessor may accuse",
-        "An attacker accuses B over a live member, so no member stores the accusation. B applies a more lenient check (R3), but
+        "An accusation against B skips a live member, so no member stores it. B applies a more lenient check (R3), but
          need not rebut it either: the member in between is live and not accused.",
     );
     transcript.annotate(
@@ -145,7 +144,7 @@ fn r1_closest() {
 }
 
 #[test]
-fn r2_parked() {
+fn r2_parked_accusation() {
     let mut world = World::converged(Setup::new(5, 11).rings(1));
     let (a, b) = (0, world.along(0, 0, 1));
     let attacker = world.along(0, 0, -1);
@@ -153,11 +152,11 @@ fn r2_parked() {
     let mut transcript = Transcript::new(
         &world,
         "R2: a parked accusation",
-        "An accusation over members that are accused but still live is parked: nothing depends on it, and it does not age. It
-         becomes valid when they go down, and only then does its rebuttal timeout start. An accusation over a member that is not
+        "An accusation that skips accused but still live members is parked: nothing depends on it, and it does not age. It
+         becomes valid when they go down, and only then does its rebuttal timeout start. An accusation that skips a member that is not
          accused is rejected, so two accusations can never come to depend on each other.",
     );
-    transcript.annotate(&world, &format!("{l} accuses {y} over {x}, which is not accused: rejected"));
+    transcript.annotate(&world, &format!("{l} accuses {y}, skipping {x}, which is not accused: rejected"));
     world.accuse_to_all(attacker, b, 0);
     world.run_for(s(1));
     transcript.add_accusations(&world, b);
@@ -165,7 +164,7 @@ fn r2_parked() {
     world.crash(a);
     world.crash(b);
     assert!(world.run_until_condition(s(10), |world| world.all_see(0, State::Accused)).is_some());
-    transcript.annotate(&world, &format!("{l} accuses {y} over {x}, which is accused: parked"));
+    transcript.annotate(&world, &format!("{l} accuses {y}, skipping {x}, which is accused: parked"));
     world.accuse_to_all(attacker, b, 0);
     world.run_for(s(1) / 10);
     transcript.add_accusations(&world, b);
@@ -176,7 +175,7 @@ fn r2_parked() {
 }
 
 #[test]
-fn r5_misses() {
+fn r5_missed_pings_lead_to_accusation() {
     let mut world = five_members(9);
     let mut transcript = Transcript::new(
         &world,
@@ -194,7 +193,7 @@ fn r5_misses() {
 }
 
 #[test]
-fn r6_duty() {
+fn r6_monitors_accuse_down_member() {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(5, 2).rings(3) });
     // A new member that directly precedes C on some ring.
     let newcomer = 5;
@@ -223,7 +222,7 @@ fn r6_duty() {
 }
 
 #[test]
-fn r6_hold() {
+fn r6_quarantine() {
     let mut world = World::converged(Setup::new(5, 13).rings(1));
     let crashed = 0;
     let between = world.along(0, crashed, -1);
@@ -303,7 +302,7 @@ fn r9_lease() {
 }
 
 #[test]
-fn r10_garbage() {
+fn r10_forged_rebuttal_does_not_block_genuine_one() {
     let mut world = five_members(16);
     let (victim, attacker) = (3, world.along(1, 3, -1));
     let l = letter(attacker);
@@ -426,7 +425,7 @@ fn r14_revoked() {
 }
 
 #[test]
-fn leaving() {
+fn graceful_leave() {
     let mut world = five_members(5);
     let mut transcript = Transcript::new(
         &world,
@@ -457,7 +456,7 @@ fn r15_restart() {
 }
 
 #[test]
-fn r12_two_notes() {
+fn r12_equivocation() {
     let mut world = five_members(7);
     let mut transcript = Transcript::new(
         &world,
@@ -500,7 +499,7 @@ fn r8_degraded() {
 }
 
 #[test]
-fn heal() {
+fn partition_heals() {
     let mut world = World::bootstrapped(Setup::new(6, 8).rings(3));
     world.run_for(s(2));
     let mut transcript = Transcript::new(

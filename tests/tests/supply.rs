@@ -17,7 +17,7 @@ fn tree(package: &str, features: &str) -> Vec<String> {
 
 #[test]
 fn layers_depend_only_on_lower_layers() {
-    for (package, never) in [
+    for (package, forbidden) in [
         // The core uses no clock, socket, OS randomness or higher layer.
         (
             "ifrit-core",
@@ -32,7 +32,7 @@ fn layers_depend_only_on_lower_layers() {
     ] {
         let tree = tree(package, "");
         assert_eq!(tree.first().map(String::as_str), Some(package));
-        let found: Vec<_> = never.iter().filter(|name| tree.iter().any(|line| line == *name)).collect();
+        let found: Vec<_> = forbidden.iter().filter(|name| tree.iter().any(|line| line == *name)).collect();
         assert!(found.is_empty(), "{package} links {found:?}");
     }
 }

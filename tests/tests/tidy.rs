@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-/// Maximum number of lines per file. Longer files are hard to navigate, while this limit still lets a type and its methods stay together.
+/// Maximum number of lines per file: short enough to navigate, yet long enough to keep a type and its methods together.
 const LINES_MAX: usize = 850;
 
 /// Allowed top-level entries: the directories listed in CONTRIBUTING.md and the files that tools expect there. Dotfiles are always allowed.
@@ -219,7 +219,7 @@ fn import_graph(source: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>> {
 fn no_crate_has_import_cycles() {
     let mut cycles = Vec::new();
     for source in SOURCES {
-        // One graph for the children of each module. A child may use its parent's types, which does not count as an edge.
+        // Build one graph per set of sibling modules. Imports from a parent module do not count as edges.
         let mut levels: BTreeMap<String, BTreeMap<String, BTreeSet<String>>> = BTreeMap::new();
         for (from, imports) in import_graph(source) {
             for to in imports {
@@ -251,7 +251,7 @@ fn no_crate_has_import_cycles() {
     assert_none(&cycles, "import cycles");
 }
 
-/// The modules of `ifrit-node` that perform no I/O: `proto` and everything below it.
+/// The modules of `ifrit-node` that perform no I/O: `proto` and its dependencies.
 const SANS_IO: [&str; 4] = ["proto", "pki", "types", "limits"];
 
 #[test]

@@ -66,7 +66,7 @@ pub(crate) fn supervise(settings: &AgentSettings) -> Option<u8> {
     Some(exit_code(status))
 }
 
-/// Maps an exit status to an exit code as a shell does. Re-raising does not work for every signal, and never works as PID 1.
+/// Maps an exit status to an exit code as a shell does. Re-raising the signal does not work for every signal, and never works as PID 1.
 fn exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or_else(|| Some(128 + status.signal()?));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)
@@ -178,7 +178,7 @@ fn oom_kills() -> Option<u64> {
     })
 }
 
-/// Lets the agent detect the death of its supervisor.
+/// Listener that detects the death of the agent's supervisor.
 pub(crate) struct Watch(Option<Signals>);
 
 impl Watch {
@@ -193,7 +193,7 @@ impl Watch {
         Ok(Self(Some(signals)))
     }
 
-    /// Completes when the supervisor is killed. It never exits before the agent otherwise.
+    /// Completes when the supervisor is killed, which is the only way it can exit before the agent.
     pub(crate) async fn killed(&mut self) {
         match &mut self.0 {
             Some(signals) => _ = signals.recv().await,

@@ -20,7 +20,6 @@ static STAGE: Mutex<Stage> = Mutex::new(Stage::Starting);
 enum Stage {
     Starting,
     Ready,
-    /// Terminal stage.
     Stopping,
 }
 
@@ -32,7 +31,6 @@ fn is_listening() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
-/// Notifies systemd that the process is ready.
 pub(crate) fn ready(status: &str) {
     let mut stage = stage();
     *stage = Stage::Ready;
@@ -45,7 +43,6 @@ pub(crate) fn waiting(status: &str) {
     send(&[NotifyState::ExtendTimeoutUsec(extension), NotifyState::Status(status)]);
 }
 
-/// Notifies systemd that the process is stopping.
 pub(crate) fn stopping() {
     let mut stage = stage();
     *stage = Stage::Stopping;
@@ -121,7 +118,6 @@ fn notifications<'a>(
     }
 }
 
-/// Snapshot of the member's status.
 #[derive(Clone, Copy, Debug)]
 struct Snapshot {
     joined: bool,

@@ -10,7 +10,7 @@ use ifrit_tokio::Client;
 use std::{fmt, time::Duration};
 use tokio::{net::TcpListener, sync::watch, time::timeout};
 
-/// A member that does not respond within this timeout is considered hung and should be restarted.
+/// Timeout after which an unresponsive member is considered hung and should be restarted.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// `Content-Type` of the `/metrics` response.

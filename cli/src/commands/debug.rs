@@ -125,7 +125,7 @@ fn gather(dir: &Path, about: &AboutRow, to: &Path) -> anyhow::Result<Vec<&'stati
     }
     write_explanations(dir, &to.join("explain.jsonl"))?;
     files.push("explain.jsonl");
-    // `dir` may be the control socket.
+    // `dir` may be the path of the control socket.
     let home = if dir.is_dir() { dir } else { Path::new(&about.dir) };
     for name in public_certificates(home) {
         fs::copy(home.join(name), to.join(name)).with_context(|| format!("failed to copy {name}"))?;

@@ -1,4 +1,4 @@
-//! `ifrit leave`.
+//! `ifrit leave`: makes a running agent leave the network.
 
 use super::args::RunningAgent;
 use crate::{

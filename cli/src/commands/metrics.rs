@@ -1,4 +1,4 @@
-//! `ifrit metrics`.
+//! `ifrit metrics`: prints an agent's metrics.
 
 use crate::{
     api::control::{

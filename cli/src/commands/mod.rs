@@ -53,7 +53,7 @@ impl Cli {
     }
 }
 
-/// Returns the environment variable that supplied the invalid value. clap names the flag even if it was not passed.
+/// Returns the environment variable that supplied the invalid value, if any. This is needed because clap's error names the flag even if it was not passed.
 fn offending_variable(error: &clap::Error) -> Option<String> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text),

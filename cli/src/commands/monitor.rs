@@ -31,7 +31,7 @@ pub(crate) struct MonitorArgs {
 
 pub(crate) fn run(args: &MonitorArgs, out: Out) -> anyhow::Result<()> {
     let mut responses = ask(args.agent.dir(), &Request::Monitor, None)?;
-    // Always print the initial event and any event that reports a gap.
+    // Always print the initial event and any event that reports dropped events.
     let always = ["watching", "lagged"];
     let is_wanted = |row: &EventRow| {
         args.event.is_empty() || always.contains(&row.event.as_str()) || args.event.contains(&row.event)

@@ -1,6 +1,6 @@
 //! `ifrit plan`: estimates a network's resource usage and Byzantine fault tolerance.
 //!
-//! Most values come from [`ifrit_core::params`]. The rest are measurements, documented on the constants below.
+//! Most values come from [`ifrit_core::params`]; the constants below are based on measurements.
 
 use super::args::{Ppm, Preset, parse_fraction};
 use crate::output::{BOLD, DIM, Out, columns, error::bad_input, format_duration, paint, parameters};
@@ -57,13 +57,12 @@ fn member_bytes(rings: u8) -> u64 {
     (MEMBER_BYTES + RING_BYTES * f64::from(rings)).round() as u64
 }
 
-/// Returns the expected number of distinct members among `samples` random picks from `peers` members.
+/// Returns the expected number of distinct members among `samples` random samples from `peers` members.
 fn expected_distinct(peers: u32, samples: u32) -> f64 {
     let peers = f64::from(peers);
     peers * (1.0 - (1.0 - 1.0 / peers).powf(f64::from(samples)))
 }
 
-/// A planned network.
 #[derive(Clone, Copy, Debug)]
 struct Plan {
     network: NetworkParams,
@@ -137,7 +136,7 @@ impl Plan {
         [500, 1_000, 2_000, 5_000, 10_000, 20_000].into_iter().filter_map(with).collect()
     }
 
-    /// Returns the probability that a ping starts a run of misses long enough to get a correct member accused.
+    /// Returns the probability that a ping starts a run of missed pings long enough to trigger a false accusation.
     fn false_positive_rate(&self) -> f64 {
         (f64::from(self.loss_ppm) / 1e6).powf(f64::from(self.misses()))
     }
@@ -260,8 +259,9 @@ impl Plan {
             ]
         });
         let patience = self.with_other_patience().into_iter().map(|other| {
-            let known = format!("a crash is detected after {}", format_duration(other.expected_detection()));
-            [format_duration(other.params.patience), known, format!("{:.0} B/s idle", other.idle_bytes())]
+            let detection =
+                format!("a crash is detected after {}", format_duration(other.expected_detection()));
+            [format_duration(other.params.patience), detection, format!("{:.0} B/s idle", other.idle_bytes())]
         });
         let accuracy = "Byzantine members cannot remove a correct member (accuracy) at any network size. The \
                         limits above apply only to hiding a crash (completeness).";
@@ -314,7 +314,7 @@ mod tests {
         assert_eq!((&half["members"], &half["liars"]), (&json!(500), &json!(57)));
         assert_eq!(json["detection_bound_ms"], json!(plan.params.detection.as_millis() as u64));
         assert!(json["expected_detection_ms"].as_u64() < json["detection_bound_ms"].as_u64());
-        // Must match the measured value in `tests/BENCHMARKS.md`.
+        // The estimate must match the measurement in `tests/BENCHMARKS.md`.
         assert!((1_150..1_200).contains(&member_bytes(23)), "{}", member_bytes(23));
     }
 

@@ -1,4 +1,4 @@
-//! `ifrit web`.
+//! `ifrit web`: prints the URL of an agent's web page.
 
 use super::args::RunningAgent;
 use crate::{

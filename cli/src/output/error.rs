@@ -52,7 +52,7 @@ mod tests {
     fn exit_code_is_two_only_for_bad_input() {
         let nested = Err::<(), _>(bad_input("no such member"))
             .context("while explaining")
-            .expect_err("constructed as an error");
+            .expect_err("value is an error");
         assert_eq!(exit_code(&nested), 2);
         assert_eq!(exit_code(&anyhow::anyhow!("port in use")), 1);
     }
@@ -61,9 +61,9 @@ mod tests {
     fn error_message_includes_each_cause_once() {
         let source = std::io::Error::other("connection refused");
         let error =
-            anyhow::Error::new(EnrolError::Unreachable { ca: "a:1".into(), source }).context("no luck");
+            anyhow::Error::new(EnrolError::Unreachable { ca: "a:1".into(), source }).context("enrolment");
         let text = format_error(&error);
-        assert!(text.starts_with("no luck: cannot reach the CA at a:1"), "{text}");
+        assert!(text.starts_with("enrolment: cannot reach the CA at a:1"), "{text}");
         assert_eq!(text.matches("connection refused").count(), 1, "{text}");
     }
 }

@@ -83,11 +83,11 @@ pub(crate) fn paint(style: Style, text: impl fmt::Display) -> String {
 }
 
 /// Formats a duration using at most two units: `1.3 s`, `12 min 5 s`, `3 h 12 min`.
-pub(crate) fn format_duration(format_duration: Duration) -> String {
-    let (ms, s) = (format_duration.as_millis(), format_duration.as_secs());
+pub(crate) fn format_duration(duration: Duration) -> String {
+    let (ms, s) = (duration.as_millis(), duration.as_secs());
     match s {
         0 => format!("{ms} ms"),
-        1..60 => format!("{:.1} s", format_duration.as_secs_f64()),
+        1..60 => format!("{:.1} s", duration.as_secs_f64()),
         60..3600 => format!("{} min {} s", s / 60, s % 60),
         3600..86_400 => format!("{} h {} min", s / 3600, s / 60 % 60),
         _ => format!("{} d {} h", s / 86_400, s / 3600 % 24),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn text_from_peers_cannot_control_the_terminal() {
+    fn terminal_escapes_from_peers_are_sanitised() {
         let failure = anyhow::anyhow!("the member's handler failed: \u{1b}]0;owned\u{7}");
         assert_eq!(sanitise(&format_error(&failure)), "the member's handler failed: \\u{1b}]0;owned\\u{7}");
         assert_eq!(sanitise("hi\n\u{1b}[2Jthere\u{9b}"), "hi\n\\u{1b}[2Jthere\\u{9b}");

@@ -11,12 +11,11 @@ use std::time::Duration;
 /// A parameter in both human-readable and machine-readable form.
 #[derive(Debug)]
 pub(crate) struct Derived {
-    /// JSON key. Keys of durations end in `_ms`.
+    /// JSON key. Duration keys end in `_ms`.
     pub(crate) key: &'static str,
     pub(crate) value: Value,
     /// Formatted value, including its unit.
     pub(crate) text: String,
-    /// Short description of the parameter.
     pub(crate) description: &'static str,
 }
 

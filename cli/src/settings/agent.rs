@@ -15,7 +15,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Each field can be set by a flag, an environment variable or a config file key.
+/// Agent settings, each available as a flag, an environment variable and a config file key.
 #[derive(Clone, Debug, Args, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct AgentSettings {
@@ -31,7 +31,7 @@ pub(crate) struct AgentSettings {
     pub(crate) join: Option<Secret>,
     /// Address of the CA, if it has changed since the invite was created
     ///
-    /// Also required once if `ifrit ca issue` created the identity before `ifrit ca serve` first ran. The agent saves the address.
+    /// Also required on first start if the identity was created with `ifrit ca issue` before `ifrit ca serve` had ever run. The agent saves the address.
     #[arg(long, value_name = "HOST:PORT", help_heading = "Identity")]
     pub(crate) ca: Option<HostPort>,
     /// Root certificate of a network without a CA, used instead of an invite
@@ -138,7 +138,7 @@ pub(crate) struct AgentSettings {
     ///
     /// Broadcasts are retained for up to 10 minutes, with a limit of 4 MiB per author.
     #[arg(long, value_name = "SIZE", help_heading = "Limits",
-        default_value_t = Size(Limits::default().broadcast_kept))]
+        default_value_t = Size(Limits::default().broadcast_bytes))]
     pub(crate) broadcast_size: Size,
     /// Number of membership events retained for `ifrit explain`, about 1 kB each
     #[arg(long, value_name = "COUNT", help_heading = "Limits", default_value_t = Limits::default().history)]
@@ -202,7 +202,7 @@ impl AgentSettings {
         limits.handlers = self.handlers;
         limits.events = self.events;
         limits.event_bytes = self.event_size.0;
-        limits.broadcast_kept = self.broadcast_size.0;
+        limits.broadcast_bytes = self.broadcast_size.0;
         limits.history = self.history;
         limits
     }

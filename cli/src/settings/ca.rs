@@ -12,7 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Each field can be set by a flag, an environment variable or a config file key.
+/// CA settings, each available as a flag, an environment variable and a config file key.
 #[derive(Clone, Debug, Args, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct CaSettings {

@@ -1,4 +1,4 @@
-//! Helpers for agent and CA directories: a check against mixing up the two, and private Unix sockets.
+//! Helpers for agent and CA directories: checking the directory type and binding private Unix sockets.
 
 use crate::output::error::bad_input;
 use anyhow::Context;

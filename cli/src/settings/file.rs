@@ -1,4 +1,4 @@
-//! Loading of the config file.
+//! Config file loading.
 
 use super::flags::{Settings, arguments};
 use crate::output::error::bad_input;

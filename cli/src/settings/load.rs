@@ -45,7 +45,7 @@ impl<S: Settings> Loaded<S> {
         Ok(loaded)
     }
 
-    /// Returns the settings to start with, or an error if no directory is set.
+    /// Returns the startup settings, or an error if no directory is set.
     pub(crate) fn start(self) -> anyhow::Result<S> {
         self.warn();
         match self.settings.directory() {

@@ -1,4 +1,4 @@
-//! Reloading of settings at runtime.
+//! Reloads settings at runtime.
 
 use super::{
     flags::{Flags, Settings, as_toml},

@@ -90,7 +90,7 @@ fn secrets_are_redacted() {
 }
 
 #[test]
-fn reload_applies_only_live_changes_and_only_once() {
+fn reload_applies_each_live_setting_change_once() {
     let (_dir, path) = with_file("");
     let flags = flags::<AgentSettings>(&["--dir", &path]);
     let mut reload = Reload::new(flags.clone(), &Loaded::load(&flags).expect("valid settings").settings);
@@ -102,18 +102,18 @@ fn reload_applies_only_live_changes_and_only_once() {
     let text = "name = \"one\"\nhandlers = 7\nleave_on_stop = true\n";
     assert_eq!(changed(text), Some(vec!["leave_on_stop", "name"]));
     assert_eq!(changed(text), Some(vec![]));
-    assert_eq!(changed("leave_on_stop = true\n"), Some(vec!["name"]), "the name was removed");
+    assert_eq!(changed("leave_on_stop = true\n"), Some(vec!["name"]), "removing a key counts as a change");
     assert_eq!(changed("nmae = \"one\"\n"), None);
 }
 
 #[test]
-fn limits_are_taken_from_settings() {
+fn settings_determine_limits() {
     let args =
         ["--handlers=11", "--events=15", "--event-size=16KiB", "--broadcast-size=17MiB", "--history=18"];
     let settings = load(&args).expect("valid settings").settings;
     let limits = settings.limits();
     assert_eq!((limits.handlers, limits.events, limits.history), (11, 15, 18));
-    assert_eq!((limits.event_bytes, limits.broadcast_kept), (16 << 10, 17 << 20));
+    assert_eq!((limits.event_bytes, limits.broadcast_bytes), (16 << 10, 17 << 20));
     assert_eq!(AgentSettings::default().limits(), ifrit_node::limits::Limits::default());
     let settings = load(&["--degraded-min=19s", "--degraded-max=20s"]).expect("valid settings").settings;
     let recovery = settings.recovery();

@@ -5,7 +5,6 @@ use std::{
     net::{Ipv4Addr, TcpStream},
 };
 
-/// An HTTP response.
 #[derive(Debug)]
 pub(crate) struct Response {
     pub(crate) status: u16,

@@ -67,7 +67,6 @@ impl World {
         self.run(args).expect_code(0).stdout
     }
 
-    /// Starts an agent.
     pub(crate) fn agent(&self, name: &str, args: &[&str]) -> Agent {
         self.agent_with(ifrit(), name, args)
     }
@@ -75,7 +74,7 @@ impl World {
     /// Starts an agent using a custom command that wraps [`ifrit`], for example to enter a namespace.
     pub(crate) fn agent_with(&self, mut command: Command, name: &str, args: &[&str]) -> Agent {
         let dir = self.path(name);
-        // Use a port that no other test gets, so that the agent can bind it again.
+        // Use a port reserved for this test, so that the agent can rebind it.
         let listen = format!("127.0.0.1:{}", free_port());
         let mut all = vec!["agent", "--dir", dir.to_str().unwrap(), "--json"];
         if !args.contains(&"--listen") {
@@ -201,14 +200,14 @@ impl Process {
         done.expect_code(code).expect_stderr(expected);
     }
 
-    /// Waits until the CA prints that it is listening. Its port opens earlier, but invites may not contain its address until then.
+    /// Waits until the CA prints that it is listening. The port opens earlier, but until then invites may not contain the CA's address.
     pub(crate) fn serving(self) -> Self {
         let is_listening = || self.output()[0].contains("answers on").then_some(());
         wait_with_context("the CA is listening", is_listening, || self.output().concat());
         self
     }
 
-    /// Parses all complete stdout lines so far as JSON.
+    /// Parses each complete line of stdout as JSON.
     pub(crate) fn lines(&self) -> Vec<Value> {
         let [out, _] = self.output();
         json_lines(&out[..out.rfind('\n').map_or(0, |end| end + 1)])
@@ -255,7 +254,6 @@ fn read(path: &Path) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// A running agent.
 pub(crate) struct Agent {
     pub(crate) dir: PathBuf,
     pub(crate) process: Process,
@@ -366,7 +364,7 @@ const PORTS: std::ops::Range<u16> = 20_000..32_000;
 /// Number of ports per test process. Each process listens on the first port to reserve its block.
 const BLOCK: u16 = 100;
 
-/// Returns a port that is free for both TCP and UDP and that no other test gets.
+/// Returns a port that is free for both TCP and UDP and is reserved for the calling test.
 pub(crate) fn free_port() -> u16 {
     static RESERVATION: OnceLock<TcpListener> = OnceLock::new();
     static NEXT: AtomicU16 = AtomicU16::new(0);

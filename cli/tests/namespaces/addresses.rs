@@ -73,7 +73,7 @@ fn members_can_swap_addresses_and_networks_do_not_mix() {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn containers_sharing_address_suggest_advertise_flag() {
+fn shared_container_address_triggers_advertise_hint() {
     let Some(mut site) = Site::new(3) else { return };
     let containers: Vec<_> = (0..3).map(|host| site.lab.container(host, INNER)).collect();
     for container in &containers {
@@ -138,7 +138,7 @@ fn firewalled_members_are_reachable_over_outbound_links() {
 }
 
 #[test]
-fn host_with_one_reachable_peer_does_not_affect_others() {
+fn partially_isolated_host_does_not_affect_peers() {
     const ISOLATED: usize = 5;
     let Some(mut site) = Site::joined(ISOLATED + 1) else { return };
     site.watch(1);

@@ -4,13 +4,13 @@ use super::site::{Site, skipped};
 use crate::common::ifrit;
 use std::{fs, path::PathBuf, process::Command};
 
-/// Looks for libfaketime in the locations that distributions use.
+/// Looks for libfaketime in the usual library directories.
 fn library() -> Option<PathBuf> {
     let mut dirs = fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
     dirs.find_map(|dir| Some(dir.join("faketime/libfaketimeMT.so.1")).filter(|library| library.exists()))
 }
 
-/// Creates a joined site, or reports the test as skipped and returns `None` if libfaketime is missing.
+/// Creates a site whose agents have all joined, or reports the test as skipped and returns `None` if libfaketime is missing.
 fn site(hosts: usize) -> Option<Site> {
     if library().is_none() {
         skipped("libfaketime is not installed");

@@ -5,7 +5,7 @@
 //!   host 1  10.77.0.2 ──┤ bridge in the hub, where 10.77.0.254 is the CA
 //!   ...                 ┘
 //! ```
-//! nft drops packets at the receiving host, so a partition can be one-way.
+//! nftables drops packets at the receiving host, so a partition can be one-way.
 
 use std::{
     fs,
@@ -36,7 +36,7 @@ pub(crate) struct Container {
     namespace: String,
 }
 
-/// Network faults applied to a host's incoming packets.
+/// Network faults injected into a host's incoming traffic.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Faults {
     /// Hosts whose packets are dropped.
@@ -152,7 +152,7 @@ impl Lab {
         run_ip(&["-n", &self.host(host), "addr", "del", &format!("{ip}/24"), "dev", "eth0"]);
     }
 
-    /// Makes the DNS server unreachable, so that every lookup outlasts the test timeout.
+    /// Makes the DNS server unreachable, so that every lookup hangs for longer than the test timeout.
     pub(crate) fn break_dns(&self, host: usize) {
         let lost = "table inet names {
                       chain incoming {

@@ -6,7 +6,7 @@ use std::{os::unix::net::UnixStream, process::Command, time::Duration};
 
 /// A duration longer than the crash detection time in these tests.
 const LONG: Duration = Duration::from_secs(15);
-/// Duty cycle of a host that is starved of CPU time.
+/// Time for which a CPU-starved host runs between pauses of [`STOP_TIME`].
 const RUN_TIME: Duration = Duration::from_millis(5);
 const STOP_TIME: Duration = Duration::from_millis(95);
 

@@ -17,17 +17,16 @@ use std::{
 };
 use tokio::{net::UdpSocket, time::sleep};
 
-/// Environment variable that turns the executable into a relay. Contains the outer and inner address.
+/// Environment variable that turns the executable into a relay. Contains the relay's and the agent's addresses.
 const ROLE: &str = "IFRIT_TEST_RELAY";
 /// The name of the test that runs the relay.
 pub(crate) const TEST: &str = "namespaces::relay_entry_point";
 const READY: &str = "relay ready";
 
-/// The relay's port, which agents advertise, and the port that agents listen on.
+/// The relay's port, which agents advertise. Agents listen on [`INSIDE`].
 pub(crate) const OUTSIDE: u16 = 9301;
 pub(crate) const INSIDE: u16 = 8301;
 
-/// A running relay.
 pub(crate) struct Relay {
     child: Child,
     stdin: ChildStdin,

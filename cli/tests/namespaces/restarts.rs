@@ -87,7 +87,7 @@ fn newcomers_find_live_members_after_many_have_left() {
 }
 
 #[test]
-fn newcomer_waits_for_ca_and_can_be_stopped() {
+fn agent_waiting_for_ca_handles_sigterm() {
     let Some(mut site) = Site::joined(1) else { return };
     let invite = site.ca.invite(&site.world, &[]);
     site.ca.stop();

@@ -18,7 +18,7 @@ pub(crate) struct Site {
 impl Site {
     /// Creates a site with a running CA and no agents. Reports the test as skipped and returns `None` if namespaces are unavailable.
     pub(crate) fn new(hosts: usize) -> Option<Self> {
-        // Few rings make crash detection fast, and a long patience tolerates a busy machine.
+        // Use few rings for fast crash detection, and a long patience to tolerate a busy machine.
         Self::with_params(hosts, &["--members", "8", "--preset", "local", "--patience", "4s"])
     }
 
@@ -52,7 +52,6 @@ impl Site {
         Some(site)
     }
 
-    /// Starts the CA.
     pub(crate) fn serve(&mut self) {
         let mut serve = ifrit();
         serve.args(["ca", "serve", "--dir", &self.ca.dir, "--listen", &format!("{HUB}:8300")]);

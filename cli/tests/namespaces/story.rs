@@ -10,11 +10,11 @@ use serde_json::Value;
 use std::time::{Duration, Instant};
 
 const HOSTS: usize = 5;
-/// Minimum number of packets that each host must drop, out of about 150.
+/// Minimum number of packets that each host must drop, out of about 150 received.
 const LOST: u64 = 30;
 /// Delay added by each relay in each direction.
 const DELAY: Duration = Duration::from_millis(25);
-/// Minimum number of pings that must experience the delay.
+/// Minimum number of pings that must be delayed.
 const SLOW_PINGS: u64 = 100;
 
 /// The network under test.
@@ -31,7 +31,7 @@ fn five_hosts_survive_network_faults() {
     step("20 % loss", || story.loss());
     step("50 ms round trips", || story.delay());
     step("one-way cut and heal", || story.one_way_cut());
-    // After the partition, members no longer accept accusations from the monitors on the other side that accused them. The one-way cut relies on those monitors, so it has to run first.
+    // The one-way cut must run before the partition, because it relies on accusations, and members no longer accept those from monitors that accused them during the partition.
     step("partition 2|3 and heal", || story.partition());
     step("rolling restart", || story.rolling_restart(None));
     step("rolling upgrade", || story.upgrade());
@@ -137,7 +137,7 @@ impl Story {
         });
     }
 
-    /// Returns two hosts such that the first monitors the second. Both mostly monitor other hosts, because a host that loses contact with all monitored members would correctly report itself degraded.
+    /// Returns two hosts such that the first monitors the second. Picks the pair that monitor each other on the fewest rings, because a host that loses contact with all monitored members would correctly report itself degraded.
     fn pair(&self) -> (usize, usize) {
         let watched = |by: usize, of: usize| {
             let why =
@@ -245,7 +245,7 @@ impl Story {
         self.assert_no_failures(|story| {
             for host in 0..HOSTS {
                 story.restart(host, Some(1));
-                // Pick the last host to be upgraded or, once all are upgraded, the first.
+                // Use the last host, which is not upgraded yet, as the peer. In the final round, use the first host.
                 let other = if host == HOSTS - 1 { 0 } else { HOSTS - 1 };
                 for (from, to) in [(host, other), (other, host)] {
                     let reply = story.site.agents[from].query(

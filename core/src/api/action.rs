@@ -52,7 +52,7 @@ pub enum Action<'a> {
         /// The reason.
         reason: DisconnectReason,
     },
-    /// Write to disk, then respond with `Persisted`.
+    /// Write state to disk, then respond with `Persisted`.
     Persist {
         /// Sequence number to return in `Persisted`.
         seq: u64,
@@ -95,7 +95,7 @@ pub enum DisconnectReason {
     Leaving,
 }
 
-/// The reason why a member is waiting.
+/// The reason a member is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum WaitReason {
@@ -111,9 +111,9 @@ pub enum WaitReason {
     Lease,
     /// This member's next note.
     OwnNote,
-    /// Joining and healing.
+    /// The next attempt to join or to heal a partition.
     Contact,
-    /// Announcements, requests and synchronisation.
+    /// The next announcement, request or sync.
     Gossip,
 }
 
@@ -248,7 +248,7 @@ pub enum Notification {
     NoteFlood {
         /// The signer, which is the local member if accusations are forcing it to sign notes.
         member: MemberId,
-        /// The accusers if the notes are rebuttals, in which case the member may be a victim. The list is empty if the accusations were sent only to that member.
+        /// The accusers, if the notes are rebuttals, in which case the member may be a victim. The list is empty if the accusations were sent only to that member.
         accusers: Option<Box<[MemberId]>>,
     },
     /// The reserved epochs ran out before the next block was persisted (R15).

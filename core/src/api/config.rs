@@ -62,11 +62,11 @@ impl Config {
         if me.signer.public_key() != certificate.key() {
             return Err(ConfigError::WrongKey(certificate.id));
         }
-        let allowance = Duration::from_secs(u64::from(self.root.params.max_clock_skew_s));
-        if now.wall > certificate.not_after + allowance {
+        let max_clock_skew = Duration::from_secs(u64::from(self.root.params.max_clock_skew_s));
+        if now.wall > certificate.not_after + max_clock_skew {
             return Err(ConfigError::Expired { now: now.wall, until: certificate.not_after });
         }
-        if now.wall + allowance < certificate.not_before {
+        if now.wall + max_clock_skew < certificate.not_before {
             return Err(ConfigError::NotYetValid { now: now.wall, from: certificate.not_before });
         }
         if self.addrs.len() > ADDRS_MAX {
@@ -98,7 +98,7 @@ impl Config {
     }
 }
 
-/// The *probation* period for which a degraded member's links must be healthy before it becomes live again (R8). This is configurable per member because it does not affect other members. The conditions for becoming degraded are fixed by [`Params`](crate::params::Params), because other members rely on them.
+/// Policy for the *probation* period, during which a degraded member's links must be healthy before it becomes live again (R8). This is configurable per member because it does not affect other members. The conditions for becoming degraded are fixed by [`Params`](crate::params::Params), because other members rely on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryPolicy {
     /// Initial probation period, doubled on each relapse.

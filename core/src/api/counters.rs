@@ -74,7 +74,7 @@ pub struct AccusationCounts {
     pub duplicate: u64,
     /// Accusations that were already rebutted: their epoch is older than that of the stored note.
     pub stale: u64,
-    /// Accusations for a ring on which one from a closer accuser is already stored (R2).
+    /// Accusations superseded by a stored accusation from a closer accuser on the same ring (R2).
     pub farther: u64,
     /// Accusations whose epoch is newer than that of the stored note. The newer note is requested.
     pub future: u64,

@@ -143,7 +143,7 @@ pub struct SetValue {
     pub lifetime: Option<Duration>,
 }
 
-/// The reason why an event was rejected. The member's state is unchanged.
+/// The reason an event was rejected. The member's state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// The input queue is full (R11). Keep the bytes, drain the actions, and pause reading from this lane.

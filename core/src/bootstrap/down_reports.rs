@@ -1,6 +1,6 @@
-//! Reports from a newcomer's contacts of the members that they consider down (R16).
+//! Down reports, in which a newcomer's contacts list the members that they consider down (R16).
 //!
-//! Accusations against members that crashed long ago span other such members, so a newcomer would need one rebuttal timeout per layer. Instead, it queries its contacts. At least one contact is correct, and a member that is down in a correct view is either faulty or disconnected (R17). A member is therefore declared down without a rebuttal timeout if **all** contacts that responded to a dial report it as down. The correct contact may be the slowest one or may send no report, so the decision is made only when no dial to a contact is pending, and never while a report is missing. A report from a single contact must be confirmed by any other peer.
+//! Accusations against members that crashed long ago skip other crashed members, so a newcomer would need one rebuttal timeout per level of dependency. Instead, it queries its contacts. At least one contact is correct, and a member that is down in a correct view is either faulty or disconnected (R17). A member is therefore declared down without a rebuttal timeout if **all** contacts that responded to a dial report it as down. The correct contact may be the slowest one or may send no report, so the decision is made only when no dial to a contact is pending, and never while a report is missing. A report from a single contact must be confirmed by any other peer.
 //!
 //! If only some contacts report a member as not live, it is merely in doubt, and is not reported as up for the time being. Reports from referred contacts can only put a member in doubt, and only if no direct contact has reported.
 
@@ -23,7 +23,7 @@ use alloc::{
 pub(crate) enum DownReports {
     /// Some contacts may still respond or send a report.
     Collecting {
-        /// Direct contacts that have had a link. They still count after the link has closed.
+        /// Direct contacts to which a link was established, even if it has since closed.
         answered: BTreeSet<MemberId>,
         reports: BTreeMap<MemberId, Report>,
     },
@@ -43,7 +43,7 @@ type Report = BTreeMap<IdPrefix, DownEntry>;
 /// Local join state, used to interpret missing reports.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Join<'a> {
-    /// Direct contacts with which the entire view has been compared.
+    /// Direct contacts with which a full sync has completed.
     pub(crate) synced: &'a BTreeSet<MemberId>,
     /// Whether this member started from the view of a previous run.
     pub(crate) is_restart: bool,
@@ -114,13 +114,13 @@ impl DownReports {
         }
         for (ix, epochs) in votes {
             // A minority may be Byzantine, so its reports only last long enough for missing accusations to be signed again (R6).
-            let lasts =
+            let duration =
                 if epochs.len() * 2 > counted.len() { params.detection } else { params.rebuttal_timeout };
             // A Byzantine contact must not be able to lower the epoch or make it unreachably high, because this member forwards it in its own reports.
             let limit = members.peer(ix).note.epoch().max(join.now.0);
             doubts.insert(
                 ix,
-                Doubt { epoch: epochs.into_iter().fold(0, u64::max).min(limit), duration: lasts },
+                Doubt { epoch: epochs.into_iter().fold(0, u64::max).min(limit), duration: duration },
             );
         }
         // Contacts that sent no report have not joined, so they may all have restarted together from the same stale state. A Byzantine minority must not be able to sway this decision by sending or withholding a report.
@@ -181,7 +181,7 @@ fn resolve(id: &IdPrefix, epoch: u64, members: &Membership) -> Option<Ix> {
     members.ix_by_prefix(id).filter(|ix| members.is_live(*ix) && members.peer(*ix).note.epoch() <= epoch)
 }
 
-/// Sends a peer the members that are not live or only remembered. The caller must check the peer's quota first (R13).
+/// Sends a peer the list of members that are either not live or only remembered. The caller must check the peer's quota first (R13).
 pub(crate) fn send_down_report(
     to: MemberId,
     members: &Membership,
@@ -213,7 +213,7 @@ mod tests {
         down.iter().map(|member| DownEntry { id: id(*member).prefix(), epoch: 1, is_down: true }).collect()
     }
 
-    /// Creates a state in which the direct contacts in `answered` have responded, and the first of them have sent `pages`.
+    /// Creates a state in which the direct contacts in `answered` have responded, and `answered[i]` has sent `pages[i]`.
     fn collected(answered: &[u8], pages: &[&[DownEntry]]) -> DownReports {
         let mut reports = DownReports::new();
         for contact in answered {
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn r16_unanimous_reports_mean_down_and_partial_mean_doubt() {
+    fn r16_only_unanimous_reports_mark_member_down() {
         let members = world(&network(RINGS));
         let mut reports = collected(&[1, 2, 3], &[&page(&[4, 5, 6]), &page(&[4, 5]), &page(&[4])]);
         reports.on_page(id(5), true, &[]);

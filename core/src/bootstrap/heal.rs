@@ -13,12 +13,12 @@ use core::time::Duration;
 
 #[derive(Debug)]
 pub(crate) struct Heal {
-    /// Time of the next dial to a down member without a link.
+    /// Time of the next dial to a down member that has no link.
     next_dial: Mono,
     backoff: Duration,
     /// Time of the next ping to a down member that still has a link.
     next_ping: Mono,
-    /// R4: the member with which views are being compared while accusation ageing is paused, and the deadline for that pause.
+    /// R4: the peer whose sync is in progress while accusation ageing is paused, and the deadline for that pause.
     comparing: Option<(MemberId, Mono)>,
     paused_since: Mono,
     /// Earliest time at which ageing may be paused again.
@@ -79,7 +79,7 @@ impl Heal {
         }
         planted!(NoHeal => return (attempts, None));
         if self.next_dial <= now {
-            // Once the network has recovered, members that are still down in this view may have no other way of finding out.
+            // Once the network has recovered, members that are still down in this view may have no other way to learn that they are considered down.
             let is_back = members.has_reconnected(params.delta * HEAL_DELTAS, now);
             self.next_dial = now + if is_back { params.delta / 2 } else { self.backoff };
             self.backoff = (self.backoff * 2).min(HEAL_WAIT_MAX);
@@ -119,7 +119,7 @@ impl Heal {
         others
     }
 
-    /// R4: pauses the ageing of all accusations while views are compared with `member`, which was down. Returns `false` without pausing during or shortly after another pause. Each pause lasts at most 4Δ, and the total fraction of time spent paused is bounded.
+    /// R4: pauses the ageing of all accusations while syncing with `member`, which was down. Returns `false` and does nothing if another pause is in progress or ended recently. Each pause lasts at most 4Δ, and the total fraction of time spent paused is bounded.
     pub(crate) fn pause(&mut self, member: MemberId, delta: Duration, now: Mono) -> bool {
         if self.comparing.is_some() || self.no_pause_before > now {
             return false;
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn r4_ageing_is_paused_at_most_quarter_of_time() {
+    fn r4_ageing_pause_duty_cycle_is_bounded() {
         let at = |ms: u64| Mono(ms * 1_000_000);
         let delta = Duration::from_millis(100);
         let mut heal = Heal::new(at(0));

@@ -1,6 +1,6 @@
 //! Decides when a member has joined, and when it can rely on its view (R16).
 //!
-//! A member has joined once it has compared its view with enough contacts, or with all contacts that respond. It joins alone only if the CA or the operator has stated that there are no other members. With too few contacts, the join is *unconfirmed* and the member keeps trying.
+//! A member has joined once it has synced its view with enough contacts, or with all contacts that respond. It joins alone only if the CA or the operator has stated that there are no other members. With too few contacts, the join is *unconfirmed* and the member keeps trying.
 //!
 //! **Substitutes.** If none of its contacts responds, a member falls back on peers that dialled it and on a sample of the other members that it knows. This helps if all members in its saved view have since left, or if its seed crashes during the first exchange. Substitutes are treated like referred members, so the join stays unconfirmed.
 
@@ -29,12 +29,12 @@ pub(crate) struct Exchange<'a> {
 }
 
 impl Exchange<'_> {
-    /// Returns `true` if a comparison with `contact` is in progress, or the records that it found have not all arrived.
+    /// Returns `true` if a sync with `contact` is in progress, or the records that it found have not all arrived.
     fn is_running(&self, contact: &MemberId) -> bool {
         self.sync.is_running(contact) || !self.requests.is_idle(contact)
     }
 
-    /// Returns `true` if the contact's entire view has been compared, all missing records have arrived, and the contact itself is known. If it is not known, all of its records were rejected (for example because of their timestamps) and the comparison is meaningless.
+    /// Returns `true` if the sync with the contact is complete, all missing records have arrived, and the contact itself is known. An unknown contact means that all of its records were rejected (for example because of their timestamps), so the sync is meaningless.
     fn is_done(&self, contact: &MemberId) -> bool {
         self.is_idle(contact) && self.sync.is_complete(contact) && self.members.ix(contact).is_some()
     }
@@ -47,7 +47,7 @@ impl Exchange<'_> {
 /// The next step to take with a contact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ContactStep {
-    /// Compare views.
+    /// Start a sync.
     Compare,
     /// Close the link, because the contact is sending nothing new. The contact is retried later.
     Disconnect,
@@ -56,7 +56,7 @@ pub(crate) enum ContactStep {
 /// The outcome of a completed join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Joined {
-    /// Whether the view was compared with enough contacts.
+    /// Whether the view was synced with enough contacts.
     pub(crate) is_confirmed: bool,
 }
 
@@ -89,7 +89,7 @@ impl Bootstrap {
         Some(Joined { is_confirmed })
     }
 
-    /// Confirms an unconfirmed join and returns `true` if enough contacts have been synchronised.
+    /// Confirms the join once the view has been synced with enough contacts. Returns `true` if the join is confirmed.
     pub(crate) fn poll_confirmation(&mut self) -> bool {
         let is_enough = self.has_enough_contacts();
         if is_enough {
@@ -99,18 +99,18 @@ impl Bootstrap {
         is_enough
     }
 
-    /// Returns `true` if the view has been compared with enough contacts to be trusted: c, or a majority of the other members if that is fewer. Only direct contacts (from the CA, the operator or a previous run) count; referred contacts do not.
+    /// Returns `true` if the view has been synced with enough contacts to be trusted: c, or a majority of the other members if that is fewer. Only direct contacts (from the CA, the operator or a previous run) count; referred contacts do not.
     fn has_enough_contacts(&self) -> bool {
         planted!(OneContact => return !self.synced.is_empty());
         let synced = self.synced.len();
-        // The number of other members is stale if there are more contacts than that.
+        // Ignore the member count if it is below the number of synced contacts, since it must be stale.
         let others = self.others.map(|others| others as usize).filter(|others| synced <= *others);
         synced >= others.map_or(self.contacts, |others| self.contacts.min(others / 2 + 1))
     }
 
-    /// Returns `true` if every contact has been tried, and the view has been compared with all that responded.
+    /// Returns `true` if every contact has been tried, and the view has been synced with all that responded.
     ///
-    /// A contact may trickle records just to keep its link open, so it is only awaited for the grace period of a new link. An unresponsive contact is awaited for 4Δ (Δ for each message of a dial) rather than until the dial times out, because peers already consider this member live and no other member is monitoring its successors.
+    /// A contact may trickle records just to keep its link open, so it is only given the grace period of a new link. An unresponsive contact is given 4Δ (Δ for each message of a dial) rather than the full dial timeout, because peers already consider this member live and no other member is monitoring its successors.
     fn is_settled(&self, exchange: &Exchange<'_>, now: Mono) -> bool {
         let has_substitute =
             |member: &MemberId| exchange.sync.is_busy(member) && self.referred.is_any_synced();
@@ -144,14 +144,14 @@ impl Bootstrap {
         links.peers().filter(|id| self.is_contact(id)).copied().collect()
     }
 
-    /// Returns `true` if the view has not yet been compared with some linked contact.
+    /// Returns `true` if a sync with any linked contact is still outstanding.
     pub(crate) fn waits_for_contacts(&self, links: &LinkTable) -> bool {
         links.peers().any(|id| self.is_contact(id) && !self.synced.contains(id))
     }
 
     /// Advances the exchange with a contact, and returns the next step.
     ///
-    /// Views are compared with one contact at a time, because concurrent comparisons would yield mostly the same records. A slow contact does not block the others.
+    /// Contacts are synced one at a time, because concurrent syncs would yield mostly the same records. A slow contact does not block the others.
     pub(crate) fn poll_contact(
         &mut self,
         contact: &MemberId,
@@ -172,7 +172,7 @@ impl Bootstrap {
             }
             return None;
         }
-        let is_useless = exchange.links.useless_for(contact, now) > delta * 2;
+        let is_useless = exchange.links.unproductive_for(contact, now) > delta * 2;
         planted!(StallerKept => let is_useless = false);
         if is_useless {
             return Some(ContactStep::Disconnect);
@@ -186,7 +186,7 @@ impl Bootstrap {
         Some(ContactStep::Compare)
     }
 
-    /// Finds more contacts when none responds. Samples further members from the previous view, since most may have left. Once all of them have been tried, falls back on substitutes and returns those.
+    /// Finds more contacts when none responds. Samples further members from the previous view, since most may have left. Once all of them have been tried, falls back on substitutes and returns them.
     pub(crate) fn find_more(&mut self, exchange: &Exchange<'_>, rng: &mut Rng, now: Mono) -> Vec<MemberId> {
         let mut found = Vec::new();
         if !self.synced.is_empty() || self.next_sample > now {

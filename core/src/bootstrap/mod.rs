@@ -1,6 +1,6 @@
 //! Joining the network and healing partitions (R16).
 //!
-//! A newcomer compares its view with several *contacts*. Its *direct* contacts are supplied by the CA or the operator (seeds), or are known from a previous run. [`join`] decides when the member has joined, and [`heal`] retries members that are down. [`remembered`] tracks members that are known but may not be alive, and [`down_reports`] tracks which of them the contacts consider down.
+//! A newcomer syncs its view with several *contacts*. Its *direct* contacts are supplied by the CA or the operator (seeds), or are known from a previous run. [`join`] decides when the member has joined, and [`heal`] retries members that are down. [`remembered`] tracks members that are known but may not be alive, and [`down_reports`] tracks which of them the contacts consider down.
 
 mod down_reports;
 mod heal;
@@ -42,11 +42,11 @@ pub(crate) struct Bootstrap {
     pool: Option<Pool>,
     next_sample: Mono,
     referred: Referred,
-    /// Contacts with which the entire view has been compared.
+    /// Contacts with which a full sync has completed.
     synced: BTreeSet<MemberId>,
     /// The most recent burst of announcements of unknown members.
     burst: JoinBurst,
-    /// Time at which the last comparison with a contact started.
+    /// Time at which the last sync with a contact started.
     sync_started: Mono,
     /// Time at which this member first became ready to join. Bursts can only delay the join for a bounded time after this.
     ready: Option<Mono>,
@@ -54,7 +54,7 @@ pub(crate) struct Bootstrap {
     is_restart: bool,
     /// Time at which this member joined.
     joined: Option<Mono>,
-    /// Whether the view was compared with enough contacts, by this run or by the one that saved it.
+    /// Whether the view was synced with enough contacts, by this run or by the one that saved it.
     is_confirmed: bool,
     /// Number of other members, if known from the CA, the operator or a previous run.
     others: Option<u32>,
@@ -71,7 +71,7 @@ struct Known {
     first_dialed: Option<Mono>,
 }
 
-/// The view from a previous run, and the members already sampled from it. The remaining members are not listed, because every member in the process would then need a list as large as the view.
+/// The view from a previous run, and the members already sampled from it. The remaining members are not stored as a list, which would cost each member in the process memory proportional to the view size.
 #[derive(Debug)]
 struct Pool {
     view: Snapshot,
@@ -162,12 +162,12 @@ impl Bootstrap {
         self.has_joined() && !self.is_confirmed
     }
 
-    /// Returns `true` if the view was compared with enough contacts. Until this member has joined, this refers to the previous run.
+    /// Returns `true` if the view was synced with enough contacts. Until this member has joined, this refers to the previous run.
     pub(crate) fn is_confirmed(&self) -> bool {
         self.is_confirmed
     }
 
-    /// Returns `true` if the view has not been compared with any contact.
+    /// Returns `true` if the view has not been synced with any contact.
     pub(crate) fn is_alone(&self) -> bool {
         self.synced.is_empty() && !self.referred.is_any_synced()
     }
@@ -193,7 +193,7 @@ impl Bootstrap {
 
     // ---- contacts ----
 
-    /// Returns `true` if `member` is a direct contact, even if it was also referred. Otherwise one contact could refer to all the other contacts, none of them would count, and a newcomer would never join.
+    /// Returns `true` if `member` is a direct contact, even if it was also referred. If a referral overrode this status, one contact could prevent a newcomer from joining by referring it to all of its other contacts.
     fn is_direct_contact(&self, member: &MemberId) -> bool {
         self.known.contains_key(member) || self.seeds.contains(member)
     }
@@ -202,7 +202,6 @@ impl Bootstrap {
         self.is_direct_contact(member) || self.referred.contains(member)
     }
 
-    /// Returns the join state needed by [`DownReports`].
     pub(crate) fn join_at(&self, now: Wall) -> Join<'_> {
         Join { synced: &self.synced, is_restart: self.is_restart, now }
     }
@@ -221,7 +220,6 @@ impl Bootstrap {
         }
     }
 
-    /// Handles the announcement of an unknown member.
     pub(crate) fn on_unknown_announced(&mut self, members: &Membership, now: Mono) {
         self.burst.on_new_member(now, members.delta());
     }
@@ -234,7 +232,7 @@ impl Bootstrap {
         self.wake(now);
     }
 
-    /// Handles a seed that was reached and identified as `member`. Returns `true` if it is a contact, which it is unless it is the local member or the seed has been replaced.
+    /// Handles a seed that was reached and identified as `member`. Returns `true` if `member` becomes a contact, or `false` if it is the local member or the seed has been replaced.
     pub(crate) fn on_seed_up(&mut self, seed: u16, member: MemberId, now: Mono) -> bool {
         if !self.seeds.exists(seed) {
             return false;
@@ -245,7 +243,7 @@ impl Bootstrap {
         !is_me
     }
 
-    /// Records the start of a comparison with a contact.
+    /// Records the start of a sync with a contact.
     pub(crate) fn on_sync(&mut self, now: Mono) {
         self.sync_started = now;
     }

@@ -17,10 +17,9 @@ use alloc::{
 };
 use core::time::Duration;
 
-/// The members that are known, but may not be alive.
 #[derive(Debug, Default)]
 pub(crate) struct Remembered {
-    /// The members in doubt. `None` before the join, when all other members are only remembered. Afterwards, the members that were accused or reported as down at the join. After joining alone, all members that have no link and are not down, until views are compared with a peer.
+    /// The members in doubt, or `None` before the join, when all other members are only remembered. After the join, this contains the members that were accused or reported as down at that time. If this member joined alone, it contains all members that have no link and are not down, until the first sync with a peer.
     doubtful: Option<BTreeSet<MemberId>>,
     /// Members that are presumed dead, although they may not be suspected yet.
     presumed: BTreeMap<MemberId, Presumption>,
@@ -29,7 +28,7 @@ pub(crate) struct Remembered {
     horizon: Wall,
     /// Doubtful members that have changed during the current turn.
     changed: BTreeSet<MemberId>,
-    /// Whether, as of the last turn, views had not been compared with any peer.
+    /// Whether no sync with a peer had completed as of the last turn.
     was_alone: bool,
 }
 
@@ -88,7 +87,7 @@ impl Remembered {
         }
     }
 
-    /// Presumes, at the join, that accused members and those that contacts `reported` as not live are dead.
+    /// Marks accused members, and members that contacts `reported` as not live, as presumed dead. Called on joining.
     pub(crate) fn presume(
         &mut self,
         reported: &BTreeMap<Ix, Doubt>,
@@ -109,7 +108,6 @@ impl Remembered {
         self.review(me, members, now);
     }
 
-    /// Returns `true` if a [`review`](Self::review) is due.
     pub(crate) fn is_review_due(&self, now: Mono) -> bool {
         !self.presumed.is_empty() && self.next_review <= now
     }
@@ -134,7 +132,7 @@ impl Remembered {
         });
     }
 
-    /// Notifies the application of changes since the last turn. `is_alone` returns `true` if views have not been compared with any peer, and is `None` until this member has joined.
+    /// Notifies the application of changes since the last turn. `is_alone` returns `true` if no sync with a peer has completed, and is `None` until this member has joined.
     pub(crate) fn report(
         &mut self,
         notifications: Vec<Notification>,

@@ -85,7 +85,7 @@ impl Seeds {
         self.is_reported = true;
     }
 
-    /// Resets a seed's backoff after the entire view has been compared with it.
+    /// Resets a seed's backoff after a full sync with it.
     pub(super) fn on_useful(&mut self, member: &MemberId) {
         if let Some(at) = self.index_of(member) {
             self.seeds[at].backoff = Duration::ZERO;
@@ -149,7 +149,7 @@ impl Seeds {
         (due, next)
     }
 
-    /// Returns `true` if every seed has been tried and no responsive seed is still awaited. An unresponsive seed is awaited for 4Δ (Δ for each message of a dial) rather than until the dial times out.
+    /// Returns `true` if every seed has been tried and the join is not waiting for any seed that responded. An unresponsive seed is given 4Δ (Δ for each message of a dial) rather than the full dial timeout.
     pub(super) fn is_settled(
         &self,
         waits_for: impl Fn(&MemberId) -> bool,

@@ -1,4 +1,4 @@
-//! Open networks, which anyone can join and which provide no guarantees (PROTOCOL.md, "Identity").
+//! Open networks, which anyone can join and which provide no guarantees.
 //!
 //! The root's private key is not secret: it is derived from the network id in the root certificate. Anyone who has the root can therefore issue certificates and detect that the network is open. A single machine can run any number of members, and can grind keys to choose its ring positions.
 //!

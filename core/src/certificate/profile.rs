@@ -44,10 +44,9 @@ const SERVER_AND_CLIENT_AUTH: &[u8] = &[
     0x05, 0x05, 0x07, 0x03, 0x02,
 ];
 
-/// An empty `Name`.
 const EMPTY_NAME: &[u8] = &[0x30, 0x00];
 
-/// Offsets of the signed part. They take 4 bytes instead of 64 for a copy of the signature, which matters in a view with 10⁵ certificates.
+/// Byte offsets of the signed part of a certificate. They take 4 bytes, versus 64 for a copy of the signature, which matters in a view with 10⁵ certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Envelope {
     tbs_start: u16,

@@ -2,7 +2,7 @@
 //!
 //! The network id and all parameters except the patience stay the same. Like every root, the new root is self-signed. The old root issues a *cross certificate* for the new root's name and key. Until the cross certificate expires, certificates from both roots are valid, and members renew theirs. After that, plus the max clock skew, certificates from the old root are invalid regardless of their own validity period.
 //!
-//! The new root, the old root and the cross certificate form a *bundle*. A bundle authenticates the new root to members that trust the old one. It proves nothing to members that trust the new root, because anyone can create an "old" root and sign with it. Those members accept a bundle only from the new root itself: in a revocation list that it signed, or from the CA during enrolment.
+//! The new root, the old root and the cross certificate form a *bundle*. A bundle authenticates the new root to members that trust the old one. It proves nothing to members that trust the new root, because anyone can create an "old" root and sign with it. Those members accept a bundle only in a revocation list signed by the new root, or from the CA during enrolment.
 
 use super::{
     CertificateError, Root,
@@ -21,9 +21,8 @@ use alloc::{sync::Arc, vec::Vec};
 pub struct FormerRoot {
     /// The replaced root certificate.
     pub root: Root,
-    /// Time at which all certificates issued by this root expire at the latest.
+    /// Upper bound on the expiry time of certificates issued by this root.
     pub until: Wall,
-    /// DER-encoded cross certificate.
     cross: Arc<[u8]>,
 }
 
@@ -139,7 +138,7 @@ impl Root {
         signed() == Some(true)
     }
 
-    /// Returns the root to trust after receiving `bundle`: either a successor, or this root with updated information about its former root. The caller must check that the returned root signed the enclosing message, because the former key alone could forge a later expiry but cannot sign that message.
+    /// Returns the root to trust after receiving `bundle`: either a successor, or this root with updated information about its former root. The caller must check that the returned root signed the enclosing message; otherwise the former key alone could forge a later expiry.
     pub(crate) fn apply_bundle(&self, bundle: &[u8], verifier: &dyn Verifier) -> Option<Self> {
         if bundle == self.bundle() {
             return Some(self.clone());

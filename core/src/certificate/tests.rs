@@ -480,7 +480,6 @@ fn r14_trust_extends_only_to_cross_signed_successor() {
     assert_eq!(old.apply_bundle(&old.bundle(), &P256Verifier).as_ref(), Some(&old));
 }
 
-/// A verifier that counts signature checks.
 #[derive(Debug, Default)]
 struct CountingVerifier(core::sync::atomic::AtomicUsize);
 
@@ -517,7 +516,7 @@ fn r14_current_root_takes_precedence_over_former_root() {
 }
 
 #[test]
-fn r14_later_not_before_wins_then_lower_hash() {
+fn r14_certificates_are_ordered_by_start_date_then_hash() {
     let old = parse(&member()).expect("valid certificate");
     let later = Fields { from: tlv(0x17, b"260102000000Z"), ..member() };
     let new = parse(&later).expect("valid certificate");

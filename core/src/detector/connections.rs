@@ -34,7 +34,7 @@ impl Detector {
         self.schedule.is_stale = true;
     }
 
-    /// Handles a dial starting or finishing, which frees a slot for another dial.
+    /// Makes the next dial due now, because a dial has started or finished and freed a slot.
     pub(crate) fn on_dial_slot(&mut self, now: Mono) {
         self.schedule.next = now;
     }
@@ -132,7 +132,7 @@ impl Detector {
         members.ix(member).is_some_and(|ix| self.predecessors.contains(&ix))
     }
 
-    /// R5: dials a member that is due for a ping but has no link. A dial that fails or times out counts as a miss. A dial that is rate-limited (R12) or queued does not, unless the previous dial has only just failed; otherwise a crashed member would stay live for longer if another process responded at its address. After a new note, only dials started later count.
+    /// R5: dials a member that is due for a ping but has no link. A dial that fails or times out counts as a miss. A rate-limited (R12) or queued dial does not, unless the previous dial has just failed; otherwise a crashed member would stay live for longer if another process responded at its address. Dials started before the member's latest note do not count.
     pub(crate) fn dial_in_place_of_ping(
         &mut self,
         member: MemberId,

@@ -16,7 +16,7 @@ pub(crate) struct Isolation {
     pub(crate) since: Mono,
     /// End of the isolation, or `None` while it is ongoing.
     pub(crate) until: Option<Mono>,
-    /// Send time of the last ping that was lost on a link. Failed dials are excluded, because they may predate a heal.
+    /// Send time of the last ping that was lost on a link. Failed dials are excluded, because they may have started before connectivity returned.
     pub(crate) last_loss: Mono,
 }
 

@@ -4,9 +4,9 @@
 //!
 //! **Acknowledgements.** The transport acknowledges each ping, and the acknowledgement counts as a response, like a pong. It is authenticated, and comes from the peer's process rather than its operating system. If a member's transport responds but its core does not, the core is overloaded: slow, but alive. A pong is only sent if it carries new information, which saves a third of all idle traffic. If the transport does not report acknowledgements, pings request pongs.
 //!
-//! **Late responses.** A pong may arrive after its ping has been counted as a miss. It proves liveness and resets the consecutive misses, but the ping still counts as lost. If round trips take longer than the ping timeout, the miss threshold therefore soon rises above the number of misses that occur before a late pong arrives. The round-trip time is recorded as usual; otherwise links that are too slow for the network's Δ would go undetected.
+//! **Late responses.** A pong may arrive after its ping has been counted as a miss. It proves liveness and resets the consecutive misses, but the ping still counts as lost. Thus, if round trips take longer than the ping timeout, the miss threshold soon rises above the number of misses that occur before a late pong arrives. The round-trip time is recorded as usual; otherwise links that are too slow for the network's Δ would go undetected.
 //!
-//! **Timeouts.** The ping timeout is likewise derived from the round-trip times to all *other* members. Monitors wait longer when all members are slow, for example on a busy machine, or when their own links are poor. A distant member gets a timeout that covers its own round-trip time, up to Δ/2, so delaying responses only slows the detection of its own crash.
+//! **Timeouts.** The ping timeout is likewise derived from the round-trip times to all *other* members. Monitors wait longer when all members are slow, for example on a busy machine, or when their own links are poor. A distant member gets a timeout that covers its own round-trip time, up to Δ/2, so a member that delays its responses only slows the detection of its own crash.
 //!
 //! **Overload.** An accusation is delayed by up to one patience after signs of overload ([`backoff`]), and while many members are unresponsive or suspected at the same time. To detect this, a monitor pings a few *witnesses* before accusing.
 
@@ -74,9 +74,8 @@ pub(crate) struct Detector {
     schedule: Schedule,
     /// Accusations that this member has yet to sign (R6).
     pending_accusations: Vec<(Ix, u8)>,
-    /// Whether so many members are down that this member stops accusing them (R6).
+    /// Whether so many members are down that this member makes no further accusations against them (R6).
     is_outage: bool,
-    /// Total number of missed pings.
     missed: u64,
     /// Whether the transport reports acknowledgements.
     has_acks: bool,
@@ -349,7 +348,7 @@ impl Detector {
             target.next = now + params.ping_timeout;
             return Some(Step::Ping(*id));
         }
-        // Ping the member again later, whether or not it is accused now. A single further miss is then enough.
+        // Ping the member again later, whether or not it is accused now. One more miss then reaches the threshold again.
         target.misses = needed.saturating_sub(1).max(1);
         target.next = now + params.ping_timeout * 4;
         let due = target.first_miss + delay;
@@ -463,7 +462,7 @@ impl Detector {
         });
     }
 
-    /// Handles a failure to send the ping with this token.
+    /// Handles a failure to send the ping identified by `token`.
     pub(crate) fn on_unsent(&mut self, token: u64, now: Mono, params: &Params) {
         let has_token = |target: &Target| target.pending.is_some_and(|pending| pending.token == token);
         let hit = self.targets.iter().find(|(_, target)| has_token(target)).map(|(id, _)| *id);
@@ -554,7 +553,7 @@ impl Detector {
         }
     }
 
-    /// R5: covers for `accused`, which may have crashed and missed its turn to ping its successors. Only the monitor with the next turn pings them immediately. If all of their monitors did, too many would accuse them at the same time, and no accusation would reach every member.
+    /// R5: pings the successors of `accused`, which may have crashed and missed its turn to ping them. Only the monitor whose turn is next does so. If all of their monitors did, too many would accuse them at the same time, and no accusation would reach every member.
     pub(crate) fn on_accused(&mut self, accused: &MemberId, members: &Membership, now: Now) {
         let params = members.params();
         let next_turns = now.mono + params.ping_timeout + params.ping_period;
@@ -594,10 +593,10 @@ impl Detector {
     }
 
     /// Modifies a target and updates its position in the queue.
-    fn update_target(&mut self, id: &MemberId, update_target: impl FnOnce(&mut Target)) {
+    fn update_target(&mut self, id: &MemberId, update: impl FnOnce(&mut Target)) {
         let Some(target) = self.targets.get_mut(id) else { return };
         self.queue.remove(&(target.deadline(), *id));
-        update_target(target);
+        update(target);
         self.queue.insert((target.deadline(), *id));
     }
 
@@ -622,7 +621,6 @@ impl Detector {
         core::mem::take(&mut self.pending_accusations)
     }
 
-    /// Queues an accusation to be signed later.
     pub(crate) fn defer_accusation(&mut self, accused: Ix, ring: u8) {
         self.pending_accusations.push((accused, ring));
     }

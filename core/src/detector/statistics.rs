@@ -76,7 +76,6 @@ impl Detector {
         u8::try_from((late * 100).checked_div(all)?).ok()
     }
 
-    /// Returns the ping statistics of all monitored members.
     pub(crate) fn monitored(&self, assumed_ppm: u32) -> impl Iterator<Item = Monitored> + '_ {
         self.targets.iter().map(move |(id, target)| Monitored {
             id: *id,

@@ -3,7 +3,7 @@
 use crate::{
     id::MemberId,
     limits::SUPPORTS,
-    membership::{Ix, Membership, Standing},
+    membership::{Ix, Membership, Status},
     records::mask::Mask,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -11,7 +11,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 /// The result of scanning all rings.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
-    /// The members to monitor, each with its rings and whether it follows a member that is accused or not live.
+    /// The members to monitor, each with its rings and a flag that is set if it follows an accused or non-live member.
     pub(super) monitored: BTreeMap<Ix, (Mask, bool)>,
     /// R6: accusations that this member must sign, as (accused, ring) pairs.
     pub(super) pending_accusations: Vec<(Ix, u8)>,
@@ -103,7 +103,7 @@ impl Survey {
     }
 }
 
-/// R6: returns `true` if a member must be accused on `ring` by its closest live predecessor. If a member is down, is not quarantined and has fewer than [`SUPPORTS`] valid accusations, the shortfall is made up on the first enabled rings without one. A quarantined member is accused on its first enabled rings regardless of how many accusations it has, unless it may have returned.
+/// R6: returns `true` if a member must be accused on `ring` by its closest live predecessor. If a member is down, is not quarantined and has fewer than [`SUPPORTS`] valid accusations, the missing ones are made on the first enabled rings that have none. A quarantined member is accused on its first enabled rings regardless of how many accusations it has, unless it may have returned.
 fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
     planted!(NoDuty => return false);
     let Some(suspicion) = members.suspicion(ix) else { return false };
@@ -123,7 +123,7 @@ fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
 }
 
 fn is_degraded(members: &Membership, ix: Ix) -> bool {
-    members.standing(ix) == Standing::Degraded
+    members.status(ix) == Status::Degraded
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Tests of the failure detector against a membership, without a network.
+//! Failure detector tests that run without a network.
 
 use super::*;
 use crate::membership::fixture::{RINGS, id, network, now, world};
@@ -37,7 +37,7 @@ fn timeout(usual: u64, late: u64) -> Duration {
 }
 
 #[test]
-fn r5_ping_timeout_is_four_median_rtts_despite_attacker() {
+fn r5_ping_timeout_tracks_median_rtt_despite_attacker() {
     let ms = Duration::from_millis;
     for late in [0, 1, 30, 100] {
         assert_eq!(timeout(1, late), ms(50), "lower bound");

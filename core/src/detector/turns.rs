@@ -10,7 +10,7 @@ use crate::{
 };
 use core::time::Duration;
 
-/// Number of points within a period at which turns can start. Members in the same process then ping together, which saves a third of the CPU time, because the code has to be reloaded from memory after every sleep.
+/// Number of points within a period at which turns can start. Members in the same process then ping together, which saves a third of the CPU time, because CPU caches are cold after every sleep.
 const PHASES: u64 = 4;
 
 /// Returns the time of this member's next turn to ping `id`, which it monitors on `rings`.

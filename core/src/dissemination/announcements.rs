@@ -22,7 +22,7 @@ pub(crate) struct Announcements {
     changed: BTreeMap<MemberId, Option<MemberId>>,
     /// Earliest time for the next announcement, so that changes are batched.
     next: Mono,
-    /// Used instead of `next` while no change is urgent.
+    /// Earliest time for the next announcement if no change is urgent.
     next_batch: Mono,
     is_urgent: bool,
     /// Deferred announcements for members accused on additional rings, so that all accusations against a member are announced together.

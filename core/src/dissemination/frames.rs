@@ -16,7 +16,7 @@ fn has_new_certificate(members: &Membership, ix: Ix, now: Mono) -> bool {
     now.since(members.peer(ix).certificate_since) < CERTIFICATE_PUSH_WINDOW
 }
 
-/// Returns `true` if a note was signed recently. An older note received by a newcomer is new only to that newcomer.
+/// Returns `true` if a note was signed recently. Older notes are new only to a joining member.
 pub(crate) fn is_recent(note: &Note, now: Wall) -> bool {
     now.since(note.issued()) < CERTIFICATE_PUSH_WINDOW
 }
@@ -173,7 +173,7 @@ fn requested_bundle<'a>(members: &'a Membership, want: &Want, now: Mono) -> Opti
     if accusations.is_empty() && !is_newer && !want.certificate && want.accusations.is_none() {
         return None;
     }
-    // R14: the peer has all other records, so its view may differ because of a renewed certificate.
+    // R14: if the peer already has the note and accusations, it may be missing a renewed certificate.
     let is_renewed = accusations.is_empty() && !is_newer && members.peer(ix).renewed;
     let certificate = want.certificate || is_renewed || is_newer && has_new_certificate(members, ix, now);
     Some(bundle(members, ix, certificate, is_newer || want.certificate, &accusations))

@@ -31,8 +31,8 @@ impl Inquiries {
         self.next
     }
 
-    pub(crate) fn poll(&mut self, detector: &Detector, asker: &mut Requester<'_>, now: Mono) {
-        let Requester { members, out, rng } = asker;
+    pub(crate) fn poll(&mut self, detector: &Detector, requester: &mut Requester<'_>, now: Mono) {
+        let Requester { members, out, rng } = requester;
         if members.suspects().len() == 0 {
             self.next = None;
             return;

@@ -29,7 +29,7 @@ pub(crate) struct Push<'a> {
 }
 
 impl Push<'_> {
-    /// Disseminates a member's stored note. Urgent notes are pushed in full. Others are announced, except for the old notes that a joining member receives.
+    /// Disseminates a member's stored note. Urgent notes are pushed in full. Other notes are announced, except old notes received while joining.
     pub(crate) fn spread_note(
         &mut self,
         ix: Ix,
@@ -46,7 +46,7 @@ impl Push<'_> {
         }
     }
 
-    /// Disseminates an accusation. It is only announced if the accused signs notes frequently: otherwise a few Byzantine members that constantly sign notes could make every member push.
+    /// Disseminates an accusation. If the accused signs notes frequently, the accusation is announced rather than pushed; otherwise a few Byzantine members that constantly sign notes could make every member push.
     pub(crate) fn spread_accusation(&mut self, accusation: &Accusation, is_frequent: bool, now: Mono) {
         if is_frequent {
             self.announcements.add(accusation.accused, None);
@@ -91,7 +91,7 @@ impl Push<'_> {
     /// Sends an accusation to the accused. Certificates that the accused may lack make up most of the frame and count against its quota (R13). The accusation itself is never withheld, since R12 limits it to one per note of the accused.
     pub(crate) fn send_to_accused(&mut self, accusation: &Accusation, now: Mono) {
         let to = accusation.accused;
-        let has_quota = self.out.quota().remaining(&to, Purpose::NewComparison, now) > PAGE as u64;
+        let has_quota = self.out.quota().remaining(&to, Purpose::NewSync, now) > PAGE as u64;
         let frame = frames::accusation(self.members, accusation, has_quota, now);
         if has_quota && self.out.is_connected(&to) {
             self.out.quota().spend(to, frame.len(), now);

@@ -1,6 +1,6 @@
 //! Refers peers to other members (R13, R16).
 //!
-//! A peer that is not a ring neighbour is referred to its actual ring neighbours. A peer that requests a sync when this member has exhausted its upload budget for the current Δ receives a "busy" response, along with the records and ids of a few of its suppliers. The peer syncs with those suppliers and returns when only a few records are missing. This lets a thousand members that start concurrently from one seed supply each other.
+//! A peer that is not a ring neighbour is referred to its actual ring neighbours. A peer that requests a sync when this member has exhausted its upload budget for the current Δ receives a "busy" response, along with the records and ids of a few of its suppliers. The peer syncs with those suppliers and retries when only a few records are missing. This lets a thousand members that start concurrently from one seed supply each other.
 
 use super::frames::{bundle, summaries};
 use crate::{

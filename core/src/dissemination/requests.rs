@@ -27,9 +27,9 @@ pub(crate) struct Requests {
     abandoned: Vec<(MemberId, IdPrefix)>,
     /// Time of the next scan of pending requests.
     next: Option<Mono>,
-    /// Whether there may be requests to send, because one was added or a peer has spare capacity.
+    /// Whether requests may be ready to send, because a request was added or a peer has spare capacity.
     needs_flush: bool,
-    /// Whether any request may be queued.
+    /// Whether any peer's queue may be non-empty.
     is_waiting: bool,
 }
 
@@ -72,7 +72,7 @@ fn has_arrived(want: &Want, advertised: Option<IdPrefix>, members: &Membership) 
 impl Requests {
     /// Queues a request to `from`, which advertised records with the hash `advertised`.
     ///
-    /// If the records were already requested from another peer, `from` is kept as a fallback, provided that it `is_neighbour`. All such peers are kept and the next one is chosen at random, so a few Byzantine members that announce records but never send them cannot block correct peers.
+    /// If the records were already requested from another peer, `from` is kept as a fallback, provided that it is a ring neighbour. All fallbacks are kept and the next one is chosen at random, so a few Byzantine members that announce records but never send them cannot block correct peers.
     pub(crate) fn add(
         &mut self,
         from: MemberId,
@@ -115,7 +115,6 @@ impl Requests {
         self.pending.values().any(|pending| pending.want.certificate && pending.fallbacks.contains_key(peer))
     }
 
-    /// Returns `true` if there are no queued or in-flight requests.
     pub(crate) fn is_empty(&self) -> bool {
         self.pending.is_empty() && !self.is_waiting
     }
@@ -124,7 +123,6 @@ impl Requests {
         self.pending.len()
     }
 
-    /// Returns the length of the longest per-peer queue.
     pub(crate) fn longest_queue(&self) -> usize {
         self.peers.values().map(|queue| queue.waiting.len()).max().unwrap_or(0)
     }
@@ -302,7 +300,7 @@ mod tests {
     };
 
     #[test]
-    fn r11_abandoning_peer_does_not_scan_other_requests() {
+    fn r11_giving_up_on_peer_does_not_trigger_full_scan() {
         let (members, mut out, mut rng) = (world(&network(RINGS)), Outbox::default(), RngSeed([0; 32]).rng());
         let mut requests = Requests::default();
         for peer in [1, 2] {

@@ -20,7 +20,7 @@ use alloc::{
 use core::time::Duration;
 
 /// Maximum number of nodes per request, chosen so that the response fits in a page.
-const NODES_PER_ASK: usize = 16;
+const NODES_PER_REQUEST: usize = 16;
 
 /// Hash tree nodes with their local digests.
 pub(crate) type Nodes = Vec<(Prefix, ShortHash)>;
@@ -33,7 +33,7 @@ pub(crate) struct Sync {
     running: BTreeSet<MemberId>,
     /// Peers with a differing digest that are waiting for their turn.
     differing: VecDeque<MemberId>,
-    /// Start time of the last sync, and the number of new records received up to that time.
+    /// Start time of the last sync, and the count of new records at that time.
     started: Mono,
     new_records_at_start: u64,
 }
@@ -44,7 +44,7 @@ struct Peer {
     /// Whether the last sync completed and all the records it found have arrived.
     is_complete: bool,
     /// Number of consecutive syncs that yielded no new records.
-    useless: u8,
+    unproductive: u8,
     /// Earliest start time of the next sync.
     next: Mono,
     /// Number of new records that had been received when the last sync started.
@@ -66,7 +66,7 @@ struct Comparison {
 /// Next step after a sync response.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SyncStep {
-    Ask(Nodes),
+    Request(Nodes),
     /// All differences have been found.
     Done,
 }
@@ -128,20 +128,20 @@ impl Sync {
         None
     }
 
-    /// Starts a sync, unless one is in progress or the peer is in backoff after useless syncs. If this returns `true`, the caller must request the root node.
+    /// Starts a sync, unless one is in progress or the peer is in backoff after unproductive syncs. If this returns `true`, the caller must request the root node.
     pub(crate) fn start(&mut self, id: MemberId, new_records: u64, delta: Duration, now: Mono) -> bool {
         let Some(peer) = self.peers.get_mut(&id) else { return false };
         if peer.comparison.is_some() || peer.next > now {
             return false;
         }
-        // A sync counts as useless only if no peer has delivered a new record since it started.
+        // A sync counts as unproductive only if no peer has delivered a new record since it started.
         let brought_nothing = peer.new_records_before == Some(new_records);
         planted!(NewsCharged => let brought_nothing = true);
-        peer.useless = if brought_nothing { peer.useless.saturating_add(1) } else { 0 };
+        peer.unproductive = if brought_nothing { peer.unproductive.saturating_add(1) } else { 0 };
         peer.new_records_before = Some(new_records);
-        if peer.useless > WALKS_FREE {
+        if peer.unproductive > WALKS_FREE {
             mark!(R13Charged);
-            let doublings = u32::from(peer.useless - WALKS_FREE - 1).min(16);
+            let doublings = u32::from(peer.unproductive - WALKS_FREE - 1).min(16);
             peer.next = now + (WALK_SPACING_MIN * (1 << doublings)).min(WALK_SPACING_MAX);
         }
         peer.is_complete = false;
@@ -187,7 +187,7 @@ impl Sync {
             peer.is_complete = true;
             return Some(SyncStep::Done);
         }
-        Some(SyncStep::Ask(take_nodes(&mut comparison.frontier)))
+        Some(SyncStep::Request(take_nodes(&mut comparison.frontier)))
     }
 
     /// Marks a sync as incomplete because the peer did not send the records it listed and may have crashed (R16).
@@ -236,7 +236,7 @@ impl Sync {
 
 /// Takes the next nodes to request, deduplicated because several responses may lead to the same node.
 fn take_nodes(frontier: &mut VecDeque<(Prefix, ShortHash)>) -> Nodes {
-    let take = frontier.len().min(NODES_PER_ASK);
+    let take = frontier.len().min(NODES_PER_REQUEST);
     let mut nodes: Nodes = frontier.drain(..take).collect();
     nodes.sort_unstable_by_key(|(prefix, _)| *prefix);
     nodes.dedup_by_key(|(prefix, _)| *prefix);
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn r13_useless_syncs_back_off_per_peer() {
+    fn r13_unproductive_syncs_back_off_per_peer() {
         let mut sync = sync();
         let mut started = 0;
         for ms in (0..600_000).step_by(100) {

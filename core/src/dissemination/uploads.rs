@@ -39,18 +39,18 @@ impl Uploads<'_> {
         let is_new_sync = root.is_some_and(|(_, theirs)| *theirs != self.members.tree_root());
         if root.is_some() && !is_new_sync && request.nodes.len() == 1 {
             // A "no difference" response is shorter than the request, so it needs no quota.
-            self.out.send(from, Lane::Sync, Frame::Tell(self.members.answer(request)).encode());
+            self.out.send(from, Lane::Sync, Frame::Tell(self.members.respond(request)).encode());
             return Ok(());
         }
         self.grant_supply(from);
-        let purpose = if is_new_sync { Purpose::NewComparison } else { Purpose::Other };
+        let purpose = if is_new_sync { Purpose::NewSync } else { Purpose::Other };
         let quota = self.out.quota();
         if quota.remaining(&from, purpose, now) == 0
             || is_new_sync && !is_settled && quota.is_busy(self.members.delta(), now)
         {
             return Err(Busy);
         }
-        self.out.upload(from, Lane::Sync, Frame::Tell(self.members.answer(request)).encode(), now);
+        self.out.upload(from, Lane::Sync, Frame::Tell(self.members.respond(request)).encode(), now);
         Ok(())
     }
 

@@ -18,7 +18,6 @@ pub(crate) struct PendingBundle {
     pub(crate) certificate: Option<Vec<u8>>,
     pub(crate) note: Option<Vec<u8>>,
     pub(crate) accusations: Vec<Vec<u8>>,
-    /// Time at which the bundle was received.
     pub(crate) at: Mono,
 }
 
@@ -33,7 +32,6 @@ impl PendingBundle {
         }
     }
 
-    /// Creates a bundle that contains only a note.
     pub(crate) fn from_note(id: MemberId, note: &[u8], at: Mono) -> Self {
         Self { id, certificate: None, note: Some(note.to_vec()), accusations: Vec::new(), at }
     }
@@ -59,7 +57,7 @@ pub(crate) fn is_too_large(bundles: &[Bundle<'_>], rings: u8) -> bool {
     bundles.iter().any(|bundle| bundle.accusations.len() > usize::from(rings) || is_long(bundle))
 }
 
-/// The peer from which records have arrived.
+/// The peer that sent a batch of records.
 pub(crate) struct Sender {
     pub(crate) id: MemberId,
     pub(crate) is_neighbour: bool,
@@ -92,7 +90,7 @@ fn unsolicited_filter<'a>(
     network: &NetworkParams,
 ) -> impl Fn(&Bundle<'_>) -> bool + use<'a> {
     let own = members.by_id(&me).map(|own| &own.note);
-    // Such an accusation is always verified, so a forgery closes the link.
+    // An accusation for the current epoch is always verified, so a forgery closes the link.
     let is_current =
         |it: &Accusation| own.is_some_and(|own| it.epoch == own.epoch() && own.mask().enabled(it.ring));
     let first = bundles.iter().find(|bundle| bundle.id == me).and_then(|bundle| bundle.accusations.first());
@@ -124,7 +122,7 @@ fn class(bundle: &Bundle<'_>, me: &MemberId, members: &Membership) -> u8 {
     }
 }
 
-/// Priority classes of other notes and other accusations.
+/// The two lowest priority classes (see [`class`]).
 const NOTES: u8 = 2;
 const ACCUSATIONS: u8 = 3;
 

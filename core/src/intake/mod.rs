@@ -2,7 +2,7 @@
 //!
 //! This module neither decides which members are down nor modifies the view. Accepted records are passed to [`membership`](crate::membership).
 //!
-//! **R10, rejections.** A record's acceptability may depend on the current time or view. Such a record is rejected without blaming the sender, and the rejection is not cached. It costs no signature verification, and the sender is charged for it (R11). If a peer's view yields only such records, syncs with that peer back off (R13). This bounds the wasted work without a cache that a peer could fill.
+//! **R10, rejections.** A record's acceptability may depend on the current time or view. Such a record is rejected without blaming the sender, and the rejection is not cached. It costs no signature verification, and the sender is charged for it (R11). If syncs with a peer yield only such records, they back off (R13). This bounds the wasted work without a cache that a peer could fill.
 
 mod inbox;
 mod note_floods;
@@ -40,9 +40,9 @@ pub(crate) enum Rejection {
     Duplicate,
     /// The record is not acceptable at this time or in this view. This is not misbehaviour.
     Unacceptable,
-    /// The record depends on these missing records.
+    /// The record depends on other records that are missing.
     Needs(Want),
-    /// The record depends on a newer note of this member, which is missing.
+    /// The record depends on a newer note from the given member.
     NeedsNewer(Ix),
     /// The owner sent a note older than the stored one, so it does not know its latest epoch (R15).
     OwnerIsBehind,
@@ -130,8 +130,9 @@ impl Intake<'_> {
     fn known_certificate(&self, id: &MemberId) -> Option<Arc<Certificate>> {
         let stored = self.members.by_id(id).map(|peer| &peer.certificate);
         // A link may briefly outlive its certificate, by which time the owner is no longer a member (R9).
-        let allowance = self.members.params().max_clock_skew;
-        let linked = self.links.certificate(id).filter(|linked| linked.is_current(self.now.wall, allowance));
+        let max_clock_skew = self.members.params().max_clock_skew;
+        let linked =
+            self.links.certificate(id).filter(|linked| linked.is_current(self.now.wall, max_clock_skew));
         stored.or(linked).map(Arc::clone)
     }
 
@@ -355,7 +356,7 @@ pub(crate) fn revocations(
     }
     match trust.verify_list(&list) {
         Ok(Some(root)) => Ok((list, root)),
-        // Not misbehaviour: the peer cannot know that the list does not apply here.
+        // Not misbehaviour: the peer cannot know that this member is unable to use the list.
         Ok(None) => Err(Rejection::Unacceptable),
         Err(_) => Err(Rejection::Misbehaviour(Misbehaviour::BadSignature)),
     }

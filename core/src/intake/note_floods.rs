@@ -15,7 +15,7 @@ const LIMIT: RateLimit = RateLimit::every(FLOOD_NOTES, FLOOD_NOTE_EVERY);
 #[derive(Debug, Default)]
 pub(crate) struct NoteFloods {
     members: BTreeMap<MemberId, Recent>,
-    /// Epoch of the last local note that was accused.
+    /// Latest epoch for which the local member was accused.
     accused_epoch: u64,
 }
 
@@ -48,7 +48,7 @@ impl NoteFloods {
         let next =
             Recent { bucket: recent.bucket, quiet_until: now + FLOOD_REPORT_EVERY, ..Recent::default() };
         let Recent { rebuttals, others, accusers, .. } = core::mem::replace(recent, next);
-        // Never advise revoking a victim: the advice is withheld if at least a quarter of the notes are rebuttals.
+        // Never advise revoking a victim: if at least a quarter of the notes are rebuttals, report the accusers instead.
         Some(Notification::NoteFlood {
             member,
             accusers: (rebuttals * 3 >= others).then(|| accusers.into_iter().collect()),

@@ -63,7 +63,6 @@ pub(crate) struct NoteLimiter {
 }
 
 impl NoteLimiter {
-    /// Returns the number of queued notes.
     pub(crate) fn len(&self) -> usize {
         self.notes.len()
     }
@@ -95,7 +94,7 @@ impl NoteLimiter {
         self.bucket(owner).has(1, limit, now)
     }
 
-    /// Returns `true` if the owner's bucket has not refilled since its recent notes. Further notes are then pushed in full only when necessary (R7).
+    /// Returns `true` if the owner's bucket has not refilled since its recent notes. Its further notes are then pushed in full only when necessary (R7).
     pub(crate) fn is_frequent(&self, owner: &MemberId, now: Mono) -> bool {
         !self.bucket(owner).is_full(now)
     }
@@ -116,7 +115,6 @@ impl NoteLimiter {
         }
     }
 
-    /// Drops full buckets.
     pub(crate) fn sweep(&mut self, now: Mono) {
         self.buckets.retain(|_, bucket| !bucket.is_full(now));
         self.exempt_wills.retain(|_, last| now.since(*last) < WILL_EXEMPT_EVERY);
@@ -207,7 +205,7 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn r12_burst_of_four_notes_then_one_per_refill() {
+    fn r12_limiter_allows_burst_then_one_note_per_refill() {
         let (owner, limit) = (MemberId([7; 32]), RateLimit::every(4, Duration::from_millis(400)));
         let at = |ms: u64| Mono(ms * 1_000_000);
         let mut notes = NoteLimiter::default();

@@ -57,14 +57,11 @@ impl Dial {
     }
 }
 
-/// The state of a dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// No dial is pending.
     Idle,
     /// The dial was requested but has not started.
     Queued,
-    /// The dial is in progress.
     Running,
 }
 
@@ -226,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn r12_peer_closing_every_link_is_dialled_once_per_5_s() {
+    fn r12_redials_are_rate_limited_when_peer_closes_links() {
         let mut dials = Dialer::default();
         let mut count = 0;
         for ms in (0..60_000).step_by(10) {
@@ -264,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn r5_dial_failure_counts_for_5_s_or_until_new_note() {
+    fn r5_dial_failure_is_cleared_by_timeout_or_new_note() {
         let mut dials = Dialer::default();
         assert!(begin(&mut dials, 0));
         assert!(!dials.has_just_failed(&PEER, at(10)), "dial is still in progress");

@@ -123,7 +123,7 @@ impl LinkTable {
     }
 
     /// Returns the time since the peer last delivered a new record.
-    pub(crate) fn useless_for(&self, member: &MemberId, now: Mono) -> Duration {
+    pub(crate) fn unproductive_for(&self, member: &MemberId, now: Mono) -> Duration {
         self.links.get(member).map_or(Duration::MAX, |link| now.since(link.last_useful))
     }
 
@@ -132,7 +132,6 @@ impl LinkTable {
         self.links.get(member).is_some_and(|link| link.keep_until > now)
     }
 
-    /// Returns `true` if the link is older than `age`.
     pub(crate) fn is_older(&self, member: &MemberId, age: Duration, now: Mono) -> bool {
         self.links.get(member).is_some_and(|link| link.opened + age <= now)
     }
@@ -146,12 +145,11 @@ impl LinkTable {
             && self.non_neighbours(neighbours) > NON_NEIGHBOUR_LINKS_MAX
     }
 
-    /// Returns the number of links to members that are not ring neighbours.
     pub(crate) fn non_neighbours(&self, neighbours: &IdSet) -> usize {
         self.peers().filter(|id| !neighbours.contains(id)).count()
     }
 
-    /// Selects the non-neighbour to evict in favour of a new link (R16). A peer is eligible if its link is no longer new, or if its requests have been served. `is_served` decides the latter, and is also passed whether the peer has been silent for `silence`. Without eviction, members that never close their links would lock newcomers out, and the first members to start would lock out later ones. The peer that has gone longest without delivering a new record is evicted first.
+    /// Selects the non-neighbour to evict in favour of a new link (R16). A peer is eligible if its link is no longer new, or if its requests have been served. `is_served` decides the latter; its second argument is `true` if the peer has been silent for `silence`. Without eviction, members that never close their links would lock newcomers out, and the first members to start would lock out later ones. The peer that has gone longest without delivering a new record is evicted first.
     pub(crate) fn least_needed(
         &self,
         neighbours: &IdSet,

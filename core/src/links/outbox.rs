@@ -85,7 +85,6 @@ impl Outbox {
         self.lanes.contains_key(peer)
     }
 
-    /// Returns the connected members.
     pub(crate) fn peers(&self) -> impl Iterator<Item = &MemberId> {
         self.lanes.keys()
     }
@@ -113,7 +112,6 @@ impl Outbox {
         self.send(to, lane, bytes);
     }
 
-    /// Returns the upload quotas of all peers.
     pub(crate) fn quota(&mut self) -> &mut UploadQuota {
         &mut self.quota
     }

@@ -1,6 +1,6 @@
 //! Limits the number of bytes served to each peer (R13).
 //!
-//! Every Byzantine member can send requests to every member, so a uniform quota large enough for a newcomer could be consumed N times by each attacker. Instead, a peer is granted a large amount only for reasons that it cannot claim repeatedly or from every member. Bytes are drawn from the first of these sources that is not empty:
+//! Every Byzantine member can send requests to every member, so a uniform quota large enough for a newcomer could be consumed N times by each attacker. Instead, large grants have conditions that a peer cannot meet repeatedly or at every member. Bytes are drawn from the first of these sources that is not empty:
 //!
 //! 1. **Offered**: the records that this member has announced to the peer.
 //! 2. **Supplied**: the whole view once per hour, if the peer is a newcomer or this member is one of its few suppliers.
@@ -40,7 +40,7 @@ pub(crate) enum Purpose {
     /// Other records, and syncs that are already in progress.
     Other,
     /// A new sync. It starts only with enough quota to make progress; otherwise the quota would all be spent on the top of the tree.
-    NewComparison,
+    NewSync,
 }
 
 /// Upload quotas of all peers. They are keyed by member id, so reconnecting does not reset them.
@@ -84,7 +84,6 @@ impl Grant {
 }
 
 impl UploadQuota {
-    /// Updates the set of ring neighbours.
     pub(crate) fn set_neighbours(&mut self, neighbours: &IdSet) {
         if self.neighbours != *neighbours {
             self.neighbours.clone_from(neighbours);
@@ -130,7 +129,7 @@ impl UploadQuota {
         match purpose {
             Purpose::Urgent => grants + budgets,
             Purpose::Other => grants + budgets.saturating_sub(reserved),
-            Purpose::NewComparison => (grants + budgets).saturating_sub(2 * reserved),
+            Purpose::NewSync => (grants + budgets).saturating_sub(2 * reserved),
         }
     }
 
@@ -163,13 +162,11 @@ impl UploadQuota {
 
     /// Removes accounts that have returned to their initial state.
     pub(crate) fn sweep(&mut self, now: Mono) {
-        self.accounts.retain(
-            |_, Account { offered, supplied, as_neighbour, as_non_neighbour: as_stranger }| {
-                now < offered.until.max(supplied.until)
-                    || !as_neighbour.is_full(now)
-                    || !as_stranger.is_full(now)
-            },
-        );
+        self.accounts.retain(|_, Account { offered, supplied, as_neighbour, as_non_neighbour }| {
+            now < offered.until.max(supplied.until)
+                || !as_neighbour.is_full(now)
+                || !as_non_neighbour.is_full(now)
+        });
     }
 }
 
@@ -243,14 +240,14 @@ mod tests {
             quota.spend(peer(1), left as usize, at(0));
             left
         };
-        spend_all(Purpose::NewComparison);
+        spend_all(Purpose::NewSync);
         assert_eq!(spend_all(Purpose::Other), SERVED_URGENT, "quota should remain for the running sync");
         drain(&mut quota, 0, at(0));
         assert_eq!(quota.remaining(&peer(1), Purpose::Urgent, at(0)), SERVED_URGENT);
     }
 
     #[test]
-    fn r13_peer_is_supplied_once_per_hour() {
+    fn r13_full_view_is_granted_once_per_hour() {
         let mut quota = UploadQuota { view: VIEW, ..UploadQuota::default() };
         for (seconds, is_supplied) in [(0, true), (3599, false), (3600, true)] {
             drain(&mut quota, 1, at(seconds));

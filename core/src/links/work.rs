@@ -1,6 +1,6 @@
 //! Limits the work that each peer may cause (R11).
 //!
-//! **R11, uniform cost.** A frame costs [`FRAME_WORK`] plus one unit per unpacked byte. The sender is charged up front, regardless of the frame's contents. One unit represents 20 ns of CPU time. Most frame types take less; announcements of known members take 23 ns. `cargo bench -p ifrit-sim --bench frames` prints the figure for each type. Two things are not covered: signature verification, which a record triggers only if it is new or closes the link, and building responses, which R13 bounds in bytes.
+//! **R11, uniform cost.** A frame costs [`FRAME_WORK`] plus one unit per unpacked byte. The sender is charged up front, regardless of the frame's contents. One unit represents 20 ns of CPU time. Most frame types take less; announcements of known members take 23 ns. `cargo bench -p ifrit-sim --bench frames` prints the figure for each type. Two things are not covered: signature verification, which is needed only for new records and for forgeries that close the link, and building responses, which R13 bounds in bytes.
 //!
 //! **R11, shared budget.** All peers share [`WORK_PER_SECOND`], about a quarter of a core, in equal parts. A peer accumulates unused budget up to [`WORK_BURST`], which is enough for a hundred members joining or crashing at once. Once a peer has exhausted that, its frames are rejected, so its lanes are not read for a while and QUIC flow control applies backpressure. Reconnecting does not clear a peer's debt.
 
@@ -43,7 +43,6 @@ impl WorkBudget {
         self.peers.get(peer).is_some_and(|bucket| !bucket.has(1, LIMIT, self.virtual_time(links, now)))
     }
 
-    /// Charges `work` units to `peer`.
     pub(crate) fn charge(&mut self, peer: MemberId, work: u64, links: usize, now: Mono) {
         self.clock = (self.virtual_time(links, now), now);
         self.peers.get_or_insert_with(peer, TokenBucket::default).take(work, LIMIT, self.clock.0);
@@ -74,7 +73,7 @@ mod tests {
         assert_eq!(frame_cost(&[FRAME_PACKED]), FRAME_WORK + 1);
     }
 
-    /// Work that each peer attempts per millisecond, which exceeds the total budget.
+    /// Load offered by each peer per millisecond, which exceeds the total budget.
     const WORK_PER_MS: u64 = 20_000;
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! An accusation's *age* starts when it becomes valid, and restarts whenever one of its dependencies changes. When the oldest accusation against a member reaches the rebuttal timeout, [`Membership::on_timeout`] marks the member down. Time during which the local member could not have received a rebuttal is not counted.
 
-use super::{Ix, Membership, Slot, Standing, Suspicion};
+use super::{Ix, Membership, Slot, Status, Suspicion};
 use crate::{
     api::action::Notification,
     params::{NetworkParams, Params},
@@ -80,14 +80,14 @@ impl Membership {
             suspicion.quarantined_until = None;
             suspicion.is_reported = false;
             let (member, epoch) = (self.id(ix), self.roster[ix].note.epoch());
-            self.set_standing(ix, Standing::Live, now);
+            self.set_status(ix, Status::Live, now);
             self.notifications.push(Notification::Up { member, epoch });
             self.rejudged.insert(ix);
         } else if let Some(accusation) = suspicion.oldest().map(|slot| Arc::clone(&slot.accusation)) {
             mark!(R4Down);
             self.rank += 1;
             suspicion.rank = Some(self.rank);
-            self.set_standing(ix, Standing::Down, now);
+            self.set_status(ix, Status::Down, now);
             self.notifications.push(Notification::Down { accusation });
         }
         self.unjudged.insert(ix);
@@ -142,7 +142,7 @@ impl Membership {
         }
     }
 
-    /// Reduces all accusation ages by the time that input spent queued, up to a total of 4Δ per accusation (R4). Without the cap, a peer could keep crashed members alive by keeping this member busy.
+    /// Reduces all accusation ages by the time that received input spent in queues, up to a total of 4Δ per accusation (R4). Without the cap, a peer could keep crashed members alive by keeping this member busy.
     pub(crate) fn reduce_ages_for_waiting(&mut self, by: Duration, now: Mono) {
         if by.is_zero() {
             return;
@@ -171,7 +171,7 @@ impl Membership {
         }
     }
 
-    /// Applies a patience change by the CA, which peers may not have seen yet (R14). For two rebuttal timeouts, this member rebuts as quickly as the shorter patience requires, and waits for rebuttals as long as the longer patience allows.
+    /// Applies the CA's change to the patience, which peers may not have seen yet (R14). For two rebuttal timeouts, this member rebuts as quickly as the shorter patience requires, and waits for rebuttals as long as the longer patience allows.
     pub(crate) fn change_patience(&mut self, network: &NetworkParams, now: Mono) {
         let (old, new) = (self.params, Params::derive(network));
         let (delta, rebuttal_timeout) =

@@ -18,7 +18,7 @@ use alloc::{sync::Arc, vec::Vec};
 pub(crate) const MEMBERS: u8 = 7;
 pub(crate) const RINGS: u8 = 3;
 
-/// A dummy signer. Signatures are irrelevant here, because the membership state only receives verified records.
+/// Signatures are irrelevant here, because the membership state only receives verified records.
 #[derive(Debug)]
 struct DummySigner;
 

@@ -43,7 +43,7 @@ impl Membership {
         self.judge_pending(now);
     }
 
-    /// Returns the `candidates` that would be marked down if neither they nor the members `assumed` dead sent a rebuttal. This is the least fixpoint of R2 over valid and parked accusations. A fabricated chain of accusations collapses as soon as its first correct member rebuts. The accusers could not have known the local member `me`, so it never blocks an accusation.
+    /// Returns the `candidates` that would be marked down if neither they nor the members `assumed` dead sent a rebuttal. The result is the least fixpoint of R2 over valid and parked accusations. A fabricated chain of accusations collapses as soon as its first correct member rebuts. The accusers could not have known the local member `me`, so it never blocks an accusation.
     pub(crate) fn condemned(
         &mut self,
         candidates: &BTreeSet<Ix>,
@@ -92,7 +92,7 @@ impl Membership {
         }
     }
 
-    /// Completes the join. Pushes one accusation against each suspected member, which may not have received any yet (R7).
+    /// Completes the join. Pushes one accusation per suspected member, since that member may not have received any yet (R7).
     pub(crate) fn end_joining(&mut self, now: Mono) {
         self.is_joining = false;
         let first_valid = |ix: &Ix| self.suspicions[ix].slots.iter().find(|slot| slot.valid);

@@ -16,7 +16,7 @@ mod tests;
 mod touched;
 mod verdict;
 
-pub(crate) use roster::{Ix, Peer, Roster, Slot, Standing, Suspicion};
+pub(crate) use roster::{Ix, Peer, Roster, Slot, Status, Suspicion};
 pub(crate) use sorted::Sorted;
 pub(crate) use touched::Touched;
 pub(crate) use verdict::AccusationCheck;
@@ -103,7 +103,7 @@ pub(crate) struct Membership {
     live: usize,
     /// Remaining budget for [`oracle`] checks in debug builds.
     oracle_credit: usize,
-    /// Members whose note, standing or accusations changed since the last [`Membership::take_changes`].
+    /// Members whose note, status or accusations changed since the last [`Membership::take_changes`].
     changes: Option<Touched>,
     notifications: Vec<Notification>,
     /// Accusations to push: the first valid and the first parked one against each member (R7).
@@ -117,7 +117,7 @@ pub(crate) enum Adopted {
     Up,
     /// The note rebutted valid accusations.
     Rebutted,
-    /// The member's standing is unchanged, or it is no longer live.
+    /// The member's status is unchanged, or it is no longer live.
     Updated,
 }
 
@@ -159,7 +159,7 @@ impl Membership {
         }
     }
 
-    /// Returns this view configured to share records through `store`.
+    /// Makes this view share records through `store`.
     fn sharing(self, store: Arc<dyn RecordInterner>) -> Self {
         Self { store, ..self }
     }
@@ -201,7 +201,6 @@ impl Membership {
         (self.live as u64 * u64::from(self.params.byzantine_ppm) / 1_000_000).max(1)
     }
 
-    /// Returns the number of live members.
     pub(crate) fn live(&self) -> usize {
         self.live
     }
@@ -233,34 +232,33 @@ impl Membership {
 
     /// Returns `true` if the member is not down, is not degraded, and has not left. A suspected member is live until its timer fires.
     pub(crate) fn is_live(&self, ix: Ix) -> bool {
-        self.standing(ix).is_live()
+        self.status(ix).is_live()
     }
 
     pub(crate) fn is_down(&self, id: &MemberId) -> bool {
         !self.downs.is_empty() && self.ix(id).is_some_and(|ix| self.downs.contains_key(&ix))
     }
 
-    pub(crate) fn standing(&self, ix: Ix) -> Standing {
-        if self.downs.contains_key(&ix) { Standing::Down } else { self.roster[ix].declared }
+    pub(crate) fn status(&self, ix: Ix) -> Status {
+        if self.downs.contains_key(&ix) { Status::Down } else { self.roster[ix].declared }
     }
 
-    /// Returns the time at which the member entered its current standing.
-    pub(crate) fn standing_since(&self, ix: Ix) -> Mono {
+    /// Returns the time at which the member entered its current status.
+    pub(crate) fn status_since(&self, ix: Ix) -> Mono {
         self.downs.get(&ix).copied().unwrap_or_else(|| self.roster[ix].since)
     }
 
-    /// Returns the members that are down.
     pub(crate) fn down(&self) -> impl ExactSizeIterator<Item = Ix> + '_ {
         self.downs.keys().copied()
     }
 
-    /// Returns `true` if more than [`BULK`] members, and more than one in [`OUTAGE_SHARE`], have just gone down, which suggests that the local member is partitioned (R6). One accusation then keeps each of them down; more would be wasted once connectivity returns.
+    /// Returns `true` if more than [`BULK`] members, and more than one in [`OUTAGE_SHARE`], have just gone down, which suggests that the local member is partitioned (R6). A single accusation then keeps each of them down, since further ones would be wasted once connectivity returns.
     pub(crate) fn is_outage(&self) -> bool {
         let recent = self.recent_downs.len();
         recent > BULK && recent * OUTAGE_SHARE > self.live + recent
     }
 
-    /// Stops counting members towards an outage once they have been down for a detection bound (R6).
+    /// Stops counting members towards an outage once they have been down for longer than the detection bound (R6).
     pub(crate) fn sweep(&mut self, now: Mono) {
         let was_outage = self.is_outage();
         self.recent_downs = self.recent_downs.split_off(&(now - self.params.detection, 0));
@@ -406,11 +404,11 @@ impl Membership {
         until: Mono,
         now: Mono,
     ) -> Ix {
-        let (member, epoch, standing) = (note.id(), note.epoch(), Standing::from_note(&note));
+        let (member, epoch, status) = (note.id(), note.epoch(), Status::from_note(&note));
         let ix = self.roster.insert(Peer {
             certificate,
             note,
-            declared: standing,
+            declared: status,
             since: now,
             until,
             known_since: now,
@@ -420,14 +418,14 @@ impl Membership {
         });
         self.newcomers.push(ix);
         self.expiries.insert((until, ix));
-        self.live += usize::from(standing.is_live());
+        self.live += usize::from(status.is_live());
         self.mark_all_changed(); // the newcomer will change the rings
         self.stale_leaves.insert(ix);
-        match standing {
-            Standing::Live => self.notifications.push(Notification::Up { member, epoch }),
-            Standing::Degraded => self.notifications.push(Notification::Degraded { member }),
-            Standing::Left => self.notifications.push(departure_notification(&self.roster[ix].note)),
-            Standing::Down => unreachable!("a note cannot declare its owner down"),
+        match status {
+            Status::Live => self.notifications.push(Notification::Up { member, epoch }),
+            Status::Degraded => self.notifications.push(Notification::Degraded { member }),
+            Status::Left => self.notifications.push(departure_notification(&self.roster[ix].note)),
+            Status::Down => unreachable!("a note cannot declare its owner down"),
         }
         ix
     }
@@ -454,14 +452,14 @@ impl Membership {
         until: Mono,
         now: Mono,
     ) -> Adopted {
-        let (was, since) = (self.standing(ix), self.standing_since(ix));
-        if was == Standing::Down {
+        let (was, since) = (self.status(ix), self.status_since(ix));
+        if was == Status::Down {
             self.on_returned(since, now);
         }
         let peer = &mut self.roster[ix];
         let newer = note.epoch() > peer.note.epoch();
         let changed = note.addrs() != peer.note.addrs() || note.tags() != peer.note.tags();
-        let (member, epoch, standing) = (note.id(), note.epoch(), Standing::from_note(&note));
+        let (member, epoch, status) = (note.id(), note.epoch(), Status::from_note(&note));
         if certificate.der() != peer.certificate.der() {
             peer.certificate_since = now;
             peer.renewed = true;
@@ -478,16 +476,16 @@ impl Membership {
         let accused = newer && rebutted.as_ref().is_some_and(Suspicion::is_valid);
         let is_reported = newer && rebutted.as_ref().is_some_and(|suspicion| suspicion.is_reported);
         // R4: a new note restarts the age of every accusation that skips its owner. To achieve this, treat the member as live for a moment, which invalidates those accusations. If the new note declares it not live, they become valid again below.
-        let interim = Standing::Live;
-        planted!(AgesStand => let interim = standing);
-        self.set_standing(ix, interim, now);
+        let interim = Status::Live;
+        planted!(AgesStand => let interim = status);
+        self.set_status(ix, interim, now);
         self.judge_pending(now);
-        self.set_standing(ix, standing, now);
-        if was == standing {
+        self.set_status(ix, status, now);
+        if was == status {
             self.roster[ix].since = since;
         }
         if !newer
-            && standing.is_live()
+            && status.is_live()
             && let Some(suspicion) = rebutted
         {
             // The epoch is unchanged, so the accusations still apply unless the new mask excludes them.
@@ -497,24 +495,22 @@ impl Membership {
         self.unjudged.insert(ix);
         self.mark_changed(ix); // the mask determines the member's monitors
         self.stale_leaves.insert(ix);
-        let adopted = match (was.is_live(), standing.is_live()) {
+        let adopted = match (was.is_live(), status.is_live()) {
             (false, true) => Adopted::Up,
             (_, true) if accused => Adopted::Rebutted,
             (_, _) => Adopted::Updated,
         };
-        let notification = match (adopted, standing) {
+        let notification = match (adopted, status) {
             (Adopted::Up, _) => Some(Notification::Up { member, epoch }),
             (Adopted::Rebutted, _) => Some(Notification::Rebutted { member, epoch }),
-            (Adopted::Updated, Standing::Degraded) if was != standing => {
-                Some(Notification::Degraded { member })
-            }
-            (Adopted::Updated, Standing::Left) if was != standing => {
+            (Adopted::Updated, Status::Degraded) if was != status => Some(Notification::Degraded { member }),
+            (Adopted::Updated, Status::Left) if was != status => {
                 mark!(Left);
                 Some(departure_notification(&self.roster[ix].note))
             }
             // The accusations against the member became invalid earlier in this turn.
-            (Adopted::Updated, Standing::Live) if is_reported => Some(Notification::Cleared { member }),
-            (Adopted::Updated, Standing::Live) if changed => Some(Notification::Updated { member, epoch }),
+            (Adopted::Updated, Status::Live) if is_reported => Some(Notification::Cleared { member }),
+            (Adopted::Updated, Status::Live) if changed => Some(Notification::Updated { member, epoch }),
             (Adopted::Updated, _) => None,
         };
         self.notifications.extend(notification);
@@ -522,21 +518,21 @@ impl Membership {
         adopted
     }
 
-    /// Sets a member's standing. Call [`Membership::judge_pending`] afterwards to re-evaluate dependent accusations.
-    fn set_standing(&mut self, ix: Ix, standing: Standing, now: Mono) {
-        let was = self.standing(ix);
-        if was == standing {
+    /// Sets a member's status. Call [`Membership::judge_pending`] afterwards to re-evaluate dependent accusations.
+    fn set_status(&mut self, ix: Ix, status: Status, now: Mono) {
+        let was = self.status(ix);
+        if was == status {
             return;
         }
-        let (was_live, is_live) = (was.is_live(), standing.is_live());
+        let (was_live, is_live) = (was.is_live(), status.is_live());
         self.mark_changed(ix);
-        if standing == Standing::Down {
+        if status == Status::Down {
             self.downs.insert(ix, now);
             self.recent_downs.insert((now, ix));
         } else {
             self.remove_down(ix);
             let peer = &mut self.roster[ix];
-            peer.declared = standing;
+            peer.declared = status;
             peer.since = now;
         }
         if !is_live {
@@ -556,7 +552,7 @@ impl Membership {
 
     // ---- leases and revocation ----
 
-    /// Reports a note that has the same epoch as the stored one but different content (R12). That does not prove malice, and all members keep the note with the lower hash. Returns `false` if `note` loses.
+    /// Reports a note that has the same epoch as the stored one but different content (R12). This does not prove malice. All members keep the note with the lower hash. Returns `false` if `note` loses.
     pub(crate) fn resolve_equivocation(&mut self, note: &Note) -> bool {
         let (member, epoch) = (note.id(), note.epoch());
         let stored = self.by_id(&member).map(|peer| &peer.note).filter(|stored| stored.epoch() == epoch);
@@ -601,11 +597,11 @@ impl Membership {
     }
 
     fn set_expiry(&mut self, ix: Ix, until: Mono, now: Mono) {
-        let expired_soon = self.expires_soon(ix, now);
+        let was_expiring = self.expires_soon(ix, now);
         let before = core::mem::replace(&mut self.roster[ix].until, until);
         self.expiries.remove(&(before, ix));
         self.expiries.insert((until, ix));
-        if expired_soon {
+        if was_expiring {
             self.reopen_accusations_by(ix);
         }
     }
@@ -651,7 +647,6 @@ impl Membership {
         self.revoked = Some(list);
     }
 
-    /// Returns the CA's latest revocation list.
     pub(crate) fn revocations(&self) -> Option<&Arc<Revocations>> {
         self.revoked.as_ref()
     }
@@ -711,15 +706,15 @@ impl Membership {
     }
 
     /// Responds to a hash tree query.
-    pub(crate) fn answer(&mut self, ask: &WalkRequest) -> WalkResponse {
+    pub(crate) fn respond(&mut self, request: &WalkRequest) -> WalkResponse {
         self.rehash();
-        walk::respond(&self.tree, &self.roster, ask)
+        walk::respond(&self.tree, &self.roster, request)
     }
 
     /// Compares a peer's hash tree nodes with the local tree.
-    pub(crate) fn compare(&mut self, tell: &WalkResponse) -> Differences {
+    pub(crate) fn compare(&mut self, response: &WalkResponse) -> Differences {
         self.rehash();
-        walk::compare(&self.tree, &self.roster, tell)
+        walk::compare(&self.tree, &self.roster, response)
     }
 
     /// Rehashes the changed leaves and their ancestors. Returns the root hash.
@@ -773,7 +768,7 @@ impl Membership {
         self.changes.is_some()
     }
 
-    /// Takes the members whose note, standing or accusations changed since the last call.
+    /// Takes the members whose note, status or accusations changed since the last call.
     pub(crate) fn take_changes(&mut self) -> Option<Touched> {
         self.changes.take()
     }

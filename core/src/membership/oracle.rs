@@ -4,7 +4,7 @@ use super::{Ix, Membership};
 use crate::time::Mono;
 use alloc::collections::BTreeSet;
 
-/// Number of ring comparisons that each change adds to the budget, so large views are still checked, only less often.
+/// Number of ring comparisons that each change adds to the budget. Large views are checked less often.
 const CREDIT: usize = 100;
 
 impl Membership {
@@ -14,7 +14,7 @@ impl Membership {
             return;
         }
         self.oracle_credit += CREDIT;
-        let slots: usize = self.suspicions.values().map(|case| case.slots.len()).sum();
+        let slots: usize = self.suspicions.values().map(|suspicion| suspicion.slots.len()).sum();
         if self.oracle_credit < slots * self.roster.len() {
             return;
         }
@@ -23,8 +23,8 @@ impl Membership {
     }
 
     fn compare_all(&self, now: Mono) {
-        for (ix, case) in &self.suspicions {
-            for slot in &case.slots {
+        for (ix, suspicion) in &self.suspicions {
+            for slot in &suspicion.slots {
                 assert_eq!(
                     slot.accusation.epoch,
                     self.roster[*ix].note.epoch(),
@@ -42,17 +42,24 @@ impl Membership {
                     "R4: all other valid accusations must age"
                 );
             }
-            assert_eq!(case.timer, self.timer_of(case), "R4: the timer is a function of the accusations");
-            assert_eq!(case.is_down(), self.standing(*ix) == super::Standing::Down);
+            assert_eq!(
+                suspicion.timer,
+                self.timer_of(suspicion),
+                "R4: the timer is a function of the accusations"
+            );
+            assert_eq!(suspicion.is_down(), self.status(*ix) == super::Status::Down);
             assert!(
-                case.is_down() || case.quarantined_until.is_none(),
+                suspicion.is_down() || suspicion.quarantined_until.is_none(),
                 "only down members may be quarantined"
             );
         }
         let listed = |ix: &&Ix| self.suspicions[*ix].is_valid() && self.is_live(**ix);
         assert!(self.suspicions.keys().filter(listed).eq(self.suspects.iter()), "`suspects` is out of date");
         assert!(self.suspicions.keys().filter(|ix| self.suspicions[*ix].is_down()).eq(self.downs.keys()));
-        assert_eq!(self.timers.len(), self.suspicions.values().filter(|case| case.timer.is_some()).count());
+        assert_eq!(
+            self.timers.len(),
+            self.suspicions.values().filter(|suspicion| suspicion.timer.is_some()).count()
+        );
         let supported: BTreeSet<_> = self.down().filter(|ix| !self.is_quarantined(*ix)).collect();
         assert_eq!(supported, self.least_fixpoint(), "R2: no circular support");
     }
@@ -68,15 +75,18 @@ impl Membership {
         accused.mask().enabled(ring) && self.roster.iter().all(|(id, ix)| !between(id) || !self.is_live(ix))
     }
 
-    /// Computes the least fixpoint as defined by R2: the smallest set that contains every down member with a valid accusation that skips only members of the set, members that have left, and degraded members.
+    /// Computes the least fixpoint of R2: the smallest set containing every down member with a valid accusation that skips only members that are in the set, have left or are degraded.
     fn least_fixpoint(&self) -> BTreeSet<Ix> {
         let candidates: BTreeSet<Ix> = self.down().collect();
         let mut least = BTreeSet::new();
         loop {
             let out = |ix: &Ix| !self.is_live(*ix) && (!candidates.contains(ix) || least.contains(ix));
             let joins = |ix: &&Ix| {
-                let case = &self.suspicions[*ix];
-                case.slots.iter().any(|slot| slot.valid && self.between(&slot.accusation).all(|ix| out(&ix)))
+                let suspicion = &self.suspicions[*ix];
+                suspicion
+                    .slots
+                    .iter()
+                    .any(|slot| slot.valid && self.between(&slot.accusation).all(|ix| out(&ix)))
             };
             let more: BTreeSet<Ix> = candidates.iter().filter(joins).copied().collect();
             if more == least {

@@ -14,21 +14,20 @@ use core::time::Duration;
 /// A member's index in the roster. Indices are reused after a member is removed.
 pub(crate) type Ix = u32;
 
-/// A member's standing, derived from its own note unless it is down. A suspected member is live until its timer fires.
+/// A member's status, derived from its own note unless it is down. A suspected member is live until its timer fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum Status {
     Live,
     Down,
     Degraded,
     Left,
 }
 
-impl Standing {
+impl Status {
     pub(crate) fn is_live(self) -> bool {
         self == Self::Live
     }
 
-    /// Returns the standing declared by a note.
     pub(crate) fn from_note(note: &Note) -> Self {
         match (note.leaving(), note.degraded()) {
             (true, _) => Self::Left,
@@ -43,9 +42,9 @@ impl Standing {
 pub(crate) struct Peer {
     pub(crate) certificate: Arc<Certificate>,
     pub(crate) note: Arc<Note>,
-    /// Standing declared by the note. Differs from [`Membership::standing`](super::Membership::standing) if the member is down.
-    pub(super) declared: Standing,
-    /// Time at which the member entered the declared standing.
+    /// Status declared by the note. Differs from the effective status if the member is down.
+    pub(super) declared: Status,
+    /// Time at which the member entered the declared status.
     pub(super) since: Mono,
     /// Time at which the lease or certificate expires (R9).
     pub(crate) until: Mono,
@@ -180,9 +179,9 @@ pub(crate) struct Suspicion {
     pub(crate) slots: Vec<Slot>,
     /// Position in the derivation order if the member is down, or `None` otherwise (R2, see [`support`](super::support)).
     pub(crate) rank: Option<u64>,
-    /// Time until which the member stays down without a supporting accusation (R6).
+    /// End of the quarantine, which keeps the member down without a supporting accusation (R6).
     pub(crate) quarantined_until: Option<Mono>,
-    /// Whether the quarantine began with the return of members that may have been in the same partition (R6).
+    /// Whether the quarantine was triggered by the return of members that may have shared a partition with this one (R6).
     pub(crate) may_have_returned: bool,
     /// Time at which the member is marked down or its quarantine ends.
     pub(crate) timer: Option<Mono>,
@@ -209,7 +208,7 @@ pub(crate) struct Slot {
     pub(super) unjudged: bool,
     /// Time from which the age is measured (R4), or `None` while the accusation is not ageing.
     pub(crate) since: Option<Mono>,
-    /// Total amount by which the age has been reduced for input queueing delays.
+    /// Total amount by which the age has been reduced to compensate for input queueing delays.
     pub(super) waited: Duration,
 }
 

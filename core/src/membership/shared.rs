@@ -165,7 +165,7 @@ impl Snapshot {
 }
 
 impl Membership {
-    /// Restores the records saved by an earlier run, which already verified their signatures. Skips members whose lease has expired according to the wall clock. Returns `true` if the earlier run had enough contacts.
+    /// Restores the records saved by an earlier run, which already verified their signatures. Skips members whose lease has expired according to the wall clock. Returns `true` if the earlier run joined with enough contacts.
     pub(crate) fn restore(
         &mut self,
         saved: &[u8],

@@ -2,7 +2,7 @@
 //!
 //! R2 requires the least fixpoint: a member is down only for reasons that can be derived from a state in which no member is down. This module maintains the fixpoint incrementally. Each down member has a *rank*, its position in the derivation order. Its *support* is a valid accusation that skips only members of lower rank, so two members cannot keep each other down. If a member loses its support but still has valid accusations, the fixpoint is recomputed. This is rare, because most accusations skip no members.
 //!
-//! A down member without support is quarantined and cannot support any other member. Otherwise, three members with accusations that skip each other would take turns going down and coming back forever.
+//! A down member without support is quarantined and cannot support any other member. Otherwise, three members with accusations that skip each other would flap between down and live forever.
 
 use super::{Ix, Membership, Suspicion};
 use crate::{id::MemberId, time::Mono};
@@ -19,7 +19,7 @@ impl Membership {
         suspicion.quarantined_until.is_some() == self.is_supported(ix, suspicion, rank)
     }
 
-    /// Returns `true` if some valid accusation skips only members that were derived to be down before `rank`.
+    /// Returns `true` if some valid accusation skips only members with a rank lower than `rank`.
     fn is_supported(&self, ix: Ix, suspicion: &Suspicion, rank: u64) -> bool {
         planted!(Circle => return suspicion.is_valid());
         let earlier =
@@ -63,13 +63,13 @@ impl Membership {
         valid.any(|slot| self.between_slot(ix, slot).all(|between| !unsupported.contains(&between)))
     }
 
-    /// Keeps a down member that has lost its support down for the detection bound + 2Δ, so that its new monitors can accuse it again (R6).
+    /// Keeps an unsupported member down for the detection bound plus 2Δ, so that its new monitors can accuse it again (R6).
     ///
-    /// If the member may have returned together with other members, its monitors ping it first. In that case, within 4Δ of a partition healing, the quarantine lasts only 4Δ, the time needed to sync views. A member that was partitioned on its own sees almost all other members as down, and most of them never find out.
+    /// If the member may have returned together with other members, its monitors ping it first. If a partition also healed within the last 4Δ, the quarantine lasts only 4Δ, the time needed to sync views. A member that was partitioned on its own sees almost all other members as down, and most of them never find out.
     fn quarantine(&mut self, ix: Ix, now: Mono) {
         let (short, long) = (self.params.delta * 4, self.params.detection + self.params.delta * 2);
         // The members on the far side of a partition go down within a few rounds of accusations.
-        let is_related = |down: Mono| down <= self.standing_since(ix) + self.params.detection * 2;
+        let is_related = |down: Mono| down <= self.status_since(ix) + self.params.detection * 2;
         let may_have_returned = self.recently_returned(now).is_some_and(is_related);
         let duration = if may_have_returned && self.has_reconnected(short, now) { short } else { long };
         if let Some(suspicion) = self.suspicions.get_mut(&ix) {
@@ -105,7 +105,7 @@ impl Membership {
         self.is_down(id) && self.ix(id).is_some_and(|ix| !self.is_quarantined(ix))
     }
 
-    /// Records that a member that is down in the local view was reached (R6).
+    /// Records successful contact with a member that is down in the local view (R6).
     pub(crate) fn on_reconnected(&mut self, now: Mono) {
         self.reconnected = Some(now);
     }

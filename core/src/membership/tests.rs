@@ -10,7 +10,6 @@ use proptest::prelude::*;
 /// Time in ms after which the initial notes no longer delay the ageing of accusations.
 const SETTLED: u64 = 10_000;
 
-/// A record that may be delivered to a view.
 #[derive(Clone, Debug)]
 enum Record {
     Note { member: u8, epoch: u64, off: Vec<u8>, leaving: bool },
@@ -67,9 +66,9 @@ type Observed = (crate::crypto::Hash, BTreeMap<MemberId, (bool, bool)>);
 
 fn observe(state: &mut Membership) -> Observed {
     let root = state.rehash();
-    let standings =
+    let states =
         state.roster.iter().map(|(id, ix)| (*id, (!state.is_live(ix), state.is_suspected(ix)))).collect();
-    (root, standings)
+    (root, states)
 }
 
 proptest! {
@@ -151,13 +150,13 @@ proptest! {
                     continue;
                 }
                 let is_live = !matches!(notification, Notification::Down { .. } | Notification::Left { .. });
-                let standing = (is_live, matches!(notification, Notification::Accused { .. }));
-                reported.insert(notification.subject().expect("notification should have a subject"), standing);
+                let status = (is_live, matches!(notification, Notification::Accused { .. }));
+                reported.insert(notification.subject().expect("notification should have a subject"), status);
             }
             for (id, ix) in state.iter() {
                 let is_live = state.is_live(ix);
-                let standing = (is_live, is_live && state.is_suspected(ix));
-                prop_assert_eq!(reported.get(id), Some(&standing), "{:?}", id);
+                let status = (is_live, is_live && state.is_suspected(ix));
+                prop_assert_eq!(reported.get(id), Some(&status), "{:?}", id);
             }
         }
     }
@@ -234,9 +233,9 @@ fn r4_member_goes_down_exactly_at_rebuttal_timeout() {
     assert_eq!(state.next_timer(), None);
 }
 
-/// Without this delay, a pause that starts while the accused is rate-limited would be allowed less than the full patience.
+/// Without this delay, an accused member that pauses while rate-limited would get less than the full patience.
 #[test]
-fn r4_ageing_starts_delta_after_last_note() {
+fn r4_ageing_is_delayed_by_delta_after_last_note() {
     let network = network(RINGS);
     let mut state = world(&network);
     state.accuse(accuse(&network, before(&state, 0, 0)[0], 0, 0, 1), now(10).mono);
@@ -290,7 +289,7 @@ fn r4_new_note_from_skipped_member_restarts_age() {
     fire_all(&mut state, now(9 + 21 * half + spread));
     assert!(state.is_live(ix(&state, 0)), "the note may still be in flight");
     fire_all(&mut state, now(10 + 21 * half + spread));
-    assert!(!state.is_live(ix(&state, 0)), "skipped member was silent for a rebuttal timeout");
+    assert!(!state.is_live(ix(&state, 0)), "skipped member has been silent for a full rebuttal timeout");
 }
 
 /// Ages also restart transitively: an accusation that skips the attacker keeps a second member down, and an accusation on another ring skips that second member.
@@ -329,7 +328,7 @@ fn r4_transitive_dependency_change_restarts_age() {
     assert!(!state.is_live(ix(&state, victim)));
 }
 
-/// The accused may already have removed its accuser, according to its own clock.
+/// By the accused's clock, the accuser may already have expired and been removed.
 #[test]
 fn r4_accusation_by_expiring_accuser_does_not_age() {
     let network = network(RINGS);
@@ -371,8 +370,8 @@ fn r6_unsupported_member_is_quarantined_then_returns() {
             .suspicion(ix(&state, 0))
             .and_then(|case| case.quarantined_until)
             .expect("member should be quarantined");
-        let (compared, pinged) = (state.params.delta * 4, state.params.detection + state.params.delta * 2);
-        assert_eq!(quarantine_end.since(back.mono), if is_healing { compared } else { pinged });
+        let (short, long) = (state.params.delta * 4, state.params.detection + state.params.delta * 2);
+        assert_eq!(quarantine_end.since(back.mono), if is_healing { short } else { long });
         assert!(!state.is_live(ix(&state, 0)));
         fire_all(&mut state, Now { mono: quarantine_end, ..back });
         assert!(state.is_live(ix(&state, 0)));
@@ -406,7 +405,7 @@ fn r2_leave_at_same_epoch_applies_before_and_after_timeout() {
     let end = now(SETTLED + 30 + 2 * half(&network));
     late.apply_note(certificate(0), Arc::clone(&leaves), end);
     early.apply_note(certificate(0), leaves, end);
-    assert_eq!(late.standing(ix(&late, 0)), super::Standing::Left);
+    assert_eq!(late.status(ix(&late, 0)), super::Status::Left);
     assert_eq!(observe(&mut late), observe(&mut early));
 }
 
@@ -427,8 +426,9 @@ fn r6_accusation_ages_once_quarantined_member_leaves() {
     // An accusation that skips chain[0] is valid, but does not age until chain[0] leaves.
     state.accuse(accuse(&network, chain[1], 0, 0, 1), back.mono);
     assert!(state.is_suspected(ix(&state, 0)));
-    let age = |state: &Membership| state.suspicion(ix(state, 0)).and_then(|case| case.oldest()).is_some();
-    assert!(!age(&state));
+    let is_ageing =
+        |state: &Membership| state.suspicion(ix(state, 0)).and_then(|case| case.oldest()).is_some();
+    assert!(!is_ageing(&state));
     state.apply_note(certificate(chain[0]), note(&network, chain[0], 2, &[], true), back);
-    assert!(age(&state));
+    assert!(is_ageing(&state));
 }

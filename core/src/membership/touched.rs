@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 /// Maximum number of individually tracked changes, above which all members count as changed. This bounds memory use, and that many changes probably include a nearby member anyway.
 const TRACKED_MAX: usize = 256;
 
-/// The members whose note, standing or accusations changed since the last check.
+/// The members whose note, status or accusations changed since the last check.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Touched {
     all: bool,

@@ -1,12 +1,12 @@
 //! Decides which accusations are valid (R1) and which one is kept for each ring (R2).
 //!
-//! An accusation *skips* (is *over*) the members between the accuser and the accused. Its *dependencies* are the accusation itself, the latest note of every skipped member, and the records that keep any skipped member down.
+//! An accusation *skips* the members between the accuser and the accused. Its *dependencies* are the accusation itself, the latest note of every skipped member, and the records that keep any skipped member down.
 //!
 //! # Why Byzantine members cannot remove a correct member
-//! Byzantine members control which peers receive these records, and when. Three rules ensure that correct members still base their decisions on the same records:
+//! Byzantine members control which peers receive these dependencies, and when. Three rules ensure that correct members still base their decisions on the same records:
 //! * **Ages restart (R4).** An accusation is no older than its newest dependency. When a member that is not live signs a new note and is still not live, the age of every accusation that skips it restarts.
 //! * **A newer record never expires sooner (R9).** Epochs are timestamps, and leases are measured from them. Every member keeps each owner's newest note, whatever its timestamp. The CA does the same for certificates.
-//! * **A lease is not relied on near its expiry.** Correct clocks differ by at most the max clock skew. While less than twice that remains of a lease, the owner's accusations do not age, and the accused rebuts accusations that skip the owner.
+//! * **A lease is not relied on near its expiry.** Correct clocks differ by at most the max clock skew. Once a lease is within twice that skew of its expiry, the owner's accusations do not age, and the accused rebuts accusations that skip the owner.
 //!
 //! *Claim*: a correct, connected member v is never marked down by a correct member A. *Assumptions*: in the absence of rate limits, any record stored by a correct member, or a newer record from the same owner, reaches all members within Δ/2. PROTOCOL.md ("The delay budget") lists the delay added by each limit. Only the note limit (R12) adds more than a few milliseconds: a Byzantine member's note may be delayed by Δ/2 at every hop, so it reaches all members within S ([`Params::note_spread`](crate::params::Params::note_spread)). The simulator's `spread` invariant checks both bounds.
 //!
@@ -15,11 +15,11 @@
 //! 2. Hence v has seen the same records as A. Consider a member m between L and v. If m is down at A, it was accused by T - 2W, and v has known this for W. At v, one of the following holds: m is not live either; m is suspected and v's timer merely lags behind A's; an accusation against m has long been parked, because the same argument applies to the members it skips; or m is close to expiry. v also knows L, whose lease is not close to expiry. R3 requires a rebuttal in all these cases, and for a further 2W or S, whichever is longer, since a note that ends such a case may take that long to reach A.
 //! 3. v's last note is at least Δ old at T - W, so v may sign immediately. Its notes are Δ/2 apart, so they are never deferred. The rebuttal reaches A by T, is processed before the timer fires (R4), and supersedes the accusation. ∎
 //!
-//! *Pauses*: after running for Δ, v may stall for the network's patience, which is W minus the duration of a push. Everything sent to v in the meantime is queued, so v rebuts as soon as it resumes. The accusation's path to v and the rebuttal's path back together take the duration of one push.
+//! *Pauses*: after running for Δ, v may stall for the network's patience, which is W minus the duration of a push. Everything sent to v in the meantime is queued, so v rebuts as soon as it resumes. Delivering the accusation to v and the rebuttal back takes one push time in total.
 //!
 //! The proof does not depend on the limit of t Byzantine members directly preceding v. That limit bounds how often v must rebut ([`rebuttal`](crate::rebuttal)). It also ensures that v is reported down after a crash, because there is at least one ring on which no Byzantine member can restart the age.
 
-use super::{Ix, Membership, Slot, Standing, Suspicion};
+use super::{Ix, Membership, Slot, Status, Suspicion};
 use crate::{
     api::action::Notification,
     id::MemberId,
@@ -70,7 +70,7 @@ impl Membership {
             mark!(R1Disabled);
             return AccusationCheck::RingDisabled;
         }
-        if matches!(peer.declared, Standing::Left | Standing::Degraded) {
+        if matches!(peer.declared, Status::Left | Status::Degraded) {
             return AccusationCheck::NotAccusable;
         }
         let Some(accuser) = self.roster.ix(&accusation.accuser) else {
@@ -208,15 +208,15 @@ impl Membership {
             return;
         }
         let id = self.id(ix);
-        let mut nearer = BTreeSet::new();
+        let mut closer = BTreeSet::new();
         for ring in (0..self.params.rings).filter(|ring| rings.enabled(*ring)) {
-            // Accusers whose accusations do not skip `ix`: `ix` itself, and the members between it and the accused.
-            nearer.clear();
-            nearer.insert(ix);
+            // Members whose accusations do not skip `ix`: `ix` itself, and the members between it and the accused.
+            closer.clear();
+            closer.insert(ix);
             for next in self.rings.successors(&self.roster, ring, &id) {
                 let slot = self.suspicions.get_mut(&next).and_then(|suspicion| suspicion.slot_mut(ring));
                 if let Some(slot) = slot
-                    && !nearer.contains(&slot.accuser)
+                    && !closer.contains(&slot.accuser)
                 {
                     slot.unjudged = true;
                     self.unjudged.insert(next);
@@ -224,7 +224,7 @@ impl Membership {
                 if self.is_live(next) {
                     break;
                 }
-                nearer.insert(next);
+                closer.insert(next);
             }
         }
     }
@@ -381,7 +381,7 @@ impl Membership {
         self.suspicion(ix).is_some_and(|suspicion| suspicion.slots.iter().any(counts))
     }
 
-    /// Returns `true` if peers may consider the member down (R3): it is not live or is in doubt in the local view, was so within the last two rebuttal timeouts, or is close to expiry.
+    /// Returns `true` if peers may consider the member down (R3): it is close to expiry, or it has been in doubt or not live in the local view at some point in the last two rebuttal timeouts.
     pub(crate) fn may_be_down_elsewhere(&self, ix: Ix, now: Mono) -> bool {
         !self.is_live(ix)
             || self.is_in_doubt(ix, now)

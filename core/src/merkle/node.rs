@@ -53,7 +53,7 @@ impl PartialEq for Run {
 }
 
 impl Run {
-    /// Returns a cheap hash of the run that rarely collides. Leaves are hashes already, so their first bytes suffice.
+    /// Returns a cheap hash of the run that rarely collides. Leaves are already hashes, so their first bytes suffice.
     pub fn fingerprint(&self) -> u64 {
         let add = |sum: u64, entry: &Entry| {
             let [a, b, c, d, e, f, g, h, ..] = entry.leaf;

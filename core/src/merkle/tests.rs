@@ -76,9 +76,9 @@ fn walk(local: &Trie, remote: &Trie, ids: &[MemberId]) -> (BTreeSet<MemberId>, u
         let response =
             respond(remote, ids, &WalkRequest::decode(&request.encode()).expect("request round-trips"));
         assert_eq!(response.nodes.len(), request.nodes.len());
-        let useless =
+        let is_redundant =
             |(prefix, shown): &(Prefix, RemoteNode)| *prefix != Prefix::ROOT && *shown == RemoteNode::Same;
-        assert!(!response.nodes.iter().any(useless), "only differing branches are walked");
+        assert!(!response.nodes.iter().any(is_redundant), "only differing branches are walked");
         bytes += request.encode().len() + response.encode().len();
         let Differences { deeper, members, .. } =
             compare(local, ids, &WalkResponse::decode(&response.encode()).expect("response round-trips"));
@@ -158,7 +158,7 @@ proptest! {
     }
 
     #[test]
-    fn trie_malformed_responses_are_harmless(
+    fn trie_tolerates_malformed_responses(
         model in leaves(120),
         nodes in collection::vec((prefixes(&ids(120)), remote_node(&ids(120))), 0..40),
     ) {
@@ -190,8 +190,8 @@ proptest! {
 
     #[test]
     fn trie_messages_round_trip(nodes in collection::vec((prefixes(&ids(120)), remote_node(&ids(120))), 0..40)) {
-        let asks = nodes.iter().map(|(prefix, _)| (*prefix, ShortHash([1; 16]))).collect();
-        let request = WalkRequest { nodes: asks };
+        let digests = nodes.iter().map(|(prefix, _)| (*prefix, ShortHash([1; 16]))).collect();
+        let request = WalkRequest { nodes: digests };
         prop_assert_eq!(WalkRequest::decode(&request.encode()), (nodes.len() <= WALK_MAX).then_some(request));
         let response = WalkResponse { nodes };
         let fits = |shown: &RemoteNode| !matches!(shown, RemoteNode::Bucket(list) if list.len() > BUCKET);
@@ -249,7 +249,7 @@ proptest! {
 
     /// Each differing record costs one path of inner nodes plus a bucket: 300 bytes per level (one digest in the request, 16 in the response) and 800 bytes for the bucket.
     #[test]
-    fn trie_difference_of_d_records_costs_d_log_n_bytes(
+    fn trie_walk_cost_is_logarithmic_per_difference(
         count in 1u32..4000, changes in collection::vec((any::<Index>(), 0u8..3), 1..20),
     ) {
         let ids = random_ids(count);
@@ -275,7 +275,7 @@ proptest! {
 }
 
 #[test]
-fn trie_equal_views_cost_one_digest() {
+fn trie_walk_of_equal_views_sends_one_digest() {
     let ids = random_ids(1000);
     let all: BTreeMap<u32, u8> = (0..1000).map(|index| (index, 0)).collect();
     let (mine, theirs) = (trie(&ids, &all), trie(&ids, &all));
@@ -288,7 +288,7 @@ fn trie_equal_views_cost_one_digest() {
 }
 
 #[test]
-fn trie_walk_with_empty_side_finds_all_members() {
+fn trie_walk_against_empty_trie_finds_all_members() {
     let ids = random_ids(3000);
     let all: BTreeMap<u32, u8> = (0..3000).map(|index| (index, 0)).collect();
     let (full, empty) = (trie(&ids, &all), Trie::new());
@@ -312,7 +312,7 @@ fn trie_rehashes_only_modified_subtrees() {
 }
 
 #[test]
-fn trie_prefix_with_invalid_length_is_rejected() {
+fn trie_rejects_invalid_prefix_length() {
     let decode = |bytes: &[u8]| postcard::from_bytes::<Prefix>(bytes).ok();
     assert_eq!(decode(&[0]), Some(Prefix::ROOT));
     assert_eq!(

@@ -1,6 +1,6 @@
 //! Finds the differences between two views (R13). One side sends its digests in a [`WalkRequest`], and the peer returns the nodes that differ in a [`WalkResponse`]. [`compare`] then yields the differing members and the nodes to request next.
 //!
-//! Digests are sent truncated. A message covers at most [`WALK_MAX`] nodes, which bounds the work per message. A Byzantine peer can still make a walk fruitless, so the caller must detect and limit such walks. Request nodes from the end of [`Differences::deeper`], [`WALK_MAX`] at a time: a depth-first walk keeps the list short.
+//! Digests are sent truncated. A message covers at most [`WALK_MAX`] nodes, which bounds the work per message. A Byzantine peer can still make a walk unproductive, so the caller must detect and limit such walks. Request nodes from the end of [`Differences::deeper`], [`WALK_MAX`] at a time: a depth-first walk keeps the list short.
 
 use super::{NodeView, Prefix, Trie, node::BUCKET};
 use crate::{
@@ -54,7 +54,7 @@ pub struct Differences {
     pub deeper: Vec<(Prefix, ShortHash)>,
     /// Members that differ or are missing on either side, sorted by id and deduplicated.
     pub members: Vec<MemberId>,
-    /// The subset of `members` that the peer does not have, and which therefore need not be requested.
+    /// The subset of `members` that the peer lacks. These need not be requested.
     pub local_only: Vec<MemberId>,
 }
 
@@ -160,7 +160,7 @@ impl Differences {
             }
             let is_remote_empty = *remote == ShortHash::default();
             match trie.bucket(ids, &child) {
-                Some(only_mine) if is_remote_empty => self.compare_lists(only_mine, BTreeMap::new()),
+                Some(local_only) if is_remote_empty => self.compare_lists(local_only, BTreeMap::new()),
                 _ => self.deeper.push((child, local)),
             }
         }

@@ -19,7 +19,7 @@ impl Protocol {
         self.clock_check.on_response(&from, ahead_ms);
     }
 
-    /// Handles clock skew with a peer: sends it the local time and queries other peers for theirs.
+    /// Handles clock skew with a peer: sends it the local time and starts a clock check.
     pub(super) fn on_clock_skew(&mut self, from: MemberId, now: Now) {
         self.handshakes.send_clock(from, &self.membership, &mut self.out, now);
         self.start_clock_check(now.mono);

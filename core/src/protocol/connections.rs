@@ -63,7 +63,7 @@ impl Protocol {
         }
     }
 
-    /// Validates the certificate of a new link, which TLS has already checked. On failure, returns the peer's misbehaviour, or `None` if the peer is simply no longer a member (R14).
+    /// Validates the certificate of a new link, which TLS has already checked. On failure, returns the kind of misbehaviour, or `None` if the peer is simply no longer a member (R14).
     fn check_link(
         &mut self,
         member: &MemberId,
@@ -97,7 +97,7 @@ impl Protocol {
         handshakes.send_records(member, self.my_ix, membership, out, now);
     }
 
-    /// Evicts the non-neighbour that least needs its link (R16). Returns `true` if a link was closed.
+    /// Closes the least needed link to a non-neighbour (R16). Returns `true` if a link was closed.
     fn evict_link(&mut self, now: Mono) -> bool {
         let silence = self.membership.delta() / 8;
         let is_served = |peer: &MemberId, is_silent: bool| {

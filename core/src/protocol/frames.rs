@@ -155,7 +155,7 @@ impl Protocol {
         self.membership.on_reconnected(now);
     }
 
-    /// Handles a hello, which states whether the peer considers this member down. It is the first frame on a link, and is repeated to members that are down.
+    /// Handles a hello, which states whether the peer considers this member down. It is the first frame on a link, and is resent to members that are down.
     fn on_hello(&mut self, from: MemberId, hello: Hello, now: Mono) {
         self.handshakes.on_hello(&from, hello);
         if hello.down_at == 0 {
@@ -181,7 +181,7 @@ impl Protocol {
     }
 
     fn on_referral(&mut self, from: MemberId, lane: Lane, summaries: &[Summary]) {
-        // On the `Sync` lane, the frame lists records that the peer has and is not a referral.
+        // On the `Sync` lane, the frame is not a referral but a list of the peer's records.
         if lane != Lane::Sync {
             let me = self.me.prefix();
             let others = summaries.iter().map(|summary| summary.id).filter(|id| *id != me);
@@ -226,7 +226,7 @@ impl Protocol {
         }
     }
 
-    /// Sends a peer a "busy" response. If the peer may be joining, also refers it to its suppliers (R16).
+    /// Sends a peer a "busy" response. If the peer may be joining, also refers it to other members that it can sync with (R16).
     pub(super) fn reply_busy(&mut self, peer: MemberId, now: Mono) {
         self.out.send(peer, Lane::Sync, Frame::Tell(WalkResponse { nodes: Vec::new() }).encode());
         if !self.is_settled(&peer, now) {
@@ -274,7 +274,7 @@ impl Protocol {
         }
     }
 
-    /// Starts a sync with a peer, unless recent syncs with it were useless.
+    /// Starts a sync with a peer, unless recent syncs with it were unproductive.
     pub(super) fn start_sync(&mut self, peer: MemberId, now: Mono) {
         if self.requests.is_idle(&peer)
             && self.sync.start(peer, self.new_records, self.membership.delta(), now)
@@ -320,11 +320,11 @@ impl Protocol {
             return;
         }
         let differences = self.membership.compare(tell);
-        let mut mine = Vec::new();
+        let mut local = Vec::new();
         for id in &differences.members {
             let want = match self.membership.ix(id) {
                 Some(ix) => {
-                    mine.push(*id);
+                    local.push(*id);
                     if differences.local_only.binary_search(id).is_ok() {
                         continue;
                     }
@@ -334,7 +334,7 @@ impl Protocol {
             };
             self.want(from, want, None);
         }
-        for chunk in mine.chunks(ANNOUNCE_MAX) {
+        for chunk in local.chunks(ANNOUNCE_MAX) {
             // A short response can claim that the peer lacks thousands of members.
             if self.out.quota().remaining(&from, Purpose::Other, now) > 0 {
                 let frame = Frame::Redirect(summaries(&self.membership, chunk)).encode();
@@ -342,7 +342,7 @@ impl Protocol {
             }
         }
         match self.sync.advance(&from, differences.deeper, delta, now) {
-            Some(SyncStep::Ask(nodes)) => {
+            Some(SyncStep::Request(nodes)) => {
                 self.out.send(from, Lane::Sync, Frame::Ask(WalkRequest { nodes }).encode())
             }
             Some(SyncStep::Done) => {
@@ -403,7 +403,7 @@ impl Protocol {
         }
     }
 
-    /// Switches to a new trusted root, and attributes all stored certificates to the former root. `root` may also be the current root with updated information about its predecessor.
+    /// Switches to a new trusted root, and attributes all stored certificates to the former root. `root` may also be the current root with updated information about the former root.
     pub(super) fn rotate_root(&mut self, root: Root, now: Now) {
         let Some(until) = root.former().map(|former| former.until) else { return };
         // If the root is unchanged, only the former root's expiry can differ.

@@ -39,7 +39,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Upper bound of each value: its limit plus the amount that one event can add.
+    /// Upper bound on each value: its limit plus the amount that one event can add.
     pub const MAX: Self = Self {
         // Links to former neighbours are kept for a while.
         non_neighbours: 2 * NON_NEIGHBOUR_LINKS_MAX,

@@ -61,7 +61,7 @@ use view::View;
 ///
 /// - Only [`Protocol::handle`] mutates the member. If `now` goes backwards, it is treated as unchanged.
 /// - After each event, call [`Protocol::poll_action`] until it returns [`Action::Wait`], which carries the next deadline. Stopping early loses no actions: later ones are appended to the queue.
-/// - At that deadline, send [`Event::Wake`]. An early wake has no effect, and the member compensates for a late one (R4).
+/// - At that deadline, send [`Event::Wake`]. An early wake-up has no effect, and the member compensates for a late one (R4).
 /// - If the queues are full, packets and commands are rejected with [`Refused::Backpressure`] and have no effect. Keep the bytes, drain the actions, and stop reading that lane for a while. `Wake`, `Dialing` and `LinkDown` are never rejected.
 /// - No event causes a panic, and peers cannot cause any other error.
 ///
@@ -109,7 +109,7 @@ pub struct Protocol {
     counters: Counters,
     /// Number of new records seen so far.
     new_records: u64,
-    /// Number of accusations that may still be signed during the current event.
+    /// Remaining budget of accusation signatures for the current event.
     signs_left: u32,
     /// Digest of the view after the last turn, and the time at which it last changed.
     digest: Hash,
@@ -273,7 +273,7 @@ impl Protocol {
         // Set for events that cause no work before the next deadline.
         let mut can_skip_turn = matches!(event, Event::Written { .. });
         self.signs_left = SIGNS_PER_EVENT - 1;
-        // Only wakes process a backlog. Otherwise, every ping that arrives in the meantime would wait for part of it.
+        // Process a backlog only on `Wake`. Otherwise, every incoming ping would have to wait for part of it.
         if self.inboxes.is_empty() || event == Event::Wake {
             self.trust.refill();
         }
@@ -495,7 +495,7 @@ impl Protocol {
         self.disconnect_all(expired, DisconnectReason::Expired);
     }
 
-    /// Returns the next deadline at which there is work even without an event, and its reason.
+    /// Returns the next wake-up deadline and its reason.
     fn deadline(&mut self) -> (Option<Mono>, WaitReason) {
         if !self.inboxes.is_empty() || self.detector.has_pending_accusations() {
             return (Some(self.now.mono), WaitReason::Backlog);
@@ -565,7 +565,7 @@ impl Protocol {
     fn ping(&mut self, member: MemberId, now: Mono) {
         let token = self.detector.on_ping(&member, now, self.membership.params());
         self.counters.pings += 1;
-        // A newcomer counts pongs to determine when it has all values (R22). A member that is down in the local view receives a hello after its pong, from which it learns that it is down (R3).
+        // A newcomer counts pongs to determine when it has all values (R22). A pong from a down member triggers a hello, which notifies it that it is considered down (R3).
         let is_acked = self.detector.is_acked(&member)
             && !self.membership.is_down(&member)
             && self.view().has_all_values();
@@ -598,7 +598,7 @@ impl Protocol {
         }
     }
 
-    /// Signs an accusation, unless this member may not accuse or has already signed it.
+    /// Signs an accusation, unless this member is barred from accusing or has already signed it.
     fn accuse(&mut self, accused: Ix, ring: u8, now: Now) {
         if !self.health.may_accuse() || self.membership.is_accused_by(&self.me, accused, ring) {
             return;
@@ -690,7 +690,7 @@ impl Protocol {
     /// Notifies the application of the changes since the last turn.
     fn report(&mut self) {
         let mut notifications = self.membership.take_notifications();
-        // Skip local tag updates, address updates and leaves, which the application itself requested.
+        // Skip notifications for the local member's own tag changes, address changes and departure, which the application requested.
         notifications.retain(|notification| {
             !matches!(notification, Notification::Updated { member, .. } | Notification::Left { member } if *member == self.me)
         });

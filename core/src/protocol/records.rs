@@ -135,7 +135,7 @@ impl Protocol {
         }
     }
 
-    /// Discounts the time that input spent queued from accusation ages, unless its sender is over its work budget (R4).
+    /// Subtracts the input's queueing delay from accusation ages, unless the sender is over its work budget (R4).
     fn on_queue_delay(&mut self, from: &MemberId, since: Mono, now: Mono) {
         let delta = self.membership.delta();
         if self.work.is_exhausted(from, self.links.len(), now) {
@@ -178,7 +178,7 @@ impl Protocol {
         false
     }
 
-    /// Handles a certificate without a note, which renews a known member. An unknown member also needs a note.
+    /// Handles a certificate without a note. This can only renew a known member, because an unknown member also needs a note.
     fn on_certificate(
         &mut self,
         from: MemberId,
@@ -266,7 +266,7 @@ impl Protocol {
         Ok(())
     }
 
-    /// Counts a note and reports floods (R12). Notes are not counted while joining, when one arrives from every member.
+    /// Counts a note and reports floods (R12). Notes are not counted while joining, when every member's note arrives at once.
     fn count_note(&mut self, note: &Note, now: Mono) {
         if !self.bootstrap.has_joined() {
             return;

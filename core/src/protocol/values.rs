@@ -57,7 +57,7 @@ impl Protocol {
         values.on_walk_response(from, tell, bytes, &mut context);
     }
 
-    /// Handles the values digest in a pong that responds to a local ping.
+    /// Handles the values digest in a solicited pong.
     pub(super) fn on_values_digest(&mut self, from: MemberId, pong: &Datagram, now: Mono) {
         if self.is_monitoring() {
             let (values, mut context) = self.values(now);

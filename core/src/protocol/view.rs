@@ -6,7 +6,7 @@ use crate::{
     certificate::Root,
     crypto::{Hash, PublicKey, ShortHash},
     id::MemberId,
-    membership::{Ix, Standing, shared::Snapshot},
+    membership::{Ix, Status, shared::Snapshot},
     params::Params,
     records::{accusation::Accusation, cause::Cause, mask::Mask, revocation::Revocations},
     time::{Mono, Wall},
@@ -112,7 +112,7 @@ pub struct MemberView {
 pub struct Suspicion {
     /// The accused member.
     pub member: MemberView,
-    /// Time until which the member stays down without a valid accusation (R6), or `None` if it has one or is not down.
+    /// End of the member's quarantine (R6), or `None` if it has a valid accusation against it or is not down.
     pub quarantined_until: Option<Mono>,
     /// Time at which the member is marked down unless it sends a rebuttal.
     pub deadline: Option<Mono>,
@@ -182,7 +182,7 @@ impl View<'_> {
         self.0.digest
     }
 
-    /// Returns the local time at which the digest last changed. In an idle network, this is the last note renewal.
+    /// Returns the local time at which the digest last changed. In an idle network, this is the time of the last note renewal.
     pub fn digest_since(&self) -> Mono {
         self.0.digest_since
     }
@@ -200,7 +200,7 @@ impl View<'_> {
     /// Returns the number of members in each of [`State::ALL`], including the local member. O(N), no allocation.
     pub fn tally(&self) -> [usize; State::ALL.len()] {
         self.0.membership.iter().fold([0; State::ALL.len()], |mut tally, (_, ix)| {
-            tally[self.standing(ix) as usize] += 1;
+            tally[self.state(ix) as usize] += 1;
             tally
         })
     }
@@ -212,7 +212,7 @@ impl View<'_> {
 
     /// Returns the ids of all live members, including the local member. O(N), no allocation.
     pub fn live_members(&self) -> impl Iterator<Item = MemberId> + '_ {
-        self.0.membership.iter().filter(|(_, ix)| self.standing(*ix).is_live()).map(|(id, _)| *id)
+        self.0.membership.iter().filter(|(_, ix)| self.state(*ix).is_live()).map(|(id, _)| *id)
     }
 
     /// Looks up a member by id. O(log N).
@@ -246,7 +246,7 @@ impl View<'_> {
 
     /// Returns a member's state. O(log N), no allocation.
     pub fn state_of(&self, id: &MemberId) -> Option<State> {
-        let known = self.0.membership.ix(id).map(|ix| self.standing(ix));
+        let known = self.0.membership.ix(id).map(|ix| self.state(ix));
         known.or_else(|| self.0.membership.is_revoked(id).then_some(State::Revoked))
     }
 
@@ -291,7 +291,7 @@ impl View<'_> {
     /// Returns the closest successor on a ring that is live or degraded (R8), or `None` if there is no such member or ring.
     pub fn successor(&self, ring: u8) -> Option<MemberId> {
         let members = &self.0.membership;
-        self.find_successor(ring, |ix| members.is_live(*ix) || members.standing(*ix) == Standing::Degraded)
+        self.find_successor(ring, |ix| members.is_live(*ix) || members.status(*ix) == Status::Degraded)
     }
 
     fn find_successor(&self, ring: u8, predicate: impl Fn(&Ix) -> bool) -> Option<MemberId> {
@@ -307,7 +307,7 @@ impl View<'_> {
         let others = mine.into_iter().flat_map(move |_| members.successors(ring, &self.0.me));
         mine.into_iter().chain(others).map(move |ix| {
             let enabled = members.peer(ix).note.mask().enabled(ring);
-            (members.id(ix), self.standing(ix), enabled)
+            (members.id(ix), self.state(ix), enabled)
         })
     }
 
@@ -353,7 +353,7 @@ impl View<'_> {
     }
 
     fn suspicion_of(&self, ix: Ix) -> Suspicion {
-        let case = self.0.membership.suspicion(ix);
+        let suspicion = self.0.membership.suspicion(ix);
         let stored = |slot: &crate::membership::Slot| StoredAccusation {
             accusation: Arc::clone(&slot.accusation),
             valid: slot.valid,
@@ -361,9 +361,13 @@ impl View<'_> {
         };
         Suspicion {
             member: self.member_view(ix),
-            quarantined_until: case.and_then(|case| case.quarantined_until),
-            deadline: case.filter(|case| !case.is_down()).and_then(|case| case.timer),
-            accusations: case.map(|case| case.slots.iter().map(stored).collect()).unwrap_or_default(),
+            quarantined_until: suspicion.and_then(|suspicion| suspicion.quarantined_until),
+            deadline: suspicion
+                .filter(|suspicion| !suspicion.is_down())
+                .and_then(|suspicion| suspicion.timer),
+            accusations: suspicion
+                .map(|suspicion| suspicion.slots.iter().map(stored).collect())
+                .unwrap_or_default(),
         }
     }
 
@@ -382,7 +386,7 @@ impl View<'_> {
         self.saved().snapshot(&self.0.me, out);
     }
 
-    /// Captures the records of [`View::snapshot`] so that they can be written later.
+    /// Captures the records that [`View::snapshot`] would append, so that they can be written later.
     pub fn saved(&self) -> Snapshot {
         Snapshot::of(&self.0.membership, self.0.bootstrap.is_confirmed())
     }
@@ -392,11 +396,11 @@ impl View<'_> {
         let peer = members.peer(ix);
         MemberView {
             id: peer.note.id(),
-            state: self.standing(ix),
+            state: self.state(ix),
             cause: peer.note.cause(),
             since: members
                 .suspected_since(ix)
-                .unwrap_or_else(|| members.standing_since(ix))
+                .unwrap_or_else(|| members.status_since(ix))
                 .min(self.0.now.mono),
             epoch: peer.note.epoch(),
             mask: peer.note.mask(),
@@ -418,19 +422,19 @@ impl View<'_> {
         }
     }
 
-    fn standing(&self, ix: Ix) -> State {
+    fn state(&self, ix: Ix) -> State {
         let members = &self.0.membership;
-        match members.standing(ix) {
+        match members.status(ix) {
             _ if ix == self.0.my_ix && self.0.membership.is_revoked(&self.0.me) => State::Revoked,
-            Standing::Live if self.0.remembered.contains(ix, self.0.my_ix, &self.0.membership) => {
+            Status::Live if self.0.remembered.contains(ix, self.0.my_ix, &self.0.membership) => {
                 State::Remembered
             }
-            Standing::Live if self.0.membership.is_suspected(ix) => State::Accused,
-            Standing::Live => State::Live,
-            Standing::Down => State::Down,
-            Standing::Degraded => State::Degraded,
-            Standing::Left if members.peer(ix).note.cause().is_some() => State::Down,
-            Standing::Left => State::Left,
+            Status::Live if self.0.membership.is_suspected(ix) => State::Accused,
+            Status::Live => State::Live,
+            Status::Down => State::Down,
+            Status::Degraded => State::Degraded,
+            Status::Left if members.peer(ix).note.cause().is_some() => State::Down,
+            Status::Left => State::Left,
         }
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct Epochs {
     has_twin: bool,
     jump_next: Mono,
     jump_backoff: Duration,
-    /// Epochs below `persisted` are marked as used on disk. A write has been requested for epochs below `reserved`.
+    /// Epochs below `persisted` are marked as used on disk. Those below `reserved` will be once the pending write completes.
     persisted: u64,
     reserved: u64,
 }
@@ -126,7 +126,7 @@ impl Epochs {
     }
 }
 
-/// Returns the clock-based candidate for a new epoch. If the clock has stopped or gone backwards, the first epoch above the last wills is used instead.
+/// Returns the clock-based candidate for a new epoch. If the clock has stopped or gone backwards, the first epoch after the previous note's wills is used instead.
 fn clock_epoch(wall: Wall) -> u64 {
     planted!(EpochRepeats => return wall.0 & !0xff_ffff);
     wall.0
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn r15_jumps_above_clone_back_off() {
+    fn r15_repeated_epoch_jumps_back_off() {
         let mut epochs = Epochs::new(0, Mono(0));
         epochs.advance(at(1_000), DELTA);
         assert!(

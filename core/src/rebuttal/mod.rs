@@ -2,12 +2,12 @@
 //!
 //! A rebuttal is a new note with a higher epoch. The member rebuts every correctly signed accusation that may be valid in another view, even if it is not valid locally; see [`LocalNote::must_rebut`]. [`rings`] decides which rings the note disables, and [`epochs`] ensures that epochs never repeat (R15). R12 limits the signing rate: peers accept a burst of [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) notes, then one per Δ/2.
 //!
-//! **Late accusations.** A valid accusation for the previous epoch may arrive within Δ after its rebuttal. Its ring is still disabled, in the next note. Without this, an attacker could accuse the member on many rings and let the accusations over suspected members arrive first. Those are rebutted but disable nothing, because they are not valid. The valid accusation would always arrive after the rebuttal, at no cost to the attacker.
+//! **Late accusations.** A valid accusation for the previous epoch may arrive within Δ after its rebuttal. Its ring is still disabled, in the next note. Without this, an attacker could accuse the member on many rings and let the accusations that skip suspected members arrive first. Those are rebutted but disable nothing, because they are not valid. The valid accusation would always arrive after the rebuttal, at no cost to the attacker.
 //!
 //! **Cost of an attack.** A rebuttal is a single note, which each member pushes to at most `FAN_OUT` peers: at most 4 × 300 B = 1.2 kB per member. A ring is *bad* for a member if an attacker precedes it with no correct live member in between. At most t rings are bad, except with probability ε. The number of rebuttals is therefore bounded as long as no correct member joins or leaves:
 //! * An attacker's valid accusation is on a bad ring, and disables that ring. If t rings are disabled, all by valid accusations, they are exactly the bad rings, so no further valid accusation can re-enable one. A ring is re-enabled after 10 min, and at most once earlier than that. This costs 2 rebuttals per bad ring initially, then one each time the ring is re-enabled.
-//! * An accusation over attackers is also on a bad ring. Attackers can stay suspected forever, so such accusations could require rebuttals forever, but the second one disables the ring. The ring may be re-enabled to free a slot for another. There are enough slots for all bad rings, however, so all of them end up disabled once accusations on other rings stop.
-//! * An accusation over a correct member counts for three rebuttal timeouts after a valid accusation against that member: one for the timeout itself and two for the period of doubt that follows. The first point bounds the number of these.
+//! * An accusation that skips attackers is also on a bad ring. Attackers can stay suspected forever, so such accusations could require rebuttals forever, but the second one disables the ring. The ring may be re-enabled to free a slot for another. There are enough slots for all bad rings, however, so all of them end up disabled once accusations on other rings stop.
+//! * An accusation that skips a correct member requires a rebuttal for three rebuttal timeouts after a valid accusation against that member: one for the timeout itself and two for the period of doubt that follows. The first point bounds the number of such accusations.
 //!
 //! While fewer than t rings are disabled, this amounts to 2 rebuttals per ring and correct member every 10 min, or 2·k·N in total: 0.09·N kB/s per member at k = 23. The simulator checks this bound in every run without other faults. A victim that is directly preceded by more than t attackers rebuts once per Δ/2 indefinitely, which costs 1.2 kB per Δ/2 per victim.
 
@@ -242,7 +242,7 @@ impl LocalNote {
         is_will
     }
 
-    /// Handles a linked peer's report that this member is down at `epoch` by scheduling a new note (R3). Each ring neighbour may trigger only a few notes, and all other peers share one such quota, because many of them may be Byzantine and every member has to process each note.
+    /// Schedules a new note when a connected peer reports this member as down at `epoch` (R3). Each ring neighbour may trigger only a few notes, and all other peers share one such quota, because many of them may be Byzantine and every member has to process each note.
     pub(crate) fn on_reported_down(&mut self, peer: MemberId, is_neighbour: bool, epoch: u64, now: Mono) {
         // A degraded member has declared itself not live, so there is nothing to rebut.
         if epoch != self.epoch() || self.is_leaving || self.is_degraded {
@@ -273,7 +273,7 @@ impl LocalNote {
             && members.between(accusation).all(|ix| members.may_be_down_elsewhere(ix, now))
     }
 
-    /// **Decides whether this member must sign a rebuttal** (R3). Returns `true` if an accusation may be valid in another view, or if a peer has reported this member as down. A degraded member never rebuts (R8).
+    /// Returns `true` if this member must sign a rebuttal (R3), because an accusation may be valid in another view or a peer has reported this member as down. A degraded member never rebuts (R8).
     pub(crate) fn must_rebut(&self, members: &Membership, now: Mono) -> bool {
         let is_accused = || self.accusations.values().any(|stored| self.needs_rebuttal(stored, members, now));
         !self.is_degraded && (self.is_reported_down || (!self.is_leaving && is_accused()))
@@ -292,7 +292,7 @@ impl LocalNote {
         self.next = if self.has_ended || self.epochs.is_exhausted() { None } else { self.due(members, now) };
     }
 
-    /// Returns the time at which the next note is due. Notes are at least Δ/2 apart (R12). Peers accept only a small burst, so its last tokens are reserved for rebuttals.
+    /// Returns the time at which the next note is due. Notes are at least Δ/2 apart (R12). Peers accept only a small burst, so the last tokens in the bucket are reserved for rebuttals.
     fn due(&self, members: &Membership, now: Mono) -> Option<Mono> {
         let limit = members.params().note_limit();
         let spacing = limit.period;

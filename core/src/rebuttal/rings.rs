@@ -2,7 +2,7 @@
 //!
 //! A ring is disabled by one valid accusation, or by two invalid accusations within 10 min. At most t rings are disabled, and fewer in a small cluster ([`Params::disabled_rings_max`](crate::params::Params::disabled_rings_max)). At the limit, a newly disabled ring replaces the oldest ring that was disabled without a valid accusation. If there is no such ring, it replaces the oldest disabled ring, but only if its own accusation is valid.
 //!
-//! A ring is re-enabled after 10 min, a delay that doubles each time up to 24 h. The first time, it is also re-enabled when the closest predecessor changes. This does not apply later, because two adjacent attackers could change the predecessor at will by toggling the degraded flag.
+//! A ring is re-enabled after 10 min, a delay that doubles each time up to 24 h. The first time it is disabled, a ring is also re-enabled when the closest predecessor changes. This applies only once, because two adjacent attackers could change the predecessor at will by toggling the degraded flag.
 
 use crate::{
     id::MemberId,
@@ -19,7 +19,7 @@ pub(super) struct DisabledRings {
     /// Disabled rings, oldest first.
     disabled: Vec<DisabledRing>,
     /// Number of times each ring has been disabled. The duration doubles each time.
-    relapses: BTreeMap<u8, u32>,
+    times_disabled: BTreeMap<u8, u32>,
     /// Time of the last invalid accusation on each ring.
     last_invalid: BTreeMap<u8, Mono>,
 }
@@ -40,7 +40,7 @@ impl DisabledRings {
         Self {
             mask: Mask::all(k),
             disabled: Vec::new(),
-            relapses: BTreeMap::new(),
+            times_disabled: BTreeMap::new(),
             last_invalid: BTreeMap::new(),
         }
     }
@@ -113,10 +113,10 @@ impl DisabledRings {
         if !self.free_slot(is_valid, limit(members)) {
             return;
         }
-        let relapses = self.relapses.entry(ring).or_insert(0);
-        let delay = RING_DISABLE_MIN.saturating_mul(1 << (*relapses).min(16)).min(RING_DISABLE_MAX);
-        let is_first = *relapses == 0;
-        *relapses += 1;
+        let times_disabled = self.times_disabled.entry(ring).or_insert(0);
+        let delay = RING_DISABLE_MIN.saturating_mul(1 << (*times_disabled).min(16)).min(RING_DISABLE_MAX);
+        let is_first = *times_disabled == 0;
+        *times_disabled += 1;
         mark!(R3Disable);
         self.mask.disable(ring);
         let predecessor = predecessor(members, ring, me);

@@ -30,7 +30,7 @@ impl RunningDigest {
         short
     }
 
-    /// Hashes in the digest of the view after an event.
+    /// Adds the view's digest after an event to the running hash.
     pub(super) fn root(&mut self, root: &Hash) {
         self.put(&[0]).put(root);
     }

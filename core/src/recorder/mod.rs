@@ -1,13 +1,13 @@
 //! Records a member's run so that it can be reproduced with [`replay`].
 //!
 //! ```text
-//!   driver ──► Recorder::handle(member, now, event) ──► Member::handle
+//!   driver ──► Recorder::handle(member, now, event) ──► Protocol::handle
 //!                 │ the event, new signatures, a digest of the result
 //!                 ▼
-//!              bytes ──► a file ──► replay() ──► an identical Member, record by record
+//!              bytes ──► a file ──► replay() ──► an identical Protocol, record by record
 //! ```
 //!
-//! A trace never contains the private key. It stores the signatures instead, which the replay verifies against the certificate's key and passes to the member. All other content came from the member's peers and disk. The seed is not secret.
+//! A trace never contains the private key. It stores the signatures instead, which the replay verifies against the certificate's key and passes to the member. All other content comes from the member's peers and disk. The seed is not secret.
 //!
 //! # Format
 //!

@@ -211,7 +211,6 @@ struct Run<'a, 'w> {
     last: Option<(u64, Now, Event<'a>)>,
     awaits_check: bool,
     result: Replayed,
-    /// Whether to describe actions.
     describes_actions: bool,
     observer: Option<&'w mut dyn ReplayObserver>,
 }

@@ -101,7 +101,7 @@ fn frame(bytes: &[u8]) -> String {
         Some(&codes::FRAME_VALUES_ANNOUNCE) => "an announcement of values",
         Some(&codes::FRAME_VALUES_WANT) => "a request for values",
         Some(&codes::FRAME_VALUES) => "values",
-        Some(&codes::FRAME_VALUES_ASK | &codes::FRAME_VALUES_TELL) => "a comparison of values",
+        Some(&codes::FRAME_VALUES_ASK | &codes::FRAME_VALUES_TELL) => "a value sync message",
         _ => "an unknown frame",
     };
     with_bytes(name, bytes)

@@ -18,7 +18,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// The causes for which each member signs a will. The position in this list determines the will's number. Limited to causes that are common in practice, because each one costs a signature.
+    /// The causes for which each member signs a will. A cause's position in this list determines the will's number. The list is limited to causes that are common in practice, because each one costs a signature.
     pub const SIGNED: [Self; 14] = [
         Self::Other,
         Self::OutOfMemory,

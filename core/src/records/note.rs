@@ -202,7 +202,7 @@ impl Note {
         self.flags() & FLAG_DEGRADED != 0
     }
 
-    /// Returns `true` if the note changes whether its member is live, so that it is pushed rather than announced (R7).
+    /// Returns `true` if the note changes whether its owner is live, in which case it is pushed rather than announced (R7).
     pub(crate) fn is_urgent(&self) -> bool {
         self.is_rebuttal() || self.leaving() || self.degraded()
     }
@@ -274,8 +274,8 @@ fn parse_fields(body: &[u8], network: &NetworkParams) -> Option<NoteFields> {
     let mask = Mask::read(reader.take(usize::from(network.rings).div_ceil(8))?);
     let (addrs, tags) = read_tail(&mut reader)?;
     let last = read_last_field(reader)?;
-    let is_last_will = flags & FLAGS_KNOWN == FLAG_LEAVING | FLAG_WILL && last == (FIELD_CAUSE, Cause::LEN);
-    if flags & FLAG_WILL != 0 && !is_last_will {
+    let is_will = flags & FLAGS_KNOWN == FLAG_LEAVING | FLAG_WILL && last == (FIELD_CAUSE, Cause::LEN);
+    if flags & FLAG_WILL != 0 && !is_will {
         return None;
     }
     let set = |bit: u8| flags & bit != 0;
@@ -348,7 +348,7 @@ mod tests {
             (note.tags(), note.is_rebuttal(), note.leaving(), note.cause()),
             (&b"web"[..], true, false, None)
         );
-        assert_eq!(note, later, "the signed bytes are preserved for forwarding");
+        assert_eq!(note, later);
         let (cause, will) = note.wills(&mut signer).next().expect("at least one will");
         assert_eq!(Note::parse(will.bytes(), &network).expect("valid note").cause(), Some(cause));
         let with = |more: &[u8]| {

@@ -1,4 +1,4 @@
-//! Revocation lists: members that the CA removed before their certificates expire (PROTOCOL.md, "Identity").
+//! Revocation lists: members that the CA has removed before their certificates expire (PROTOCOL.md, "Identity").
 
 use crate::{
     certificate::Root,

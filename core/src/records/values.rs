@@ -200,7 +200,7 @@ pub(crate) struct ValueSet {
 }
 
 impl ValueSet {
-    /// Signs a set with the given pairs as the successor of `previous`. Returns `None` if nothing has changed. Without `previous`, the state of peers is unknown, so they receive the full set.
+    /// Signs a set with the given pairs as the successor of `previous`. Returns `None` if nothing has changed. If `previous` is `None`, peers receive the full set, because their state is unknown.
     pub(crate) fn sign<'a>(
         network: &NetworkParams,
         owner: &MemberId,
@@ -245,7 +245,7 @@ impl ValueSet {
         is_signed.then_some(Self { head, pairs })
     }
 
-    /// Returns the change for a peer whose set has the given `number`, or 0 if it has no set.
+    /// Returns the change to send to a peer whose set has the given `number` (0 if it has no set).
     pub(crate) fn change_since(&self, number: u64) -> Change<'_> {
         let is_whole = number == 0 || number < self.head.floor() || number >= self.head.number();
         let pairs = if is_whole {
@@ -263,7 +263,7 @@ impl ValueSet {
         change.map_or(self.pairs.len(), |pairs| pairs.len())
     }
 
-    /// Returns the delta that turns `stored` into this set, or `None` if no delta does (R20).
+    /// Returns the delta that turns `stored` into this set, or `None` if there is no such delta (R20).
     pub(crate) fn delta_from(&self, stored: Option<&Self>) -> Option<Cow<'_, [u8]>> {
         let change = self.change_since(stored?.head.number());
         let fits =
@@ -371,7 +371,7 @@ mod tests {
         let head = Head::parse(set.head.signed.bytes(), &network()).expect("well-formed head");
         assert!(head.signed().verify(&P256Verifier, &signer().public_key()));
         assert_eq!((head.owner(), head.version()), (OWNER, set.head.version()));
-        assert_eq!(sign(6, Some(&set), &pairs), None, "nothing has changed");
+        assert_eq!(sign(6, Some(&set), &pairs), None, "unchanged set should not be signed");
         let with = |change: &dyn Fn(&mut Vec<u8>)| {
             let mut pairs = set.pairs.clone();
             change(&mut pairs);

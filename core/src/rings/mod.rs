@@ -35,7 +35,7 @@ impl Ids for Vec<MemberId> {
 
 /// The order of all known members on each of k rings.
 ///
-/// Every call must pass the same `ids` table. Methods that take a `ring` panic unless it is less than k, so validate ring numbers received from peers first.
+/// Every call must pass the same `ids` table. Methods that take a `ring` panic if it is k or greater, so validate ring numbers received from peers first.
 ///
 /// The position of an id on ring r is the SHA-256 of a domain tag, the network id, r and the id. Members are ordered by position, then by id. [`Rings`] contains all known members, live or not; searches skip members that are not live.
 ///

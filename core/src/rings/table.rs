@@ -182,7 +182,7 @@ fn split_into_runs(entries: &[Entry]) -> impl Iterator<Item = Run> {
     entries.chunks(entries.len().div_ceil(pieces).max(1)).map(Run::new)
 }
 
-/// Merges two sorted lists into `out`, keeping the old entry on a tie. `new` is expected to be short, so `old` is copied in slices.
+/// Merges two sorted lists into `out`, keeping the old entry on a tie. `new` is expected to be short, so `old` is copied in bulk.
 fn merge<I: Ids + ?Sized>(order: &Order<'_, I>, mut old: &[Entry], new: &[Entry], out: &mut Vec<Entry>) {
     for entry in new {
         let (before, after) =

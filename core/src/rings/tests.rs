@@ -111,7 +111,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn rings_neighbours_equal_brute_force(
+    fn rings_neighbours_match_brute_force(
         half in 0u8..4, bits in prop::sample::select(vec![0u32, 1, 3, 6, 64]),
         operations in operations(), crashes in any::<u64>(),
     ) {
@@ -121,7 +121,7 @@ proptest! {
     }
 
     #[test]
-    fn rings_between_equals_brute_force(
+    fn rings_between_matches_brute_force(
         bits in prop::sample::select(vec![0u32, 2, 64]), operations in operations(),
         pairs in collection::vec((0usize..48, 0usize..48), 1..40),
     ) {
@@ -135,7 +135,7 @@ proptest! {
     }
 
     #[test]
-    fn rings_closer_accuser_has_fewer_between(trio in collection::vec(0usize..48, 3), ring in 0u8..5) {
+    fn rings_closer_accuser_skips_fewer_members(trio in collection::vec(0usize..48, 3), ring in 0u8..5) {
         let (ids, mut rings) = (ids(48), rings(5, 64));
         rings.insert_batch(&ids, &(0..48).collect::<Vec<_>>());
         let [accused, a, b] = [0, 1, 2].map(|i| &ids[trio[i]]);

@@ -1,4 +1,4 @@
-//! The newest known set of each member, with a Merkle trie over all sets.
+//! Stores the newest known value set of each member, with a Merkle trie over all sets.
 
 use crate::{
     crypto::Hash,
@@ -21,7 +21,7 @@ pub(super) struct SetStore {
     free: Vec<u32>,
     tree: Trie,
     bytes: usize,
-    /// Per-member rate limit state for changes (R21). Outlives the set, so that a member cannot reset its limit by expiring.
+    /// Per-member rate limit state for changes (R21). Outlives the set, so that a member cannot reset its limit by letting its note expire.
     spent: BTreeMap<MemberId, TokenBucket>,
 }
 
@@ -128,6 +128,6 @@ mod tests {
         store.sweep(Mono(0));
         assert!(store.is_rate_limited(&id(1), limit, Mono(0)));
         store.sweep(Mono(0) + Duration::from_secs(10));
-        assert!(store.spent.is_empty(), "a full bucket should be removed");
+        assert!(store.spent.is_empty());
     }
 }

@@ -1,8 +1,8 @@
-//! Key → value pairs that each member publishes to the whole cluster (R18 to R24).
+//! Key-value pairs that each member publishes to the whole network (R18 to R24).
 //!
 //! **Dissemination.** The owner signs a new version of its entire set and announces it to a few neighbours. Each neighbour requests a delta against its own version from the first announcer, merges it into its copy, verifies the signed hash, and announces the new version in turn. As with records (R13), anti-entropy repairs anything that was missed: each pong carries a digest of all sets, and members whose digests differ compare their sets. A new member starts without any sets, so its first comparison finds all of them.
 //!
-//! **Limits (R21, R22).** Each owner gets an equal share of the traffic that all Byzantine members combined may cause. Requests are sent to and served for ring neighbours only; other peers can exchange only their own sets. Received sets are processed only when no records are queued, so values never delay accusations or rebuttals.
+//! **Limits (R21, R22).** Each owner gets an equal share of the traffic that all Byzantine members combined may cause. Only ring neighbours exchange third-party sets; other peers can exchange only their own. Received sets are processed only when no records are queued, so values never delay accusations or rebuttals.
 
 mod held;
 mod own;
@@ -50,7 +50,7 @@ pub(crate) struct Values {
     store: SetStore,
     requests: Requests,
     walk: Option<Walk>,
-    /// Deadline of the current comparison. Until then, no new comparison starts while it or its requests are in progress.
+    /// Deadline of the current comparison. No new comparison starts before then, unless this one and its requests have completed.
     walk_deadline: Mono,
     /// Peer of the last completed comparison, while the resulting requests are in progress.
     compared: Option<MemberId>,
@@ -58,11 +58,11 @@ pub(crate) struct Values {
     walked: TokenBucket,
     /// Bytes sent to each peer.
     served: BTreeMap<MemberId, TokenBucket>,
-    /// Peers that have the same sets as this member, or no set that it still needs. Capped at the number of contacts required to join (R16).
+    /// Peers from which this member needs no further sets. Capped at the number of contacts required to join (R16).
     agreeing: BTreeSet<MemberId>,
     /// Members whose values changed since the last [`Values::take_changed`].
     changed: BTreeSet<MemberId>,
-    /// Members that signed two sets with the same number since the last [`Values::take_equivocations`], mapped to that number.
+    /// Members that signed two sets with the same sequence number since the last [`Values::take_equivocations`], mapped to that number.
     equivocations: BTreeMap<MemberId, u64>,
 }
 
@@ -70,7 +70,7 @@ pub(crate) struct Values {
 #[derive(Debug)]
 struct Walk {
     peer: MemberId,
-    /// Differing nodes that have not been requested yet.
+    /// Mismatched trie nodes that have not been requested yet.
     frontier: Vec<(Prefix, ShortHash)>,
     /// Number of nodes that may still be requested. Prevents a Byzantine peer from reporting differences forever.
     budget: usize,
@@ -144,7 +144,7 @@ impl Values {
         }
     }
 
-    /// Signs a new set if the values have changed and the rate limit allows it (R23). Its number is at least `epoch`, which no earlier run has reached, and higher than any number that peers have. Returns the hash of the set if it must be announced.
+    /// Signs a new set if the values have changed and the rate limit allows it (R23). Its sequence number is at least `epoch`, which no earlier run has reached, and exceeds that of any set stored by peers. Returns the hash of the set if it must be announced.
     pub(crate) fn publish(
         &mut self,
         epoch: u64,
@@ -162,7 +162,7 @@ impl Values {
         let last = self.store.version(&me).number;
         let foreign = self.local.foreign_since(last);
         let previous = if foreign.is_none() { self.store.get(&me) } else { None };
-        // The number can only overflow if another process with this member's key has signed the maximum.
+        // This can only overflow if another process with this member's key has used the maximum sequence number.
         let number = foreign.unwrap_or(last).checked_add(1).map(|next| next.max(epoch));
         let sign = |number| ValueSet::sign(network, &me, number, previous, self.local.iter(), signer);
         let Some(set) = number.and_then(sign) else {
@@ -186,7 +186,7 @@ impl Values {
         }
     }
 
-    /// Handles the versions advertised by a peer, which also requests newer ones if `wants` is set. A peer that is not a neighbour may only announce its own set and request this member's set.
+    /// Handles the set versions advertised by a peer. If `wants` is set, the peer is also requesting newer versions. A peer that is not a neighbour may only announce its own set and request this member's set.
     pub(crate) fn on_advertised(
         &mut self,
         from: MemberId,
@@ -214,7 +214,7 @@ impl Values {
 
     /// Queues a request for the set of `id`, unless its owner is over its rate limit (R21). A later comparison then finds the newest version.
     ///
-    /// R22: a correct member uses at most half of its limit. Higher usage suggests that a peer is replaying old sets one by one, so a random other neighbour, which probably has the newest set, is queried first.
+    /// R22: a correct member uses at most half of its limit. Higher usage suggests that a peer is replaying old sets one by one, so another neighbour, which probably has the newest set, is picked at random and queried first.
     fn add_request(&mut self, id: MemberId, from: MemberId, is_announced: bool, ctx: &mut ValuesContext<'_>) {
         let (is_known, limit, now) = (ctx.members.ix(&id).is_some(), ctx.owner_limit(), ctx.now);
         if !is_known || self.store.is_rate_limited(&id, limit, now) || self.requests.is_penalised(&from, now)
@@ -305,7 +305,7 @@ impl Values {
         }
     }
 
-    /// Returns the next set whose signature must be verified, or a peer that sent data not covered by the signed hash.
+    /// Returns the next set whose signature must be verified, or an error identifying a peer whose data does not match the signed hash.
     ///
     /// R20: if a delta does not match the hash, the full set is requested from the same peer to determine who is at fault. If a correct delta would have matched, the peer sent a bad one. Otherwise the owner signed a set that does not derive from the previous one, and is charged for the full set.
     pub(crate) fn next_received(
@@ -390,7 +390,7 @@ impl Values {
         advertised: ValuesDigest,
         ctx: &mut ValuesContext<'_>,
     ) {
-        // Once the deadline passes, another peer gets a turn, even if the current one keeps announcing.
+        // Once the deadline passes, another peer gets a turn, even if the current peer keeps announcing sets.
         let has_time = self.walk_deadline > ctx.now;
         if !has_time {
             self.requests.end_comparison();
@@ -464,7 +464,7 @@ impl Values {
 
     // ---- maintenance and queries ----
 
-    /// Removes the values of a member that is being removed (R24).
+    /// Drops the values of a removed member (R24).
     pub(crate) fn remove(&mut self, id: &MemberId) {
         if self.store.remove(id) {
             self.changed.insert(*id);
@@ -481,7 +481,7 @@ impl Values {
         core::mem::take(&mut self.changed)
     }
 
-    /// Returns the members that signed two sets with the same number since the last call, mapped to that number.
+    /// Returns the members that equivocated since the last call, each with the reused sequence number.
     pub(crate) fn take_equivocations(&mut self) -> BTreeMap<MemberId, u64> {
         core::mem::take(&mut self.equivocations)
     }
@@ -498,7 +498,7 @@ impl Values {
         self.agreeing.len()
     }
 
-    /// Returns the number of a member's set, or 0 if it has none.
+    /// Returns the sequence number of a member's set, or 0 if it has none.
     pub(crate) fn number(&self, id: &MemberId) -> u64 {
         self.store.version(id).number
     }
@@ -508,7 +508,7 @@ impl Values {
         self.requests.load()
     }
 
-    /// Returns the time of the next timer.
+    /// Returns the next timer deadline.
     pub(crate) fn next(&self, ctx: &ValuesContext<'_>) -> Option<Mono> {
         let requests = self.requests.next(ctx.members.delta(), ctx.now);
         self.local.next(ctx.publish_limit()).into_iter().chain(requests).min()

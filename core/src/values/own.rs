@@ -16,7 +16,7 @@ pub(super) struct LocalValues {
     expires: Option<Mono>,
     /// Whether a new set must be signed, because the pairs changed or peers have a set that this run did not sign.
     is_stale: bool,
-    /// Highest number of any set that this run did not sign, or 0 if there is none.
+    /// Highest sequence number of any set that this run did not sign, or 0 if there is none.
     foreign: u64,
     spent: TokenBucket,
 }
@@ -80,7 +80,7 @@ impl LocalValues {
         self.is_stale = true;
     }
 
-    /// Returns the highest foreign set number, unless this run has since signed a higher one.
+    /// Returns the highest sequence number of a foreign set, unless this run has since exceeded it.
     pub(super) fn foreign_since(&self, last: u64) -> Option<u64> {
         (self.foreign > 0 && self.foreign >= last).then_some(self.foreign)
     }
@@ -100,7 +100,7 @@ impl LocalValues {
         self.is_stale = false;
     }
 
-    /// Returns the time of the next expiry or signing.
+    /// Returns the time at which the next pair expires or the next set can be signed.
     pub(super) fn next(&self, limit: RateLimit) -> Option<Mono> {
         let signs = self.is_stale.then(|| self.spent.ready_at(1, limit));
         self.expires.into_iter().chain(signs).min()

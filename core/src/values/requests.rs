@@ -17,11 +17,11 @@ pub(super) struct Requests {
     /// Whether a queued set might be ready to request.
     may_request: bool,
     in_flight: BTreeMap<MemberId, Request>,
-    /// Peers that failed to send an announced set, with the time until which they receive no requests.
+    /// Peers that failed to send an announced set, mapped to the time until which they are not queried.
     penalised: BTreeMap<MemberId, Mono>,
 }
 
-/// The peers that have a set, each with a flag for whether it announced a newer version. A comparison only shows that the sets differ.
+/// The peers that have a set. The flag is `true` if the peer announced a newer version, and `false` if a comparison merely found a difference.
 #[derive(Debug, Default)]
 struct Offer(Vec<(MemberId, bool)>);
 
@@ -31,7 +31,7 @@ struct Request {
     /// Number of peers in the offer that have been tried.
     tried: usize,
     since: Mono,
-    /// Whether the last queried peer has nothing newer.
+    /// Whether the last queried peer has no newer version.
     has_none: bool,
     response: Option<SetResponse>,
     failed_delta: Option<FailedDelta>,
@@ -191,7 +191,7 @@ impl Requests {
         self.in_flight.insert(id, request);
     }
 
-    /// Records that a peer has nothing newer for `id`, so that the next peer can be tried.
+    /// Records that a peer has no newer set for `id`, so that the next peer can be tried.
     pub(super) fn on_none(&mut self, id: &MemberId, peer: &MemberId) {
         if let Some(request) = self.in_flight.get_mut(id)
             && request.peer() == Some(peer)
@@ -219,7 +219,7 @@ impl Requests {
         Some((response?, failed_delta, offer.0[tried..].iter().map(|(peer, _)| *peer).collect()))
     }
 
-    /// Returns the time of the next timer.
+    /// Returns the next timer deadline.
     pub(super) fn next(&self, delta: Duration, now: Mono) -> Option<Mono> {
         let until =
             |request: &Request| if request.response.is_some() { now } else { request.deadline(delta) };
@@ -272,12 +272,12 @@ mod tests {
         assert_eq!(requests.due(DELTA, &out, at(301)), []);
         assert!(
             requests.is_idle() && !requests.is_penalised(&peer(3), at(302)),
-            "a differing version is not penalised"
+            "a mere version mismatch is not penalised"
         );
     }
 
     #[test]
-    fn r22_unresponsive_peer_stalls_few_requests_only_once() {
+    fn r22_unresponsive_peer_blocks_bounded_number_of_requests() {
         let (mut requests, mut out) = (Requests::default(), Outbox::default());
         for n in [200, 201] {
             out.link_up(peer(n));

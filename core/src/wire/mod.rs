@@ -64,7 +64,7 @@ pub(crate) struct Want {
     pub(crate) id: IdPrefix,
     /// Epoch of the sender's stored note, or 0 if it has none.
     pub(crate) epoch: u64,
-    /// Truncated hash of that note. If two notes share an epoch, the sender may have the one with the higher hash (R12).
+    /// Truncated hash of that note. If two notes share an epoch, the sender's note may be the one with the higher hash (R12).
     pub(crate) note: IdPrefix,
     /// Whether the certificate is also requested.
     pub(crate) certificate: bool,
@@ -110,7 +110,7 @@ pub(crate) struct DownEntry {
     pub(crate) id: IdPrefix,
     /// Epoch of the member's note.
     pub(crate) epoch: u64,
-    /// Whether accusations keep the member down. If not, its own note declares it not live, or the sender is unsure.
+    /// Whether the member is down because of accusations. If `false`, either its own note declares it not live or the sender does not know its state.
     pub(crate) is_down: bool,
 }
 
@@ -142,7 +142,7 @@ pub(crate) enum Frame<'a> {
     Holds(ListVersion),
     /// A signed revocation list.
     Revocations(&'a [u8]),
-    /// Response to a request when the sender has nothing newer about these members.
+    /// Response indicating that the sender has no newer records for these members.
     NoNews(Vec<IdPrefix>),
     /// Advertises the versions of the sender's value sets.
     ValuesAnnounce(Vec<AdvertisedSet>),
@@ -362,7 +362,7 @@ impl Datagram {
             Some(_) => return Err(FrameError::Unknown),
             None => return Err(FrameError::Malformed),
         };
-        // Later minor versions may append fields, which are ignored.
+        // Future minor versions may append fields, which are ignored.
         let mut reader = crate::read::Reader::new(&bytes[1..]);
         let read = (|| Some((reader.u64()?, reader.array()?, reader.u8()?)))();
         let (token, digest, late_percentage) = read.ok_or(FrameError::Malformed)?;

@@ -2,7 +2,7 @@
 //!
 //! A packed frame consists of a tag, the unpacked length (2 bytes), and the frame as a single [LZ4 block](https://github.com/lz4/lz4/blob/dev/doc/lz4_Block_format.md). It never mixes secrets with peer-controlled data. Unpacking produces at most [`FRAME_MAX`] bytes in a single pass.
 //!
-//! No library is used, because the output must be identical on all platforms. LZ4 leaves match selection to the encoder, and in the existing encoders it depends on the word size.
+//! No library is used, because the output must be identical on all platforms. LZ4 leaves match selection to the encoder, and existing encoders select matches differently depending on the word size.
 
 use crate::{codes::FRAME_PACKED, limits::FRAME_MAX};
 use alloc::{borrow::Cow, vec::Vec};
@@ -141,7 +141,7 @@ mod tests {
     proptest! {
         #[test]
         fn pack_round_trips(parts in proptest::collection::vec((any::<u8>(), 1..400usize), 1..60)) {
-            // Runs, repeats and noise.
+            // Generate a mix of byte runs, repeated patterns and noise.
             let noise = |seed: u8, len: usize| (0..len).map(move |at| (at as u8).wrapping_mul(seed).wrapping_add(seed >> 2));
             let frame: Vec<u8> = parts.into_iter().flat_map(|(seed, len)| noise(seed, len)).collect();
             prop_assume!(frame[0] != FRAME_PACKED); // packed frames are never packed again

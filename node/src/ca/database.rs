@@ -48,7 +48,7 @@ pub struct Ca {
     pub(super) db: Database,
     /// The current signer. Writers read it from within their transaction, so that they never sign with a root that has since been replaced.
     pub(super) authority: RwLock<Arc<Authority>>,
-    /// Time at which this process received its first request. Members could not have checked in with it earlier.
+    /// Time at which this process received its first request. Check-in deadlines are counted from this time at the earliest.
     pub(super) started_at: OnceLock<Wall>,
 }
 
@@ -63,7 +63,7 @@ impl Ca {
         let not_after = now + ROOT_VALIDITY;
         let authority = Authority::create(generate_key(), network, spec, backdated(now, 600), not_after)?;
 
-        // A root without a database belongs to an open network.
+        // Check for the root file too, because an open network has a root but no database.
         if dir.join(ROOT_FILE).exists() {
             return Err(CaError::Exists(dir.into()));
         }
@@ -118,7 +118,7 @@ impl Ca {
         begin(&self.db)
     }
 
-    /// Returns the network's root. After a rotation, it includes the previous root.
+    /// Returns the network's root. After a rotation, the result includes the previous root.
     pub fn root(&self) -> Root {
         self.authority().root().clone()
     }

@@ -118,7 +118,7 @@ mod tests {
             (b"POST /a HTTP/1.1\r\nContent-Length: -1\r\n\r\n", 400),
             (many.as_bytes(), 400),
             (b"SSH-2.0\r\n\r\n", 400),
-            // No head terminator: the sender is waiting for a response.
+            // Garbage without a head terminator must be rejected immediately.
             (&[0xff; 100], 400),
         ] {
             let response = read(&mut &bytes[..]).expect("read succeeds").expect_err("request is invalid");

@@ -61,7 +61,7 @@ pub fn invite_id(invite: &Invite) -> String {
 }
 
 impl Ca {
-    /// Creates an invite for up to `uses` members that is valid until `now + expires`. It includes the addresses of up to c members (R16) that have checked in recently.
+    /// Creates an invite for up to `uses` members that is valid until `now + expires`. It includes the addresses of recently active members, up to the number of contacts required to join (R16).
     ///
     /// # Errors
     /// Returns [`CaError::TooManyInvites`] or a database error. The database is left unchanged.

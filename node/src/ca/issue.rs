@@ -76,7 +76,7 @@ impl Ca {
             let contacts = self.contacts(&write, Some(&last.id()?), addr, now)?;
             return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
         }
-        // A certificate from the previous root is replaced without consuming a use for as long as it is renewable. After that, it no longer grants access.
+        // While a certificate from the previous root is still renewable, replacing it does not consume the invite. Once expired, it no longer grants access.
         if !same.is_some_and(|last| self.is_still_valid(last, now)) {
             consume_invite(&write, &invite, now)?;
         }
@@ -205,7 +205,7 @@ impl Ca {
     ) -> Result<Vec<u8>, CaError> {
         let authority = self.authority();
         let root = authority.root();
-        // R14: a renewed certificate never expires before the old one. Otherwise, its owner could control which members expire it first.
+        // R14: a renewed certificate never expires before the old one. Otherwise, its owner could control which peers see it expire first.
         let last = last_issued(write, key)?.map(|last| last.der()).transpose()?;
         let last_expiry = last.and_then(|der| certificate::expiry_of(&der).ok()).unwrap_or(now);
         let mut issued = write.open_table(ISSUED)?;
@@ -223,7 +223,7 @@ impl Ca {
     }
 }
 
-/// Generates a random member ID. The CA chooses IDs so that an attacker cannot search for one that is adjacent to a victim on the rings.
+/// Generates a random member ID. The CA chooses IDs so that an attacker cannot search for an ID that is adjacent to a victim on the rings.
 fn new_id() -> MemberId {
     let mut id = MemberId([0; 32]);
     fill_random(&mut id.0);

@@ -40,5 +40,5 @@ use std::time::Duration;
 pub const DATABASE_FILE: &str = "ca.redb";
 /// Maximum number of stored invites. Ample in practice, yet small enough for a fast full scan.
 pub const INVITES_MAX: u64 = 10_000;
-/// Minimum period during which both the old and the new root are accepted. Members renew within the first half of it.
+/// Minimum period during which both the old and the new root are accepted. Members renew during the first half of this period.
 pub const OVERLAP_MIN: Duration = Duration::from_secs(10);

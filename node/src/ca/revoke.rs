@@ -132,7 +132,7 @@ impl Ca {
             let (id, row) = entry?;
             let id = MemberId(id.value().try_into().map_err(|_| CaError::Damaged(RevocationRecord::NAME))?);
             let until = Wall(RevocationRecord::decode(row.value())?.until_ms);
-            // Keep the entry until the certificate has expired on every clock within the max clock skew.
+            // Keep the entry until the certificate has expired for every member, allowing for clock skew.
             if until + max_clock_skew * 2 >= now {
                 entries.push(RevocationEntry { id, until });
             }

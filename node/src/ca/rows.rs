@@ -26,7 +26,6 @@ pub(super) struct InviteRecord {
     pub(super) left: u32,
     pub(super) expires_ms: u64,
     pub(super) created_ms: u64,
-    /// Whether the operator has withdrawn the invite.
     #[serde(default)]
     pub(super) withdrawn: bool,
 }
@@ -81,7 +80,7 @@ impl CheckInRecord {
         self.again_ms == 0
     }
 
-    /// Returns the deadline for the next check-in, given that the CA has been running since `started_at`. A member that has left may return, in which case it checks in like a new member.
+    /// Returns the deadline for the next check-in, given that the CA has been running since `started_at`. A member that has left gets the same interval as a new member, in case it returns.
     pub(super) fn deadline(&self, started_at: Wall) -> Wall {
         let interval =
             if self.has_left() { FIRST_CHECK_IN_DELAY_MAX } else { Duration::from_millis(self.again_ms) };

@@ -363,7 +363,7 @@ fn spawn(stream: TcpStream, from: IpAddr, shared: &Arc<Shared>, alive: SyncSende
     let Some(permit) = shared.limiter.admit(from, close) else { return Ok(()) };
     let serve = move || {
         let _alive = alive;
-        // Dropped before `alive`, so that the database can be closed once all threads have exited.
+        // `shared` is dropped before `alive`, so that the database can be closed once all threads have exited.
         let shared = shared;
         if let Err(error) = handle_connection(&stream, from, &permit, &shared) {
             tracing::debug!(%from, %error, "connection failed");
@@ -372,7 +372,6 @@ fn spawn(stream: TcpStream, from: IpAddr, shared: &Arc<Shared>, alive: SyncSende
     thread::Builder::new().spawn(serve).map(drop)
 }
 
-/// Reads one request and writes the response.
 fn handle_connection(
     stream: &Arc<TcpStream>,
     from: IpAddr,

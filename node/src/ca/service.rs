@@ -83,7 +83,7 @@ impl Service {
     /// Each source may send [`BURST`] unproductive requests, and then one per [`REFILL`]. Successful enrolments and on-schedule check-ins do not count. Members and holders of a valid invite have a separate quota, so that other clients behind the same address cannot lock them out.
     pub fn handle(&self, now: Now, source: IpAddr, method: &str, path: &str, body: &[u8]) -> Response {
         let host = host_of(source);
-        // This authenticates the client twice, which is still cheaper than the preceding TLS handshake.
+        // A rate-limited client is authenticated both here and in `dispatch`, which is still cheaper than the TLS handshake.
         let known = match lock(&self.sources).admits(&host, now.mono) {
             true => None,
             false => match self.identify_client(now, path, body) {
@@ -92,9 +92,9 @@ impl Service {
             },
         };
         let result = self.dispatch(now, source, method, path, body);
-        let (response, is_useful) = result.unwrap_or_else(|refusal| (refusal, false));
+        let (response, is_productive) = result.unwrap_or_else(|refusal| (refusal, false));
         match known {
-            _ if is_useful => {}
+            _ if is_productive => {}
             Some(known) => lock(&self.known).charge(known, now.mono),
             None => lock(&self.sources).charge(host, now.mono),
         }
@@ -113,7 +113,7 @@ impl Service {
                 return self.ca.has_invite(&invite).ok()?.then_some(invite);
             }
             RENEW_PATH => parse::<RenewRequest>(body).map(|renew| (renew.certificate, renew.csr)).ok()?,
-            CHECK_IN_PATH => parse::<CheckInRequest>(body).map(|call| (call.certificate, call.csr)).ok()?,
+            CHECK_IN_PATH => parse::<CheckInRequest>(body).map(|req| (req.certificate, req.csr)).ok()?,
             _ => return None,
         };
         self.ca.authenticate(&certificate.0, &csr.0, now.wall).ok().map(|verified| verified.id.0)
@@ -149,9 +149,9 @@ impl Service {
                 self.ca.renew(&certificate.0, &csr.0, &format_source(source), now.wall)
             }
             ("POST", CHECK_IN_PATH) => {
-                let call: CheckInRequest = parse(body)?;
-                call.addr.as_ref().map_or(Ok(()), validate_addr)?;
-                return self.check_in(now, source, &call).map_err(|refusal| refusal_response(&refusal));
+                let request: CheckInRequest = parse(body)?;
+                request.addr.as_ref().map_or(Ok(()), validate_addr)?;
+                return self.check_in(now, source, &request).map_err(|refusal| refusal_response(&refusal));
             }
             (_, ENROL_PATH | RENEW_PATH | CHECK_IN_PATH) => {
                 return Err(error_response(405, Code::NotFound, "method not allowed: use POST"));
@@ -166,7 +166,6 @@ impl Service {
         Ok((self.certificate_response(now, enrolled), is_new))
     }
 
-    /// Handles a member's check-in.
     fn check_in(
         &self,
         now: Now,

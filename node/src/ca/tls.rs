@@ -27,7 +27,7 @@ pub(super) fn server_config(authority: &Authority) -> Result<ServerConfig, rustl
         root.not_after,
         u64::from_be_bytes(serial),
     );
-    // The cross certificate chains the new root to the previous root, for members that trust only the previous root. Other members ignore it.
+    // The cross certificate chains the new root to the previous root, for members that do not trust the new root yet. Other members ignore it.
     let mut chain = vec![CertificateDer::from(leaf)];
     if let Some(former) = root.former() {
         chain.push(CertificateDer::from(former.cross().to_vec()));

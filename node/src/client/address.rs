@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-/// Documentation addresses (RFC 3849, RFC 5737), which are routed like any other remote address. No packets are sent to them.
+/// Addresses reserved for documentation (RFC 3849, RFC 5737), which are routed like any other remote address. No packets are sent to them.
 const REMOTE_ADDRS: [SocketAddr; 2] = [
     SocketAddr::new(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)), 9),
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9),
@@ -57,7 +57,7 @@ impl AutoAddress {
         self.targets().seeds = seeds;
     }
 
-    /// Detects the initial address. An unresponsive DNS server can block for a minute, so an enrolled member starts with `skip_dns` and leaves name resolution to [`monitor`].
+    /// Detects the initial address. A DNS lookup can block for a minute, so an enrolled member starts with `skip_dns` and leaves name resolution to [`monitor`].
     pub(super) fn detect(&self, skip_dns: bool) -> SocketAddr {
         let targets = self.targets().clone();
         let ip = local_ips(&targets.resolve(skip_dns)).first().copied();
@@ -127,7 +127,7 @@ async fn check<R: Runtime>(
         if still_works || !address.targets().is_automatic {
             candidates.clear();
         }
-        // If the host has no address, keep the old address, since it may become available again.
+        // If the host has no address, keep advertising the previous one, since it may become available again.
         if let Some(ip) = candidates.first().filter(|ip| Some(**ip) != current && !ip.is_loopback()).copied()
         {
             tracing::info!("host address changed; now advertising {ip}");

@@ -129,7 +129,7 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Joins a network that has no CA and whose root certificate (PEM) is public. Such a network offers **no protection**; see [`open`](crate::enrol). With a [`Builder::data_dir`], the member keeps its identity across restarts.
+    /// Joins a network that has no CA and whose root certificate (PEM) is public. Such a network offers **no protection**; see [`create_open_network`](crate::enrol::create_open_network). With a [`Builder::data_dir`], the member keeps its identity across restarts.
     pub fn open_network(mut self, root: impl Into<Vec<u8>>) -> Self {
         self.entry = Some(JoinMethod::Open(root.into()));
         self
@@ -151,7 +151,7 @@ impl<R: Runtime> Builder<R> {
 
     /// Adds the address (`host:port`) of a member to join through. It is resolved again on every attempt. Up to [`SEEDS_MAX`](ifrit_core::limits::SEEDS_MAX) seeds can be added, in addition to those supplied by the CA.
     ///
-    /// A new member with no seeds and no [CA](Self::ca) to request them from assumes that it is the first member of its network.
+    /// A new member with neither seeds nor a [CA](Self::ca) assumes that it is the first member of its network.
     pub fn seed_addr(mut self, addr: impl ToString) -> Self {
         self.seeds.push(addr.to_string());
         self
@@ -327,7 +327,7 @@ impl<R: Runtime> Builder<R> {
             StateSource { identity: self.identity, dir: self.data_dir, entry: self.entry, ca: self.ca };
         let (auto_address, reader, record) = (address.clone(), clock.clone(), self.record);
         let blocking = self.runtime.spawn_blocking(in_span(move || {
-            // Create the trace file first, because the following steps consume the invite.
+            // Create the trace file first, so that a failure does not waste the invite.
             let create =
                 |path: PathBuf| TraceWriter::create(&path).map_err(|error| StartError::record(path, error));
             let trace = record.map(create).transpose()?;
@@ -474,7 +474,7 @@ impl StateSource {
         };
         // Do not write anything while the clock is wrong, since a supervisor may restart this process repeatedly.
         identity.check_dates(now)?;
-        // The first epochs must be on disk before the member sends anything (R15). Later saves run in the background.
+        // The initial epoch reservation must be on disk before the member sends anything (R15). Later saves run in the background.
         store.reserve(clock.now().wall)?;
         let mut loaded = store.load();
         if let Some(ca) = self.ca.filter(|ca| loaded.ca.as_ref() != Some(ca)) {
@@ -487,7 +487,6 @@ impl StateSource {
     }
 }
 
-/// Obtains a new identity for the data directory.
 fn obtain_identity(
     store: &mut Store,
     entry: Option<JoinMethod>,

@@ -13,7 +13,7 @@ use std::{
 
 /// Sampling interval for collectors. A scrape cannot wait for the event loop, which may run on the same thread.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for which sampling continues after the last scrape. Must exceed the scrape interval.
+/// Time without a scrape after which sampling stops. Must exceed the scrape interval.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl Client {

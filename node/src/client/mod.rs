@@ -133,7 +133,7 @@ pub struct PastEvent {
     pub at: Mono,
     /// Time of the event on the local member's wall clock.
     pub wall: Wall,
-    /// The event. The member it refers to carries its epoch at the time of the event; all other fields are current.
+    /// The event. The affected member's epoch is as of the time of the event; its other fields are current.
     pub event: Event,
 }
 
@@ -409,9 +409,9 @@ impl Client {
         Broadcasts(self.shared.member.broadcasts.subscribe())
     }
 
-    /// Signs application data with this member's key. Runs in the caller's task and takes 0.1 ms.
+    /// Signs application data with this member's key. Runs in the caller's task and takes about 0.1 ms.
     ///
-    /// Any member can [verify](Client::verify) the signature, now or later. The signature also covers a domain separation prefix ([`application`](ifrit_core::records)), so it is safe to sign untrusted data.
+    /// Any member can [verify](Client::verify) the signature, now or later. The signature also covers a [domain separation prefix](ifrit_core::records), so it is safe to sign untrusted data.
     pub fn sign(&self, bytes: &[u8]) -> Signature {
         self.shared.member.signer.sign(bytes)
     }
@@ -519,7 +519,7 @@ impl Client {
 
     /// Sets the content that this member gossips, up to [`GOSSIP_MAX`](crate::limits::GOSSIP_MAX) bytes. `None` stops gossiping.
     ///
-    /// Once per Δ, the content is sent to the nearest live member in each direction on one ring, cycling through the rings. Recipients do not forward it. They reply from [`Builder::on_gossip`](self::Builder::on_gossip), and this member receives the replies in [`Builder::on_gossip_reply`](self::Builder::on_gossip_reply). An unresponsive neighbour does not delay any other member.
+    /// Once per Δ, the content is sent to the nearest live member in each direction on one ring, cycling through the rings. Recipients do not forward it. They reply from [`Builder::on_gossip`](self::Builder::on_gossip), and this member receives the replies in [`Builder::on_gossip_reply`](self::Builder::on_gossip_reply). An unresponsive neighbour does not delay gossip to other members.
     pub async fn set_gossip(&self, content: Option<Bytes>) -> Result<(), ClientError> {
         self.call_and_wait(|done| Call::SetGossip(content, done)).await
     }

@@ -21,7 +21,7 @@ impl Client {
     ///     Ok(me.request(owner.id, key.to_owned()).await?)
     /// }
     ///
-    /// /// Handles a request.
+    /// /// Serves a request on the key's owner.
     /// async fn handle(ctx: Context, key: Bytes) -> Result<Bytes, Failure> {
     ///     if !ctx.client()?.owns(&key).await? {
     ///         return Err(Failure::new(409, "another member owns this key: retry"));
@@ -66,7 +66,7 @@ fn weight(key: u64, id: &MemberId) -> u64 {
     mixed ^ mixed >> 31
 }
 
-/// Returns the `count` live members with the highest weights, highest first. Takes O(N · count) steps of a few nanoseconds each.
+/// Returns the `count` live members with the highest weights, highest first. Runs in O(N · count), at a few nanoseconds per step.
 fn rank(node: &Node, key: u64, count: usize) -> Vec<MemberId> {
     // Until it has joined, a member sees only itself and would therefore own every key.
     if !node.view().joined() {
@@ -105,7 +105,7 @@ mod tests {
                 .iter()
                 .enumerate()
                 .max_by_key(|(_, id)| weight(key, id))
-                .expect("members is not empty");
+                .expect("member list is not empty");
             counts[owner] += 1;
         }
         assert!(counts.iter().all(|count| (900..1100).contains(count)), "{counts:?}");

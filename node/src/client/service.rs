@@ -12,7 +12,7 @@ use std::{future::Future, panic::AssertUnwindSafe, sync::Arc};
 
 /// A member's handlers combined in one type, for use with [`Builder::service`](super::Builder::service). Prefer it to individual handlers (such as [`Builder::on_request`](super::Builder::on_request)) when they would share a lot of state. Methods that are not overridden reject or ignore their input.
 ///
-/// Calls run concurrently, each in its own task, except that broadcasts are handled one at a time. A panic does not affect other calls, and is reported to the peer if it awaits a response.
+/// Calls run concurrently, each in its own task, except that broadcasts are handled one at a time. A panic does not affect other calls, and is reported to the peer if the peer is waiting for a response.
 pub trait Service: Send + Sync + 'static {
     /// Handles a request. See [`Builder::on_request`](super::Builder::on_request).
     fn request(&self, context: Context, body: Bytes) -> impl Future<Output = Result<Bytes, Failure>> + Send {

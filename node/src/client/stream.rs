@@ -44,7 +44,7 @@ pub const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// This type also implements [`Stream`] and [`Sink`] for messages.
 ///
 /// # Use as a byte stream
-/// This stream can replace a TCP connection in libraries such as hyper: it implements the futures `AsyncRead` and `AsyncWrite` traits and, with the `tokio` feature, their tokio equivalents. These traits do not preserve message boundaries. Closing finishes the sending direction and waits until the peer has received all data. I/O errors wrap the [`StreamError`].
+/// This stream can replace a TCP connection in libraries such as hyper: it implements the `AsyncRead` and `AsyncWrite` traits from `futures` and, with the `tokio` feature, their tokio equivalents. These traits do not preserve message boundaries. Closing finishes the sending direction and waits until the peer has received all data. I/O errors wrap the [`StreamError`].
 #[derive(Debug)]
 pub struct MessageStream {
     sender: StreamSender,

@@ -41,7 +41,7 @@ impl Client {
 ///
 /// Keys are scoped to a member: if two members both set `leader`, both values are visible. A Byzantine member can falsify only its own values. All members converge on the same values, within a second unless the network is busy. Each member's values are seen as a consistent snapshot, never as a mix of old and new.
 ///
-/// A member can publish up to [`VALUES_MAX`](ifrit_core::limits::VALUES_MAX) bytes. For larger data, publish a version and serve the data through requests. Changes are cheap locally but create work for every member, so a member that changes its values constantly has its updates propagated less often (R21). Values do not survive a restart.
+/// A member can publish up to [`VALUES_MAX`](ifrit_core::limits::VALUES_MAX) bytes. For larger data, publish a version and serve the data through requests. Changes are cheap locally but create work for every member, so frequent updates are coalesced and propagated less often (R21). Values do not survive a restart.
 #[derive(Clone, Copy, Debug)]
 pub struct Values<'a>(&'a Client);
 
@@ -141,7 +141,7 @@ impl Values<'_> {
         self.0.query(move |node| pairs(node, &member, "")).await
     }
 
-    /// Waits until this member has synced with enough peers to have the values that the network stored when it joined.
+    /// Waits until this member has synced with enough peers to have all values that were published before it joined.
     pub async fn complete(self) -> Result<(), Stopped> {
         self.0.wait_for(|view| view.has_all_values()).await
     }
@@ -218,7 +218,7 @@ pub struct ValueWatch {
     client: WeakClient,
     events: Subscription<Event>,
     prefix: String,
-    /// Values as reported to the reader.
+    /// Values that have been reported to the reader.
     known: BTreeMap<MemberId, BTreeMap<String, Bytes>>,
     changes: VecDeque<ValueChange>,
     stale: Stale,

@@ -135,7 +135,7 @@ impl Watch {
 
     /// Applies the member state carried by an event. Every event carries the full state, so the latest one wins regardless of its kind.
     fn apply(&mut self, member: &Member) {
-        // Events also cover the local member, when its connectivity degrades or recovers.
+        // Events are also emitted for the local member when its connectivity degrades or recovers.
         if member.id == self.me {
             return;
         }

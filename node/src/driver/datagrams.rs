@@ -6,7 +6,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// Maximum number of bytes that the OS coalesces into one read, which is the maximum size of an IP packet.
+/// Maximum number of bytes that the OS coalesces into one read (the maximum IP packet size).
 const COALESCED_BYTES_MAX: usize = 64 * 1024;
 /// Number of reads per system call. Untouched pages of the buffer consume no memory.
 const READS_PER_SYSCALL: usize = 8;
@@ -31,7 +31,7 @@ pub struct ReadBuffer {
     buffer: Box<[u8]>,
     /// Metadata for each part.
     meta: [RecvMeta; READS_PER_SYSCALL],
-    /// Number of filled parts. The next two fields are the read cursor: the current part and the bytes consumed from it.
+    /// Number of filled parts. `part` and `consumed` form the read cursor.
     filled: usize,
     part: usize,
     consumed: usize,

@@ -18,7 +18,7 @@ pub(crate) trait Publish: Clone {
 }
 
 impl Publish for Event {
-    /// Events are not counted: their number is bounded, and a member entry is at most 1 kB.
+    /// Events do not count towards the byte limit: their number is bounded, and a member entry is at most 1 kB.
     fn bytes(&self) -> usize {
         0
     }
@@ -134,7 +134,7 @@ impl<T: Publish> Publisher<T> {
         lock(&self.subscribers).first = Some(first);
     }
 
-    /// Drops the subscription reserved for the first subscriber, if it is still unclaimed.
+    /// Drops the reserved subscription if it is still unclaimed.
     pub(super) fn release_first(&self) {
         lock(&self.subscribers).first = None;
     }

@@ -17,7 +17,7 @@ use std::{collections::VecDeque, net::SocketAddr, time::Duration};
 /// Maximum number of calls queued for the event loop, across all clients. Further callers wait for capacity.
 pub const CALLS_MAX: usize = 256;
 
-/// Caller-side request identifier, assigned before the node assigns its own id.
+/// Client-side request identifier, used before the node has assigned a request id.
 pub(crate) type Ticket = u64;
 /// Predicate over the current time and the node, evaluated until it returns `true`.
 pub(crate) type Condition = Box<dyn FnMut(Mono, &Node) -> bool + Send>;
@@ -72,7 +72,7 @@ pub(crate) enum Call {
     },
 }
 
-/// An operation on one half of a stream. Each half has at most one outstanding operation, which bounds their number.
+/// An operation on one half of a stream. Each half has at most one outstanding operation, which bounds the number of queued operations.
 pub(crate) enum StreamCall {
     Send(Bytes, StreamReply<()>),
     /// Sends bytes without a length prefix.
@@ -103,11 +103,9 @@ pub(crate) enum TaskResult {
     CaResponded(CaResponse),
     /// The application performed an operation on a stream.
     Stream(StreamId, StreamCall),
-    /// A stream handler returned.
     StreamHandled {
         from: MemberId,
     },
-    /// A handler produced a response.
     Responded {
         to: RespondTo,
         from: MemberId,
@@ -117,12 +115,11 @@ pub(crate) enum TaskResult {
 
 /// A pending save, which also covers the older saves of the same kind that it superseded.
 pub(crate) struct SaveRequest {
-    /// Sequence numbers to confirm to the node. Only epoch ceilings accumulate numbers, one per block of epochs, so a day-long disk failure costs a few kB. Other kinds keep only the newest number.
+    /// Sequence numbers to confirm to the node. Epoch ceilings accumulate one per block of epochs, so a day-long disk failure costs a few kB. Other kinds of save keep only the newest.
     pub(super) seqs: Vec<u64>,
     pub(super) data: Save,
 }
 
-/// A finished save.
 pub(crate) struct FinishedSave {
     pub(super) store: Box<Store>,
     pub(super) request: SaveRequest,
@@ -149,7 +146,6 @@ pub(crate) enum Side {
     Receiving,
 }
 
-/// The sending half and the receiving half of a stream.
 pub(crate) type StreamHalves = (StreamHalf, StreamHalf);
 
 /// The application's handle to one half of a stream. Dropping the handle releases the half.
@@ -157,7 +153,7 @@ pub(crate) struct StreamHalf {
     id: StreamId,
     peer: MemberId,
     side: Side,
-    /// Unbounded, so the release on drop is never lost. Does not keep the member running.
+    /// Channel to the event loop. It is unbounded, so the release on drop is never lost, and does not keep the member running.
     results: Sender<TaskResult>,
     /// Whether the half is still usable.
     is_open: bool,

@@ -1,6 +1,6 @@
 //! Logging of membership events.
 //!
-//! A quiet network logs nothing at info level, which covers lasting changes (joined, left, down, expired) and accusations against the local member. Warnings need an operator's attention. A [`LogThrottle`] rate-limits the lines that peers can trigger at will.
+//! The info level covers lasting changes (joined, left, down, expired) and accusations against the local member, so a stable network logs nothing. Warnings need an operator's attention. A [`LogThrottle`] rate-limits the lines that peers can trigger at will.
 
 use crate::{
     limits::log_throttle::LogThrottle,
@@ -24,7 +24,7 @@ impl EventLog {
         if self.sweeps.check(now).is_some() {
             self.throttles.retain(|_, throttle| !throttle.is_idle(now));
         }
-        let Some(suppressed) = self.pass(event, now) else { return };
+        let Some(suppressed) = self.check_throttle(event, now) else { return };
         let kind = display(event.kind());
         match event {
             Event::Up { .. }
@@ -57,7 +57,7 @@ impl EventLog {
     }
 
     /// Returns `None` if the event is throttled. Otherwise returns the number of events suppressed before it, if any.
-    fn pass(&mut self, event: &Event, now: Instant) -> Option<Option<NonZeroU64>> {
+    fn check_throttle(&mut self, event: &Event, now: Instant) -> Option<Option<NonZeroU64>> {
         match throttle_key(event) {
             Some(member) => self.throttles.entry((event.kind(), member)).or_default().check(now),
             None => Some(None),
@@ -97,11 +97,11 @@ mod tests {
             let (id, tags) = (MemberId([n; 32]), BTreeMap::new());
             Member { id, state: State::Degraded, name: None, addrs: Vec::new(), tags, epoch: 1 }
         };
-        let mut logged = |n: u8| log.pass(&Event::Degraded { member: member(n) }, now);
+        let mut logged = |n: u8| log.check_throttle(&Event::Degraded { member: member(n) }, now);
         assert_eq!([logged(1), logged(1), logged(1), logged(2)], [Some(None), None, None, Some(None)]);
         log.write(&Event::Expired { member: member(1) }, now);
         for repeated in [Event::Degraded { member: member(1) }, Event::Expired { member: member(1) }] {
-            assert_eq!(log.pass(&repeated, now), None, "throttles should outlive the member");
+            assert_eq!(log.check_throttle(&repeated, now), None, "throttles should outlive the member");
         }
         log.write(&Event::SeedsUnreachable, now + Duration::from_secs(3600));
         assert!(log.throttles.is_empty(), "idle throttles should be removed");

@@ -40,14 +40,14 @@ use self::{
     handler::{HandlerKind, HandlerPool, HandlerSet, StreamHandler},
     inbox::{Call, CommandReply, HandlerResult, RequestReply, RespondTo, Shutdown, TaskResult},
     log::EventLog,
-    pause::{Alarm, when, yield_now, yield_now_and_then},
+    pause::{Alarm, cooperative, when, yield_now},
     persister::Persister,
     renewer::CertificateRenewer,
     socket::{BufferedSocket, Path},
     streams::StreamMux,
     tasks::{Lookups, Tasks},
     trace::TraceWriter,
-    waits::{Conditions, PendingBroadcasts, Requests},
+    waits::{Conditions, PendingBroadcasts, PendingRequests},
 };
 use crate::{
     limits::{Limits, REQUEST_MAX, STARTUP_EVENTS_RETENTION},
@@ -71,7 +71,7 @@ use std::{
 
 /// Maximum number of datagrams read per turn. With 64 signature checks of 40 µs each, a turn takes about 3 ms.
 const DATAGRAMS_PER_TURN: usize = 64;
-/// Number of datagrams or node outputs handled between clock reads. Handling them takes a fraction of a millisecond.
+/// Number of datagrams or node outputs handled between clock reads. Handling this many takes a fraction of a millisecond.
 const DATAGRAMS_PER_CLOCK: usize = 8;
 /// Maximum number of client calls handled per turn.
 const CALLS_PER_TURN: usize = 32;
@@ -84,9 +84,9 @@ const BACKPRESSURE_RETRY_DELAY: Duration = Duration::from_millis(5);
 /// Delay after a socket polling error, so that a broken socket does not cause a busy loop.
 const SOCKET_ERROR_DELAY: Duration = Duration::from_millis(100);
 
-/// Maximum time that leaving takes in addition to Δ. The core keeps its links open for Δ/2, after which they are closed.
+/// Maximum time beyond Δ allowed for leaving. The core closes its links after Δ/2.
 pub const LEAVE_MARGIN: Duration = Duration::from_secs(1);
-/// Maximum time that stopping takes, not counting any preceding leave phase. Allows for a slow disk.
+/// Timeout for stopping, not counting any preceding leave phase. Allows for a slow disk.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Owns a member's node, socket, tasks and pending calls. Dropping the driver wakes all waiting clients.
@@ -100,17 +100,17 @@ pub(crate) struct Driver<R: Runtime> {
     /// A command that the node rejected because of back-pressure. Later calls queue behind it.
     deferred_call: Option<Call>,
     events: Publisher<Event>,
-    /// Time until which events since startup are buffered for the first subscriber.
+    /// Time until which startup events are buffered for the first subscriber.
     backlog_until: Option<Mono>,
     log: EventLog,
     broadcasts: Publisher<Broadcast>,
     pending_broadcasts: PendingBroadcasts,
-    requests: Requests,
+    requests: PendingRequests,
     /// Set when a request cancellation could not be sent because the call queue was full.
     has_cancelled_calls: Arc<AtomicBool>,
     conditions: Conditions,
     persister: Persister,
-    /// `None` if the CA's address is unknown.
+    /// Certificate renewer, or `None` if the CA's address is unknown.
     renewer: Option<CertificateRenewer>,
     lookups: Lookups,
     handlers: HandlerPool,
@@ -146,7 +146,7 @@ pub(crate) struct DriverConfig<R: Runtime> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Running,
-    /// The departure note is being sent. Contains the deadline.
+    /// The departure note has until this deadline to be sent.
     Leaving(Mono),
     /// The links are closed. Pending socket and disk writes have until this deadline to complete.
     Stopping(Mono),
@@ -163,7 +163,6 @@ enum NodeState {
     Waiting(Option<Mono>),
 }
 
-/// The reason why the event loop woke up.
 enum WakeReason {
     Ready,
     SocketError,
@@ -190,7 +189,7 @@ impl<R: Runtime> Driver<R> {
             log: EventLog::default(),
             broadcasts: config.broadcasts,
             pending_broadcasts: PendingBroadcasts::default(),
-            requests: Requests::default(),
+            requests: PendingRequests::default(),
             has_cancelled_calls: config.has_cancelled_calls,
             conditions: Conditions::default(),
             persister: Persister::new(config.store),
@@ -217,7 +216,7 @@ impl<R: Runtime> Driver<R> {
             } else {
                 // With multiple requests in flight, let all ready tasks submit their calls first, so that a single turn handles them all.
                 let is_concurrent = self.requests.len() > 1 || self.handlers.len() > 1;
-                yield_now_and_then(self.wait(), is_concurrent).await
+                cooperative(self.wait(), is_concurrent).await
             };
             if matches!(reason, WakeReason::SocketError) {
                 self.tasks.runtime.sleep_until(self.tasks.runtime.now() + SOCKET_ERROR_DELAY).await;
@@ -278,7 +277,7 @@ impl<R: Runtime> Driver<R> {
         match reason {
             WakeReason::TaskResult(result) => self.on_task_result(now, result),
             WakeReason::Call(Some(call)) => self.on_call(now, call),
-            // A member that is already leaving continues to do so.
+            // Do not interrupt a graceful leave.
             WakeReason::Call(None) if self.phase == Phase::Running => {
                 self.begin_shutdown(now, Shutdown::Stop)
             }
@@ -419,12 +418,12 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    fn respond(&mut self, now: Now, to: RespondTo, respond: HandlerResult) {
+    fn respond(&mut self, now: Now, to: RespondTo, response: HandlerResult) {
         match to {
             RespondTo::Discard => {}
-            RespondTo::Peer(token) => self.node.requests(now).respond(token, respond),
+            RespondTo::Peer(token) => self.node.requests(now).respond(token, response),
             RespondTo::Local(reply) => {
-                let result = match respond {
+                let result = match response {
                     Ok(body) if body.len() > REQUEST_MAX => {
                         Err(RequestError::TooLarge { limit: REQUEST_MAX })
                     }
@@ -503,9 +502,9 @@ impl<R: Runtime> Driver<R> {
             Call::Shutdown { mode: Shutdown::Leave, done } if self.phase == Phase::Running => {
                 self.leave(now, done)
             }
-            Call::Shutdown { mode: how, done } => {
+            Call::Shutdown { mode, done } => {
                 self.shutdown_waiters.push(done);
-                self.begin_shutdown(now, how);
+                self.begin_shutdown(now, mode);
             }
         }
     }
@@ -536,7 +535,7 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Begins shutting down. A stop interrupts leaving and an abort interrupts any phase; other requests are ignored.
+    /// Begins shutting down. `Stop` interrupts a graceful leave and `Abort` interrupts any phase; other requests are ignored.
     fn begin_shutdown(&mut self, now: Now, mode: Shutdown) {
         match (mode, self.phase) {
             (Shutdown::Abort, _) => self.phase = Phase::Aborted(now.mono + STOP_TIMEOUT),

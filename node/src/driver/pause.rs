@@ -51,7 +51,7 @@ pub(crate) async fn when<T>(enabled: bool, future: impl Future<Output = T>) -> T
 }
 
 /// Awaits `future`, yielding to the runtime at least once so that a flood of datagrams cannot starve other tasks. Most runtimes run the most recently woken task next; `always_yield` lets the other ready tasks run first.
-pub(crate) async fn yield_now_and_then<T>(future: impl Future<Output = T>, always_yield: bool) -> T {
+pub(crate) async fn cooperative<T>(future: impl Future<Output = T>, always_yield: bool) -> T {
     pin_mut!(future);
     let mut waited = false;
     let output = poll_fn(|cx| {
@@ -85,7 +85,7 @@ mod tests {
     use crate::driver::testing::ImmediateRuntime;
 
     #[test]
-    fn alarm_tracks_deadline_and_postpones_at_most_once_per_ms() {
+    fn alarm_is_postponed_at_most_once_per_millisecond() {
         let (mut alarm, origin) = (Alarm::default(), ImmediateRuntime.now());
         let ms = |ms| origin + Duration::from_millis(ms);
         let mut set = |now, at| {

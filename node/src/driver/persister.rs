@@ -93,7 +93,6 @@ impl Persister {
         self.retry_at
     }
 
-    /// Retries a failed save if the retry is due.
     pub(crate) fn retry<R: Runtime>(&mut self, tasks: &Tasks<R>, now: Mono) {
         if self.retry_at.is_some_and(|at| at <= now) {
             self.retry_at = None;
@@ -193,7 +192,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("create temp dir");
         let (tasks, done) = Tasks::new(ImmediateRuntime);
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
-        // The first save is in flight, so the other two are queued and their arrival order is irrelevant.
+        // The first save is in flight, so the next two are queued and then run in priority order.
         assert_eq!(persister.save(&tasks, Some(1), Save::EpochCeiling(1_000)), None);
         assert_eq!(persister.save(&tasks, Some(2), Save::Certificate(vec![1])), None);
         assert_eq!(persister.save(&tasks, Some(3), Save::Root(vec![2])), None);

@@ -16,7 +16,7 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     /// The runtime's UDP socket type.
     type Socket: Socket;
 
-    /// Returns `true` if the runtime is available in the current context. No other method is called until this returns `true`.
+    /// Returns `true` if the runtime is available in the current context. No other method is called before then.
     fn is_running(&self) -> bool {
         true
     }
@@ -28,7 +28,7 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     fn now(&self) -> Instant;
 
     /// Returns the current wall-clock time.
-    #[expect(clippy::disallowed_methods, reason = "this is the time source injected everywhere else")]
+    #[expect(clippy::disallowed_methods, reason = "the runtime is the time source")]
     fn wall(&self) -> SystemTime {
         SystemTime::now()
     }

@@ -35,7 +35,7 @@ pub(crate) struct BufferedSocket<S> {
 enum Family {
     V4,
     V6,
-    /// Bound to `[::]`, which also reaches IPv4 through mapped addresses (RFC 4291, 2.5.5.2). Mapped addresses are not exposed outside this module.
+    /// Dual-stack: bound to `[::]`, which also reaches IPv4 through mapped addresses (RFC 4291, 2.5.5.2). Mapped addresses are not exposed outside this module.
     Both,
 }
 
@@ -55,7 +55,6 @@ impl<S: Socket> BufferedSocket<S> {
         }
     }
 
-    /// Returns `true` if the socket can send to `addr`.
     pub(crate) fn can_reach(&self, addr: &SocketAddr) -> bool {
         match self.family {
             Family::V4 => addr.is_ipv4(),

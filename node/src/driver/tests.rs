@@ -133,14 +133,14 @@ fn measure_shutdown(mode: Shutdown) -> (Duration, Duration) {
     let run = Driver::new(driver_config).run();
     pin_mut!(run);
     while run.as_mut().poll(&mut Context::from_waker(Waker::noop())) == Poll::Pending {}
-    assert_eq!(ended.try_recv(), Ok(Some(())), "the caller should be notified");
+    assert_eq!(ended.try_recv(), Ok(Some(())));
     (runtime.now() - start, delta)
 }
 
 #[test]
 fn stop_times_out_when_disk_and_socket_stall() {
     let (elapsed, _) = measure_shutdown(Shutdown::Stop);
-    assert_eq!(elapsed, STOP_TIMEOUT, "stop should wait for the disk until the timeout");
+    assert_eq!(elapsed, STOP_TIMEOUT);
 }
 
 #[test]

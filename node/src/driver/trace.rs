@@ -33,7 +33,7 @@ pub(crate) struct TraceTail {
 }
 
 impl TraceWriter {
-    /// Creates the trace file. This function blocks. If startup fails later, an empty file is left behind, which the next start reuses.
+    /// Creates the trace file. This function blocks. If startup fails later, an empty file is left behind, which is reused at the next startup.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         Self::start(path.display().to_string(), file::create_private(path)?, File::sync_all)
     }
@@ -197,8 +197,8 @@ mod tests {
             permit_tx.send(()).expect("channel is open");
         }
         trace.end(Some(&mut recorder)).write_blocking();
-        let replayed =
-            replay(&written.lock().expect("lock is not poisoned"), Arc::new(RingVerifier)).expect("equal");
+        let replayed = replay(&written.lock().expect("lock is not poisoned"), Arc::new(RingVerifier))
+            .expect("replay matches");
         assert_eq!(replayed.ended, Ended::Gap);
         assert!((5..100).contains(&replayed.events), "{replayed:?}");
     }
@@ -217,8 +217,8 @@ mod tests {
             trace.write(&mut recorder);
         }
         trace.end(Some(&mut recorder)).write_blocking();
-        let replayed =
-            replay(&written.lock().expect("no panic"), Arc::new(RingVerifier)).expect("replay matches");
+        let replayed = replay(&written.lock().expect("lock is not poisoned"), Arc::new(RingVerifier))
+            .expect("replay matches");
         assert_eq!(replayed.ended, Ended::Truncated { mid_record: false });
     }
 

@@ -109,13 +109,13 @@ mod tests {
         }
     }
 
-    fn bound(addr: &str, capacity: usize) -> BufferedSocket<LimitedSocket> {
+    fn bind(addr: &str, capacity: usize) -> BufferedSocket<LimitedSocket> {
         let (inner, udp) = Udp::bind(addr.parse().unwrap()).unwrap();
         BufferedSocket::new(LimitedSocket { inner, udp, capacity })
     }
 
-    fn local(capacity: usize) -> BufferedSocket<LimitedSocket> {
-        bound("127.0.0.1:0", capacity)
+    fn bind_loopback(capacity: usize) -> BufferedSocket<LimitedSocket> {
+        bind("127.0.0.1:0", capacity)
     }
 
     /// Receives exactly `count` datagrams from `socket`.
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn send_queue_is_bounded_and_preserves_order() {
-        let (mut udp, mut peer) = (local(1), local(0));
+        let (mut udp, mut peer) = (bind_loopback(1), bind_loopback(0));
         let to = Path { to: peer.socket.local_addr().unwrap(), local: None };
         let bytes: Vec<u8> = (0..=u8::MAX).collect();
         udp.send(to, &bytes[..1], None);
@@ -145,12 +145,12 @@ mod tests {
     }
 
     #[test]
-    fn reply_is_sent_from_address_that_received_request() {
+    fn reply_uses_local_address_of_request() {
         for wildcard in ["0.0.0.0:0", "[::]:0"] {
-            let mut udp = bound(wildcard, 1_000);
+            let mut udp = bind(wildcard, 1_000);
             let port = udp.socket.local_addr().unwrap().port();
             let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
-            // Sending from an address that is not assigned to this host only loses that datagram.
+            // Sending from an address that is not assigned to this host drops that datagram but has no other effect.
             let to = peer.local_addr().unwrap();
             udp.send(Path { to, local: Some([203, 0, 113, 1].into()) }, b"lost", None);
             for target in ["127.0.0.7", "127.0.0.8"] {
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn batch_is_received_as_individual_datagrams() {
-        let (mut udp, mut peer) = (local(1_000), local(0));
+        let (mut udp, mut peer) = (bind_loopback(1_000), bind_loopback(0));
         let to = Path { to: peer.socket.local_addr().unwrap(), local: None };
         for (segment, len) in [(1_200, 12_000), (1_200, 11_001), (1_000, 999), (7, 8), (2_000, 1)] {
             let bytes: Vec<u8> = (0..len).map(|at| at as u8).collect();

@@ -12,12 +12,12 @@ use std::{
 
 /// Callers waiting for responses from other members. The node limits the number of requests in flight.
 #[derive(Default)]
-pub(crate) struct Requests {
+pub(crate) struct PendingRequests {
     callers: BTreeMap<RequestId, (Ticket, RequestReply)>,
     ids: BTreeMap<Ticket, RequestId>,
 }
 
-impl Requests {
+impl PendingRequests {
     pub(crate) fn add(&mut self, id: RequestId, ticket: Ticket, reply: RequestReply) {
         self.ids.insert(ticket, id);
         self.callers.insert(id, (ticket, reply));
@@ -117,7 +117,7 @@ pub(crate) struct PendingBroadcasts {
     due: Option<Mono>,
 }
 
-/// Maximum number of queued broadcasts, which amounts to at most 16 MiB.
+/// Maximum number of queued broadcasts, totalling at most 16 MiB.
 const PENDING_BROADCASTS_MAX: usize = 256;
 
 impl PendingBroadcasts {
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn request_is_either_completed_or_cancelled() {
-        let mut requests = Requests::default();
+        let mut requests = PendingRequests::default();
         let (reply, mut response) = oneshot::channel();
         requests.add(RequestId(1), 10, reply);
         let from = MemberId([1; 32]);

@@ -54,7 +54,7 @@ fn exchange(ca: &str, fingerprint: &Hash, request: &[u8], now: Wall) -> Result<(
     read_response(&mut stream).map_err(to_error)
 }
 
-/// A TCP stream with an overall deadline that applies no matter how slowly the peer sends.
+/// A TCP stream with an overall deadline, which a slow peer cannot extend.
 pub(crate) struct TimedStream {
     stream: Arc<TcpStream>,
     deadline: Instant,

@@ -70,7 +70,7 @@ pub struct CheckInOutcome {
     pub is_reachable: Option<bool>,
 }
 
-/// An error that occurred during enrolment. The generated key remains in the directory, so if the response was lost, retrying with the same invite yields the same certificate.
+/// An enrolment error. The generated key remains in the directory, so if the response was lost, retrying with the same invite yields the same certificate.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnrolError {
@@ -175,7 +175,7 @@ pub fn enrol(
 pub(crate) fn load_or_generate_key(store: &Store) -> Result<P256Signer, StoreError> {
     match load_existing_key(store.dir()) {
         Ok(Some(key)) => return Ok(key),
-        // No certificate has been issued for a damaged key at this point, so it is safe to replace.
+        // A damaged key is safe to replace, because no certificate has been issued for it yet.
         Ok(None) | Err(IdentityError::Damaged { .. }) => {}
         Err(error) => return Err(error.into()),
     }
@@ -278,16 +278,16 @@ fn request_certificate(
     key: &P256Signer,
     now: Wall,
 ) -> Result<Enrolment, EnrolError> {
-    let mut granted: CertificateResponse = post_json(ca, fingerprint, path, body, now)?;
-    let identity =
-        Identity::new(&granted.root.0, &granted.certificate.0, key.clone()).map_err(EnrolError::Identity)?;
+    let mut response: CertificateResponse = post_json(ca, fingerprint, path, body, now)?;
+    let identity = Identity::new(&response.root.0, &response.certificate.0, key.clone())
+        .map_err(EnrolError::Identity)?;
     // A successor of the pinned root also matches, because it is signed by the pinned root.
     if !identity.root.matches_fingerprint(fingerprint) {
         return Err(EnrolError::WrongFingerprint { ca: ca.to_owned() });
     }
     identity.check_dates(now).map_err(|error| EnrolError::Clock(error.to_string()))?;
-    granted.contacts.addrs.truncate(CONTACTS_MAX);
-    Ok(Enrolment { identity, contacts: granted.contacts })
+    response.contacts.addrs.truncate(CONTACTS_MAX);
+    Ok(Enrolment { identity, contacts: response.contacts })
 }
 
 fn error_from_response(response: ErrorResponse) -> EnrolError {

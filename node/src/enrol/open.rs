@@ -35,7 +35,7 @@ pub enum OpenError {
     Store(#[from] StoreError),
 }
 
-/// Creates an open network from `spec`, valid from ten minutes before `now`. Returns the root and its PEM encoding. The network ceases to work when the root expires, after [`ROOT_VALIDITY`].
+/// Creates an open network from `spec`, valid from ten minutes before `now`. Returns the root and its PEM encoding. The network stops working when the root expires, after [`ROOT_VALIDITY`].
 ///
 /// One member creates the network and distributes its root certificate to the other members, which pass it to [`join_open_network`]. No secret or service is involved. **An open network offers no protection against Byzantine members:** a single machine can join as any number of members, and generate keys until it obtains the ring positions it wants. Use it among mutually trusting members, in tests, or to migrate from a library without admission control. See [`ifrit_core::certificate::open_signer`] for the guarantees that remain.
 ///

@@ -42,7 +42,6 @@ pub(crate) struct CheckInResponse {
     pub(crate) is_reached: Option<bool>,
 }
 
-/// An enrolment request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct EnrolRequest {
     /// The invite's secret, encoded as base32.
@@ -53,14 +52,12 @@ pub(crate) struct EnrolRequest {
     pub(crate) addr: Option<SocketAddr>,
 }
 
-/// A certificate renewal request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RenewRequest {
     pub(crate) certificate: Bytes,
     pub(crate) csr: Bytes,
 }
 
-/// A successful response carrying a certificate.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CertificateResponse {
     pub(crate) certificate: Bytes,
@@ -72,7 +69,6 @@ pub(crate) struct CertificateResponse {
     pub(crate) now_ms: u64,
 }
 
-/// An error response.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ErrorResponse {
     pub(crate) error: Code,

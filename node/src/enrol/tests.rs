@@ -88,7 +88,7 @@ fn retry_after_lost_response_returns_same_certificate() {
 }
 
 #[test]
-fn bad_invites_give_distinct_errors_and_no_identity() {
+fn invalid_invites_fail_with_distinct_errors() {
     let host = TestCa::start();
     let (dir, mut store) = empty_store();
     let mut enrol = |invite: &str, now| {
@@ -160,7 +160,7 @@ fn impostor_presenting_genuine_root_is_rejected() {
 }
 
 #[test]
-fn unreachable_ca_is_distinguished_from_other_service() {
+fn wrong_service_and_unreachable_ca_fail_differently() {
     let host = TestCa::start();
     let listener = TcpListener::bind("127.0.0.1:0").expect("failed to bind");
     let ca = listener.local_addr().expect("listener is bound").to_string();
@@ -202,7 +202,7 @@ fn partial_key_from_interrupted_enrolment_is_regenerated() {
 }
 
 #[test]
-fn r14_revoked_member_gets_list_but_cannot_renew() {
+fn r14_revoked_member_gets_revocations_but_cannot_renew() {
     let host = TestCa::start();
     let ca = host.server.ca();
     let identity = request(&host.invite(1), &generate_key(), None, *NOW).expect("failed to enrol").identity;
@@ -214,10 +214,10 @@ fn r14_revoked_member_gets_list_but_cannot_renew() {
     let after = fetch_updates();
     assert_eq!(after.revocations.as_deref(), Some(signed.signed().bytes()));
     assert_eq!(after.contacts, None, "revoked member should get no contacts");
-    let error = renew(host.addr(), &identity, *NOW + HOUR).expect_err("revoked member should not renew");
+    let error = renew(host.addr(), &identity, *NOW + HOUR).expect_err("renewal should fail after revocation");
     assert!(matches!(error, EnrolError::Revoked), "{error}");
     let error = request(&host.invite(1), &identity.signer, None, *NOW)
-        .expect_err("revoked key should not enrol again");
+        .expect_err("enrolment with a revoked key should fail");
     assert!(matches!(error, EnrolError::Revoked), "{error}");
     let error = check_in(TestCa::start().addr(), &identity, Some(addr(1)), HOUR, *NOW)
         .expect_err("foreign CA should be rejected");
@@ -225,7 +225,7 @@ fn r14_revoked_member_gets_list_but_cannot_renew() {
 }
 
 #[test]
-fn r14_former_root_pin_allows_renewal_and_enrolment() {
+fn r14_renewal_and_enrolment_work_with_former_root_pinned() {
     let host = TestCa::start();
     let ca = host.server.ca();
     let (old_invite, old_root) = (host.invite(3), ca.root());

@@ -1,6 +1,6 @@
 //! Limits the number of open connections by evicting the oldest idle one.
 //!
-//! Anyone can open connections and then send nothing. At the limit, a connection of the host with the most connections is therefore evicted, but only while it is waiting for the peer: work in progress always completes. A host never displaces a connection of a host that has fewer.
+//! Anyone can open connections and then send nothing. At the limit, the limiter therefore evicts a connection from the host with the most connections, but only one that is waiting for its peer: work in progress always completes. A host never displaces a host with fewer connections.
 
 use crate::types::addr::host_of;
 use std::{
@@ -102,7 +102,7 @@ impl ConnectionLimiter {
 }
 
 impl Table {
-    /// Among hosts with an idle connection, returns the one with the most connections, its connection count and its oldest idle connection.
+    /// Among hosts with an idle connection, finds the one with the most connections. Returns its address, connection count and oldest idle connection.
     fn oldest_idle(&self) -> Option<(IpAddr, usize, u64)> {
         let mut hosts: BTreeMap<IpAddr, (usize, Option<u64>)> = BTreeMap::new();
         for (number, open) in &self.open {
@@ -162,7 +162,6 @@ mod tests {
         limiter.admit(from, || ()).expect("connection should be admitted")
     }
 
-    /// Returns `true` if the connection has been evicted.
     fn is_evicted(permit: &ConnectionPermit) -> bool {
         !permit.limiter.table().open.contains_key(&permit.number)
     }

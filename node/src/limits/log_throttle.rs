@@ -22,6 +22,7 @@ impl LogThrottle {
     }
 
     /// Returns `true` if the throttle has been unused for long enough to be dropped, along with its count of suppressed lines.
+    #[cfg(feature = "client")]
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
         self.next.is_none_or(|next| now >= next + LOG_INTERVAL)
     }
@@ -33,7 +34,7 @@ mod tests {
 
     #[test]
     #[expect(clippy::disallowed_methods, reason = "the test needs a reference instant")]
-    fn allows_one_line_per_interval_and_counts_suppressed() {
+    fn lines_within_interval_are_suppressed_and_counted() {
         let (mut throttle, start) = (LogThrottle::default(), Instant::now());
         assert_eq!(throttle.check(start), Some(None));
         assert_eq!((throttle.check(start), throttle.check(start + LOG_INTERVAL / 2)), (None, None));

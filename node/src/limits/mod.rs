@@ -19,11 +19,11 @@ pub const REQUESTS_OUT_MAX: usize = 16 * 1024;
 pub const REQUESTS_PER_PEER: usize = 1024;
 /// Maximum number of open incoming requests per peer. This is 25 % above the sender's limit, because cancellations may arrive late.
 pub const REQUESTS_FROM_PEER: usize = REQUESTS_PER_PEER + REQUESTS_PER_PEER / 4;
-/// Maximum number of outgoing message streams per peer. Further streams are refused. If left unread, they buffer 80 MiB (1.25 × [`STREAM_INITIAL_WINDOW`] each), plus 20 MiB for [`STREAM_EXTRA_WINDOW_PER_PEER`].
+/// Maximum number of outgoing message streams per peer. Further streams are refused. If left unread, this many streams buffer 80 MiB (1.25 × [`STREAM_INITIAL_WINDOW`] each), plus 20 MiB for [`STREAM_EXTRA_WINDOW_PER_PEER`].
 pub const STREAMS_PER_PEER: usize = 1024;
 /// Maximum number of open incoming message streams per peer (see [`REQUESTS_FROM_PEER`]). A peer is also limited to half of what remains of [`STREAMS_TOTAL`], so that four peers cannot lock out all others.
 pub const STREAMS_FROM_PEER: usize = STREAMS_PER_PEER + STREAMS_PER_PEER / 4;
-/// Maximum total number of message streams in each direction. If left unread, they buffer 320 MiB, plus 80 MiB for [`STREAM_EXTRA_WINDOW_TOTAL`].
+/// Maximum total number of message streams in each direction. If left unread, this many streams buffer 320 MiB, plus 80 MiB for [`STREAM_EXTRA_WINDOW_TOTAL`].
 pub const STREAMS_TOTAL: usize = 4096;
 /// Maximum size of a stream message.
 pub const STREAM_MESSAGE_MAX: usize = 1024 * 1024;
@@ -60,7 +60,7 @@ pub const HANDLERS_PER_MEMBER: usize = REQUESTS_PER_PEER;
 pub const HANDLER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of events buffered per subscriber, sized for a thousand members coming up at once. Beyond this, the oldest events are dropped.
 pub const EVENTS_MAX: usize = 4_096;
-/// Period for which events since startup are retained for the first subscriber. It is longer than a join takes, and frees the memory in programs that never subscribe.
+/// Period for which startup events are retained for the first subscriber. It outlasts a join, but is finite so that programs that never subscribe get the memory back.
 pub const STARTUP_EVENTS_RETENTION: Duration = Duration::from_secs(60);
 /// Maximum bytes of broadcasts buffered per subscriber: eight times [`BROADCAST_BURST`].
 pub const EVENT_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -89,13 +89,13 @@ pub const BROADCAST_WAITING_BYTES: usize = 16 * 1024 * 1024;
 pub const BROADCAST_PULLS_MAX: usize = 512;
 /// Maximum number of broadcast requests per neighbour, in each direction.
 pub const BROADCAST_PULLS_PER_PEER: usize = 64;
-/// Maximum number of runs for which one neighbour's offers of missing broadcasts are tracked. Offers that do not fit are requested again later.
+/// Maximum number of broadcast offers tracked per neighbour (one per run). Excess offers are dropped and requested again later.
 pub const BROADCAST_OFFERS_PER_PEER: usize = 512;
 /// Bytes charged to a turn's budget for each broadcast. Verifying its signature takes as long as reading this many bytes.
 pub const BROADCAST_CHECK_COST: usize = 4 * 1024;
 /// Maximum number of broadcasts requested from one neighbour, over the lifetime of the link, solely to check for equivocation (two broadcasts signed with the same sequence number).
 pub const BROADCAST_EQUIVOCATION_CHECKS_MAX: u32 = 8;
-/// Bytes of broadcasts sent to one neighbour per second. The burst size is twice the total storage limit.
+/// Broadcast upload rate per neighbour, in bytes per second. The burst size is twice the total storage limit.
 pub const BROADCAST_UPLOAD_RATE: u64 = 4 * 1024 * 1024;
 /// Burst size for [`BROADCAST_UPLOAD_RATE`].
 pub const BROADCAST_UPLOAD_BURST: u64 = 2 * BROADCAST_STORED_BYTES as u64;
@@ -114,7 +114,7 @@ pub const UNVALIDATED_BURST: u32 = 16;
 pub const UNVALIDATED_REFILL: Duration = Duration::from_millis(200);
 /// Maximum number of pending incoming handshakes. Further handshakes are refused.
 pub const HALF_OPEN_MAX: usize = 64;
-/// Minimum age at which a pending handshake can be evicted by another from the same host. A legitimate handshake needs two round trips and some processing time.
+/// Minimum age at which a pending handshake can be evicted by a new one from the same host. A legitimate handshake needs two round trips and some processing time.
 ///
 /// At capacity, a host with fewer handshakes evicts the oldest handshake of the host with the most, regardless of age. Without eviction, an attacker could lock out all peers with 64 handshakes per [`HANDSHAKE_TIMEOUT`].
 pub const HALF_OPEN_GRACE: Duration = Duration::from_secs(1);
@@ -124,7 +124,7 @@ pub const ACCEPTS_BURST: u32 = 512;
 pub const ACCEPT_REFILL: Duration = Duration::from_millis(5);
 /// Burst size of a separate budget for the first handshakes of each host. Without it, a flood from a dozen hosts, each within [`ACCEPTS_PER_HOST`], would delay every joining member by seconds.
 pub const FIRST_ACCEPTS_BURST: u32 = 64;
-/// Refill interval for [`FIRST_ACCEPTS_BURST`]. Together with [`ACCEPT_REFILL`], it allows a quarter of a core.
+/// Refill interval for [`FIRST_ACCEPTS_BURST`]. Together with [`ACCEPT_REFILL`], it caps CPU usage at a quarter of a core.
 pub const FIRST_ACCEPT_REFILL: Duration = Duration::from_millis(20);
 /// Number of handshakes per host that are charged to [`FIRST_ACCEPTS_BURST`].
 pub const FIRST_ACCEPTS_PER_HOST: u32 = 1;
@@ -142,11 +142,11 @@ pub const ACCEPTS_PER_MEMBER: u32 = 4;
 pub const ACCEPT_REFILL_PER_MEMBER: Duration = Duration::from_secs(2);
 /// Burst size for handshakes from all members combined, refilled at one per [`MEMBER_ACCEPT_REFILL`]. This is enough for all ring neighbours to connect twice.
 pub const MEMBER_ACCEPTS_BURST: u32 = 128;
-/// Refill interval for [`MEMBER_ACCEPTS_BURST`], which allows a tenth of a core.
+/// Refill interval for [`MEMBER_ACCEPTS_BURST`], which caps CPU usage at a tenth of a core.
 pub const MEMBER_ACCEPT_REFILL: Duration = Duration::from_millis(10);
 /// Timer lag above which the member is considered overloaded. With this much lag, it has already missed a ping.
 pub const OVERLOAD_LAG: Duration = Duration::from_millis(150);
-/// Period after a lagging timer during which handshakes from non-members are accepted in batches. It is longer than [`OVERLOAD_BATCH_PERIOD`], so that load shedding does not end in the idle time between two batches.
+/// Period after a timer fires late during which handshakes from non-members are accepted in batches. It is longer than [`OVERLOAD_BATCH_PERIOD`], so that load shedding does not end in the idle time between two batches.
 pub const OVERLOAD_COOLDOWN: Duration = Duration::from_secs(3);
 /// Maximum number of non-member handshakes per batch. Joining members that are admitted together can share their announcements.
 pub const OVERLOAD_BATCH: u32 = 32;
@@ -170,7 +170,7 @@ pub const DIALS_PENDING_MAX: usize = 64;
 pub const DIAL_PROBES: u32 = 3;
 /// Timeout of the first dial probe, longer than any round trip. It doubles with each further probe.
 pub const DIAL_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Interval at which one dial to an unreachable address skips probing, in case a middlebox only lets QUIC through.
+/// Interval at which an unreachable address is dialled without probing first, in case a middlebox only lets QUIC through.
 pub const DIAL_PROBE_BYPASS_INTERVAL: Duration = Duration::from_secs(1800);
 /// Maximum number of tracked addresses whose last dial failed. At the limit, a new entry replaces an existing one.
 pub const UNREACHABLE_ADDRS_MAX: usize = 4096;
@@ -204,15 +204,15 @@ pub const LINK_WINDOW: u32 = 512 * 1024;
 pub const SEND_WINDOW: u64 = 256 * 1024;
 /// Additional unacknowledged bytes allowed for message streams whose window has grown beyond [`STREAM_INITIAL_WINDOW`].
 pub const SEND_WINDOW_EXTRA: u64 = 4 * STREAM_WINDOW_MAX;
-/// Additional unacknowledged bytes that each lane is allowed over lower-priority lanes. This keeps other lanes, and requests and streams that fill [`SEND_WINDOW`], from delaying an accusation.
+/// Send window reserved for each lane beyond the limit of lower-priority lanes, so that an accusation is not delayed when other lanes, requests or streams fill [`SEND_WINDOW`].
 pub const LANE_RESERVE: u64 = 64 * 1024;
 /// Maximum number of streams that a peer may open as lanes: three, plus headroom for lanes of future versions, which are refused.
 pub const LANE_STREAMS_MAX: u32 = 8;
 /// Initial number of streams that a peer may open. Each costs 100 bytes, even if it is never opened. The credit doubles whenever the peer uses half of it, up to [`PEER_STREAMS_MAX`].
 pub const STREAMS_IDLE: u32 = 8;
-/// Stream credit that a peer can reach with little concurrency, by opening [`STREAMS_TURNOVER`] times its current credit. New credit is announced in steps of an eighth of this value.
+/// Limit up to which a peer's stream credit grows through repeated use rather than concurrency (see [`STREAMS_TURNOVER`]). New credit is announced in steps of an eighth of this value.
 pub const STREAMS_BUSY: u64 = 64;
-/// Multiple of its stream credit that a peer must open before the credit grows towards [`STREAMS_BUSY`].
+/// Number of streams, as a multiple of its current credit, that a peer must open before the credit grows towards [`STREAMS_BUSY`].
 pub const STREAMS_TURNOVER: u64 = 4;
 /// Maximum number of open streams of all types per peer: the sum of the per-type limits.
 pub const PEER_STREAMS_MAX: usize = REQUESTS_FROM_PEER + STREAMS_FROM_PEER + INTERNAL_STREAMS;
@@ -241,13 +241,13 @@ pub const TURN_WORK: usize = 256 * 1024;
 pub const REFUSED_RETRY: Duration = Duration::from_millis(5);
 /// Maximum number of member addresses that the CA gives to a new member. If a fraction p of members is Byzantine, all n addresses are bad with probability pⁿ. Some members may also have left.
 pub const CONTACTS_MAX: usize = 16;
-/// Number of members notified when this member's process exits (R25). It is enough for one correct member to receive the will.
+/// Number of members notified when this member's process exits (R25). Only one correct member needs to receive the will.
 pub const WILL_CONTACTS: usize = 8;
 /// Maximum number of addresses tried per seed.
 pub const SEED_ADDRS_MAX: usize = 8;
 /// Minimum interval between log lines that peers can trigger, so that a flood cannot fill the disk. Each line reports how many were suppressed.
 pub const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum size of a ping payload, which only has to distinguish pings.
+/// Maximum size of an echo payload, which only needs to tell pings apart.
 pub const ECHO_MAX: usize = 64;
 /// Maximum number of peers whose offences are counted individually. More would be hard to read and would add too many series to every member's metrics.
 pub const OFFENDERS_MAX: usize = 32;
@@ -268,7 +268,7 @@ pub struct Limits {
     /// Maximum number of transitions in the history. Defaults to [`HISTORY_MAX`].
     pub history: usize,
     /// Maximum bytes of broadcasts stored for relaying. Defaults to [`BROADCAST_STORED_BYTES`].
-    pub broadcast_kept: usize,
+    pub broadcast_bytes: usize,
     /// Maximum number of requests handled concurrently; 0 disables request handling. Defaults to [`HANDLERS_MAX`].
     pub handlers: usize,
     /// Maximum number of requests from one member handled concurrently. Defaults to [`HANDLERS_PER_MEMBER`].
@@ -286,7 +286,7 @@ impl Default for Limits {
         Self {
             requests: REQUESTS_OUT_MAX,
             history: HISTORY_MAX,
-            broadcast_kept: BROADCAST_STORED_BYTES,
+            broadcast_bytes: BROADCAST_STORED_BYTES,
             handlers: HANDLERS_MAX,
             handlers_per_member: HANDLERS_PER_MEMBER,
             handler_timeout: HANDLER_TIMEOUT,

@@ -22,7 +22,7 @@ pub struct Identity {
     pub signer: P256Signer,
 }
 
-/// An error loading or validating an identity. Every message names the file or the remedy.
+/// An error loading or validating an identity. Every message names the offending file or suggests a fix.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {

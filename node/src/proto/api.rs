@@ -43,7 +43,7 @@ pub struct Contacts {
     /// Addresses of up to [`CONTACTS_MAX`](crate::limits::CONTACTS_MAX) members, sampled at random for each response.
     #[serde(rename = "contacts")]
     pub addrs: Vec<SocketAddr>,
-    /// Number of other members that have recently checked in with the CA. Zero means that this member is the first or the only one left. `None` if the CA has not been queried in this run.
+    /// Number of other members that have recently checked in with the CA. Zero means that this member is the first to join or the only one left. `None` if the CA has not been queried in this run.
     pub others: Option<u32>,
 }
 
@@ -112,7 +112,7 @@ pub enum WaitFor {
     Input,
     /// Work is left for the next turn, because this turn's budget is exhausted or the core refused an input.
     Backlog,
-    /// A timer of the core.
+    /// A protocol timer in the core.
     Core(WaitReason),
     /// A link timer: a retransmission, an acknowledgement or the idle timeout.
     Link,

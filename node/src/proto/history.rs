@@ -37,7 +37,6 @@ impl Default for History {
 }
 
 impl History {
-    /// Creates a history that keeps up to `capacity` transitions.
     pub(crate) fn new(capacity: usize) -> Self {
         let (entries, counts, order) = (VecDeque::new(), BTreeMap::new(), BTreeSet::new());
         Self { capacity, entries, next: 0, counts, order }

@@ -1,4 +1,4 @@
-//! One member as a sans-IO state machine: [`Node::handle`] takes inputs, and [`Node::poll`] returns outputs.
+//! A network member as a sans-IO state machine: [`Node::handle`] takes inputs, and [`Node::poll`] returns outputs.
 //!
 //! Nothing in this directory uses sockets, files, threads or clocks.
 
@@ -70,7 +70,7 @@ type CoreParts = (Protocol, Option<Box<Recorder>>);
 #[derive(Debug)]
 pub struct Node {
     protocol: Protocol,
-    /// If the run is recorded, every call to the core goes through the recorder.
+    /// Recorder through which every call to the core passes, if this run is being recorded.
     recorder: Option<Box<Recorder>>,
     transport: transport::Transport,
     app: App,
@@ -86,7 +86,7 @@ pub struct Node {
     core_reason: WaitReason,
     /// Whether the core may have new actions.
     needs_drain: bool,
-    /// Whether the core rejected a link event in this turn, in which case all later events wait.
+    /// Whether the core rejected a link event in this turn, in which case all later events are deferred.
     is_blocked: bool,
     /// Time at which to retry frames that the core rejected.
     retry_at: Mono,
@@ -334,7 +334,7 @@ impl Node {
         self.app.session(now, &mut self.transport, &self.protocol, &mut self.offenders)
     }
 
-    /// Signs application data with this member's key. Any member can verify the 64-byte signature with [`Node::verify`]. The data is always signed together with a prefix (see [`application`](ifrit_core::records)), so it is safe to sign untrusted input.
+    /// Signs application data with this member's key. Any member can verify the 64-byte signature with [`Node::verify`]. The data is always signed together with a domain separation prefix (see [`records`](ifrit_core::records)), so it is safe to sign untrusted input.
     pub fn sign(&self, bytes: &[u8]) -> Signature {
         self.app.signer().sign(bytes)
     }

@@ -31,7 +31,7 @@ impl Offence {
     }
 }
 
-/// Violation counts for up to [`OFFENDERS_MAX`] peers. When the table is full, a new peer evicts the peer with the fewest violations, whose count is added to [`others`](Self::others). A persistent offender therefore stays listed, however many new offenders appear.
+/// Violation counts for up to [`OFFENDERS_MAX`] peers. When the table is full, the peer with the fewest violations is evicted and its count is added to [`others`](Self::others). A persistent offender therefore stays listed, however many new offenders appear.
 #[derive(Clone, Debug, Default)]
 pub struct Offenders {
     peers: BTreeMap<MemberId, BTreeMap<Offence, u64>>,
@@ -88,6 +88,6 @@ mod tests {
         assert_eq!(offenders.iter().count(), OFFENDERS_MAX);
         assert!(offenders.iter().any(|(peer, offence, count)| (*peer, offence, count) == (attacker, bad, 9)));
         let all: u64 = offenders.iter().map(|(.., count)| count).sum();
-        assert_eq!(all + offenders.others(), 1_009, "every violation should be counted");
+        assert_eq!(all + offenders.others(), 1_009);
     }
 }

@@ -49,7 +49,7 @@ impl Seeds {
         self.list = self.configured.iter().cloned().chain(contacts).take(SEEDS_MAX).map(seed).collect();
     }
 
-    /// Returns the summary of the seeds that the core needs.
+    /// Returns the seed counts to report to the core.
     pub(super) fn count(&self) -> CoreSeeds {
         let count = self.list.len() as u16;
         let named = CoreSeeds::named(count);
@@ -81,7 +81,6 @@ impl Seeds {
         DialToken::Seed { generation: self.generation, index }
     }
 
-    /// Returns `true` if the core is waiting for the result of dialling this seed.
     pub(super) fn is_pending(&self, seed: u16) -> bool {
         self.list.get(usize::from(seed)).is_some_and(|seed| seed.is_pending)
     }

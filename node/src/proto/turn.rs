@@ -12,7 +12,7 @@ use ifrit_core::{
 };
 use std::net::SocketAddr;
 
-/// An owned request from the core to the transport.
+/// A request from the core to the transport that does not borrow from the core.
 enum LinkRequest {
     Dial(MemberId, SocketAddr),
     Seed(u16),
@@ -194,7 +194,7 @@ impl Node {
         }
     }
 
-    /// Returns `true` if `event` belongs to a link that the core has already disconnected. A link stops lingering when it goes down or is replaced.
+    /// Returns `true` if `event` belongs to a lingering link, which the core already considers closed. A link stops lingering when it goes down or is replaced.
     fn is_from_lingering_link(&mut self, event: &LinkEvent) -> bool {
         match event {
             LinkEvent::Down { member } => self.lingering.remove(member),
@@ -386,7 +386,7 @@ impl Node {
             LinkRequest::Ping { to, token, bytes } => {
                 self.session(now).on_ping(to);
                 if !self.transport.send_ping(now, to, &bytes) {
-                    // A send failure must not count as a missed ping. If the core rejects this event because of backpressure, it does count a miss, but other members outvote it.
+                    // A send failure must not count as a missed ping. If the core rejects this event because of backpressure, the ping does count as missed, but other members outvote the local member.
                     let _ = self.core(now, Event::SendFailed { token });
                 }
             }
@@ -412,19 +412,15 @@ impl Node {
         read.is_some()
     }
 
-    /// Passes a frame to the core and charges the work that the core reports to the turn's budget.
-    fn dispatch_frame(&mut self, now: Now, dispatch_frame: Frame) {
+    /// Passes a frame to the core and deducts the resulting work from the turn's budget.
+    fn dispatch_frame(&mut self, now: Now, frame: Frame) {
         let before = self.protocol.work_done();
-        let event = Event::Frame {
-            from: dispatch_frame.from,
-            lane: dispatch_frame.lane,
-            bytes: &dispatch_frame.bytes,
-        };
+        let event = Event::Frame { from: frame.from, lane: frame.lane, bytes: &frame.bytes };
         if self.core(now, event) == Err(Refused::Backpressure) {
             if !self.transport.lanes().has_deferred() {
                 self.retry_at = now.mono + REFUSED_RETRY;
             }
-            self.transport.defer_frame(dispatch_frame);
+            self.transport.defer_frame(frame);
         }
         self.spend((self.protocol.work_done() - before) as usize);
     }

@@ -3,7 +3,7 @@
 //! ```text
 //! root.pem cert.pem key.pem   the identity (see [`crate::pki`])
 //! lock                        locked while the directory is in use; contains the process id
-//! epoch   epoch.old           epochs below this may have been used (R15)
+//! epoch   epoch.old           upper bound on the epochs that may have been used (R15)
 //! records records.old         the last saved view
 //! contacts                    addresses provided by the CA at enrolment
 //! version                     directory format version; older programs reject newer formats
@@ -58,10 +58,9 @@ pub struct Store {
     wills: WillFile,
     /// Highest epoch ceiling on disk. Never decreases.
     ceiling: u64,
-    /// Whether this run has written the ceiling. If not, the value may come from the previous version of the file.
+    /// Whether this run has written the epoch ceiling. If not, `ceiling` may come from the previous version of the file.
     is_ceiling_written: bool,
     loaded: SavedState,
-    /// Released when dropped.
     _lock: Lock,
 }
 
@@ -307,20 +306,20 @@ impl Store {
 
     fn read(&mut self) -> Result<(), StoreError> {
         let epoch = self.epoch.read()?;
-        // The lost ceiling was at least one block above the previous one.
+        // If the current file was lost, its ceiling was at least one block above that of the previous version.
         let lost = if matches!(epoch, StateRead::Previous(..)) { EPOCH_BLOCK } else { 0 };
-        let ceiling = self.extract_payload(epoch, |path| path.epoch.path.clone());
+        let ceiling = self.extract_payload(epoch, |store| store.epoch.path.clone());
         self.ceiling = u64::from_be_bytes(ceiling.try_into().unwrap_or_default()).saturating_add(lost);
         self.loaded.stored.epoch_ceiling = self.ceiling;
         let records = self.records.read()?;
-        self.loaded.stored.records = self.extract_payload(records, |path| path.records.path.clone());
+        self.loaded.stored.records = self.extract_payload(records, |store| store.records.path.clone());
         let contacts = self.contacts.read()?;
-        let contacts = self.extract_payload(contacts, |path| path.contacts.path.clone());
+        let contacts = self.extract_payload(contacts, |store| store.contacts.path.clone());
         let lines = String::from_utf8_lossy(&contacts);
         self.loaded.contacts.addrs =
             lines.lines().filter_map(|line| line.parse().ok()).take(CONTACTS_MAX).collect();
         let ca = self.ca.read()?;
-        let ca = self.extract_payload(ca, |path| path.ca.path.clone());
+        let ca = self.extract_payload(ca, |store| store.ca.path.clone());
         self.loaded.ca = String::from_utf8(ca).ok().filter(|ca| !ca.is_empty());
         Ok(())
     }

@@ -15,7 +15,6 @@ const VERSION: u8 = 1;
 const HEADER_LEN: usize = 8 + 1 + 1 + 8;
 const CHECKSUM_LEN: usize = 32;
 
-/// The kind of data in a state file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Epoch = 1,
@@ -44,7 +43,6 @@ pub(super) struct StateFile {
     is_intact: bool,
 }
 
-/// Result of reading a state file.
 pub(super) enum StateRead {
     Missing,
     Current(Vec<u8>),

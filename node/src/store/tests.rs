@@ -79,7 +79,7 @@ fn lock_is_released_despite_inherited_descriptor() {
     drop(inherited);
 }
 
-/// Covers every kind of corruption, in every region of each file.
+/// Truncates, extends, zeroes and flips bits in each state file.
 #[test]
 fn corruption_falls_back_to_previous_version() {
     for name in ["epoch", "records", "contacts"] {
@@ -156,7 +156,7 @@ fn state_file_of_wrong_kind_is_rejected() {
 }
 
 #[test]
-fn identity_is_none_if_incomplete_and_error_if_corrupt() {
+fn loading_identity_fails_only_if_corrupt() {
     let dir = temp_dir();
     let store = open(dir.path());
     assert!(store.identity().expect("empty directory is not an error").is_none());

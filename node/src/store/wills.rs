@@ -20,10 +20,9 @@ const FILE: &str = "wills";
 /// Delay before each copy of a will is sent to a contact. The copies are spaced out because packet loss tends to be bursty.
 const SEND_DELAYS: [Duration; 3] = [Duration::ZERO, Duration::from_millis(20), Duration::from_millis(60)];
 
-/// Contents of the wills file.
 #[derive(Debug, Serialize, Deserialize)]
 struct Content {
-    /// Id of the process that wrote the file. Prevents reporting the exit of a different process that never became a member.
+    /// Id of the process that wrote the file. Keeps these wills from being published for a different process that never became a member.
     pid: u32,
     to: Vec<SocketAddr>,
     wills: ByCause,
@@ -32,7 +31,6 @@ struct Content {
 /// Hex-encoded signed wills, keyed by the cause's string representation.
 type ByCause = BTreeMap<String, String>;
 
-/// Writer for the wills file.
 #[derive(Debug, Default)]
 pub(super) struct WillFile {
     /// The last note and its signed wills, cached because often only the contacts change between saves.

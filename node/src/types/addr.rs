@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn host_is_ipv6_prefix_or_single_ipv4_address() {
+    fn hosts_are_grouped_by_ipv6_prefix_or_ipv4_address() {
         let host = |text: &str| host_of(text.parse().expect("invalid address"));
         assert_eq!(host("2001:db8:0:1::1"), host("2001:db8:0:1:ffff::2"));
         assert_ne!(host("2001:db8:0:1::1"), host("2001:db8:0:2::1"));

@@ -148,7 +148,7 @@ pub enum Event {
     NoteFlood {
         /// The member. This can be the local member, if accusations force it to sign rebuttals.
         member: Member,
-        /// The accusers, if the notes are rebuttals, in which case the member may be a victim. Empty if only that member knows its accusers.
+        /// The accusers, if the notes are rebuttals, in which case the member may be a victim. Empty if the accusations were sent only to that member.
         accusers: Option<Vec<MemberId>>,
     },
     /// The disk is too slow or full to reserve epochs.

@@ -13,7 +13,7 @@ use ifrit_core::{
 /// Maximum number of bundles per frame. A bundle with one accusation is under 2 kB, and a frame holds 64 kB.
 pub(crate) const BUNDLES_PER_FRAME: usize = 30;
 
-/// Returns the fields of a member's note, based on its own entry in its view.
+/// Returns the fields of a member's note, taken from the member's entry in its own view.
 pub(crate) fn note_fields(own: MemberView) -> records::NoteFields {
     records::NoteFields {
         id: own.id,
@@ -80,7 +80,7 @@ impl AdversaryCtx<'_> {
     }
 }
 
-/// Sending.
+/// Sending records and dialling peers.
 impl AdversaryCtx<'_> {
     /// Sends records to `to` on the urgent lane, split into frames that fit the size limit and contain no member twice.
     pub fn send_records(&mut self, to: MemberId, bundles: &[Bundle]) {

@@ -41,7 +41,6 @@ impl StrategyInput<'_> {
         rate.map(|rate| (rate * 1e6) as u32).ok_or_else(|| format!("`{key}` must be between 0 and 1"))
     }
 
-    /// Parses a boolean.
     pub(super) fn flag(&self, params: &[Param], key: &str) -> Result<bool, String> {
         let value = self.value(params, key).and_then(|value| value.as_bool());
         value.ok_or_else(|| format!("`{key}` must be true or false"))
@@ -85,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn mistyped_parameter_error_names_key() {
+    fn invalid_parameter_error_includes_key() {
         let ids = [MemberId([1; 32])];
         for strategy in STRATEGIES {
             for (key, _, description) in strategy.params {

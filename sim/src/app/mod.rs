@@ -137,7 +137,7 @@ impl Network {
             wire: Arc::new(Mutex::new(Wire::new(seed))),
             origin: Instant::now(),
             members: Vec::new(),
-            test: paused(),
+            test: paused_runtime(),
         }
     }
 
@@ -289,7 +289,7 @@ impl Network {
         for member in members.clone() {
             let builder = self.builder(member);
             let machine = &mut self.members[member];
-            let runtime = paused();
+            let runtime = paused_runtime();
             let guard = runtime.enter();
             starting.push(tokio::spawn((machine.program)(builder)));
             drop(guard);
@@ -339,7 +339,7 @@ impl Network {
     /// Runs every member until it is idle, then advances time by one tick.
     fn tick(&mut self) {
         let (now, count) = (self.now(), self.members.len());
-        // Members share only the state that the test gives them. Start at a random member to expose races.
+        // Start at a random member to expose races on state that the test shares between members.
         let first = lock(&self.wire).order.below(count.max(1));
         for member in (first..count).chain(0..first) {
             let machine = &mut self.members[member];
@@ -369,7 +369,7 @@ impl fmt::Debug for Network {
 }
 
 /// Creates a runtime whose clock only advances when it is idle.
-fn paused() -> TokioRuntime {
+fn paused_runtime() -> TokioRuntime {
     Tokio::new_current_thread()
         .enable_time()
         .start_paused(true)

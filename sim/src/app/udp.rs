@@ -28,7 +28,7 @@ pub(super) struct Wire {
     inboxes: BTreeMap<SocketAddr, Inbox>,
     /// In-flight packets, keyed by arrival time and a sequence number that breaks ties.
     in_flight: BTreeMap<(Duration, u64), Packet>,
-    /// Number of packets sent per source and destination, used as the counter for random decisions.
+    /// Number of packets sent per (source, destination) pair, used as the counter for random decisions.
     sent: BTreeMap<(usize, usize), u64>,
     total: u64,
     /// Hash of all delivered packets and their arrival times.

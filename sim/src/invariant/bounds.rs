@@ -3,7 +3,6 @@
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
 
-/// Number of members checked per second.
 const MEMBERS_PER_SECOND: usize = 64;
 
 #[derive(Debug, Default)]

@@ -1,4 +1,4 @@
-//! A new member with too few contacts never reports its view as confirmed (R16), because a single Byzantine contact may have advertised only other Byzantine members.
+//! A new member with too few contacts never reports its view as confirmed (R16), because a single Byzantine contact could advertise only its colluders.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};

@@ -1,4 +1,4 @@
-//! A member that crashed, left or was revoked is not live in any correct view once the bound has elapsed, and does not reappear (R5, R6, R14). During a partition, a revocation only applies on the sides that have the CA's list.
+//! A member that crashed, left or was revoked is not live in any correct view once the detection bound has elapsed, and does not reappear (R5, R6, R14). During a partition, a revocation only applies on the sides that have the revocation list.
 //!
 //! The bound assumes one continuously healthy monitor. If all monitors also crashed, stalled or were replaced by newcomers, their replacements start from scratch and the timer is reset. Byzantine monitors on all enabled rings do not excuse a violation, unless there are more Byzantine members than the cluster tolerates.
 
@@ -23,7 +23,7 @@ impl Invariant for CrashedOut {
             gone[subject / 64] |= 1 << (subject % 64);
         }
         if gone.iter().all(|word| *word == 0) {
-            // All members are back. Reset the timers in case one departs again.
+            // No member is currently gone. Reset the timers in case one departs again.
             self.overdue = Overdue::default();
             return;
         }
@@ -48,7 +48,7 @@ fn is_gone(fact: &MemberFacts) -> bool {
     fact.started.is_some() && (fact.crashed.is_some() || fact.left.is_some())
 }
 
-/// Returns `true` if a healthy member has monitored `subject` throughout the last bound on a ring that is enabled in the observer's view, or if the protocol should have preserved such a monitor.
+/// Returns `true` if a healthy member has monitored `subject` for the whole detection bound on a ring that is enabled in the observer's view, or if the protocol should have guaranteed such a monitor.
 fn is_monitored(order: &RingOrder, snapshot: &Snapshot<'_>, observer: usize, subject: usize) -> bool {
     let (facts, now) = (&snapshot.truth.facts, snapshot.now());
     let is_recent = |at: Mono| now.since(at) <= snapshot.bound();

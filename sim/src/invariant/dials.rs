@@ -5,7 +5,6 @@ use crate::world::snapshot::Snapshot;
 use ifrit_core::{Mono, limits::DIAL_BACKOFF_MIN};
 use std::collections::BTreeMap;
 
-/// Interval between checks, in seconds.
 const INTERVAL_SECS: u64 = 10;
 
 #[derive(Debug, Default)]

@@ -1,6 +1,6 @@
-//! A down member has [`SUPPORTS`] valid accusations against it, and any shortfall is made up on the first enabled rings that have none (R6). A single change of neighbours therefore cannot invalidate all the evidence.
+//! A down member has [`SUPPORTS`] valid accusations against it. Missing accusations are issued on the first enabled rings that have none (R6), so a single change of neighbours cannot invalidate all the evidence.
 //!
-//! Checks one observer per second, round-robin. The run must have been undisturbed for twice the bound, and the crash must be at least that old, because Byzantine members can exit at any time. The observer must be as healthy as the accuser: a member with a wrong clock rejects current notes (R9) and keeps its peers at old epochs.
+//! Checks one observer per second, round-robin. The run must have been undisturbed for twice the detection bound, and the crash must be at least that old, because Byzantine members can exit at any time. Both the observer and the accuser must be healthy: a member with a skewed clock rejects current notes (R9) and keeps stale epochs for its peers.
 
 use super::{
     Findings, Invariant,

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 /// Number of observers checked.
 const OBSERVERS: usize = 64;
-/// Number of observers checked per second.
 const OBSERVERS_PER_SECOND: usize = 4;
 
 #[derive(Debug, Default)]

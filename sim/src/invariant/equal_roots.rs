@@ -1,11 +1,10 @@
-//! Digests are equal if and only if the records and states are equal (R13). Each second, two members are each compared with the member at the next index.
+//! Digests are equal if and only if the records and states are equal (R13). Compares two pairs of members with consecutive indices per second.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
 use ifrit_core::{MemberId, view::View};
 use std::collections::BTreeMap;
 
-/// Number of pairs compared per second.
 const PAIRS_PER_SECOND: usize = 2;
 
 #[derive(Debug, Default)]

@@ -1,4 +1,4 @@
-//! No correct member declares a correct, running, connected and undisturbed member down (R17). A pause no longer than the network's patience is not a disturbance and must not cause a removal, whatever Byzantine members send in the meantime (R4).
+//! No correct member reports a correct, running, connected and undisturbed member as down (R17). A pause no longer than the network's patience is not a disturbance and must not cause a removal, whatever Byzantine members send in the meantime (R4).
 //!
 //! Each falsely removed member is reported once. [`Excuse`] lists the conditions that excuse a removal; the number of Byzantine members is not among them.
 

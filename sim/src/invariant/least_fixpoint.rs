@@ -11,7 +11,6 @@ use ifrit_core::{
 };
 use std::collections::BTreeSet;
 
-/// Number of members checked per second.
 const MEMBERS_PER_SECOND: usize = 4;
 
 #[derive(Debug, Default)]
@@ -98,7 +97,7 @@ impl LeastFixpoint {
             .then(|| format!("timer expires at {:?}, expected {timer:?}", suspicion.deadline))
     }
 
-    /// Computes the least set S of down members such that each is either in quarantine or has a valid accusation over members that are all in S, unknown, or out for another reason (R2).
+    /// Computes the least set S of down members in which each is either quarantined or has a valid accusation that skips only members that are in S, unknown, or not live for another reason (R2).
     fn least_fixpoint(
         &self,
         snapshot: &Snapshot<'_>,

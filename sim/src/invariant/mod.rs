@@ -137,7 +137,7 @@ impl Snapshot<'_> {
         self.params.detection * (1 + lossy) + self.params.delta * 4
     }
 
-    /// Returns `true` if all disturbances ended long ago and no Byzantine member is still running and able to send. All correct members must then have the same records.
+    /// Returns `true` if all disturbances ended more than twice the detection bound ago and no Byzantine member is still active. All correct members must then have the same records.
     fn is_settled(&self) -> bool {
         let is_active_attacker =
             |fact: &MemberFacts| !fact.correct && fact.is_running() && fact.left.is_none();

@@ -1,4 +1,4 @@
-//! A correct, connected member is never absent from the live set of a correct view for longer than the bound (R17).
+//! A correct, connected member is never absent from the live set of a correct view for longer than the detection bound (R17).
 
 use super::{
     Findings, Invariant,
@@ -57,7 +57,7 @@ fn is_degraded(snapshot: &Snapshot<'_>, member: usize) -> bool {
     fact.disturbed_until.max(fact.partitioned_until) != Mono(0) && own() == Some(State::Degraded)
 }
 
-/// Returns `true` if the certificate of `member` has expired according to any clock within the max clock skew.
+/// Returns `true` if the certificate of `member` may have expired, allowing for the maximum clock skew.
 fn is_expiring(snapshot: &Snapshot<'_>, member: usize) -> bool {
     let certificate = Certificate::parse(snapshot.world.certificate(member), snapshot.world.pki().root());
     let wall = snapshot.world.wall() + snapshot.params.max_clock_skew;

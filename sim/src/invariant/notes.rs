@@ -5,7 +5,6 @@ use crate::world::{Observation, snapshot::Snapshot};
 use core::time::Duration;
 use ifrit_core::{MemberId, Notification, view::View};
 
-/// Number of notes checked per second.
 const NOTES_PER_SECOND: usize = 100;
 
 /// A member's records as stored in a correct observer's view.

@@ -13,7 +13,7 @@ use ifrit_core::{
     params::FAN_OUT,
 };
 
-/// Bytes per second that do not depend on the number of Byzantine members: view comparisons, queries for newer notes from accused members, values, and idle traffic.
+/// Bytes per second that do not depend on the number of Byzantine members: syncs, queries for newer notes from accused members, values, and idle traffic.
 const BASELINE_RATE: f64 = 5_000.0;
 /// Bytes needed to push a note with maximum-size tags to four members (R7).
 const RECORD_BYTES: f64 = 750.0 * FAN_OUT as f64;
@@ -63,7 +63,7 @@ impl Invariant for Provoked {
         let served = suppliers * supply as f64 * (span / 3600.0).ceil()
             + neighbours * budget(SERVED_BURST, SERVED_RATE)
             + budget(SERVED_BURST_NON_NEIGHBOUR, SERVED_RATE_NON_NEIGHBOUR);
-        // R3, R12: each attacker's notes and the rebuttals it provokes, each with an accusation. Only records that it actually caused are counted.
+        // R3, R12: each attacker's notes and the rebuttals it provokes, each with an accusation, capped at the number of records actually accepted.
         let notes = f64::from(NOTE_BUCKET) + span / params.note_refill().as_secs_f64();
         let rebuttals = 2.0 * f64::from(params.rings) * (span / RING_DISABLE_MIN.as_secs_f64()).ceil();
         let records =

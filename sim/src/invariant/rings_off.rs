@@ -1,4 +1,4 @@
-//! A correct member disables a ring only in response to an accusation that it must rebut (R3). Such an accusation targets the member's current epoch on that ring, and every member between the accuser and the accused is not live in the accused's view, is itself accused (validly or not), or has recently started or changed state.
+//! A correct member disables a ring only in response to an accusation that it must rebut (R3). Such an accusation targets the member's current epoch on that ring, and skips only members that are not live in the accused's view, are themselves accused (validly or not), or have recently started or changed state.
 //!
 //! The condition is checked when the accusation arrives, and then every second until a newer note supersedes the accusation.
 
@@ -24,7 +24,7 @@ type TrackedAccusation = (Arc<Accusation>, Option<Mono>, u64);
 #[derive(Debug, Default)]
 pub(super) struct RingsOff {
     ring_order: RingOrder,
-    /// Accusations that each accused member has reported against itself.
+    /// Per member, the accusations against it that it has reported.
     tracked: BTreeMap<usize, Vec<TrackedAccusation>>,
     /// Each member's mask at the last check.
     masks: BTreeMap<usize, Mask>,
@@ -106,12 +106,12 @@ impl Invariant for RingsOff {
                 let excused = tracked.iter().any(|(entry, seen, _)| entry.ring == ring && seen.is_some());
                 if !excused && !is_early {
                     let on_ring = tracked.iter().filter(|(entry, ..)| entry.ring == ring);
-                    let over =
+                    let skipped =
                         |accuser: usize| (accuser, self.ring_order.between(ring, accuser, member).collect());
-                    let over: Vec<(usize, Vec<usize>)> =
-                        on_ring.map(|(entry, ..)| over(snapshot.world.index(&entry.accuser))).collect();
+                    let skipped: Vec<(usize, Vec<usize>)> =
+                        on_ring.map(|(entry, ..)| skipped(snapshot.world.index(&entry.accuser))).collect();
                     let detail = format!(
-                        "{member} disabled ring {ring} without cause; accusers and skipped members: {over:?}"
+                        "{member} disabled ring {ring} without cause; accusers and skipped members: {skipped:?}"
                     );
                     findings.violation(Some(member), detail);
                 }

@@ -118,7 +118,7 @@ impl Sample {
 fn steady_view<'a>(snapshot: &'a Snapshot<'_>, member: usize, since: Mono) -> Option<View<'a>> {
     let (truth, fact) = (snapshot.truth, &snapshot.truth.facts[member]);
     let is_awake = fact.paused_until == Mono(0) || fact.paused_until < since;
-    // After a start or a partition, a member must first establish links and compare views (R13, R16).
+    // After a start or a partition, a member must first establish links and sync (R13, R16).
     let is_settled = |change: Mono| since.since(change) > truth.grace;
     let is_established =
         fact.started.is_some_and(|started| is_settled(started) || truth.converged_start == Some(started));

@@ -1,4 +1,4 @@
-//! Once a crashed member is down in every view, no correct member reports it as up unless it signs a new note (R6, R16). This also applies to members that start later.
+//! Once a crashed member is down in every view, it is not reported as up unless it signs a new note (R6, R16). This also applies to observers that start later.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
@@ -41,7 +41,7 @@ impl Invariant for StaysDead {
             let Some(crashed) = fact.crashed.filter(|at| self.dead.get(&subject) != Some(at)) else {
                 continue;
             };
-            // Require the member's last note, because an older note says nothing about the instance that crashed.
+            // Require the member's last note, because an older note may belong to an earlier incarnation.
             let is_down = |observer: usize| {
                 let entry = snapshot.world.sees(observer, subject);
                 entry.is_some_and(|entry| entry.state == State::Down && entry.epoch >= fact.last_epoch)

@@ -1,4 +1,4 @@
-//! Members agree on values (R18 to R23): two members with the same version of a correct member's set have the same values for it. Each second, 4 members are each compared with the member at the next index, for 32 owners. After the last disturbance, every correct member has the values published by every other correct member.
+//! Members agree on values (R18 to R23): two members that store the same version of a correct owner's value set have the same values. Each second, 4 pairs of members with consecutive indices are compared for 32 owners. After the last disturbance, every correct member has the values published by every other correct member.
 //!
 //! Runs in which Byzantine members are still running are skipped, because they may change their own values or withhold other members' values until the end.
 
@@ -9,8 +9,8 @@ use super::{
 use crate::world::snapshot::Snapshot;
 use ifrit_core::{MemberId, view::View};
 
-/// Number of pairs compared per second, and number of owners checked per pair.
 const PAIRS_PER_SECOND: usize = 4;
+/// Number of owners checked per pair.
 const OWNERS: usize = 32;
 
 #[derive(Debug, Default)]

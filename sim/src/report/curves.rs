@@ -1,4 +1,4 @@
-//! Time-series plots of view sizes, wrong pairs and traffic.
+//! Time-series plots of view sizes, view errors and traffic.
 
 use super::{
     scale::{Scale, nice},
@@ -16,7 +16,7 @@ const SMALL: f64 = 120.0;
 /// Space above a plot for its title.
 const NAME: f64 = 30.0;
 
-/// Plots view sizes and the number of wrong pairs.
+/// Plots view sizes and the number of (observer, subject) pairs for which the view is wrong.
 pub(super) fn convergence(trace: &Trace) -> Markup {
     let lanes = Lanes::new(trace);
     let time = time::scale(trace);
@@ -115,7 +115,7 @@ pub(super) fn traffic(trace: &Trace) -> Markup {
     }
 }
 
-/// Returns a logarithmic scale. Traffic during a disturbance can be a thousand times the idle rate, and both matter.
+/// Returns a logarithmic scale, because traffic during a disturbance can be a thousand times the idle rate.
 pub(super) fn log_scale(least: f64, most: f64, bottom: f64, top: f64) -> Scale {
     let (from, to) = (least.max(1.0).log10().floor(), most.max(10.0).log10().ceil());
     Scale { from, to: to.max(from + 1.0), start: bottom, end: top }

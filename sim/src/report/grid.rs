@@ -1,4 +1,4 @@
-//! Grid charts: the accusation matrix and the heat maps of wrong views.
+//! Grid charts: the accusation matrix and the heat maps of view errors.
 
 use super::{
     scale::Scale,

@@ -43,7 +43,6 @@ pub fn member_page(trace: &[u8], verifier: Arc<dyn Verifier>) -> Result<String, 
     Ok(page(&watched, &replayed))
 }
 
-/// Data collected from the replay so far.
 #[derive(Debug, Default)]
 struct ReplayStats {
     me: Option<MemberId>,
@@ -66,7 +65,7 @@ struct Bucket {
 }
 
 impl ReplayStats {
-    /// Returns the bucket for `now`. Idle buckets before it are filled in from their predecessors.
+    /// Returns the bucket for `now`. Skipped buckets repeat the previous bucket's gauges, with no traffic.
     fn bucket(&mut self, now: Now) -> &mut Bucket {
         if self.bucket_s == 0 {
             self.start = now.mono;
@@ -122,7 +121,7 @@ impl ReplayObserver for ReplayStats {
             Action::Dial { .. } | Action::DialSeed { .. } => self.count("dials"),
             Action::Disconnect { .. } => self.count("links closed locally"),
             Action::Notify(notice) => {
-                // The first notifications precede any event.
+                // Start the first bucket, because the initial notifications precede any event.
                 self.bucket(now);
                 let (kind, words) = describe(notice);
                 self.count(kind);

@@ -54,7 +54,6 @@ pub fn report_page(trace: &Trace) -> String {
     document(&title, &body)
 }
 
-/// Wraps `body` in a complete HTML document.
 fn document(title: &str, body: &Markup) -> String {
     let page = html! {
         (DOCTYPE)

@@ -11,14 +11,14 @@ const SIZE: f64 = 500.0;
 const RADIUS: f64 = 208.0;
 /// Maximum number of chords drawn. Chords that led to a removal take priority, then the most frequent.
 const CHORDS: usize = 400;
-/// Maximum ring size for which every member is labelled with its index.
+/// Maximum ring size at which every member is labelled with its index.
 const SMALL: usize = 40;
-/// Maximum number of labels on larger rings, where only unusual members are labelled. More would overlap.
+/// Maximum number of labels on larger rings, where only Byzantine, degraded and non-running members are labelled. More would overlap.
 const NUMBERS: usize = 60;
-/// Space that a label takes along the ring.
+/// Length of arc occupied by a label.
 const NUMBER: f64 = 13.0;
 
-/// Returns the first CSS class that applies to a member.
+/// Returns the CSS class of a member's marker.
 fn class(summary: &MemberSummary) -> &'static str {
     match summary {
         MemberSummary { lies: Some(_), .. } => "liar",

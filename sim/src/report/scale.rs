@@ -5,7 +5,7 @@
 pub(super) struct Scale {
     pub(super) from: f64,
     pub(super) to: f64,
-    /// Coordinate of `from`. `end` is the coordinate of `to`.
+    /// Coordinate that `from` maps to. Likewise, `to` maps to `end`.
     pub(super) start: f64,
     pub(super) end: f64,
 }

@@ -34,7 +34,7 @@ pub(super) fn expectations(trace: &Trace) -> Markup {
 }
 
 fn sign(holds: bool) -> Markup {
-    html! { @if holds { span.pass { "✓ met" } } @else { span.fail { "✗ fails" } } }
+    html! { @if holds { span.pass { "✓ met" } } @else { span.fail { "✗ not met" } } }
 }
 
 /// Renders the violations, including those excused by a disturbance.

@@ -16,7 +16,6 @@ const FAULT: Style = AnsiColor::Yellow.on_default();
 const DIM: Style = Style::new().dimmed();
 const BOLD: Style = Style::new().bold();
 
-/// Width of the summary.
 const WIDTH: usize = 80;
 /// Column at which the timeline starts.
 const LEFT: usize = 10;
@@ -65,7 +64,6 @@ fn escape(text: &str) -> String {
     text.chars().map(safe).collect()
 }
 
-/// Truncates `text` to `width` characters.
 fn truncate(text: &str, width: usize) -> String {
     let text = escape(text);
     if text.chars().count() <= width {
@@ -92,14 +90,14 @@ fn expectation(expectation: &Expectation) -> String {
     format!("  {sign} {name:<26} {limit:<12} {seen}")
 }
 
-/// Renders the events, view sizes and wrong pairs over time.
+/// Renders the events, view sizes and view errors over time.
 fn timeline(trace: &Trace) -> Vec<String> {
     let columns = columns(trace);
     let most = trace.samples.iter().map(|sample| sample.wrong).max().unwrap_or(0);
     let mut lines: Vec<_> = trace.bands.iter().take(EVENTS).map(|band| event(trace, band)).collect();
     if trace.bands.len() > EVENTS {
-        let more = numbers::plural(trace.bands.len() - EVENTS, "event");
-        lines.push(paint(DIM, format!("{:LEFT$}… and {more} more", "")));
+        let more = numbers::plural(trace.bands.len() - EVENTS, "more event");
+        lines.push(paint(DIM, format!("{:LEFT$}… and {more}", "")));
     }
     lines.push(format!("{:<LEFT$}{}", "view", views(&columns)));
     lines.push(format!("{:<LEFT$}{}", "wrong", wrong(&columns, most)));

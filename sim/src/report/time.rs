@@ -56,7 +56,6 @@ pub(super) fn values(scale: Scale, time: Scale, name: &str, label: impl Fn(f64) 
     }
 }
 
-/// Formats a tick label.
 pub(super) fn label(value: f64) -> String {
     if value == value.round() { numbers::count(value as u64) } else { format!("{value:.1}") }
 }
@@ -103,7 +102,6 @@ impl<'a> Lanes<'a> {
         lanes
     }
 
-    /// Returns the total height of the lanes.
     pub(super) fn height(&self) -> f64 {
         self.lanes as f64 * LANE
     }

@@ -26,8 +26,8 @@ pub(crate) fn story(trace: &Trace) -> Vec<Sentence> {
     let end = trace.header.until_s;
     story.extend(trace.bands.iter().take(EVENTS).map(|band| event(band, end)));
     if trace.bands.len() > EVENTS {
-        let more = numbers::plural(trace.bands.len() - EVENTS, "event");
-        story.push(untimed(format!("… and {more} more.")));
+        let more = numbers::plural(trace.bands.len() - EVENTS, "more event");
+        story.push(untimed(format!("… and {more}.")));
     }
     story.push(untimed(accused(trace)));
     story.extend(
@@ -158,7 +158,6 @@ pub fn run_command(file: &str, seed: u64, members: Option<usize>) -> String {
     format!("ifrit-sim run {} --seed {seed}{members}", shell_quote(file))
 }
 
-/// Quotes a shell word if necessary.
 fn shell_quote(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:@,".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {

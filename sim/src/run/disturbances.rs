@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug)]
 pub(super) struct Disturbance {
-    /// The members that count as disturbed. If `None`, the disturbance affects all members, and none counts as disturbed.
+    /// The members that count as disturbed. `None` denotes a network-wide disturbance, for which no member counts as disturbed.
     pub(super) members: Option<Vec<usize>>,
     pub(super) kind: DisturbanceKind,
     /// End time, or [`Mono::NEVER`] if no end is scheduled.
@@ -31,7 +31,6 @@ pub(super) enum DisturbanceKind {
     Expired,
 }
 
-/// The currently active disturbances.
 #[derive(Debug)]
 pub(super) struct Disturbances {
     latency: Latency,
@@ -41,12 +40,12 @@ pub(super) struct Disturbances {
     delta: Duration,
     active: BTreeMap<u64, Disturbance>,
     begun: u64,
-    /// Per member, the end times of its last disturbance and of the last partition that named it.
+    /// Per member, the end times of its last disturbance and of the last partition that included it.
     ended: Vec<(Mono, Mono)>,
     partition: Option<u64>,
     /// Members whose clocks differ from other clocks by more than the maximum clock skew.
     skewed: BTreeSet<usize>,
-    /// Per member, whether its view and its state in other views are exempt from checks. See [`expected`](crate::expected).
+    /// Per member, whether its view and its state in other views are exempt from checks. See [`Expected`](crate::Expected).
     pub(super) exempt: Vec<bool>,
 }
 
@@ -167,7 +166,7 @@ impl Disturbances {
         }
     }
 
-    /// Returns the members whose clocks violate the protocol's assumptions: off by more than the maximum clock skew, or further than that from another clock that is within bounds. Smaller clock errors do not excuse a violation.
+    /// Returns the members whose clocks violate the protocol's assumptions: they differ by more than the maximum clock skew from the true time or from another clock that is within bounds. Smaller clock errors do not excuse a violation.
     fn skewed_members(&self) -> BTreeSet<usize> {
         let skews = self.active.values().filter_map(|disturbance| match disturbance.kind {
             DisturbanceKind::Skew(ahead) => Some((disturbance.members.iter().flatten(), ahead)),

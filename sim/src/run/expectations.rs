@@ -12,7 +12,7 @@ pub(super) struct Extra {
     pub(super) until: Duration,
     /// Time at which the last disturbance ends.
     pub(super) calm: Duration,
-    /// Longest time for which a healthy member had failed to detect a crash by the end of the run.
+    /// Longest time for which a crash has gone undetected by a healthy member at the end of the run.
     pub(super) unnoticed: Option<Duration>,
     /// Mean bytes sent per member, divided by the total size of all certificates and notes.
     pub(super) bytes_per_records: f64,

@@ -3,18 +3,18 @@
 //! A view is accurate if its live members are exactly the members that should be live:
 //!
 //! - **Checked views** are those of correct, running members, except members that are leaving or *exempt*. A member is exempt while it is paused, has its own packet loss or latency, has an expired certificate, or has a clock that is off by more than the maximum clock skew.
-//! - **Running** members should be live, including Byzantine members: a responsive member must not be hidden. A member that has left or crashed should not be live. Views are therefore wrong from a crash until its detection, which is the time that `converged_at` reports.
+//! - **Running** members should be live, including Byzantine members: a responsive member must not be hidden. A member that has left or crashed should not be live. Views are therefore wrong from a crash until its detection, which `converged_at` reports.
 //! - **Exempt** members may be in any state. Afterwards they should be live again.
 //! - **During a partition**, only the members on the observer's side should be live. If the partition is one-way, members on other sides may be in any state, since they can receive but not respond.
 //! - **Revoked** members should not be live wherever the revocation list is known. On a side without the list they may be in any state.
 //! - A member with an **expired certificate** is exempt from then on, and should not be live after twice the maximum clock skew.
 //!
-//! Statistics about healthy members use [`GroundTruth::is_disturbed`], which applies for longer.
+//! Statistics about healthy members use [`GroundTruth::is_disturbed`], which remains `true` for some time after an exemption ends.
 
 use crate::world::snapshot::{GroundTruth, Views};
 use ifrit_core::Mono;
 
-/// Tracks which views are accurate, as defined in the module documentation of `run/expected.rs`.
+/// Tracks which views are accurate, that is, whose live members are exactly those that should be live.
 #[derive(Debug)]
 pub struct Expected {
     /// The expected view on each side of the partition.

@@ -1,4 +1,4 @@
-//! Measures how long correct, running members did not see each other as live. Only time spent partitioned is excluded.
+//! Measures how long correct, running members did not see each other as live, excluding only time spent partitioned.
 
 use super::outcome::{HeldOut, round};
 use crate::world::snapshot::Snapshot;

@@ -1,4 +1,4 @@
-//! The outcome of a run, which `--json` prints as a single line. Keys may be added but are never changed.
+//! The outcome of a run, which `--json` prints as a single line. Keys may be added, but existing keys never change.
 
 use crate::world::snapshot::Excuse;
 use serde::{Deserialize, Serialize};

@@ -27,7 +27,7 @@ impl Chooser {
         self.taken[member] = false;
     }
 
-    /// Returns the members that `selector` selects, in ascending order. Sampling from `pool` is determined by the seed and `place`, which is the scenario table and its number of previous occurrences. Fractions are relative to `all`.
+    /// Returns the members that `selector` selects, in ascending order. The sample from `pool` is determined by the seed and `place`, which holds the index of the scenario table and its occurrence number. Fractions are relative to `all`.
     ///
     /// # Errors
     /// Fails if the pool is too small or a listed member does not exist.
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn small_pool_fails_count_selector_but_not_ids() {
+    fn pool_size_limits_selection_by_count_but_not_by_id() {
         let mut chooser = chooser(1);
         let error = chooser.choose(&Selector::Count(3), (0, 0), &[4, 5], 100);
         let text = "requested 3 members, but only 2 available";

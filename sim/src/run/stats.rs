@@ -20,7 +20,7 @@ pub(super) struct Stats {
     /// Per observer, the subjects that it stopped seeing as live while they were disturbed.
     gone: Views,
     healthy: u64,
-    /// Per member, the time at which it joined after its last start. A member declares no peer down before it has joined.
+    /// Per member, the time at which it joined after its last start. A member does not declare peers down until it has joined.
     joined: Vec<Option<Mono>>,
     /// Number of state changes, by disturbed subject and observer.
     disturbed: BTreeMap<usize, Vec<u16>>,
@@ -76,7 +76,7 @@ impl Stats {
         }
     }
 
-    /// Records a process start. Observers that still see its previous incarnation as live count as having seen it already.
+    /// Records a process start. The restart is not a first sighting for observers that still see the previous incarnation as live.
     pub(super) fn on_start(&mut self, member: usize, views: &Views, now: Mono) {
         self.joined[member] = None;
         self.crashes.remove(&member);

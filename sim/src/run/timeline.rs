@@ -46,7 +46,7 @@ pub(super) fn newcomers(scenario: &Scenario, occurrences: &[Occurrence]) -> usiz
 /// Returns the time at which the last timeline disturbance or time-limited adversary ends.
 pub(super) fn last_disturbance(scenario: &Scenario, occurrences: &[Occurrence]) -> Duration {
     let ends = occurrences.iter().map(|occurrence| match &scenario.at[occurrence.entry].action {
-        // An expired certificate is a disturbance until peers may drop its owner. The runner schedules that.
+        // Certificate expiry is a separate disturbance that the runner schedules. It lasts until peers may drop the member.
         Action::Certificate { .. } => occurrence.t,
         action => occurrence.t + action.span().unwrap_or_default(),
     });

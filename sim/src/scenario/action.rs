@@ -113,7 +113,7 @@ pub enum Action {
     },
     /// Rotates the CA's root and issues certificates under the new root to the selected members.
     Rotate(Selector),
-    /// Lets an attacker without a key delay, replay and forge the packets of the selected members.
+    /// Makes an on-path attacker without a key delay, replay and forge the packets of the selected members.
     Tamper(Selector),
     /// Makes members publish a new value that replaces their previous value.
     Publish {

@@ -13,10 +13,10 @@
 //! | `preset` | `"lan"` | or `"wan"`, `"local"` |
 //! | `crypto` | `"ideal"` | or `"real"` |
 //! | `stack` | `"core"` | or `"node"`: members run with QUIC and TLS; suitable for up to about 100 members |
-//! | `cpu` | | simulates CPU time (see [`cpu`](crate::world)): `{ share = 0.1 }` gives each member a tenth of a core, `{ cores = 2 }` runs all members on one shared machine |
+//! | `cpu` | | limits CPU time: `{ share = 0.1 }` gives each member a tenth of a core, `{ cores = 2 }` runs all members on one shared machine |
 //! | `[network_params]` | | set by the CA: `p_byz` (0.1), `epsilon` (0.001) or `rings`; `members` (expected number), `patience` (longest pause before a member may be reported down; defaults to the preset), `lease` (24 h) |
 //! | `[links]` | | `latency` (uniform 0.5 to 5 ms): `{ kind = "uniform", min, max }`, `{ kind = "exp", min, mean, max }`, `{ kind = "fixed", value }`; `loss`, `duplicate`, `reorder` (fractions of packets), `bandwidth` (bytes per second that each member can send) |
-//! | `[[adversary]]` | | `strategy`, `members`, `from` (start), `until` (end), `params`: see [`adversary`](crate::adversary). With `params = { around = N }`, the members counted by `members` are those directly before member N on the rings; with `inside`, they include N |
+//! | `[[adversary]]` | | `strategy`, `members`, `from` (start), `until` (end), `params`: see [`adversary`](crate::adversary). With `params = { around = N }`, the Byzantine members are direct ring predecessors of member N; with `inside`, they include N itself |
 //! | `[[at]]` | | `t` and `do`. With `every`, the entry repeats at random times with that mean interval, up to `until` (end of the run) |
 //! | `[expect]` | | see [`Expect`] |
 //!
@@ -43,7 +43,7 @@
 //!
 //! Without `for`, a disturbance lasts until the end of the run.
 //!
-//! A SELECTOR is `{ count = 3 }`, `{ fraction = 0.2 }` or `{ ids = [3, 7] }`. The first two forms sample from the correct, running members that no other selector has taken; the sample is determined by the seed and the table. A fraction is relative to all running members and selects at least one. A restarted member can be sampled again. New members are numbered from `members` upwards in join order, so `ids` can refer to them, even in an adversary.
+//! A SELECTOR is `{ count = 3 }`, `{ fraction = 0.2 }` or `{ ids = [3, 7] }`. The first two forms sample from the correct, running members that have not been selected yet; the sample is determined by the seed and the table. A fraction is relative to all running members and selects at least one. A restarted member can be sampled again. New members are numbered from `members` upwards in join order, so `ids` can refer to them, even in an `[[adversary]]` table.
 
 mod action;
 mod document;
@@ -137,7 +137,7 @@ pub enum Start {
     Bootstrap,
 }
 
-/// The network parameters set by the CA, where the scenario specifies them.
+/// Overrides for the network parameters set by the CA.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NetworkParams {
@@ -224,7 +224,7 @@ impl PartialEq for Line {
 }
 
 impl Scenario {
-    /// Reads and validates a scenario file. `members` overrides the member count in the file. The path `generated:SEED` denotes a random [scenario](crate::scenario).
+    /// Reads and validates a scenario file. `members` overrides the member count in the file. The path `generated:SEED` denotes a randomly generated scenario.
     ///
     /// # Errors
     /// Fails if the file cannot be read or is invalid.

@@ -21,7 +21,7 @@ pub struct ShrinkResult {
 
 /// Shrinks `scenario`, which fails with `failures`, using at most `runs` runs. `fails` runs a candidate and returns its failures, or none if it cannot run. `on_progress` is called with each accepted change and the resulting scenario.
 ///
-/// Large changes are tried first: a shorter run, fewer timeline entries, better links, fewer adversaries, fewer members, and finally smaller numbers. A change is accepted if the scenario still shows one of the original failures. This repeats until no change is accepted.
+/// Large changes are tried first: a shorter run, fewer timeline entries, more reliable links, fewer adversaries, fewer members, and finally smaller values. A change is accepted if the scenario still reproduces one of the original failures. This repeats until no change is accepted.
 pub fn shrink(
     scenario: Scenario,
     failures: &Failures,
@@ -277,7 +277,7 @@ mod tests {
         assert!(small.until < Duration::from_secs(16), "{:?}", small.until);
         assert_eq!(fails(small), failures(&["some-invariant"]));
         let again = Scenario::parse("small.toml", &small.to_toml(), None).unwrap();
-        assert_eq!(again.to_toml(), small.to_toml(), "scenario round-trips through TOML");
+        assert_eq!(again.to_toml(), small.to_toml());
     }
 
     #[test]

@@ -10,7 +10,6 @@ use core::time::Duration;
 use ifrit_core::limits::VALUES_MAX;
 use serde::Deserialize;
 
-/// Maximum number of members in a run.
 const MEMBERS_MAX: usize = 1 << 20;
 
 /// Keys whose values are lists.

@@ -11,7 +11,7 @@ use serde::{
     },
 };
 
-/// A visitor for strings that are converted by a function.
+/// A visitor that parses a string with the given function.
 struct Parsed<T>(&'static str, fn(&str) -> Option<T>);
 
 impl<T> Visitor<'_> for Parsed<T> {

@@ -138,11 +138,11 @@ fn recipients(playout: &Playout<'_>, step: Step) -> String {
 }
 
 fn side(playout: &Playout<'_>, step: Step, near: bool, far: bool) -> String {
-    let camp = || names(playout.sides(step).0);
+    let group = || names(playout.sides(step).0);
     match (near, far) {
         (true, true) => "all members".into(),
-        (true, false) => camp(),
-        (false, true) => format!("all members except {}", camp()),
+        (true, false) => group(),
+        (false, true) => format!("all members except {}", group()),
         (false, false) => "no member".into(),
     }
 }

@@ -8,7 +8,7 @@
 //!
 //! * A [`Plan`] describes one run: members, rings, clocks, loss, and up to ten *steps*. In a step, a Byzantine member signs a note (live, degraded or leaving, with any epoch, date and mask), accuses a member, replays an old record, or goes silent. It can send one message to the victim's side and a different message to all other members, once or repeatedly. Other steps crash, isolate or add members.
 //! * `roles` determines which members are Byzantine and which are covered by the guarantee: correct members with at most t Byzantine predecessors on k = 2t + 1 rings. Only the removal of a covered member that is running and connected counts.
-//! * `play` runs a plan and assigns it a *score*, based on the age reached by accusations that the victim has no reason to rebut. [`Search`] mutates the highest-scoring plans, which lets it find multi-step attacks.
+//! * `play` runs a plan and assigns it a *score*, based on the age of accusations that the victim has no reason to rebut. [`Search`] mutates the highest-scoring plans, which lets it find multi-step attacks.
 //!
 //! A search is determined by its seed. Run a search with `ifrit-sim search --for 1h --seed 7`, and reproduce a counterexample with `ifrit-sim search --show PLAN`.
 
@@ -26,7 +26,7 @@ use play::Networks;
 
 /// Number of plans kept for mutation. A larger population is more diverse, but each plan is mutated less often.
 const POPULATION_MAX: usize = 64;
-/// Number of runs without a counterexample after which the population is discarded, since it may consist of variants of a dead end.
+/// Number of runs without a counterexample after which the population is discarded, to escape local optima.
 const GENERATION: u64 = 6_000;
 
 /// The state of an attack search.

@@ -1,4 +1,4 @@
-//! Plans: the runs of a search, encoded as small integers.
+//! Plans, which encode the runs of a search as small integers.
 //!
 //! A plan has *genes* for the world and for each step. A gene is an index into a short table whose first entry is the simplest, so lower genes give a simpler plan. In text form, each gene is one digit (0 to 9, then a to z), and steps are separated by dots: `39007000.0012100003.6100000000`.
 
@@ -11,7 +11,7 @@ pub(super) const WORLD: [u8; 8] = [
     12,                  // SEED of the network: ids and keys
     3,                   // LIARS: two, three or one Byzantine member
     10,                  // VICTIM
-    11,                  // RING on which they directly precede the victim
+    11,                  // RING on which the attackers directly precede the victim
     SPREADS.len() as u8, // SPREAD of the clocks
     4,                   // WHOSE clock is skewed
     LOSSES.len() as u8,  // LOSS of packets
@@ -25,22 +25,22 @@ pub(super) const SPREAD: usize = 5;
 pub(super) const WHOSE: usize = 6;
 pub(super) const LOSS: usize = 7;
 
-/// Member and ring counts. Small worlds run fast, and with many rings a few members appear in every order.
+/// Member and ring counts. Small worlds run fast, and many rings yield many different orderings of a few members.
 pub(super) const SIZES: [(usize, u8); 5] = [(6, 7), (6, 9), (7, 7), (8, 9), (10, 9)];
 /// Skew between correct clocks, in milliseconds. The network allows 600 s.
 pub(super) const SPREADS: [i64; 5] = [0, 3_000, 30_000, 250_000, 560_000];
-/// Packet loss rates in ppm. Δ is long enough for all of them.
+/// Packet loss rates in ppm. Messages arrive within Δ at all of these rates.
 pub(super) const LOSSES: [u32; 4] = [0, 0, 10_000, 50_000];
 
 /// Number of possible values for each step gene.
 pub(super) const STEP: [u8; 10] = [
     16, // KIND: see `Kind::of`
     6,  // WHO: the acting or affected member
-    4,  // NEAR: the message sent to the camp
+    4,  // NEAR: the message sent to the target group
     4,  // FAR: the message sent to all other members
-    3,  // CAMP: the victim; the victim and its neighbours on the ring; every second member
-    5,  // EPOCH of a note; the accused; the age of a record
-    5,  // DATE of a note; the ring of an accusation
+    3,  // GROUP: the target group (the victim, the victim and its ring neighbours, or every second member)
+    5,  // EPOCH of a note, target of an accusation, or age of a replayed record
+    5,  // DATE of a note, or ring of an accusation
     4,  // MORE: the mask of a note, and the number of notes
     10, // FIRST: time of the first occurrence
     5,  // EVERY: repetition period
@@ -49,14 +49,14 @@ pub(super) const KIND: usize = 0;
 pub(super) const WHO: usize = 1;
 pub(super) const NEAR: usize = 2;
 pub(super) const FAR: usize = 3;
-pub(super) const CAMP: usize = 4;
+pub(super) const GROUP: usize = 4;
 pub(super) const EPOCH: usize = 5;
 pub(super) const DATE: usize = 6;
 pub(super) const MORE: usize = 7;
 pub(super) const FIRST: usize = 8;
 pub(super) const EVERY: usize = 9;
 
-/// Time of a step's first occurrence, in eighths of Δ. Most are early, because long runs are slow. The last exceeds the 4Δ for which a disturbed member is remembered.
+/// Time of a step's first occurrence, in eighths of Δ. Most values are small, because long runs are slow. The last exceeds the 4Δ for which members keep track of a peer's state change.
 pub(super) const FIRSTS: [u32; 10] = [0, 0, 0, 0, 1, 2, 4, 8, 16, 40];
 /// Repetition period of a step, in eighths of Δ. 0 means that the step does not repeat.
 pub(super) const PERIODS: [u32; 5] = [0, 8, 4, 2, 1];

@@ -55,7 +55,7 @@ pub(super) fn play(plan: &Plan, networks: &mut Networks) -> PlayoutResult {
     playout.result
 }
 
-/// Cache of small-world networks, by size and seed. Creating a network takes longer than a run.
+/// Cache of networks, keyed by size and seed. Creating a network takes longer than a run.
 pub(super) type Networks = BTreeMap<(u8, u8), Arc<Pki>>;
 
 /// The execution state of a plan.
@@ -87,7 +87,7 @@ pub(super) struct Playout<'a> {
 /// The peers to which a Byzantine member sends nothing.
 type Muted = Arc<Mutex<BTreeSet<MemberId>>>;
 
-/// Wraps the unmodified core of a Byzantine member. The core pings and gossips, but sends no records about Byzantine members, forwards no accusations, and receives no records about itself.
+/// Filters the traffic of a Byzantine member's unmodified core. The core pings and gossips, but sends no records about Byzantine members, forwards no accusations, and receives no records about itself.
 #[derive(Debug)]
 struct CoreFilter {
     colluders: Arc<Vec<MemberId>>,
@@ -220,9 +220,9 @@ impl<'a> Playout<'a> {
         *self.roles.liars.iter().chain(&self.roles.fresh).nth(at).expect("index is in range")
     }
 
-    /// Splits the correct members into the step's camp and the rest.
+    /// Splits the correct members into the step's target group and the rest.
     pub(super) fn sides(&self, step: Step) -> (Vec<usize>, Vec<usize>) {
-        let near: BTreeSet<usize> = match step[plan::CAMP] {
+        let near: BTreeSet<usize> = match step[plan::GROUP] {
             0 => [self.roles.victim].into(),
             1 => self.roles.neighbours(self.plan),
             _ => self.roles.correct.iter().copied().step_by(2).collect(),
@@ -301,7 +301,7 @@ impl<'a> Playout<'a> {
         if is_new { bundle.certificate(self.world.certificate(liar)) } else { bundle }
     }
 
-    /// Returns the minimum epoch of a note, which is its timestamp: either 0, or a time so close to a validity limit that correct clocks may disagree.
+    /// Returns the minimum epoch (timestamp) for a note: either 0, or a time so close to a validity limit that correct members may disagree on whether the note is valid.
     fn date(&self, gene: u8) -> u64 {
         let params = self.world.params();
         let half = (SPREADS[usize::from(self.plan.world[plan::SPREAD])] / 2).max(500);
@@ -390,7 +390,7 @@ impl<'a> Playout<'a> {
 
     /// Returns how close the run is to a removal, in thousandths of the rebuttal timeout.
     ///
-    /// The score is highest for an old accusation that the victim has no reason to rebut because its own view differs. An old accusation that the victim rebuts counts for less, as does the time during which a Byzantine member could have made an accusation.
+    /// Old accusations that the victim has no reason to rebut, because its own view differs, score highest. Accusations that the victim will rebut score less, as does the time during which a Byzantine member could have made an accusation.
     fn score(&self, observers: &[usize]) -> u32 {
         let timeout = self.world.params().rebuttal_timeout;
         let share = |span: Duration| (span.as_micros() * 1000 / timeout.as_micros()).min(1000) as u32;
@@ -404,27 +404,27 @@ impl<'a> Playout<'a> {
             let (view, now) = (self.world.member(*observer).view(), self.world.clocks(*observer).mono);
             for (subject, own) in observers.iter().zip(&seen).filter(|(subject, _)| *subject != observer) {
                 if by[*subject] == Some(State::Accused) {
-                    for charge in view
+                    for stored in view
                         .suspicion(&self.ids[*subject])
                         .into_iter()
                         .flat_map(|suspicion| suspicion.accusations)
                     {
-                        let rebuts = self.may_rebut(*subject, &charge.accusation, own);
+                        let rebuts = self.may_rebut(*subject, &stored.accusation, own);
                         let worst = if rebuts { &mut late } else { &mut unrebutted };
-                        *worst = (*worst).max(charge.since.map_or(0, |since| share(now.since(since))));
+                        *worst = (*worst).max(stored.since.map_or(0, |since| share(now.since(since))));
                     }
                 }
                 for ring in &self.roles.rings {
-                    let over = before(ring, *subject).take_while(|member| is_out(by[*member]));
-                    let over: Vec<usize> = over.collect();
-                    let blind = over.iter().any(|member| own[*member] == Some(State::Live));
-                    let next = before(ring, *subject).nth(over.len());
+                    let skipped = before(ring, *subject).take_while(|member| is_out(by[*member]));
+                    let skipped: Vec<usize> = skipped.collect();
+                    let blind = skipped.iter().any(|member| own[*member] == Some(State::Live));
+                    let next = before(ring, *subject).nth(skipped.len());
                     if !next
                         .is_some_and(|next| self.roles.is_byzantine(next) && (blind || own[next].is_none()))
                     {
                         continue;
                     }
-                    let rests_on = over.into_iter().chain(next);
+                    let rests_on = skipped.into_iter().chain(next);
                     let since = rests_on.filter_map(|member| Some(view.member(&self.ids[member])?.since));
                     let since = since.max().unwrap_or(now);
                     possible = possible.max(share(now.since(since)));

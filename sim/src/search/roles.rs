@@ -12,7 +12,7 @@ pub(super) struct Roles {
     pub(super) liars: Vec<usize>,
     /// Byzantine members that join later.
     pub(super) fresh: Vec<usize>,
-    /// The target of the attack. Removing any other covered member counts equally.
+    /// The target of the attack. Removing any other covered member also counts as a success.
     pub(super) victim: usize,
     /// The initial correct members.
     pub(super) correct: Vec<usize>,
@@ -55,7 +55,7 @@ impl Roles {
         plan.steps.iter().filter(hit).map(|step| self.bystander(step[plan::WHO]))
     }
 
-    /// Returns the members covered by the guarantee that a member with at most t Byzantine predecessors is not removed. When finding predecessors, members that may be absent are skipped, as are uncovered members, which may be removed.
+    /// Returns the members covered by the guarantee that a member with at most t Byzantine predecessors is not removed. The search for predecessors skips members that may be absent and uncovered members, which may be removed.
     fn cover(&self, mut away: BTreeSet<usize>, tolerance: usize) -> BTreeSet<usize> {
         loop {
             let has_byzantine_predecessor = |ring: &&Vec<usize>, member: usize| {
@@ -67,11 +67,11 @@ impl Roles {
                 self.rings.iter().filter(|ring| has_byzantine_predecessor(ring, *member)).count() > tolerance
             };
             let steady = self.correct.iter().copied().filter(|member| !away.contains(member));
-            let (open, covered): (BTreeSet<usize>, BTreeSet<usize>) = steady.partition(exposed);
-            if open.is_empty() {
+            let (uncovered, covered): (BTreeSet<usize>, BTreeSet<usize>) = steady.partition(exposed);
+            if uncovered.is_empty() {
                 return covered;
             }
-            away.extend(open);
+            away.extend(uncovered);
         }
     }
 

@@ -20,7 +20,7 @@ impl World {
         self.pki().accuse(&self.scalar(accuser), fields)
     }
 
-    /// Signs a copy of the current note of `member`, with its epoch increased by `above` and `change` applied.
+    /// Signs a copy of the current note of `member`, after adding `above` to its epoch and applying `change`.
     pub fn note(&self, member: usize, above: u64, change: impl FnOnce(&mut records::NoteFields)) -> Note {
         let seen = self.sees(member, member).expect("member is in its own view");
         let mut fields = note_fields(seen);

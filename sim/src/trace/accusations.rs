@@ -64,7 +64,7 @@ impl Rings {
 }
 
 impl AccusationLog {
-    /// Records an accusation that a correct member considers valid or is the target of.
+    /// Records an accusation that a correct member has accepted as valid or received against itself.
     pub(super) fn accused(&mut self, accusation: AccusationKey, at: Mono) {
         if let Some(pair) = self.pair(accusation, at) {
             pair.accuse(accusation, at);
@@ -79,7 +79,7 @@ impl AccusationLog {
         }
     }
 
-    /// Records a note of `member` that rebuts all accusations with lower epochs. Called once per observer.
+    /// Records that `member` has rebutted all accusations below `epoch`. Called once per observer.
     pub(super) fn rebutted(&mut self, member: usize, epoch: u64) {
         let rebutted = self.rebutted.entry(member).or_insert(0);
         if *rebutted >= epoch {

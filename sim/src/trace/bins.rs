@@ -2,8 +2,8 @@
 
 /// A value that can be merged with others in the same bin.
 pub(super) trait Merge {
-    /// Merges a later value into `self`. The two values cover `own` and `of_later` seconds respectively.
-    fn merge(&mut self, later: &Self, own: u64, of_later: u64);
+    /// Merges a later value into `self`. The two values cover `own` and `later_s` seconds respectively.
+    fn merge(&mut self, later: &Self, own: u64, later_s: u64);
 }
 
 #[derive(Debug)]

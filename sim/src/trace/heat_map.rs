@@ -24,13 +24,13 @@ impl HeatMapBuilder {
         Self { members, members_per_row, columns: Bins::new(COLUMNS) }
     }
 
-    /// Adds one second of data: the number of wrong pairs for each member.
+    /// Adds one second of data: the number of view errors for each member.
     pub(super) fn push(&mut self, wrong: &[u32]) {
         let cells = wrong.chunks(self.members_per_row).map(|row| self.cell(row)).collect();
         self.columns.push(cells);
     }
 
-    /// Returns the fraction of wrong pairs in a row, per mille, rounded up so that a single pair is visible.
+    /// Returns a row's view error rate, per mille, rounded up so that a single error is visible.
     fn cell(&self, row: &[u32]) -> u16 {
         let wrong: u64 = row.iter().map(|wrong| u64::from(*wrong)).sum();
         let pairs = (row.len() * self.members.saturating_sub(1)).max(1) as u64;
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn single_wrong_pair_is_visible_at_any_run_size() {
+    fn single_view_error_is_visible_at_any_run_size() {
         for (members, seconds) in [(1, 1), (7, 240), (100, 241), (101, 482), (1000, 3600), (10_000, 961)] {
             let mut map = HeatMapBuilder::new(members);
             let wrong_second = seconds / 3;

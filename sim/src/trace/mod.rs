@@ -57,7 +57,7 @@ pub struct Trace {
     pub subjects: HeatMap,
     /// The order of the members on the first rings.
     pub rings: Vec<Ring>,
-    /// Per-member summaries. In large runs, unusual members are kept in preference to others.
+    /// Per-member summaries. In large runs, members with unusual behaviour take priority.
     pub members: Vec<MemberSummary>,
     /// Descriptions of the data omitted from this trace.
     pub left_out: Vec<String>,
@@ -73,7 +73,7 @@ pub struct Header {
     pub path: String,
     /// Text of the scenario file.
     pub scenario: String,
-    /// The seed.
+    /// The RNG seed of the run.
     pub seed: u64,
     /// The value of `--members`, if it was given.
     pub members_override: Option<usize>,
@@ -97,7 +97,7 @@ pub struct Header {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Band {
-    /// The key of `do` in the scenario, or `lie` for an adversary.
+    /// The action name (the key under `do`) in the scenario, or `lie` for an adversary.
     pub kind: String,
     /// A short label, such as `crash of 1` or `false-accuser`.
     pub label: String,
@@ -124,7 +124,7 @@ pub struct Sample {
     pub view: Spread,
     /// Expected number of live members.
     pub expected: Spread,
-    /// Peak number of (observer, subject) pairs in which the observer was wrong.
+    /// Peak number of (observer, subject) pairs for which the observer's view was wrong.
     pub wrong: u64,
     /// Bytes sent per second per correct member.
     pub bytes: Rates,
@@ -158,11 +158,11 @@ pub struct Edge {
     pub rebutted: u32,
     /// Number of correct members that declared the accused down because of these accusations.
     pub downs: u32,
-    /// Time at which the first accusation was first seen.
+    /// Time at which the earliest accusation was first seen.
     pub first_s: Seconds,
-    /// Time at which the last accusation was first seen.
+    /// Time at which the latest accusation was first seen.
     pub last_s: Seconds,
-    /// The rings of the accusations.
+    /// The rings on which the accusations were made.
     pub rings: Vec<u8>,
 }
 
@@ -207,9 +207,9 @@ pub struct Removal {
     pub observer: usize,
     /// The accuser in the first observer's evidence.
     pub accuser: usize,
-    /// The ring of the accusation in that evidence.
+    /// The ring of the accusation in the first observer's evidence.
     pub ring: u8,
-    /// The epoch of the accusation in that evidence.
+    /// The epoch of the accusation in the first observer's evidence.
     pub epoch: u64,
 }
 
@@ -225,7 +225,7 @@ pub enum SubjectState {
     Disturbed,
     /// Byzantine.
     Liar,
-    /// Not running, or already left.
+    /// The member was not running or had already left.
     Gone,
 }
 
@@ -237,7 +237,7 @@ pub struct HeatMap {
     pub members_per_row: usize,
     /// Width of a column in seconds.
     pub column_s: f64,
-    /// Peak fraction of wrong pairs in each interval, per mille and rounded up, indexed by row and then by column.
+    /// Peak fraction of incorrect view entries in each interval, per mille and rounded up, indexed by row and then by column.
     pub cells: Vec<Vec<u16>>,
 }
 

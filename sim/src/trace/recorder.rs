@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 const BANDS: usize = 200;
 /// Number of rings drawn in a report.
 const RINGS: u8 = 2;
-/// Maximum number of member summaries in a trace. Unusual members take priority.
+/// Maximum number of member summaries in a trace. Members with unusual behaviour take priority.
 const SUMMARIES: usize = 1_000;
 
 /// A [`Listener`](crate::Listener) that records a run; [`finish`](Self::finish) turns it into a trace.
@@ -44,7 +44,7 @@ pub struct TraceRecorder {
     subjects: HeatMapBuilder,
     strategies: BTreeMap<usize, String>,
     counts: Vec<MemberCounts>,
-    /// Per member, the number of wrong pairs in the current second as observer (`wrong`) and as subject (`wronged`).
+    /// Per member, the number of view errors in the current second as observer (`wrong`) and as subject (`wronged`).
     wrong: Vec<u32>,
     wronged: Vec<u32>,
     expectations: Vec<Expectation>,
@@ -53,7 +53,6 @@ pub struct TraceRecorder {
     left_out: Vec<String>,
 }
 
-/// Counters for one member.
 #[derive(Clone, Debug, Default)]
 struct MemberCounts {
     degraded: bool,
@@ -165,7 +164,7 @@ impl TraceRecorder {
         Mono(at.0.saturating_sub(self.origin.0))
     }
 
-    /// Compares the checked views with the expected views. Returns the actual and expected sizes.
+    /// Compares the views of `observers` with the expected views. Returns the actual and expected sizes.
     fn compare(
         &mut self,
         views: &Views,

@@ -11,7 +11,7 @@ use crate::{
 use ifrit_core::Mono;
 use std::fmt;
 
-/// One second of the replayed run.
+/// The digest and view sizes for one second of the replayed run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct DigestSample {
     at_s: f64,

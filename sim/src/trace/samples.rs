@@ -7,8 +7,8 @@ use crate::run::Rates;
 pub(super) const SAMPLES_MAX: usize = 600;
 
 impl Merge for Sample {
-    fn merge(&mut self, later: &Self, own: u64, of_later: u64) {
-        let (own, of_later) = (own as f64, of_later as f64);
+    fn merge(&mut self, later: &Self, own: u64, later_s: u64) {
+        let (own, of_later) = (own as f64, later_s as f64);
         let mean = |a: f64, b: f64| (a * own + b * of_later) / (own + of_later);
         let spread = |a: Spread, b: Spread| Spread {
             min: a.min.min(b.min),

@@ -23,7 +23,7 @@ const LEAVE_DELAY: Duration = Duration::from_secs(2);
 
 /// Process control.
 impl World {
-    /// Starts a stopped member from its disk. The member exits immediately if its persisted state shows that it is revoked.
+    /// Starts a stopped member from its persisted state. The member exits immediately if its persisted state shows that it is revoked.
     pub fn start(&mut self, node: usize) {
         if self.schedule.is_stopped(node) {
             let stored = self.disk(node);
@@ -63,7 +63,7 @@ impl World {
         view.members().map(|known| self.index(&known.id)).filter(|known| *known != node).collect()
     }
 
-    /// Returns the inputs for a core that starts now.
+    /// Returns the initial state for a core starting at the current time.
     pub(super) fn process_init(&self, node: usize, stored: PersistedState, view: SharedView) -> ProcessInit {
         let Process { credentials, addr, seeds, clock, .. } = &self.processes[node];
         ProcessInit {
@@ -227,7 +227,7 @@ impl World {
         self.net.conditions.heal();
     }
 
-    /// Sets a member's wall clock ahead of the world's, or behind if negative.
+    /// Sets the offset of a member's wall clock from world time. Negative values set the clock back.
     pub fn skew(&mut self, node: usize, ahead_ms: i64) {
         self.processes[node].clock.ahead_ms = ahead_ms;
     }
@@ -237,7 +237,7 @@ impl World {
         self.processes[node].seeds = seeds;
     }
 
-    /// Renews a member's certificate so that it expires after `valid`, measured on the world's wall clock.
+    /// Renews a member's certificate so that it expires after `valid`, according to the world's wall clock.
     pub fn renew_certificate(&mut self, node: usize, valid: Duration) {
         let now = self.wall();
         let certificate = self.pki.renew(&self.scalar(node), self.id(node), now, now + valid);
@@ -263,7 +263,7 @@ impl World {
         self.schedule.enqueue_for_any_incarnation(node, self.now(), EventKind::AdversaryWake);
     }
 
-    /// Places an attacker without a key on a member's network path, where it delays, replays and forges the packets of full nodes.
+    /// Places an on-path attacker in front of a member. The attacker has no key, and delays, replays and forges the packets of full nodes.
     pub fn tamper_with(&mut self, node: usize) {
         self.net.tamperer.add_victim(node);
     }

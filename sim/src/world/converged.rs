@@ -2,7 +2,7 @@
 //!
 //! All members of a converged world have the same records. A single view is therefore built from every member's first note, and all members start from it simultaneously, copying only the parts that they change. They join through contacts in that view, as after a restart, and connect to their ring neighbours. This takes less than a virtual second, and [`World::now`] returns the time at which it finished.
 //!
-//! A converged world differs from a bootstrapped world in three ways. All monotonic clocks are equal, because the view's timestamps come from a single clock. A member's seed 0 is a random other member rather than the first. Applications receive no notifications that the other members are up.
+//! A converged world differs from a bootstrapped world in three ways. All monotonic clocks are equal, because the view's timestamps come from a single clock. Each member's seed is a random peer rather than the first member. Applications receive no notifications that the other members are up.
 
 use super::{
     START_SPREAD, Setup, World,

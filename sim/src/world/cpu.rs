@@ -28,7 +28,7 @@ pub enum Cpu {
 
 /// Cost of starting a process, measured until `ifrit agent` logs "started".
 pub(super) const START: u64 = 6_000_000;
-/// Cost of resuming a process with cold caches after it slept or yielded its core. According to `/proc/PID/schedstat`, an idle agent in a 64-member network uses 100 ms per minute for 18 wake-ups and packets per second.
+/// Cost of resuming a process with cold caches after it slept or yielded its core. According to `/proc/PID/schedstat`, an idle agent in a 64-member network uses 100 ms of CPU time per minute while handling 18 wake-ups and packets per second.
 const WAKE: u64 = 90_000;
 /// Cost of receiving a UDP packet: system call, QUIC processing and decryption.
 pub(super) const PACKET_IN: u64 = 8_000;
@@ -73,9 +73,9 @@ struct ProcessQueue {
     waiting: BTreeMap<Priority, SimEvent>,
     /// Number of UDP packets in `waiting`.
     packets: usize,
-    /// The last turn of each peer in each class of frames.
+    /// Last round-robin turn assigned to each (priority class, peer) pair.
     turns: BTreeMap<(usize, usize), u64>,
-    /// The turn that each class has reached.
+    /// Current round-robin turn of each priority class.
     reached: [u64; 1 + Lane::ALL.len()],
     /// Nanoseconds used of the current time slice on a shared core.
     slice: u64,
@@ -83,7 +83,7 @@ struct ProcessQueue {
     paid: Mono,
     /// Total work according to the member's counters when they were last read.
     counted: u64,
-    /// Total work charged.
+    /// Total CPU time charged, in nanoseconds.
     worked: u64,
 }
 
@@ -162,7 +162,7 @@ impl Processors {
         self.processes[node].packets > 0
     }
 
-    /// Returns the next member to run, and when. It may be preceded in `ready` by one busy member per core.
+    /// Returns the start time and `ready` entry of the next member to run. Up to one busy member per core may precede it in `ready`.
     fn next(&self) -> Option<(Mono, (Mono, usize))> {
         let free = self.cores.iter().min().copied().unwrap_or(Mono(0));
         let first = self.ready.iter().take(self.cores.len() + 1);
@@ -210,7 +210,7 @@ impl Processors {
     }
 
     /// Clears the scheduled poll once its time has been reached.
-    pub(super) fn forget_plan(&mut self) {
+    pub(super) fn clear_plan(&mut self) {
         self.planned = None;
     }
 
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_have_lowest_priority_and_are_round_robin() {
+    fn frames_are_served_last_in_round_robin_order() {
         let mut processors = Processors::new(Cpu::Share(1.0), 1);
         let frames =
             [(5, Lane::Sync), (6, Lane::Records), (6, Lane::Records), (7, Lane::Records), (8, Lane::Urgent)];

@@ -10,7 +10,7 @@ use std::rc::Rc;
 pub(super) struct SimEvent {
     /// Index of the member.
     pub(super) node: usize,
-    /// The process incarnation that the event targets, or `None` for whichever is running at the time.
+    /// The process incarnation that the event targets, or `None` for any incarnation.
     pub(super) life: Option<u32>,
     pub(super) kind: EventKind,
 }
@@ -130,7 +130,7 @@ pub(super) enum Payload {
     Close,
 }
 
-/// The dialer's state of a handshake.
+/// Dialer-side handshake state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Dial {
     /// The member listening at the dialled address, if any.
@@ -147,7 +147,7 @@ pub(super) struct Dial {
     /// Number of handshake flights delivered, out of three.
     pub(super) flights: u8,
     pub(super) attempt: u32,
-    /// Index of the dial's first fault decision.
+    /// Base RNG counter for this dial's loss and latency decisions.
     pub(super) count: u64,
 }
 

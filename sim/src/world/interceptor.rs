@@ -12,7 +12,7 @@ pub enum Message<'a> {
     Frame(Lane, &'a [u8]),
 }
 
-/// Observes everything that its member sends and receives, and can act independently. Every method may send through the [`AdversaryCtx`].
+/// A hook that observes all of a member's traffic and can also act on its own. Every method may send through the [`AdversaryCtx`].
 pub trait Interceptor: fmt::Debug + Send {
     /// Called when the member sends a message. Return `false` to drop it.
     fn on_send(&mut self, _ctx: &mut AdversaryCtx<'_>, _to: MemberId, _message: Message<'_>) -> bool {

@@ -169,7 +169,7 @@ pub struct World {
     /// The network between the members.
     pub net: Net,
     processes: Vec<Process>,
-    /// Only used for lookups, never iterated.
+    /// Member indices by id. Never iterated, so the order cannot affect a run.
     by_id: HashMap<MemberId, usize>,
     by_addr: HashMap<SocketAddr, usize>,
     /// The empty view from which members start. All views share its record store.
@@ -193,7 +193,7 @@ const CHECK_PERIOD: Duration = Duration::from_millis(50);
 const START_SPREAD: Duration = Duration::from_millis(200);
 
 impl World {
-    /// Creates a world with no running members. Every other member has the first member as seed 0.
+    /// Creates a world with no running members. The first member is the seed for all other members.
     pub fn new(setup: Setup) -> Self {
         let pki = Pki::new(&setup.spec, setup.crypto, CounterRng::new(setup.seed));
         Self::with_pki(Arc::new(pki), setup)
@@ -512,7 +512,7 @@ impl World {
         self.schedule.cpu_time(index)
     }
 
-    /// Returns the longest run of consecutive wake-ups in which a member only requested another immediate wake-up.
+    /// Returns the longest streak of wake-ups in which a member did nothing but request another immediate wake-up.
     pub fn idle_wakeups(&self, index: usize) -> u32 {
         self.processes[index].idle_wakeups.longest()
     }
@@ -528,7 +528,6 @@ impl World {
     }
 }
 
-/// A running digest of all member actions.
 #[derive(Clone, Copy, Debug, Default)]
 struct Digest(u64);
 

@@ -55,7 +55,7 @@ impl Process {
 #[derive(Debug, Default)]
 pub(super) struct WakeTimer {
     due: Option<Mono>,
-    /// The earliest wake-up in the queue.
+    /// Time of the earliest queued wake-up.
     queued: Option<Mono>,
 }
 

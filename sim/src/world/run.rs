@@ -17,7 +17,7 @@ use ifrit_core::{Action, Command, Event, Lane, MemberId, Mono, Notification, Ref
 use ifrit_node::Input;
 use std::rc::Rc;
 
-/// Duration of a turn after which the member has more work ready: roughly the cost of 64 signature checks.
+/// Minimum delay before a member with more pending work is woken again: roughly the cost of 64 signature checks.
 const TURN: Duration = Duration::from_micros(500);
 
 /// Event delivery.

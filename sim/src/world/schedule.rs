@@ -151,7 +151,7 @@ impl Schedule {
         let is_running = self.is_running(event.node);
         let Some(cpu) = &mut self.cpu else { return Admission::Handle(event) };
         match event.kind {
-            EventKind::CpuFree => cpu.forget_plan(),
+            EventKind::CpuFree => cpu.clear_plan(),
             // These events are external to the process.
             EventKind::AdversaryWake | EventKind::Effect(_) | EventKind::Stop | EventKind::Resume => {
                 return Admission::Handle(event);
@@ -189,7 +189,7 @@ impl Schedule {
         }
     }
 
-    /// Charges that member for the work done since the previous call, given its process's cumulative `total`.
+    /// Charges the current member for the increase in the cumulative work `total` of `node` since the previous call.
     pub(super) fn charge_total(&mut self, node: usize, total: u64) {
         if let Some(cpu) = &mut self.cpu {
             cpu.charge_total(node, total);

@@ -119,7 +119,7 @@ impl World {
         text
     }
 
-    /// Returns (time, observer, subject) for each time since `since` that a correct member reported another correct member down. Only members that are still running are included.
+    /// Returns (time, observer, subject) for each removal of a correct member by another correct member at or after `since`. Only members that are still running are included.
     pub fn removals(&self, since: Mono) -> Vec<(Mono, usize, usize)> {
         let correct: BTreeSet<_> = self.correct().into_iter().collect();
         let downs = self.observations_since(since).iter().filter_map(|seen| match &seen.notice {

@@ -108,7 +108,7 @@ fn every_planted_bug_is_caught() {
         broken.extend(caught_by(outcomes(&name)).map(|reason| format!("{name}: {reason}")));
     }
     assert!(broken.is_empty(), "failed without a planted bug: {broken:#?}");
-    assert_eq!(missed, [], "bugs were not caught");
+    assert_eq!(missed, [], "some bugs were not caught");
 }
 
 /// Checks that the sweep exercises every rule. The CI sweep uses the same seeds. If only a few seeds reach a mark, extend `scenario::generate`.
@@ -129,7 +129,7 @@ fn sweep_of_256_seeds_reaches_every_mark() {
             *seeds += u64::from(take_count(*mark) > 0);
         }
     }
-    // Members normally rebut before their quarantine ends, so reaching its expiry takes a script.
+    // Members normally rebut before their quarantine ends, so a script is needed to reach the expiry.
     assert_eq!(scripts::cycle(), Ok(()));
     for (mark, seeds) in Mark::ALL.iter().zip(&mut seeds) {
         *seeds += u64::from(take_count(*mark) > 0);
@@ -142,5 +142,5 @@ fn sweep_of_256_seeds_reaches_every_mark() {
     }
     assert_eq!(failed, Vec::<u64>::new(), "seeds failed without a planted bug");
     let never: Vec<_> = marks.iter().filter(|(seeds, _)| *seeds == 0).map(|(_, mark)| *mark).collect();
-    assert_eq!(never, [], "marks were not reached by any seed");
+    assert_eq!(never, [], "some marks were never reached");
 }

@@ -19,7 +19,6 @@ use ifrit_sim::{
     world::Crypto,
 };
 
-/// The scripts, each with the bug that it catches.
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::OlderList, "older_list", older_list),
     (Bug::AnySuccessor, "unauthorised_root", unauthorised_root),
@@ -79,7 +78,7 @@ fn rogue_ca(world: &World) -> Authority {
     own.successor(key(8), root.not_before, root.not_after, root.not_after).expect("validity period is valid")
 }
 
-/// R14: members ignore a revoked member's records, regardless of who forwards them.
+/// R14: members ignore a revoked member's records, regardless of which peer forwards them.
 fn revoked_records_ignored() -> Result<(), String> {
     let mut world = converged(12, 1);
     let note = world.note(2, 1, |_| {});

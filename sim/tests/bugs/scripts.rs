@@ -17,7 +17,6 @@ use std::sync::{Arc, Mutex};
 
 pub(crate) type Script = fn() -> Result<(), String>;
 
-/// The scripts, each with the bug that it catches.
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::Circle, "cycle", cycle),
     (Bug::NoHold, "cycle", cycle),
@@ -65,13 +64,14 @@ fn find_cycle(world: &World, observer: usize, rings: u8) -> Option<Cycle> {
     let far =
         |of: usize| (0..rings).all(|ring| (1..=3).all(|steps| before(ring, of, steps) != Some(observer)));
     let others: Vec<_> = (0..world.len()).filter(|node| *node != observer && far(*node)).collect();
-    // The accuser skips `over`, which directly precedes `accused`.
-    let over = |over: usize, accused: usize| {
-        let ring = (0..rings).find(|ring| before(*ring, accused, 1) == Some(over))?;
+    // The accuser skips `skipped`, which directly precedes `accused`.
+    let skipping = |skipped: usize, accused: usize| {
+        let ring = (0..rings).find(|ring| before(*ring, accused, 1) == Some(skipped))?;
         Some((ring, before(ring, accused, 2)?, accused))
     };
     let triple = |m: usize, a: usize, b: usize| {
-        let accusations = [(0, before(0, m, 1)?, m), over(m, a)?, over(m, b)?, over(b, a)?, over(a, b)?];
+        let accusations =
+            [(0, before(0, m, 1)?, m), skipping(m, a)?, skipping(m, b)?, skipping(b, a)?, skipping(a, b)?];
         let one_ring_each = accusations[1].0 != accusations[3].0 && accusations[2].0 != accusations[4].0;
         one_ring_each.then_some(Cycle { members: [m, a, b], accusations })
     };
@@ -82,7 +82,7 @@ fn find_cycle(world: &World, observer: usize, rings: u8) -> Option<Cycle> {
         .find_map(|(m, a, b)| triple(m, a, b))
 }
 
-/// R2, R6: two members are Down only because a third member was. When the third returns, the remaining accusations form a cycle. The two stay Down for a while, but not forever.
+/// R2, R6: two members are declared down through accusations that skip a third. When the third member returns, the remaining accusations form a cycle, and the two stay down only until their quarantine ends.
 pub(super) fn cycle() -> Result<(), String> {
     let try_seed = |seed| {
         let world = World::new(Setup::new(20, seed).rings(7));
@@ -137,7 +137,7 @@ fn two_accusers() -> Result<(), String> {
     check(kept == [closest], format!("expected {closest} to win over {farther}, but kept {kept:?}"))
 }
 
-/// R3: a member rebuts an accusation that skips a member it sees as merely accused, because the skipped member may already be Down in other views.
+/// R3: a member rebuts an accusation that skips a member it sees as merely accused, because the skipped member may already be down in other views.
 fn skips_accused_member() -> Result<(), String> {
     let mut world = converged(20, 1);
     let (near, far, sender) = (world.along(2, 3, -1), world.along(2, 3, -2), world.along(1, 3, 1));
@@ -151,7 +151,7 @@ fn skips_accused_member() -> Result<(), String> {
     check(world.sees(3, 3).map(|view| view.epoch) > epoch, "accused member did not rebut")
 }
 
-/// R3: an accusation that skips live, unaccused members needs no rebuttal and disables no ring.
+/// R3: an accusation that skips live, unaccused members needs no rebuttal and does not disable any ring.
 fn no_rebuttal_needed() -> Result<(), String> {
     let mut world = converged(20, 1);
     let (far, sender) = (world.along(2, 3, -3), world.along(1, 3, 1));
@@ -202,7 +202,7 @@ fn queued_rebuttal() -> Result<(), String> {
     check(!harness.has_reported_down(), "member went down although its rebuttal was queued")
 }
 
-/// R4: the first event after a pause is late, so timers must wait until the backlog has been processed.
+/// R4: after a pause, overdue timers must wait until the backlog has been processed.
 fn paused_observer() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
     harness.send_accusation((0, harness.before(0, 3, 1), 3));
@@ -494,7 +494,7 @@ fn two_notes() -> Result<(), String> {
     check(harness.sees(3).tags == notes[0].tags(), "first note was kept despite its higher hash")
 }
 
-/// Pushes nothing, so peers learn of updates only by comparing views.
+/// Pushes nothing, so peers learn of updates only through syncs.
 #[derive(Debug)]
 struct NeverPushes;
 
@@ -505,7 +505,7 @@ impl Interceptor for NeverPushes {
     }
 }
 
-/// R13: view comparisons that yield updates are not charged to the budget.
+/// R13: syncs that yield updates are not charged to the budget.
 fn productive_syncs() -> Result<(), String> {
     let mut world = converged(2, 1);
     world.corrupt(1, Box::new(NeverPushes));
@@ -533,7 +533,7 @@ fn different_key() -> Result<(), String> {
     )
 }
 
-/// R15: a member that receives a newer note with its own id and key continues at a higher epoch.
+/// R15: a member that receives a newer note with its own id and key moves to a higher epoch.
 fn foreign_note() -> Result<(), String> {
     let mut world = converged(12, 1);
     let (foreign, sender) = (world.note(3, 1, |note| note.tags = b"clone".to_vec()), world.along(0, 3, 1));

@@ -17,7 +17,7 @@ fn assert_finds(bug: Bug, seed: u64, without: Exclude) {
 }
 
 #[test]
-fn search_finds_race_when_ages_are_not_reset() {
+fn search_finds_race_when_accusation_ages_are_kept() {
     assert_finds(Bug::AgesStand, 1, Exclude { clocks: true, faults: true });
 }
 

@@ -22,7 +22,6 @@ use std::{
     time::Duration,
 };
 
-/// The scripts, each with the bug that it catches.
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::RenewalsShared, "per_peer_renewals", per_peer_renewals),
     (Bug::NoHeal, "down_without_links", down_without_links),
@@ -49,7 +48,7 @@ fn per_peer_renewals() -> Result<(), String> {
     check(report_down(&mut world, peers[1]), "member did not renew its note for a second peer")
 }
 
-/// A member that is down is dialled once its links have closed.
+/// A member that has been declared down is redialled once its links have closed.
 fn down_without_links() -> Result<(), String> {
     let mut world = converged(20, 1);
     world.crash(3);
@@ -78,7 +77,7 @@ impl Interceptor for PushCounter {
     }
 }
 
-/// R7: only the first accusation against a crashed member is pushed. The rest spread through view comparisons.
+/// R7: only the first accusation against a crashed member is pushed. The rest spread through syncs.
 fn further_rings() -> Result<(), String> {
     let mut world = World::converged(Setup::new(30, 1).rings(23));
     let counter = Arc::new(AtomicUsize::new(0));
@@ -88,7 +87,7 @@ fn further_rings() -> Result<(), String> {
     world.run_for(world.params().detection);
     let pushes = counter.load(Ordering::Relaxed);
     check(pushes > 0, "nothing was pushed")?;
-    check(pushes <= 20, format!("accusations against one member were pushed {heard} times to the same peer"))
+    check(pushes <= 20, format!("accusations against one member were pushed {pushes} times to the same peer"))
 }
 
 /// Announces new records, but never sends them.
@@ -101,7 +100,7 @@ impl Interceptor for StallingAnnouncer {
     }
 }
 
-/// R7: if a peer announces a record but does not send it, the record is requested from another peer long before the next view comparison.
+/// R7: if a peer announces a record but does not send it, the record is requested from another peer long before the next sync.
 fn announces_and_stalls() -> Result<(), String> {
     let mut world = converged(20, 2);
     for attacker in (1..20).step_by(2) {

@@ -90,8 +90,8 @@ impl Harness {
         self.world.run_for(ms(10));
     }
 
-    pub(crate) fn send_note(&mut self, owner: usize, send_note: &Note) {
-        self.send(&[Bundle::of(self.world.id(owner)).note(send_note)]);
+    pub(crate) fn send_note(&mut self, owner: usize, note: &Note) {
+        self.send(&[Bundle::of(self.world.id(owner)).note(note)]);
     }
 
     /// Signs an accusation (ring, accuser, accused) for the epoch in the observer's view.
@@ -115,7 +115,7 @@ impl Harness {
         self.world.sees(self.observer, subject).expect("subject is in the observer's view")
     }
 
-    /// Returns `true` if the observer has reported any member Down.
+    /// Returns `true` if the observer has reported any member as down.
     pub(crate) fn has_reported_down(&self) -> bool {
         let mut seen = self.world.observations().iter().filter(|seen| seen.observer == self.observer);
         seen.any(|seen| matches!(seen.notice, Notification::Down { .. }))

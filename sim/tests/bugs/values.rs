@@ -10,7 +10,6 @@ use ifrit_sim::{
     world::{AdversaryCtx, Interceptor, Message},
 };
 
-/// The scripts, each with the bug that it catches.
 pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::MixedValues, "tampering_relay", tampering_relay),
     (Bug::OldRunKept, "restart_clears_values", restart_clears_values),

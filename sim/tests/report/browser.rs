@@ -30,7 +30,6 @@ pub(crate) enum Scheme {
     Dark,
 }
 
-/// An installed browser.
 pub(crate) struct Browser(PathBuf);
 
 impl Browser {
@@ -64,7 +63,6 @@ impl Browser {
         output.stdout
     }
 
-    /// Takes a screenshot of the page.
     pub(crate) fn screenshot(&self, scheme: Scheme, page: &Path) -> Screenshot {
         self.screenshot_url(scheme, &file_url(page), &page.with_extension("png"))
     }
@@ -116,7 +114,6 @@ fn file_url(page: &Path) -> String {
     format!("file://{}", page.display())
 }
 
-/// A screenshot.
 pub(crate) struct Screenshot {
     pub(crate) width: u32,
     rgb: Vec<[u8; 3]>,

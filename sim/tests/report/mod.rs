@@ -206,7 +206,7 @@ fn partition_trace_is_accurate() {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn recorded_member_trace_renders_as_page() {
+fn recorded_member_trace_renders_as_html() {
     let spawn = crate::recorded::recorded::<{ usize::MAX }>;
     let mut world = World::bootstrap(Setup { spawn, ..Setup::new(8, 1) });
     world.run_for(Duration::from_secs(20));

@@ -9,7 +9,7 @@ use ifrit_sim::{
 };
 use std::time::Duration;
 
-/// Has each (ring, member) in `accusers` accuse `accused` at intervals of `every` for `span`.
+/// Sends an accusation against `accused` from each (ring, member) in `accusers`, repeating at intervals of `every` until `span` has elapsed.
 fn accuse_repeatedly(
     world: &mut World,
     accusers: &[(u8, usize)],
@@ -83,7 +83,7 @@ impl Interceptor for NoPushTo {
 }
 
 #[test]
-fn r7_accused_learns_of_unpushed_accusation_in_time() {
+fn r7_accused_is_notified_in_time_without_push() {
     let victim = 3;
     for seed in 1..=8 {
         let mut world = converged(12, 7, seed);
@@ -106,7 +106,7 @@ fn r7_accused_learns_of_unpushed_accusation_in_time() {
             .iter()
             .find(|seen| seen.observer == victim && of_me(&seen.notice));
         let notified = notified.map(|seen| seen.at.since(since));
-        // Neighbours request the victim's records after a quarter of the rebuttal timeout. The victim's own view comparisons could take longer than the timeout.
+        // Neighbours request the victim's records after a quarter of the rebuttal timeout. The victim's own syncs could take longer than the timeout.
         assert!(
             notified.is_some_and(|notified| notified <= timeout * 5 / 16),
             "seed {seed}: notified after {notified:?}, timeout is {timeout:?}"

@@ -26,7 +26,10 @@ fn await_detection(world: &mut World, gone: &[usize]) {
                 .count()
         })
         .collect();
-    assert!(detected.is_some(), "{gone:?} not down after {bound:?}; lagging observers for each: {states:?}");
+    assert!(
+        detected.is_some(),
+        "{gone:?} not down after {bound:?}; lagging observers per member: {states:?}"
+    );
 }
 
 /// Round trips take 600 ms, but pings time out after 150 ms and Δ assumes less than 300 ms.
@@ -135,13 +138,13 @@ fn r5_queued_dials_do_not_cause_accusations() {
 
 #[test]
 fn r5_dial_started_before_restart_does_not_cause_accusation() {
-    // With many members and few rings, hardly any member is dialled by its monitors, so they must dial.
+    // With many members and few rings, a member rarely dials its own monitors, so they must dial it.
     let mut world = converged(40, 5, 1);
     for turn in 0..20 {
         let gone = turn;
         world.crash(gone);
         await_detection(&mut world, &[gone]);
-        // Heal attempts dial the member periodically and retransmit the initial packet after 1, 2 and 4 s.
+        // Peers keep dialling the Down member, retransmitting the initial packet after 1, 2 and 4 s.
         world.run_for(s(3) + s(1) * turn as u32 / 6);
         let restarted = world.now();
         world.start(gone);
@@ -181,13 +184,13 @@ fn r7_push_reaches_all_members_without_digest_sync() {
             .collect();
         assert_eq!(accused.len(), others);
         let last = accused[others - 1].since(accused[0]);
-        // Twelve hops of at most 5 ms each. A member that relied on a view comparison would wait up to 400 ms.
+        // Twelve hops of at most 5 ms each. Waiting for a sync would take up to 400 ms.
         assert!(last.as_millis() <= 60, "last member was notified {last:?} after the first");
     }
 }
 
 #[test]
-fn r5_clock_skew_and_jumps_only_affect_ping_spacing() {
+fn r5_clock_skew_and_jumps_cause_no_removals() {
     let mut world = converged(30, 23, 3);
     for node in 0..30 {
         world.skew(node, node as i64 * 1013 - 9000);
@@ -231,7 +234,7 @@ fn r6_crashed_member_stays_down_as_network_grows() {
     let revived = world.observations_since(since).iter().any(
         |seen| matches!(seen.notice, ifrit_core::Notification::Up { member, .. } if member == world.id(5)),
     );
-    assert!(!revived, "crashed member was revived");
+    assert!(!revived);
 }
 
 #[test]
@@ -276,7 +279,7 @@ fn r4_resumed_observer_removes_no_members() {
     assert_eq!(wrong, [], "only the paused member may go down");
 }
 
-/// A late event after a pause must not count as another pause; otherwise the world's clock alone would stall the timers forever.
+/// A late event after a pause must not count as another pause, or the simulated clock alone would stall the timers forever.
 #[test]
 fn r4_member_wakes_on_time_after_pause() {
     let mut world = converged(12, 7, 1);
@@ -286,7 +289,7 @@ fn r4_member_wakes_on_time_after_pause() {
 }
 
 #[test]
-fn r4_paused_half_of_network_removes_no_members() {
+fn r4_mass_pause_causes_no_removals_by_paused_members() {
     let mut world = converged(20, 7, 8);
     let paused = world.now();
     for node in 0..10 {
@@ -295,7 +298,7 @@ fn r4_paused_half_of_network_removes_no_members() {
     world.run_for(s(11));
     world.converge_within(s(60));
     let wrong: Vec<_> = world.removals(paused).into_iter().filter(|(_, by, _)| *by < 10).collect();
-    assert_eq!(wrong, [], "paused members should not report any member down");
+    assert_eq!(wrong, []);
 }
 
 #[test]

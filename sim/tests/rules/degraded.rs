@@ -1,4 +1,4 @@
-//! R8: a member with poor connectivity reports itself as degraded. No other member can force it to.
+//! R8: a member with poor connectivity reports itself as degraded. Other members cannot force it into that state.
 
 use super::{converged, s};
 use ifrit_core::{MemberId, Mono, Notification, view::State};
@@ -36,7 +36,7 @@ fn degraded(world: &World, since: Mono) -> Vec<usize> {
     world.observations_since(since).iter().filter(own).map(|seen| seen.observer).collect()
 }
 
-/// Returns the removals of healthy members by healthy members.
+/// Returns the removals in which both observer and subject are healthy.
 fn healthy_removals(world: &World, since: Mono, unhealthy: &[usize]) -> Vec<(Mono, usize, usize)> {
     let healthy = |node: &usize| !unhealthy.contains(node);
     world.removals(since).into_iter().filter(|(_, by, of)| healthy(by) && healthy(of)).collect()
@@ -67,7 +67,7 @@ fn r8_lossy_member_degrades_and_recovers_once() {
 }
 
 #[test]
-fn r8_flapping_is_damped_and_ends_within_a_minute() {
+fn r8_flapping_is_damped_and_recovers_within_a_minute() {
     for (members, is_one_way) in
         [3, 4, 5, 9, 24].into_iter().flat_map(|members| [(members, false), (members, true)])
     {
@@ -272,7 +272,7 @@ fn r8_degraded_member_syncs_without_accusing_during_probation() {
 }
 
 #[test]
-fn r8_crash_while_degraded_stays_out_until_lease_expires() {
+fn r8_crashed_degraded_member_stays_degraded_until_lease_expires() {
     let mut setup = ifrit_sim::Setup::new(12, 12).rings(9);
     setup.spec.lease = Some(s(300));
     let mut world = World::converged(setup);

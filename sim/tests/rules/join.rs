@@ -27,7 +27,7 @@ fn r16_hundred_members_join_through_one_seed() {
     );
 }
 
-/// Returns a world in which a hundred members have joined concurrently through one seed.
+/// Returns a world in which 100 members have joined concurrently through one seed.
 fn booted() -> World {
     let mut world = World::bootstrap(Setup::new(100, 1));
     world.run_for(s(1) / 5);
@@ -47,10 +47,10 @@ fn r16_bootstrap_load_is_spread_across_members() {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r13_member_receiving_records_defers_walks() {
+fn r13_syncs_are_deferred_while_records_arrive() {
     let world = booted();
-    let walks = (0..100).map(|node| world.member(node).counters().syncs).sum::<u64>() / 100;
-    assert!(walks < 10, "{walks} walks per member (17 if every mismatch triggered one)");
+    let syncs = (0..100).map(|node| world.member(node).counters().syncs).sum::<u64>() / 100;
+    assert!(syncs < 10, "{syncs} syncs per member (17 if every mismatch triggered one)");
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn r16_successors_in_partial_view_are_not_dialled() {
     let count = |of: &dyn Fn(usize) -> usize| (0..100).map(of).sum::<usize>();
     let links = count(&|node| world.linked(node).len());
     let needed = count(&|node| world.member(node).view().neighbours().count());
-    // The surplus consists of links to contacts, and links from members whose views grew too slowly for them to wait.
+    // The surplus consists of links to contacts, and of links dialled early by members whose views grew slowly.
     assert!(links < needed * 5 / 4, "{links} links, {needed} needed (4662 and 3198 without waiting)");
 }
 
@@ -105,7 +105,7 @@ fn r16_two_hundred_members_run_a_minute_without_removals() {
 }
 
 #[test]
-fn r16_lone_member_is_joined() {
+fn r16_lone_member_counts_as_joined() {
     for rings in [1, 3, 23] {
         let world = converged(1, rings, 1);
         assert!(world.member(0).view().joined());
@@ -195,7 +195,7 @@ fn r16_request_flood_does_not_delay_newcomer_for_long() {
         world.start(40);
         let joins = |world: &World| world.member(40).view().joined();
         assert!(world.run_until_condition(s(2), joins).is_some(), "seed {seed}");
-        // The members that the contacts redirected to have sent their records, so the remaining difference is small, and small differences are always served.
+        // The redirect targets have already sent their records, so the remaining difference is small enough to be served despite the flood.
         let is_confirmed = |world: &World| !world.member(40).view().unconfirmed();
         unconfirmed += usize::from(!is_confirmed(&world));
         assert!(world.run_until_condition(s(2), is_confirmed).is_some(), "seed {seed}");
@@ -204,7 +204,7 @@ fn r16_request_flood_does_not_delay_newcomer_for_long() {
     assert!(unconfirmed > 0, "contacts should have been overloaded");
 }
 
-/// Sends a redirect to the given members on the given lane during every view comparison.
+/// Sends a redirect to the given members on the given lane during every sync.
 #[derive(Debug)]
 struct Redirector(Lane, Vec<MemberId>);
 
@@ -220,7 +220,7 @@ impl Interceptor for Redirector {
 }
 
 #[test]
-fn r16_redirect_to_other_contacts_does_not_discount_them() {
+fn r16_known_contacts_count_even_if_named_in_redirect() {
     for seed in 1..=3 {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, seed).rings(7) });
         let (attacker, newcomer, others) = (1, 8, [2, 3]);
@@ -300,7 +300,7 @@ fn r16_majority_of_small_network_confirms_join() {
 }
 
 #[test]
-fn r16_lone_restart_reports_no_remembered_member_live() {
+fn r16_remembered_members_are_not_live_after_lone_restart() {
     let mut world = converged(4, 7, 1);
     world.run_for(s(10));
     for member in 0..4 {
@@ -361,7 +361,7 @@ fn r16_member_with_dead_contacts_joins_via_inbound_links() {
         let disk = PersistedState { records: Vec::new(), ..world.disk(member) };
         world.restart_with_disk(member, disk);
         let joined = world.run_until_condition(s(120), |world| world.member(member).view().joined());
-        assert!(joined.is_some(), "seed {seed}: member should join via inbound links");
+        assert!(joined.is_some(), "seed {seed}");
         assert!(world.member(member).view().unconfirmed(), "seed {seed}: inbound peers may be Byzantine");
         world.run_for(s(10));
         assert!(world.has_converged(), "seed {seed}: {}", world.explain());
@@ -392,7 +392,7 @@ fn r16_join_does_not_wait_for_dial_timeout_of_dead_contacts() {
 }
 
 #[test]
-fn r16_members_named_in_walk_are_not_dialled_as_contacts() {
+fn r16_members_named_in_sync_are_not_dialled_as_contacts() {
     let dials = |lane| {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, 1).rings(7) });
         let (newcomer, named) = (8, [4, 5]);
@@ -408,7 +408,7 @@ fn r16_members_named_in_walk_are_not_dialled_as_contacts() {
     assert_eq!(dials(Lane::Sync), [0, 0]);
 }
 
-/// Drops everything from the given member, which is therefore never announced.
+/// Drops all messages from the given member, so that it is never announced to other peers.
 #[derive(Debug)]
 struct DropFrom(MemberId);
 
@@ -436,14 +436,17 @@ fn r16_newcomer_joins_via_learnt_members_if_seed_crashes() {
         world.run_for(s(1) / 20);
         world.crash(only);
         let joined = world.run_until_condition(s(120), |world| world.member(newcomer).view().joined());
-        assert!(joined.is_some(), "seed {seed}: newcomer should join via the members it learnt of");
-        assert!(world.member(newcomer).view().unconfirmed(), "seed {seed}: those members may be Byzantine");
+        assert!(joined.is_some(), "seed {seed}");
+        assert!(
+            world.member(newcomer).view().unconfirmed(),
+            "seed {seed}: the learnt members may be Byzantine"
+        );
         world.run_for(s(20));
         assert_eq!(world.live_view(newcomer).len(), 8, "seed {seed}: {}", world.explain());
     }
 }
 
-/// Takes part in view comparisons, but sends only its own records rather than those it announced.
+/// Takes part in syncs, but withholds all announced records except its own.
 #[derive(Debug)]
 struct Withholder;
 
@@ -538,7 +541,7 @@ fn r16_false_reports_neither_revive_nor_hide_members() {
     }
 }
 
-/// A contact whose report never arrives, as if it were still joining or had exhausted its quota.
+/// A contact whose report of Down members never arrives, as if it were still joining or had exhausted its quota.
 #[derive(Debug)]
 struct NoReport;
 
@@ -567,11 +570,11 @@ fn r16_false_reports_are_harmless_if_correct_contact_is_silent() {
     world.converge_within(s(60));
 }
 
-/// A correct contact that is too busy to compare views, so that the newcomer closes its link.
+/// A correct contact that is too busy to sync, which makes the newcomer close the link.
 #[derive(Debug)]
-struct NoComparison;
+struct NoSync;
 
-impl Interceptor for NoComparison {
+impl Interceptor for NoSync {
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
         !matches!(message, Message::Frame(_, [FRAME_WALK_TELL, ..]))
     }
@@ -590,7 +593,7 @@ fn r16_false_reports_are_harmless_if_correct_contact_is_slow() {
         if is_slow {
             world.pause(attackers, s(1));
         } else {
-            world.corrupt(attackers, Box::new(NoComparison));
+            world.corrupt(attackers, Box::new(NoSync));
         }
         world.set_seeds(all, (0..=attackers).collect());
         world.start(all);
@@ -641,7 +644,7 @@ fn r16_announcement_bursts_delay_join_by_at_most_four_delta() {
     }
 }
 
-/// A contact that ignores requests for its report until the given time, as if it were still joining.
+/// A contact that withholds its report of Down members until the given time, as if it were still joining.
 #[derive(Debug)]
 struct LateReport(Mono);
 

@@ -10,7 +10,7 @@ use ifrit_sim::{
 };
 
 fn start_attack(world: &mut World, name: &str, attackers: &[usize]) {
-    // A lower rate speeds up the test. The strategy tests use the full rate.
+    // A lower attack rate speeds up the test. The strategy tests use the full rate.
     let params = strategy(name).unwrap().params;
     let slow = params.iter().any(|(key, ..)| *key == "every").then_some("every = \"1s\"");
     let params = toml::from_str(slow.unwrap_or_default()).unwrap();
@@ -42,7 +42,7 @@ fn r1_chain_accuser_removes_no_members() {
     }
 }
 
-/// Finds members a and b that each directly precede the other on some ring, and a successor v of a. Returns (a, b, v, rings of a→b, b→a, a→v).
+/// Finds members `a` and `b` that each directly precede the other on some ring, and a successor `v` of `a`. Also returns the rings for a→b, b→a and a→v.
 fn mutual_pair(world: &World, rings: u8) -> Option<(usize, usize, usize, [u8; 3])> {
     let all = || (0..rings).flat_map(|ring| (0..world.len()).map(move |node| (ring, node)));
     all().find_map(|(q, a)| {
@@ -99,11 +99,11 @@ fn r2_mutual_accusers_remove_no_members() {
         assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "seed {seed}:\n{}", world.explain());
         done += 1;
     }
-    assert!(done >= 2, "too few networks with such a pair: {done}");
+    assert!(done >= 2, "too few networks with a mutual pair: {done}");
 }
 
 #[test]
-fn r10_forged_copies_racing_rebuttal_remove_no_members() {
+fn r10_forged_copies_of_rebuttal_cause_no_removals() {
     let mut caught = 0;
     for seed in 1..=4 {
         let mut world = converged(12, 7, seed);

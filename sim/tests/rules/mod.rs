@@ -20,12 +20,10 @@ mod withheld;
 use ifrit_sim::{Setup, World};
 use std::time::Duration;
 
-/// Shorthand for `Duration::from_secs`.
 fn s(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Returns a converged network with the given number of members and rings.
 fn converged(members: usize, rings: u8, seed: u64) -> World {
     World::converged(Setup::new(members, seed).rings(rings))
 }

@@ -13,7 +13,7 @@ fn r15_restart_advances_epoch_and_needs_no_seed() {
     world.run_for(s(5));
     world.crash(3);
     world.run_for(s(10));
-    world.crash(0); // its only seed
+    world.crash(0); // member 3's only seed
     world.run_for(s(10));
     world.restart(3);
     world.converge_within(s(30));
@@ -103,7 +103,7 @@ fn r12_equivocation_resolves_to_lower_hash() {
     assert!(reports > 0, "equivocation should be reported at least once");
 }
 
-/// Asserts that member 3, having received a foreign note with its own id, moves past `epoch` and reports the conflict.
+/// Asserts that member 3 advances past `epoch` and reports the conflict after receiving a note with its id that it did not sign.
 fn assert_supersedes(world: &mut World, epoch: u64) {
     let jumped = |world: &World| {
         let above = |node: &usize| world.sees(*node, 3).is_some_and(|view| view.epoch > epoch);
@@ -136,14 +136,14 @@ fn r15_clone_with_same_epoch_is_superseded() {
 }
 
 #[test]
-fn r9_clock_jump_is_verified_and_expires_nothing() {
+fn r9_clock_jump_is_detected_and_causes_no_expiry() {
     let mut world = converged(10, 7, 1);
     world.run_for(s(5));
     let before = world.sees(3, 3).unwrap().epoch;
     world.skew(3, 48 * 3600 * 1000);
     world.run_for(s(10));
     assert_eq!(clock_warnings(&world), [3], "neighbours should outvote the wrong clock");
-    assert_eq!(world.sees(3, 3).unwrap().epoch, before, "no note should be dated with the wrong clock");
+    assert_eq!(world.sees(3, 3).unwrap().epoch, before, "no note should be timestamped with the wrong clock");
     assert!(world.has_converged(), "nothing should have expired:\n{}", world.explain());
     world.skew(3, 0);
     let renewed = |world: &World| world.sees(3, 3).unwrap().epoch > before;

@@ -91,7 +91,7 @@ fn r6_isolated_member_readmits_many_peers_quickly() {
     world.converge_within(HEAL);
 }
 
-/// Accusations against unreachable members are neither sent on dead links nor resent on each link that heals. Each of the five isolated members still accuses 95 others and sends those accusations to the other four, which takes 3.3 MB. Without this rule it takes 11 MB.
+/// Accusations against unreachable members are neither sent on dead links nor resent on every link that recovers. Each of the five isolated members still accuses 95 members and sends those accusations to its four peers, for 3.3 MB instead of 11 MB.
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn r7_partitioned_rack_sends_little_traffic() {
@@ -123,7 +123,7 @@ fn one_way_partition_heals() {
     world.converge_within(s(20));
 }
 
-/// Drops all incoming records, including rebuttals, so members that were once unreachable stay Down in its view.
+/// Drops all incoming records, including rebuttals, so that Down members stay Down in this member's view.
 #[derive(Debug)]
 struct DropRecords;
 

@@ -16,7 +16,7 @@ fn world_with_patience(members: usize, patience: Duration, seed: u64) -> World {
     World::converged(setup)
 }
 
-/// Returns the number of removals when an attacker accuses a member just as it pauses. This is the worst case, since its monitors would accuse it later.
+/// Returns the number of removals when an attacker accuses a member just as it pauses. This is the worst case, since correct monitors would accuse it only later.
 fn removals(patience: Duration, pause: Duration, seed: u64) -> usize {
     let (mut world, victim) = (world_with_patience(30, patience, seed), 3);
     let attacker = world.along(0, victim, -1);
@@ -53,7 +53,7 @@ fn r4_crash_is_detected_soon_after_patience() {
     }
 }
 
-/// During the change, an attacker accuses a member that pauses for the shorter of the two patience values.
+/// While the change propagates, an attacker accuses a member that pauses for the shorter of the old and new patience.
 #[test]
 fn r14_patience_change_propagates_quickly_without_removals() {
     for (before, after) in [(2_000, 500), (500, 5_000)] {
@@ -73,9 +73,9 @@ fn r14_patience_change_propagates_quickly_without_removals() {
         let others = |world: &World| (0..30).all(|node| [victim, 9].contains(&node) || knows(world, node));
         let took = world.run_until_condition(s(5), others).unwrap();
         assert!(took <= world.params().delta, "{took:?}");
-        world.start(9); // Knows only the previous root.
+        world.start(9); // Member 9 knows only the previous root.
         world.run_for(s(30));
-        world.restart(11); // Loads the new root from disk.
+        world.restart(11); // Member 11 loads the new root from disk.
         assert!(knows(&world, 11) && (0..30).all(|node| knows(&world, node)));
         world.run_for(s(30));
         assert_eq!(world.removals(start), [], "{before} to {after} ms");
@@ -112,7 +112,7 @@ fn r5_maximum_backoff_delays_detection_by_one_patience() {
 }
 
 #[test]
-fn r5_pause_of_half_the_members_causes_few_accusations() {
+fn r5_mass_pause_causes_few_accusations() {
     let mut world = world_with_patience(60, s(2), 1);
     world.run_for(s(12));
     for member in 0..30 {

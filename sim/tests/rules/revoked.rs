@@ -175,7 +175,7 @@ fn r14_revocation_reaches_offline_and_partitioned_members() {
         .filter(|message| message.frame && message.from != 2 && message.to == 9);
     let first =
         frames.map(|message| message.bytes[0]).find(|tag| [FRAME_HOLDS, FRAME_WALK_ASK].contains(tag));
-    assert_eq!(first, Some(FRAME_HOLDS), "greeting should announce the list before any walk");
+    assert_eq!(first, Some(FRAME_HOLDS), "greeting should announce the list before any sync");
     assert!(world.run_until_condition(s(60), |world| is_revoked(world, 2)).is_some(), "{}", world.explain());
 }
 
@@ -204,7 +204,7 @@ impl Interceptor for ListFilter {
 }
 
 #[test]
-fn r14_revocation_spreads_by_walk_if_missing_from_greeting() {
+fn r14_revocation_spreads_by_sync_if_missing_from_greeting() {
     let mut world = converged(12, 7, 10);
     world.mark_byzantine(2);
     world.partition(&[vec![9]], false);

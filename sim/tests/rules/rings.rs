@@ -57,14 +57,14 @@ fn r3_flapping_attacker_regains_its_ring_only_once() {
     assert_eq!(world.removals(Mono(0)), []);
 }
 
-/// Placement of attackers around a victim. On two rings, an attacker directly precedes the victim. On a third, two attackers precede it. On a fourth, an attacker precedes the victim's correct predecessor, which another attacker can accuse.
+/// Placement of attackers around a victim. On two rings, an attacker directly precedes the victim. On a third ring, two attackers precede it. On a fourth ring, an attacker precedes the victim's correct predecessor, which another attacker can accuse.
 struct Placement {
     victim: usize,
     direct: [(u8, usize); 2],
-    /// The ring, the attacker directly before the victim, and the attacker before that.
+    /// The ring, the attacker directly preceding the victim, and the attacker preceding that one.
     pair: (u8, usize, usize),
-    /// The ring, the correct member directly before the victim, and the attacker before that. `accuser` accuses the correct member.
-    over: (u8, usize, usize),
+    /// The ring, the victim's correct predecessor, and the attacker that skips it. `accuser` accuses that predecessor.
+    skip: (u8, usize, usize),
     accuser: (u8, usize),
 }
 
@@ -82,18 +82,24 @@ impl Placement {
             (0..world.len()).flat_map(|victim| ring_sets.iter().map(move |four| (victim, *four)));
         let placement = |(victim, [a, b, r, q]): (usize, [u8; 4])| {
             let (near, correct) = (before(r, victim), before(q, victim));
-            let (far, over) = (before(r, near), before(q, correct));
+            let (far, skipper) = (before(r, near), before(q, correct));
             let direct = [(a, before(a, victim)), (b, before(b, victim))];
-            let attackers = [direct[0].1, direct[1].1, near, far, over];
+            let attackers = [direct[0].1, direct[1].1, near, far, skipper];
             let accuser = all()
                 .map(|ring| (ring, before(ring, correct)))
                 .find(|(_, attacker)| attackers.contains(attacker))?;
             let against = all().filter(|ring| attackers.contains(&before(*ring, victim))).count();
             let are_linked =
-                [far, over, accuser.1].iter().all(|attacker| world.linked(*attacker).contains(&victim));
+                [far, skipper, accuser.1].iter().all(|attacker| world.linked(*attacker).contains(&victim));
             let fits =
                 against <= t && are_linked && !attackers.contains(&correct) && !attackers.contains(&victim);
-            fits.then_some(Self { victim, direct, pair: (r, near, far), over: (q, correct, over), accuser })
+            fits.then_some(Self {
+                victim,
+                direct,
+                pair: (r, near, far),
+                skip: (q, correct, skipper),
+                accuser,
+            })
         };
         candidates.into_iter().find_map(placement)
     }
@@ -104,20 +110,21 @@ fn r3_rebuttals_stop_when_no_more_rings_can_be_disabled() {
     let (rings, t) = (7, 3);
     let mut world = converged(30, rings, 1);
     let placement = Placement::find(&world, rings, t).unwrap();
-    let Placement { victim, direct, pair: (ring, near, far), over: (q, correct, over), accuser } = placement;
+    let Placement { victim, direct, pair: (ring, near, far), skip: (q, correct, skipper), accuser } =
+        placement;
     world.corrupt(near, Box::new(Puppet));
     for (ring, attacker) in direct {
         world.accuse_to_all(attacker, victim, ring);
         world.run_for(s(1));
     }
-    // The victim receives this accusation before its rebuttal.
+    // The victim receives this accusation before its predecessor can rebut it.
     let accusation = world.accuse(accuser.1, correct, accuser.0);
     world.send_records(accuser.1, victim, &[Bundle::of(world.id(correct)).accusation(&accusation)]);
     world.run_for(s(1) / 50);
     world.accuse_to_all(accuser.1, correct, accuser.0);
     for _ in 0..2 {
         world.run_for(s(1) / 20);
-        world.accuse_to_all(over, victim, q);
+        world.accuse_to_all(skipper, victim, q);
         world.run_for(s(1) / 2);
     }
     assert_eq!(world.own_mask(victim).unwrap().count(), 4, "t rings should be disabled");

@@ -23,7 +23,7 @@ fn truncate_to_secs(at: Wall) -> Wall {
     Wall(at.0 / 1000 * 1000)
 }
 
-/// Returns the list with which a CA announces that its root succeeds the previous root.
+/// Returns the revocation list that announces the CA's new root.
 pub(super) fn succession_list(authority: &Authority, sequence: u64) -> Revocations {
     let root = authority.root();
     let fields = RevocationFields { sequence, entries: Vec::new(), succession: root.bundle() };
@@ -132,14 +132,14 @@ fn r14_new_root_overrides_configuration_after_restart() {
     assert!(trusts(&world, 1, &next), "new root should be loaded from disk");
     let expected = Notification::RootRotated { until: next.root().former().unwrap().until };
     assert!(world.observations().iter().any(|seen| seen.observer == 1 && seen.notice == expected));
-    // This member was offline when the new root was announced.
+    // Member 7 was offline when the new root was announced.
     world.start(7);
     world.run_for(s(30));
     assert!(trusts(&world, 7, &next), "{}", world.explain());
     assert!((0..12).all(|node| world.live_view(node).len() == 12), "{}", world.explain());
 }
 
-/// Returns a CA with the same name and network that the current root did not sign. Its previous root is either its own, or the genuine one with a mismatched cross certificate.
+/// Returns a CA with the same name and network id whose root is not signed by the genuine root.
 fn rogue_ca(world: &World) -> Authority {
     let rogue_key = P256Signer::from_scalar(&[9; 32]).unwrap();
     let params = world.pki().params();
@@ -214,7 +214,7 @@ fn r14_lists_from_previous_root_are_ignored_without_blame() {
 }
 
 #[test]
-fn r14_new_root_certificate_is_accepted_despite_earlier_start() {
+fn r14_backdated_certificate_from_new_root_is_accepted() {
     let mut world = converged(12, 7, 7);
     let next = world.pki().succeed(after(&world, s(6000)));
     submit(&mut world, 0, &succession_list(&next, 5)).unwrap();
@@ -233,7 +233,7 @@ fn r14_new_root_determines_end_of_overlap() {
     let mut world = converged(12, 7, 8);
     let until = truncate_to_secs(after(&world, s(600)));
     let (next, misled) = (world.pki().succeed(until), world.pki().succeed(after(&world, s(9000))));
-    assert_eq!(next.root().der(), misled.root().der(), "holder of the old key can claim a different end");
+    assert_eq!(next.root().der(), misled.root().der(), "roots should differ only in the end of the overlap");
     world.command(4, Command::SetRoot(misled.root().bundle())).unwrap();
     renew(&mut world, 4, &next).unwrap();
     submit(&mut world, 0, &succession_list(&next, 5)).unwrap();

@@ -8,7 +8,7 @@ use ifrit_sim::{
 };
 
 #[test]
-fn r7_further_accusations_need_few_comparisons_to_spread() {
+fn r7_additional_accusations_spread_with_few_syncs() {
     let mut world = converged(200, 19, 1);
     let syncs = |world: &World| (1..200).map(|node| world.member(node).counters().syncs).sum::<u64>();
     let before = syncs(&world);
@@ -19,7 +19,7 @@ fn r7_further_accusations_need_few_comparisons_to_spread() {
 }
 
 #[test]
-fn r7_accusation_is_pushed_without_widely_known_notes() {
+fn r7_accusation_push_omits_widely_known_notes() {
     let mut world = converged(60, 19, 1);
     for ring in 0..19 {
         world.accuse_to_all(0, world.along(ring, 0, 1), ring);
@@ -53,7 +53,7 @@ fn r7_pushes_of_non_rebuttal_notes_are_limited() {
 }
 
 #[test]
-fn r13_member_without_disk_joins_despite_exhausted_reserves() {
+fn r13_wiped_member_joins_despite_exhausted_reserves() {
     for seed in 1..=4 {
         join_without_reserves(seed);
     }

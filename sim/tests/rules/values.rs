@@ -64,12 +64,12 @@ fn r22_newcomer_receives_all_values() {
     }
     world.start(40);
     let all = |world: &World| (0..40).all(|node| !world.values(40, node).is_empty());
-    let took = world.run_until_condition(s(10), all).expect("newcomer syncs with a neighbour");
+    let took = world.run_until_condition(s(10), all).expect("newcomer should receive all values");
     println!("newcomer received the values of 40 members after {took:?}");
     let knows = |world: &World| world.member(40).view().has_all_values();
     assert!(
         world.run_until_condition(s(30), knows).is_some() && all(&world),
-        "newcomer should report having all values"
+        "newcomer should report that it has all values"
     );
     world.publish(40, "name", Some(b"new"));
     spread(&mut world, 40, s(3));
@@ -140,7 +140,7 @@ fn r24_values_are_evicted_with_their_owner() {
     assert!((0..8).filter(|node| *node != 3).all(|node| world.values(node, 3).is_empty()));
 }
 
-/// Signs a stream of value sets, with two per sequence number if `equivocates`. Sends them to all peers and relays nothing.
+/// Signs a stream of value sets, two per sequence number if `equivocates` is set. Announces them to all peers and relays no other values.
 #[derive(Debug)]
 struct Publisher {
     every: Duration,
@@ -217,12 +217,12 @@ fn r21_traffic_from_value_churn_stays_within_bound() {
     world.run_for(s(span));
     let count = attackers.len() as u64;
     let sets = VALUES_RATE * span + count * (VALUES_BURST + VALUES_MAX as u64 + VALUES_CHANGE as u64);
-    let walks = VALUES_WALK_RATE * span + VALUES_BURST + VALUES_WALK_BURST * members as u64;
+    let syncs = VALUES_WALK_RATE * span + VALUES_BURST + VALUES_WALK_BURST * members as u64;
     // Each attacker announces five sets per second to its neighbours, at 36 bytes each.
     let announced = count * span * 5 * 36;
     let max_received = world.correct().into_iter().map(|node| received(&world, node)).max().unwrap();
-    println!("each member received up to {max_received} bytes; the bound is {sets} + {walks} + {announced}");
-    assert!(max_received < sets + walks + announced);
+    println!("each member received up to {max_received} bytes; the bound is {sets} + {syncs} + {announced}");
+    assert!(max_received < sets + syncs + announced);
     world.publish(7, "a", Some(b"2"));
     spread(&mut world, 7, s(15));
 }
@@ -251,7 +251,7 @@ fn r22_value_flood_delays_neither_detection_nor_rebuttal() {
     assert_eq!(world.removals(since), []);
 }
 
-/// Replays every set it has received to a newcomer, in order, except for the latest.
+/// Replays all received value sets except the latest to a newcomer, in order.
 #[derive(Debug)]
 struct Replayer {
     newcomer: MemberId,
@@ -315,7 +315,7 @@ impl Interceptor for Replayer {
 
 #[test]
 #[ignore = "slow; run by .ci/run"]
-fn r22_replayed_values_do_not_block_newcomer_from_latest() {
+fn r22_newcomer_receives_latest_values_despite_replay() {
     let mut slowest = Duration::ZERO;
     for seed in 1..=6 {
         let setup = Setup { newcomers: 1, ..Setup::new(40, seed).rings(9) };
@@ -340,7 +340,7 @@ fn r22_replayed_values_do_not_block_newcomer_from_latest() {
         };
         let took = world.run_until_condition(s(600), has_new);
         println!("seed {seed}: newcomer received the latest values after {took:?}");
-        slowest = slowest.max(took.expect("latest values arrive"));
+        slowest = slowest.max(took.expect("newcomer should receive the latest values"));
     }
     assert!(slowest <= s(10), "{slowest:?}");
 }

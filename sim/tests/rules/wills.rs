@@ -1,4 +1,4 @@
-//! R25: when a process terminates, all other members immediately learn of it and of the cause.
+//! R25: when a process terminates, all other members are notified immediately, along with the cause.
 
 use super::{converged, s};
 use ifrit_core::{
@@ -51,7 +51,7 @@ fn r25_stolen_will_is_rebutted_immediately() {
         world.run_for(s(5));
         let (stolen, later) = (world.will(3, Cause::Exit(1)), world.will(3, Cause::Exit(101)));
         let (before, since) = (world.sees(3, 3).unwrap().epoch, world.now());
-        // The attacker does not pick members that have a link to the victim.
+        // The attacker picks the recipients regardless of whether they have a link to the victim.
         publish(&mut world, &[10, 11, 12, 13], &stolen);
         let is_back = |world: &World| {
             let sees_live = |node: &usize| {

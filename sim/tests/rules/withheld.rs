@@ -83,7 +83,6 @@ impl Interceptor for Silent {
     }
 }
 
-/// Never rebuts an accusation.
 #[derive(Debug)]
 struct NeverRebuts;
 
@@ -95,7 +94,7 @@ impl Interceptor for NeverRebuts {
     }
 }
 
-/// A chain of three Byzantine members, where each accusation skips the previous member and the accusation against the victim skips the last. The victim's timers lag behind those of all other members.
+/// A chain of accusations among three Byzantine members and a victim, each of which skips the previously accused member. The victim's timers lag behind those of all other members.
 struct Chain {
     /// The accusations, as (ring, accuser, accused).
     links: [(u8, usize, usize); 3],
@@ -142,7 +141,7 @@ impl Chain {
 }
 
 #[test]
-fn r3_member_rebuts_when_skipped_member_is_down_elsewhere_first() {
+fn r3_victim_rebuts_if_peers_see_skipped_member_down_first() {
     let (members, crashed) = (70, 18);
     let mut world = converged(members, 23, 1);
     let delta = world.params().delta;
@@ -165,7 +164,7 @@ fn r3_member_rebuts_when_skipped_member_is_down_elsewhere_first() {
         (world.now(), others.iter().copied().filter(|node| *node != victim).collect());
     chain.send_link(&mut world, 0, &others);
     world.run_for(delta * 9 / 5);
-    // A sign of life from a Down member stops the victim's timers, and a closer accuser restarts them.
+    // A pong from a Down member stops the victim's timers, and an accusation from a closer accuser restarts them.
     let pong: Vec<u8> = [DATAGRAM_PONG].into_iter().chain([0; 25]).collect();
     world.inject_datagram(chain.silent, victim, &pong);
     world.run_for(Duration::from_millis(10));

@@ -127,7 +127,7 @@ fn every_scenario_round_trips_through_toml() {
         let name = file.file_stem().unwrap().to_str().unwrap();
         assert!(scenario.name == name, "file {name} has mismatched name {}", scenario.name);
         let text = std::fs::read_to_string(&file).unwrap();
-        assert!(text.starts_with("# "), "{name} should start with a descriptive comment");
+        assert!(text.starts_with("# "), "{name} should start with a comment");
     }
 }
 

@@ -35,7 +35,7 @@ fn crash_converges_when_last_member_detects_it() {
 }
 
 #[test]
-fn crash_just_before_end_passes_with_null_convergence() {
+fn crash_just_before_end_passes_without_converging() {
     let at = "[[at]]\nt = \"5s\"\ndo = { crash = { count = 1 } }";
     let crash = outcome(&format!("members = 8\nuntil = \"5500ms\"\n{at}"), 1);
     assert_eq!((crash.converged_at_s, crash.detection.all_s), (None, None));
@@ -48,7 +48,7 @@ fn crash_just_before_end_passes_with_null_convergence() {
 }
 
 #[test]
-fn detected_by_all_requires_timely_detection_by_everyone() {
+fn detected_by_all_enforces_its_deadline() {
     let missed = |until: &str, limit: &str| {
         let at = "[[at]]\nt = \"5s\"\ndo = { crash = { count = 1 } }";
         let expect = format!("[expect]\ndetected_by_all = \"{limit}\"");
@@ -137,7 +137,7 @@ fn every_scenario_passes_with_few_members() {
         let scenario = Scenario::read(&file, None).unwrap_or_else(|error| panic!("{error}"));
         let is_full_stack = scenario.stack == ifrit_sim::world::Stack::Node;
         let small = Scenario::read(&file, Some(scenario.members.min(16)));
-        let Ok(mut small) = small else { continue }; // refers to members by index, or needs more members
+        let Ok(mut small) = small else { continue }; // the scenario needs its full size
         if is_full_stack || small.until.as_secs() > 400 || !small.adversary.is_empty() {
             continue;
         }

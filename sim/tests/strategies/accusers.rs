@@ -44,7 +44,7 @@ fn chain_accuser_stops_permanently() {
 fn two_faced() {
     // Members disconnect from a leaving member, so that variant depends on timing. It works with seed 3.
     for (params, seed) in [("", 1), ("camp = true", 1), ("leaves = true", 3)] {
-        // A camp has up to 14 members, and there must be members left over to deceive.
+        // With `camp`, the victim has up to 14 deceived neighbours, so the network must be larger.
         let members = if params.contains("camp") { 3 * MEMBERS } else { MEMBERS };
         let mut world = World::converged(Setup::new(members, seed).rings(7));
         let victim = 7;
@@ -153,7 +153,7 @@ fn bucket_drainer() {
 #[test]
 fn rebuttal_suppressor() {
     let mut world = run_attack("rebuttal-suppressor", "", s(15));
-    assert!(stats(&world).hidden > 0, "attacker should hide rebuttals from its core");
+    assert!(stats(&world).hidden > 0, "attacker should hide rebuttals from its own state machine");
     assert!(sum(&world, |counters| counters.rebuttals) > 0);
     assert_crash_detected(&mut world, 2);
 }
@@ -167,7 +167,7 @@ fn hardship_liar() {
     }
 }
 
-/// R3, R17: t colluders around a victim cause it to disable rings. With t+1, it must rebut once per Δ/2 forever, but stays live.
+/// R3, R17: with t colluding predecessors, the victim disables their rings. With t+1, it must keep rebutting once per Δ/2, but stays live.
 #[test]
 fn eclipse() {
     let strategy = adversary::strategy("eclipse").unwrap();

@@ -59,10 +59,10 @@ fn digest_liar() {
     super::corrupt(&mut world, "digest-liar", &super::ATTACKERS, "");
     let idle = sum(&world, |counters| counters.syncs);
     world.run_for(s(20));
-    let walks = sum(&world, |counters| counters.syncs) - idle;
+    let syncs = sum(&world, |counters| counters.syncs) - idle;
     assert!(stats(&world).withheld > 50);
-    // Each correct member compares views with each Byzantine member three times, then backs off.
-    assert!(walks > 10 && walks < 14 * 2 * 12, "{walks} walks");
+    // Each correct member syncs with each Byzantine member three times, then backs off.
+    assert!(syncs > 10 && syncs < 14 * 2 * 12, "{syncs} syncs");
     super::assert_unharmed(&world);
 }
 
@@ -93,7 +93,7 @@ fn reflector() {
     assert_crash_detected(&mut world, 2);
 }
 
-/// R12: a member that signs notes endlessly is reported, whereas a victim of endless accusations is not blamed.
+/// R12: a member that floods the network with notes is reported, but a victim of constant accusations is not blamed.
 #[test]
 fn note_floods_are_reported_with_their_cause() {
     let floods = |members, params| {
@@ -112,7 +112,7 @@ fn note_floods_are_reported_with_their_cause() {
         floods.sort();
         floods
     };
-    // The attacker only claims to be rebutting, which looks the same as a victim whose accusers notify no other member.
+    // The attacker marks its notes as rebuttals, so it looks like a victim whose accusers notify no other member.
     assert_eq!(floods(8, "accuse = false\nask = false"), [(0, Some(Vec::new()))]);
     assert_eq!(floods(3, "notes = false\nask = false"), [(1, Some(vec![0])), (2, Some(vec![0]))]);
 }

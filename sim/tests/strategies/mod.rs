@@ -1,4 +1,4 @@
-//! Checks that every strategy actually attacks and that none breaks the guarantees. A strategy that did nothing would pass every scenario.
+//! Checks that no strategy breaks the guarantees, and that each one actually attacks, since an inert strategy would pass every scenario.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 mod accusers;
@@ -11,7 +11,6 @@ use ifrit_core::{Mono, Notification, view::Counters};
 use ifrit_sim::{Setup, World, adversary, world::AdversaryStats};
 use std::time::Duration;
 
-/// Shorthand for `Duration::from_secs`.
 fn s(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }

@@ -39,7 +39,7 @@ fn twin_jammer() {
     assert!(attackers.into_iter().any(|near| world.all_see(near, State::Degraded)), "{}", world.explain());
 }
 
-/// R3: the victim rebuts, but a three-member network cannot afford to disable a ring.
+/// R3: the victim rebuts, but a three-member network is too small to disable a ring.
 #[test]
 fn ring_stripper() {
     let mut world = ifrit_sim::World::converged(ifrit_sim::Setup::new(3, 1).rings(23));
@@ -113,7 +113,7 @@ fn outcast() {
     assert_crash_detected(&mut world, 2);
 }
 
-/// R17: a crash is detected if the member has t Byzantine predecessors, but not if it has t+1.
+/// R17: a member's crash is detected if it has t Byzantine predecessors, but not if it has t+1.
 #[test]
 fn mask_abuser() {
     let strategy = adversary::strategy("mask-abuser").unwrap();

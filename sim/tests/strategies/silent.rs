@@ -1,4 +1,4 @@
-//! Strategies that omit required behaviour.
+//! Strategies based on omission faults.
 
 use super::{ATTACKERS, assert_crash_detected, assert_unharmed, converged, corrupt, run_attack, s, stats};
 use ifrit_core::view::State;

@@ -130,7 +130,7 @@ fn tamper(choices: &mut Choices<'_>, net: &mut Net, from: SocketAddr, mut bytes:
             net.handle(VICTIM, Input::Wake);
         }
     }
-    // Sometimes change the source address, because links survive address migration.
+    // Occasionally change the source address to exercise connection migration.
     let from = if op >= 200 { addr(9) } else { from };
     net.handle(VICTIM, Input::Datagram { from, local: None, ecn: None, bytes: &bytes });
 }

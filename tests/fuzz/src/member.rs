@@ -30,7 +30,7 @@ const RECORD_CAPACITY: usize = 16 * 1024 * 1024;
 /// Notes signed by the member, keyed by epoch.
 type Signed = Arc<Mutex<BTreeMap<u64, Vec<u8>>>>;
 
-/// Signer for the member under attack that validates every message it signs.
+/// Signer for the member under attack. Validates every message that it signs.
 #[derive(Debug)]
 struct CheckingSigner {
     signer: FakeSigner,
@@ -64,7 +64,7 @@ impl Signer for CheckingSigner {
 
 struct Run {
     member: Protocol,
-    /// Set if the run is recorded, in which case it must replay identically.
+    /// Recorder, if the run is being recorded. A recorded run must replay identically.
     recorder: Option<Recorder>,
     notes: Signed,
     now: Mono,
@@ -180,7 +180,7 @@ impl Run {
         panic!("member produced an unbounded number of actions");
     }
 
-    /// Wakes the member until its next deadline is in the future. Without new events or elapsed time, this must happen quickly.
+    /// Wakes the member until its next deadline is in the future. Panics if this takes more than [`WAKES_MAX`] wake-ups.
     fn settle(&mut self) {
         for _ in 0..WAKES_MAX {
             if self.until.is_none_or(|until| until > self.now) {
@@ -235,7 +235,7 @@ fn pick_ids(choices: &mut Choices<'_>, max: usize) -> Vec<MemberId> {
     (first..first + count).map(|n| WORLD.members[n % WORLD.members.len()].id).collect()
 }
 
-/// Generates a note that member `of` could sign.
+/// Generates a note signed by the member at index `of`.
 fn note(choices: &mut Choices<'_>, run: &mut Run, of: usize) -> Note {
     let (params, owner) = (WORLD.params(), &WORLD.members[of]);
     let (step, flags, disabled) = (choices.byte(), choices.byte(), choices.byte());
@@ -412,7 +412,6 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
     }
 }
 
-/// Runs one member against the fuzz input.
 pub(crate) fn run(bytes: &[u8]) {
     let mut choices = Choices(bytes);
     let mode = choices.byte();

@@ -22,8 +22,8 @@ pub(crate) fn run(bytes: &[u8]) {
                 assert_eq!(params.encode()[..], *bytes);
             }
         }
-        5 => assert!(WalkRequest::decode(bytes).is_none_or(|ask| ask.encode() == bytes)),
-        6 => assert!(WalkResponse::decode(bytes).is_none_or(|tell| tell.encode() == bytes)),
+        5 => assert!(WalkRequest::decode(bytes).is_none_or(|request| request.encode() == bytes)),
+        6 => assert!(WalkResponse::decode(bytes).is_none_or(|response| response.encode() == bytes)),
         // Traces are shared between operators, so they are untrusted input.
         7 => drop(replay(bytes, Arc::new(FakeVerifier))),
         _ => check_saved_view(bytes),

@@ -5,7 +5,7 @@ use ifrit_core::crypto::{P256Signer, Signer};
 use ifrit_node::pki::{CSR_MAX, requested_key};
 use std::sync::LazyLock;
 
-/// The only keys that can have signed a request.
+/// Keys used to sign requests. No other key may be accepted.
 static KEYS: LazyLock<[P256Signer; 2]> = LazyLock::new(|| [key(1), key(2)]);
 
 /// ecdsa-with-SHA256.

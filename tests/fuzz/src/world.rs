@@ -8,7 +8,7 @@ use ifrit_core::{
 use ifrit_node::pki::Authority;
 use std::{sync::LazyLock, time::Duration};
 
-/// 2026-01-01 in ms.
+/// 2026-01-01, in milliseconds since the Unix epoch.
 pub(crate) const START: Wall = Wall(1_767_225_600_000);
 /// Validity period of member certificates.
 pub(crate) const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -21,7 +21,6 @@ pub(crate) struct Credentials {
     pub(crate) key: P256Signer,
     pub(crate) public: PublicKey,
     pub(crate) certificate: Vec<u8>,
-    /// The renewed certificate.
     pub(crate) renewed: Vec<u8>,
 }
 
@@ -39,9 +38,9 @@ impl World {
 }
 
 pub(crate) static WORLD: LazyLock<World> = LazyLock::new(|| {
-    let wish = NetworkSpec { members: MEMBERS as u32, rings: Some(5), ..NetworkSpec::default() };
+    let spec = NetworkSpec { members: MEMBERS as u32, rings: Some(5), ..NetworkSpec::default() };
     let network = NetworkId([3; 32]);
-    let ca = Authority::create(key(200), network, &wish, START, START + 10 * YEAR)
+    let ca = Authority::create(key(200), network, &spec, START, START + 10 * YEAR)
         .expect("network parameters are valid");
     let next = ca
         .successor(key(201), START + YEAR, START + 11 * YEAR, START + 2 * YEAR)

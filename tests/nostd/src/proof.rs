@@ -2,9 +2,16 @@
 
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
-use ifrit_core::{Action, certificate::{Certificate, Root}, Config, LocalIdentity, PersistedState, RecoveryPolicy, Seeds, crypto::{P256Signer, P256Verifier, Signed, Signer}, Event, MemberId, NetworkId, records::{Mask, Fields, Note}, Member, params::{NetworkParams, Wish}, Seed, Mono, Now};
+use ifrit_core::{
+    Action, Config, Event, LocalIdentity, MemberId, Mono, NetworkId, Now, PersistedState, Protocol,
+    RecoveryPolicy, RngSeed, Seeds,
+    certificate::{Certificate, Root},
+    crypto::{P256Signer, P256Verifier, Signed, Signer},
+    params::{NetworkParams, NetworkSpec},
+    records::{Mask, Note, NoteFields},
+};
 
-/// Certificates from core/tests/vectors: a network root, and a member with the key [`SCALAR`].
+/// Certificates from core/tests/vectors: a network root, and a member whose private key is [`SCALAR`].
 const ROOT: &[u8] = include_bytes!("../../../core/tests/vectors/root.der");
 const MEMBER: &[u8] = include_bytes!("../../../core/tests/vectors/member.der");
 const SCALAR: [u8; 32] = [7; 32];
@@ -36,14 +43,14 @@ fn signatures(signer: &mut P256Signer) -> Proof {
 }
 
 fn notes(signer: &mut P256Signer) -> Proof {
-    let network = NetworkParams::new(NetworkId([3; 32]), &Wish::default()).map_err(|_| 10)?;
+    let network = NetworkParams::new(NetworkId([3; 32]), &NetworkSpec::default()).map_err(|_| 10)?;
     let addr = SocketAddr::from(([127, 0, 0, 1], 8300));
-    let note = Fields {
+    let note = NoteFields {
         id: MemberId([1; 32]),
         epoch: 9,
         leaving: false,
         degraded: false,
-        answers: true,
+        rebuttal: true,
         mask: Mask::all(network.rings),
         addrs: vec![addr],
         tags: b"role=web".to_vec(),
@@ -74,7 +81,7 @@ fn members(signer: P256Signer) -> Proof {
     };
     let me = LocalIdentity { certificate: MEMBER.to_vec(), signer: Box::new(signer) };
     let mut member =
-        Member::new(config, me, PersistedState::default(), Seed([5; 32]), now).map_err(|_| 25)?;
+        Protocol::new(config, me, PersistedState::default(), RngSeed([5; 32]), now).map_err(|_| 25)?;
     member.handle(now, Event::Wake).map_err(|_| 26)?;
     // A lone member emits few actions. The bound keeps an infinite action loop from hanging this program.
     let drained = (0..ACTIONS_MAX).any(|_| matches!(member.poll_action(), Action::Wait { .. }));

@@ -1,4 +1,4 @@
-//! Frame builders for numbered members, and the frames that are most expensive to process.
+//! Test frame builders, including the frames that are most expensive to process.
 
 use super::victim::{FIRST_EPOCH, Victim, id};
 use ifrit_core::{
@@ -21,11 +21,11 @@ pub(crate) fn want(of: RangeInclusive<u32>) -> Vec<u8> {
     wire::want(&ids)
 }
 
-/// A kind of frame.
+/// A kind of frame that an attacker can send repeatedly.
 pub(crate) struct Kind {
     pub(crate) name: &'static str,
     pub(crate) lane: Lane,
-    /// Sample frames. They vary where variation makes them more expensive to process.
+    /// Sample frames, varied where this increases the processing cost.
     pub(crate) frames: Vec<Vec<u8>>,
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct Kind {
 pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
     let count = members.min(60);
     let ids: Vec<_> = (1..=members.min(ANNOUNCE_MAX as u32)).map(id).collect();
-    let ask = |depth: u8| {
+    let walk_request = |depth: u8| {
         let nodes = ids.iter().take(WALK_MAX).map(|id| (Prefix::of(id, depth), [7; 32].into()));
         let mut nodes: Vec<_> = nodes.collect();
         nodes.sort_unstable_by_key(|(prefix, _)| *prefix);
@@ -84,9 +84,9 @@ pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
         kind("request for 1", Lane::Records, vec![want(1..=1)]),
         kind("request for 256", Lane::Records, vec![want(1..=members.min(WANT_MAX as u32))]),
         kind("no updates", Lane::Records, vec![wire::no_news(&ids)]),
-        kind("walk request, root", Lane::Sync, vec![ask(0)]),
-        kind("walk request, 16 nodes", Lane::Sync, vec![ask(1)]),
-        kind("walk request, 32 nodes", Lane::Sync, vec![ask(2)]),
+        kind("walk request, root", Lane::Sync, vec![walk_request(0)]),
+        kind("walk request, 16 nodes", Lane::Sync, vec![walk_request(1)]),
+        kind("walk request, 32 nodes", Lane::Sync, vec![walk_request(2)]),
         kind("down report request", Lane::Sync, vec![vec![FRAME_DOWN_ASK]]),
         kind(
             "down report",

@@ -18,7 +18,7 @@ use ifrit_core::{
 use ifrit_sim::wire::{self, Bundle, announce, clock, hello, records};
 use std::time::{Duration, Instant};
 
-/// Creates a victim that knows `members` peers, and an attacker linked to it. The attacker is a ring neighbour if `members` is small, and an unknown peer if `n` is greater than `members`.
+/// Creates a victim that knows `members` peers, and links member `n` to it as the attacker. The attacker is a ring neighbour if `members` is small, and an unknown peer if `n` is greater than `members`.
 fn victim_and_attacker(members: u32, n: u32) -> (Victim, TestPeer) {
     let mut victim = Victim::with_members(members);
     let attacker = victim.peer(n);
@@ -73,7 +73,7 @@ fn queue_is_bounded_when_peer_never_reads() {
     victim.frame(&unknown_peer, &want(1..=20)).expect("frame is accepted");
     assert!(
         victim.sent_to(&unknown_peer) as u64 > SERVED_BURST_NON_NEIGHBOUR / 2,
-        "unknown peers get their share, compressed"
+        "unknown peers are served up to their burst limit"
     );
 }
 
@@ -168,7 +168,7 @@ fn forged_note_for_victim_is_misbehaviour() {
     assert!(!victim.has_link(&attacker), "R10: an invalid signature closes the link");
 }
 
-/// On the minority side of a partition, almost no peer responds, yet other members accept accusations made there.
+/// A member on the minority side of a partition gets almost no responses. It must still rebut accusations, because other members accept them.
 #[test]
 fn r3_isolated_member_rebuts_accusation() {
     let mut victim = Victim::with_members(20);
@@ -277,7 +277,7 @@ fn r11_work_is_bounded_for_all_frame_kinds() {
     assert!(after.work - before.work <= max_work, "{} units of work", after.work - before.work);
 }
 
-/// A page that exceeds the budget is still charged. Otherwise, every request would look it up and compress it again.
+/// A page of records is charged even if it exceeds the budget. Otherwise, every request would look it up and compress it again.
 #[test]
 fn r13_requests_over_budget_skip_lookup() {
     let (mut victim, attacker) = victim_and_attacker(300, 2000);
@@ -322,7 +322,7 @@ fn mutate(rng: &mut ifrit_core::Rng, frames: &[Vec<u8>]) -> Vec<u8> {
 /// Number of frames in the fuzz loop. The frames are the same in every run and on every machine.
 const FUZZ_FRAMES: u64 = 4_000;
 
-/// Returns the duration in `FUZZ_SECONDS`, if set, which overrides the fixed frame count.
+/// Returns the fuzzing duration from `FUZZ_SECONDS`. If set, it overrides [`FUZZ_FRAMES`].
 fn fuzz_time() -> Option<Duration> {
     std::env::var("FUZZ_SECONDS").ok().and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs)
 }

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-/// 2026-01-01 in ms.
+/// 2026-01-01, in milliseconds since the Unix epoch.
 const START: Wall = Wall(1_767_225_600_000);
 /// Epoch of a member's first note. Epochs are timestamps.
 pub(crate) const FIRST_EPOCH: u64 = START.0;
@@ -42,7 +42,7 @@ pub(crate) enum DialOutcome {
 /// The member under attack.
 pub(crate) struct Victim {
     pub(crate) dials: DialOutcome,
-    /// The time of each dial.
+    /// Time of each dial.
     pub(crate) dialed: Vec<Mono>,
     pub(crate) member: Protocol,
     pub(crate) now: Mono,
@@ -170,9 +170,9 @@ impl Victim {
 
     /// Returns up to `count` ring neighbours, whose gossip the victim accepts.
     pub(crate) fn neighbours(&self, count: usize) -> Vec<TestPeer> {
-        let near: BTreeSet<MemberId> = self.member.view().neighbours().copied().collect();
+        let neighbours: BTreeSet<MemberId> = self.member.view().neighbours().copied().collect();
         let all = (1..=self.member.view().known() as u32).map(|n| self.peer(n));
-        all.filter(|peer| near.contains(&peer.id)).take(count).collect()
+        all.filter(|peer| neighbours.contains(&peer.id)).take(count).collect()
     }
 
     /// Retries a frame until the victim accepts it, as a real link would.

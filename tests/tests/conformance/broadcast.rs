@@ -11,7 +11,7 @@ use ifrit_node::{
 
 const MEMBERS: usize = 5;
 
-/// Receives the next `count` broadcasts from `of`, as (run, sequence number, body).
+/// Receives the next `count` broadcasts by author `of`, as (run, sequence number, body).
 async fn receive<D: Driver>(from: &mut Broadcasts, of: MemberId, count: usize) -> Vec<(u64, u64, Bytes)> {
     let mut received = Vec::new();
     let all = async {
@@ -58,7 +58,7 @@ pub(crate) async fn broadcast_is_delivered_once_in_author_order<D: Driver>() {
         for (author, numbers) in got {
             assert!(numbers.iter().copied().eq(0..20), "{author}: {numbers:?}");
         }
-        assert_eq!(listener.try_next(), None, "no duplicates and no self-delivery");
+        assert_eq!(listener.try_next(), None, "unexpected duplicate or self-delivered broadcast");
     }
     cluster.stop::<D>().await;
 }
@@ -95,7 +95,7 @@ pub(crate) async fn restarted_author_broadcasts_in_new_run<D: Driver>() {
     assert_eq!(texts(&[&before[..], &after[..]].concat()), [b"before".as_slice(), b"after"]);
     assert!(after[0].0 > before[0].0, "run must increase: {before:?} {after:?}");
     assert_eq!((before[0].1, after[0].1), (0, 0));
-    // Peers send the author the broadcasts that it made before the restart.
+    // The restarted author receives its earlier broadcasts back from its peers.
     assert_eq!(texts(&receive::<D>(&mut own, author.id(), 1).await), [b"before"]);
     cluster.stop::<D>().await;
 }

@@ -32,12 +32,10 @@ pub(crate) fn local_spec() -> NetworkSpec {
 }
 
 impl Cluster {
-    /// Creates an empty network.
     pub(crate) fn new() -> Self {
         Self::with_spec(&local_spec())
     }
 
-    /// Creates an empty network with the given parameters.
     pub(crate) fn with_spec(spec: &NetworkSpec) -> Self {
         let (begin, end) = (Wall(wall().0 - HOUR.as_millis() as u64), wall() + 24 * HOUR);
         let network = NetworkId(generate_key().scalar());
@@ -60,7 +58,6 @@ impl Cluster {
         self.issue(MemberId(generate_key().scalar()), generate_key(), span)
     }
 
-    /// Issues an identity for this network.
     pub(crate) fn issue(&self, id: MemberId, key: P256Signer, span: Duration) -> Identity {
         let begin = Wall(wall().0 - HOUR.as_millis() as u64);
         let certificate = self.ca.issue(&key.public_key(), id, begin, begin + span, 2);
@@ -126,7 +123,6 @@ impl Cluster {
         }
     }
 
-    /// Stops all members.
     pub(crate) async fn stop<D: Driver>(self) {
         let stops = self.members.iter().map(Client::stop);
         for result in D::within("stop", join_all(stops)).await {

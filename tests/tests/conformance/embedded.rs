@@ -17,7 +17,7 @@ use std::{
 /// Generous timeout for one line of output. Only a failing test waits this long.
 const LINE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Maximum number of buffered output lines. A program that prints more blocks.
+/// Maximum number of buffered output lines. The child process blocks once the buffer is full.
 const LINES_MAX: usize = 1024;
 
 /// A running program and its output. The process is killed on drop.
@@ -62,7 +62,8 @@ impl Drop for Program {
 /// Returns the path of an example binary, which `cargo test` builds along with the tests. Building it here would use different dependency features and force the next `cargo test` to recompile the dependencies.
 fn example(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("test binary has a path");
-    let path = test.ancestors().nth(2).expect("target/debug/deps/TEST").join("examples").join(name);
+    let path =
+        test.ancestors().nth(2).expect("test binary is in target/debug/deps").join("examples").join(name);
     assert!(path.exists(), "{} not found: build it with `cargo test --workspace --no-run`", path.display());
     path
 }
@@ -112,7 +113,7 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
 fn core_runs_over_pipes() {
     assert!(include_str!("../../../README.md").contains("cargo run -p ifrit-node --example core_only\n"));
     let program = Program::start("core_only", &[]);
-    for words in ["reports it up", "reports it down: accused by", "restarts from", "reports it up"] {
-        program.wait_for_line(words);
+    for pattern in ["reports it up", "reports it down: accused by", "restarts from", "reports it up"] {
+        program.wait_for_line(pattern);
     }
 }

@@ -29,7 +29,7 @@ async fn add_gossip_member<D: Driver>(cluster: &mut Cluster) -> (Inbox, Inbox) {
     (content, replies)
 }
 
-async fn until<D: Driver>(what: &str, from: &Inbox, wanted: impl Fn(&(MemberId, Bytes)) -> bool) {
+async fn wait_for_message<D: Driver>(what: &str, from: &Inbox, wanted: impl Fn(&(MemberId, Bytes)) -> bool) {
     let next = async { while !wanted(&from.recv().await.expect("member is running")) {} };
     D::within(what, next).await;
 }
@@ -55,27 +55,29 @@ pub(crate) async fn gossip_reaches_neighbours_and_replies_return<D: Driver>() {
     };
     D::within("replies from all neighbours", all).await;
     let is_from_author = |(from, content): &(MemberId, Bytes)| *from == author.id() && content == "one";
-    until::<D>("the content", &inboxes[1].0, is_from_author).await;
+    wait_for_message::<D>("the content", &inboxes[1].0, is_from_author).await;
 
     author.set_gossip(Some("two".into())).await.expect("content is within the size limit");
-    until::<D>("the new content", &inboxes[1].0, |(_, content)| content == "two").await;
+    wait_for_message::<D>("the new content", &inboxes[1].0, |(_, content)| content == "two").await;
     let too_large = author.set_gossip(Some(vec![0; GOSSIP_MAX + 1].into())).await;
     assert_eq!(too_large, Err(ClientError::Refused(Refused::TooLarge { limit: GOSSIP_MAX })));
     author.set_gossip(Some(vec![0; GOSSIP_MAX].into())).await.expect("content is exactly at the limit");
-    until::<D>("maximum-size content", &inboxes[2].0, |(_, content)| content.len() == GOSSIP_MAX).await;
+    wait_for_message::<D>("maximum-size content", &inboxes[2].0, |(_, content)| content.len() == GOSSIP_MAX)
+        .await;
 
     author.set_gossip(None).await.expect("gossip is cleared");
-    // Any content still in flight arrives before another member's second update.
+    // Wait for two updates from another member, so that any content still in flight has arrived.
     let other = &cluster.members[1];
     for text in [b"three", b"four."] {
         other.set_gossip(Some(text.to_vec().into())).await.expect("content is within the size limit");
-        until::<D>("content from another member", &inboxes[0].0, |(from, content)| {
+        wait_for_message::<D>("content from another member", &inboxes[0].0, |(from, content)| {
             *from == other.id() && content[..] == text[..]
         })
         .await;
     }
     while inboxes[2].0.try_recv().is_ok() {}
-    until::<D>("content from another member", &inboxes[0].0, |(from, _)| *from == other.id()).await;
+    wait_for_message::<D>("content from another member", &inboxes[0].0, |(from, _)| *from == other.id())
+        .await;
     let since_then: Vec<_> = std::iter::from_fn(|| inboxes[2].0.try_recv().ok()).collect();
     assert!(since_then.iter().all(|(from, _)| *from != author.id()), "cleared content must not be gossiped");
     cluster.stop::<D>().await;
@@ -92,7 +94,7 @@ pub(crate) async fn unresponsive_neighbour_does_not_delay_gossip<D: Driver>() {
     let (silent, responsive) = (cluster.members[0].id(), cluster.members[2].id());
     cluster.members[1].set_gossip(Some("hello".into())).await.expect("content is within the size limit");
     for _ in 0..5 {
-        until::<D>("gossip reply", &replies, |(from, _)| {
+        wait_for_message::<D>("gossip reply", &replies, |(from, _)| {
             assert_ne!(*from, silent);
             *from == responsive
         })

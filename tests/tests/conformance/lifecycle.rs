@@ -60,7 +60,7 @@ pub(crate) async fn calls_after_stop_fail<D: Driver>() {
 
 pub(crate) async fn pending_calls_complete_on_stop<D: Driver>() {
     let member = start_single::<D>(&Cluster::new()).await;
-    // This query blocks the event loop until all calls are queued. There are more calls than the loop handles in the iteration in which it stops.
+    // This query blocks the event loop until all calls are queued. More calls are queued than the loop can handle in its final iteration.
     let (open, gate) = std::sync::mpsc::sync_channel(1);
     let blocking = member.query(move |_| gate.recv().is_ok());
     let calls = (0..CALLS_MAX - 2).map(|_| member.digest());

@@ -1,4 +1,4 @@
-//! The application's view of live members: member rows, watches, key ownership and fan-out requests.
+//! The application's view of live members: member lists, watches, key ownership and fan-out requests.
 
 use crate::{cluster::Cluster, driver::Driver};
 use futures_util::StreamExt;
@@ -117,7 +117,7 @@ pub(crate) async fn request_each_returns_per_member_results<D: Driver>() {
     let ids: Vec<_> = cluster.members.iter().map(Client::id).collect();
     let responses = cluster.members[0].request_each(ids.iter().copied(), "today?");
     let responses: BTreeMap<_, _> = D::within("responses", responses.collect()).await;
-    assert_eq!(responses[&ids[0]], Ok("yes".into()), "includes the local member");
+    assert_eq!(responses[&ids[0]], Ok("yes".into()), "local member should respond too");
     assert_eq!(responses[&ids[1]], Err(RequestError::Remote(Failure::new(7, "not today"))));
     assert_eq!(responses[&ids[2]], Ok("yes".into()));
     cluster.stop::<D>().await;

@@ -51,7 +51,7 @@ async fn add_echo_member<D: Driver>(cluster: &mut Cluster) -> Client {
 pub(crate) async fn members_join_and_converge<D: Driver>() {
     let cluster = Cluster::joined::<D>(MEMBERS).await;
     let digest = cluster.members[0].digest().await.expect("member is running");
-    cluster.wait_for_all::<D>("digests are equal", move |view| view.digest() == digest).await;
+    cluster.wait_for_all::<D>("equal digests", move |view| view.digest() == digest).await;
     let explained = cluster.members[0].explain(cluster.members[1].id()).await.expect("member is running");
     let explained = explained.expect("member is known").now.expect("lease has not expired");
     assert_eq!(explained.suspicion.member.addrs, [cluster.members[1].local_addr()]);
@@ -59,7 +59,7 @@ pub(crate) async fn members_join_and_converge<D: Driver>() {
     // Ring neighbours compare views through pings. With five members, some pairs may not be neighbours on any of the five rings.
     for member in &cluster.members {
         let agree = |view: View<'_>| view.neighbours().all(|id| view.agrees_with(id) == Some(true));
-        D::within("neighbours agree", member.wait_for(agree)).await.expect("member is running");
+        D::within("agreement between neighbours", member.wait_for(agree)).await.expect("member is running");
         for other in cluster.members.iter().map(Client::id) {
             let is_neighbour =
                 member.query(move |node| node.view().neighbours().any(|id| *id == other)).await;
@@ -81,7 +81,7 @@ pub(crate) async fn request_is_delivered_with_sender_id<D: Driver>() {
     for response in D::within("responses", join_all(requests)).await {
         assert_eq!(response, Ok(format!("{} hello", sender.id()).into()));
     }
-    // A large body needs several flights in each direction.
+    // A large body takes several round trips in each direction.
     let large = vec![7; 200_000];
     let response = D::within("large response", sender.request(receivers[0].id(), large.clone())).await;
     assert!(response.expect("request succeeds").ends_with(&large));

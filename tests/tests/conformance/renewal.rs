@@ -53,8 +53,8 @@ pub(crate) async fn r14_stream_survives_automatic_renewal<D: Driver>() {
     let two = two.seed_addr(one.local_addr()).start().await.expect("enrolment succeeds");
     let (first, second) = (one.id(), two.id());
     for (member, other) in [(&one, second), (&two, first)] {
-        let sees = move |view: ifrit_core::view::View<'_>| state_of(&view, &other) == Some(State::Live);
-        D::within("peer discovery", member.wait_for(sees)).await.expect("member is running");
+        let is_live = move |view: ifrit_core::view::View<'_>| state_of(&view, &other) == Some(State::Live);
+        D::within("peer discovery", member.wait_for(is_live)).await.expect("member is running");
     }
     let mut events = one.events();
     while events.try_next().is_some() {} // discard earlier events
@@ -64,11 +64,11 @@ pub(crate) async fn r14_stream_survives_automatic_renewal<D: Driver>() {
         for member in [&one, &two] {
             let before = before.clone();
             // Wait until this member has the renewed certificates of both members.
-            let later = move |view: ifrit_core::view::View<'_>| {
+            let is_renewed = move |view: ifrit_core::view::View<'_>| {
                 let new = |id, before: &Vec<u8>| view.certificate(&id).is_some_and(|der| der != before);
                 new(first, &before[0]) && new(second, &before[1])
             };
-            D::within("renewed certificates", member.wait_for(later)).await.expect("member is running");
+            D::within("renewed certificates", member.wait_for(is_renewed)).await.expect("member is running");
         }
         stream.send(vec![round; 100]).await.expect("original stream is still open");
         let back = D::within("echo", stream.recv()).await.expect("stream is still open");
@@ -98,15 +98,15 @@ pub(crate) async fn r14_stream_survives_root_rotation<D: Driver>() {
         D::builder().data_dir(dirs[1].path()).invite(invite(&ca).await).on_stream(|_, stream| echo(stream));
     let two = two.seed_addr(one.local_addr()).start().await.expect("enrolment succeeds");
     let second = two.id();
-    let sees = move |view: ifrit_core::view::View<'_>| state_of(&view, &second) == Some(State::Live);
-    D::within("peer discovery", one.wait_for(sees)).await.expect("member is running");
+    let is_live = move |view: ifrit_core::view::View<'_>| state_of(&view, &second) == Some(State::Live);
+    D::within("peer discovery", one.wait_for(is_live)).await.expect("member is running");
     let mut stream = D::within("open stream", one.open_stream(second)).await.expect("stream opens");
     let mut events = one.events();
     let rotated = ca.ca().rotate(Duration::from_secs(3600), wall()).expect("first rotation succeeds");
     one.set_revocations(rotated.list.signed().bytes().to_vec()).await.expect("list is signed by the CA");
     for member in [&one, &two] {
         let root = rotated.root.clone();
-        // Certificates are so short-lived here that members renew them anyway. Renewals are now signed by the new root.
+        // The short lifetime forces a renewal, and renewed certificates are signed by the new root.
         let done = move |view: ifrit_core::view::View<'_>| {
             let is_signed_by_new_root = |id| {
                 let der = view.certificate(&id)?;
@@ -150,11 +150,11 @@ pub(crate) async fn r14_revocation_propagates_and_persists<D: Driver>() {
     assert_eq!(cluster.members[1].request(id, "hello").await, Err(ifrit_node::RequestError::UnknownMember));
     revoked.stop().await.ok();
 
-    let again = cluster.members.remove(1);
-    again.stop().await.expect("member was running");
-    let again = cluster.builder::<D>(1).start().await.expect("data directory is unlocked");
-    let stored = again.member(id).await.expect("member is running").map(|view| view.state);
+    let stopped = cluster.members.remove(1);
+    stopped.stop().await.expect("member was running");
+    let restarted = cluster.builder::<D>(1).start().await.expect("data directory is unlocked");
+    let stored = restarted.member(id).await.expect("member is running").map(|view| view.state);
     assert_eq!(stored, Some(State::Revoked), "revocation should be loaded from disk before any peer contact");
-    cluster.members.push(again);
+    cluster.members.push(restarted);
     cluster.stop::<D>().await;
 }

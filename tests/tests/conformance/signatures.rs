@@ -9,7 +9,7 @@ use ifrit_core::{
 use ifrit_node::{Verdict, pki::RingVerifier};
 use std::time::Duration;
 
-const LONG: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) async fn signature_verifies_everywhere_for_signed_bytes_only<D: Driver>() {
     let cluster = Cluster::joined::<D>(3).await;
@@ -42,7 +42,7 @@ pub(crate) async fn unknown_signer_is_distinct_from_invalid_signature<D: Driver>
     D::within("stop", alone.stop()).await.expect("member was running");
 
     let (verdict, started) =
-        join(member.verify_within(id, b"early", &signature, LONG), builder.start()).await;
+        join(member.verify_within(id, b"early", &signature, TIMEOUT), builder.start()).await;
     cluster.members.push(started.expect("member starts"));
     assert_eq!(verdict, Ok(Verdict::Valid), "should verify once the signer is known");
     cluster.stop::<D>().await;

@@ -33,9 +33,10 @@ where
 {
     let mut cluster = Cluster::new();
     let opener = cluster.add::<D>(|builder| builder).await;
-    let handling = cluster.add::<D>(|builder| builder.on_stream(move |_, stream| handler(stream))).await.id();
+    let handler_id =
+        cluster.add::<D>(|builder| builder.on_stream(move |_, stream| handler(stream))).await.id();
     cluster.converge::<D>().await;
-    (cluster, opener, handling)
+    (cluster, opener, handler_id)
 }
 
 /// Echoes every message, and finishes the stream when the peer does.
@@ -95,7 +96,7 @@ pub(crate) async fn messages_arrive_intact_and_in_order_both_ways<D: Driver>() {
         assert_eq!(receiver.recv().await, Ok(None));
         assert_eq!(receiver.recv().await, Ok(None));
     };
-    D::within("both ways", join(sends, receives)).await;
+    D::within("transfer", join(sends, receives)).await;
     cluster.stop::<D>().await;
 }
 
@@ -200,7 +201,7 @@ pub(crate) async fn stalled_reader_blocks_only_its_own_stream<D: Driver>() {
         let mut stream = open::<D>(&opener, to).await;
         send::<D>(&mut stream, b"stop reading").await;
         let mut accepted = 0;
-        // Send until the windows are full. At that point only the send blocks.
+        // Send until the flow control windows are full and the send blocks.
         let blocked = async {
             loop {
                 let mut wait = Box::pin(opener.members());
@@ -242,7 +243,8 @@ pub(crate) async fn thousands_of_concurrent_streams_work<D: Driver>() {
     cluster.converge::<D>().await;
     let opens = others.iter().flat_map(|to| (0..STREAMS_PER_PEER).map(|_| opener.open_stream(*to)));
     let streams = D::within("streams", join_all(opens)).await;
-    let mut streams: Vec<_> = streams.into_iter().map(|stream| stream.expect("within the quota")).collect();
+    let mut streams: Vec<_> =
+        streams.into_iter().map(|stream| stream.expect("stream is within the quota")).collect();
     let over = D::within("rejection", opener.open_stream(others[0])).await;
     assert_eq!(over.err(), Some(StreamError::Busy));
     let exchanges = streams.iter_mut().enumerate().map(|(n, stream)| async move {
@@ -267,7 +269,7 @@ pub(crate) async fn cancelled_send_is_all_or_nothing<D: Driver>() {
     let mut stream = open::<D>(&opener, to).await;
     send::<D>(&mut stream, b"begin").await;
     let (mut sender, mut receiver) = stream.split();
-    let (sent, seen) = D::within(
+    let (cancelled, seen) = D::within(
         "transfer",
         join(
             async {
@@ -302,7 +304,7 @@ pub(crate) async fn cancelled_send_is_all_or_nothing<D: Driver>() {
     .await;
     assert!(seen.is_sorted(), "{seen:?}");
     let missing: Vec<_> = (0..200).filter(|n| !seen.contains(n)).collect();
-    assert!(missing.iter().all(|n| sent.contains(n)), "{missing:?} of {sent:?}");
+    assert!(missing.iter().all(|n| cancelled.contains(n)), "{missing:?} of {cancelled:?}");
     cluster.stop::<D>().await;
 }
 
@@ -447,9 +449,9 @@ pub(crate) async fn streams_end_when_either_member_stops<D: Driver>() {
     let (mut cluster, opener, to) = pair::<D, _, _>(hold_open).await;
     let mut stream = open::<D>(&opener, to).await;
     send::<D>(&mut stream, b"hello").await;
-    let handling = cluster.members.pop().expect("cluster has two members");
+    let acceptor = cluster.members.pop().expect("cluster has two members");
     // Stopping closes the links, so the peer notices immediately.
-    D::within("stop", handling.stop()).await.expect("member was running");
+    D::within("stop", acceptor.stop()).await.expect("member was running");
     assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Lost));
     let mut restarted = cluster
         .builder::<D>(1)

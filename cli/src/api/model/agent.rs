@@ -27,19 +27,19 @@ pub(crate) struct MonitoredRow {
 }
 
 impl From<&Monitored> for MonitoredRow {
-    fn from(watched: &Monitored) -> Self {
-        let trip = watched.round_trip;
+    fn from(monitored: &Monitored) -> Self {
+        let trip = monitored.round_trip;
         let known = |span: Duration| (trip.count > 0).then(|| to_ms(span));
         Self {
-            id: watched.id.to_string(),
-            rings: watched.rings.rings().collect(),
+            id: monitored.id.to_string(),
+            rings: monitored.rings.rings().collect(),
             pongs: trip.count,
             last_ms: known(trip.last),
             mean_ms: known(trip.mean),
             min_ms: known(trip.min),
             max_ms: known(trip.max),
-            misses: watched.misses,
-            loss_percent: f64::from(watched.loss_ppm) / 1e4,
+            misses: monitored.misses,
+            loss_percent: f64::from(monitored.loss_ppm) / 1e4,
         }
     }
 }

@@ -46,10 +46,10 @@ pub(crate) struct EventRow {
 }
 
 impl EventRow {
-    /// The kind of the first row that a subscriber receives.
+    /// Kind of the first event sent to a subscriber.
     const WATCHING: &str = "watching";
 
-    /// Returns all values of [`EventRow::event`].
+    /// Returns all possible values of [`EventRow::event`].
     pub(crate) fn kinds() -> Vec<&'static str> {
         [&[Self::WATCHING], Event::KINDS].concat()
     }

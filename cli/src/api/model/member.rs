@@ -114,7 +114,6 @@ impl ExplainRow {
         }
     }
 
-    /// Marks the member as revoked.
     pub(crate) fn revoked(mut self) -> Self {
         self.member.state = State::Revoked.to_string();
         self

@@ -36,7 +36,7 @@ use token::Token;
 use tokio::{net::TcpListener, time::timeout};
 use traffic::Log;
 
-/// A member that does not respond within this timeout is considered hung.
+/// Timeout after which an unresponsive member is considered hung.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of rings to draw. Each takes a few milliseconds to render.
 const RINGS_DRAWN: u8 = 12;
@@ -163,7 +163,7 @@ fn unauthorised() -> Response {
     response
 }
 
-/// Adds headers that block scripts, framing, forms and external resources, in case peer-supplied text ever escapes sanitisation.
+/// Adds headers that block scripts, framing, forms and external resources, in case peer-supplied text is ever left unescaped.
 fn hardened(mut response: Response) -> Response {
     let policy = format!(
         "default-src 'none'; style-src '{}'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",

@@ -7,7 +7,6 @@ use crate::{
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
-/// Maximum number of rows.
 const ROWS: usize = 12;
 /// Maximum number of markers. Older events are omitted.
 const MARKS: usize = 400;
@@ -77,7 +76,6 @@ pub(super) fn render(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup 
     }
 }
 
-/// Truncates a long name with an ellipsis.
 fn truncate(name: &str) -> String {
     const LEN_MAX: usize = 14;
     if name.chars().count() <= LEN_MAX {
@@ -87,7 +85,6 @@ fn truncate(name: &str) -> String {
     }
 }
 
-/// Formats an event as text.
 pub(super) fn describe(row: &PastRow, member: &str) -> String {
     let event = &row.event;
     let by = event

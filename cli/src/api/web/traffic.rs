@@ -10,7 +10,6 @@ use std::{
     time::Duration,
 };
 
-/// Sampling interval.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of samples, covering half an hour.
 const SAMPLES_MAX: usize = 360;

@@ -66,7 +66,7 @@ fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), QuotaExceeded | ReadOnlyFilesystem | StorageFull)
 }
 
-/// Returns `true` if retrying the same command cannot succeed. Disk read errors may be transient.
+/// Returns `true` if retrying the same command cannot succeed. I/O errors are excluded, since they may be transient.
 fn is_bad_input(error: &StartError) -> bool {
     match error {
         StartError::Identity(IdentityError::Io { .. })

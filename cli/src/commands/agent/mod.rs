@@ -240,7 +240,7 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
     Ok(builder)
 }
 
-/// Returns the minor wire protocol version that upgrade tests set in the environment, if any.
+/// Returns the minor wire protocol version override used by upgrade tests, if set.
 fn minor_for_tests() -> anyhow::Result<Option<u16>> {
     let Some(minor) = std::env::var_os("IFRIT_TEST_MINOR") else { return Ok(None) };
     let minor = minor.to_str().and_then(|minor| minor.parse().ok());

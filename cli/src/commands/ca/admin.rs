@@ -37,7 +37,7 @@ const LINE_MAX: u64 = 256 * 1024;
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// Maximum number of rows per response. Each row is at most 400 bytes.
 pub(super) const PAGE_SIZE: usize = 256;
-/// Address embedded in invites if the CA service has never run: the default of `ifrit ca serve`.
+/// Address embedded in invites if the CA service has never run. Matches the default of `ifrit ca serve`.
 const DEFAULT_ADDRESS: &str = "127.0.0.1:8300";
 
 /// An admin request to the CA.

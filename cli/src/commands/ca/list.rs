@@ -28,7 +28,7 @@ pub(crate) struct ListArgs {
 }
 
 pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
-    // Without `--all`, the key omits the serial, so only each member's latest certificate is kept.
+    // Without `--all`, the map key omits the serial, so only each member's latest certificate is kept.
     let mut rows = BTreeMap::new();
     let mut after = 0;
     loop {

@@ -33,7 +33,7 @@ pub(crate) struct RotateArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
-    /// Period during which certificates of both roots are valid.
+    /// Period during which certificates issued under either root are valid.
     #[arg(long, value_name = "TIME", default_value = "30d", value_parser = humantime::parse_duration)]
     pub(crate) overlap: Duration,
     /// Maximum time a healthy member can pause without being reported down [default: unchanged]

@@ -19,12 +19,12 @@ type Accusations = BTreeMap<(u8, MemberId), Option<Duration>>;
 pub(super) async fn run(network: &mut Network) -> anyhow::Result<Vec<String>> {
     let index = network.pick_one();
     let id = network.client(index)?.id();
-    let watches = network.watch(id);
-    let observers = watches.len();
+    let subscriptions = network.subscribe(id);
+    let observers = subscriptions.len();
     let crashed = Instant::now();
     let mut observations = JoinSet::new();
-    for watch in watches {
-        observations.spawn(wait_for_down(watch, id, crashed));
+    for subscription in subscriptions {
+        observations.spawn(wait_for_down(subscription, id, crashed));
     }
     network.crash(index).await?;
     let mut downs = Vec::new();
@@ -53,12 +53,12 @@ pub(super) async fn run(network: &mut Network) -> anyhow::Result<Vec<String>> {
 
 /// Reads events until `id` is reported down. Returns the elapsed time and the accusations observed.
 async fn wait_for_down(
-    mut watch: Subscription,
+    mut subscription: Subscription,
     id: MemberId,
     crashed: Instant,
 ) -> Option<(Duration, Accusations)> {
     let mut observed = Accusations::new();
-    while let Some(event) = watch.events.next().await {
+    while let Some(event) = subscription.events.next().await {
         let (evidence, down) = match &event {
             Event::Accused { evidence, .. } => (evidence, false),
             Event::Down { reason: DownReason::Evidence(evidence), .. } => (evidence, true),

@@ -15,7 +15,7 @@ pub(super) async fn run(network: &mut Network) -> anyhow::Result<Vec<String>> {
     let victim = network.client(victim)?.clone();
     let (accusation, attacker) = forge(network, &victim).await?;
     let mut victim_events = victim.events();
-    let mut watches = network.watch(victim.id());
+    let mut subscriptions = network.subscribe(victim.id());
 
     let started = Instant::now();
     let (id, epoch) = (victim.id(), accusation.epoch);
@@ -28,7 +28,7 @@ pub(super) async fn run(network: &mut Network) -> anyhow::Result<Vec<String>> {
         .await?;
     let elapsed = started.elapsed();
 
-    let removed = watches.iter_mut().flat_map(|watch| watch.drain());
+    let removed = subscriptions.iter_mut().flat_map(|watch| watch.drain());
     let removed: Vec<_> =
         removed.filter(|event| matches!(event, Event::Down { .. })).map(|event| event.to_string()).collect();
     ensure!(removed.is_empty(), "the false accusation caused removals: {removed:?}");

@@ -63,7 +63,6 @@ impl Network {
         Ok(vec![summary, detail])
     }
 
-    /// Returns the number of running members.
     pub(super) fn running_count(&self) -> usize {
         self.clients().count()
     }
@@ -146,7 +145,7 @@ impl Network {
     }
 
     /// Subscribes to future events of all members other than `except`.
-    pub(super) fn watch(&self, except: MemberId) -> Vec<Subscription> {
+    pub(super) fn subscribe(&self, except: MemberId) -> Vec<Subscription> {
         let others = self.clients().filter(|client| client.id() != except);
         others
             .map(|client| {

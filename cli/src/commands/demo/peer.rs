@@ -65,7 +65,6 @@ fn reply(from: MemberId, body: &[u8]) -> Vec<u8> {
     [from.to_string().as_bytes(), b" says: ", body].concat()
 }
 
-/// Returns the expected reply to a request sent by `from`.
 pub(super) fn expected_reply(from: MemberId, body: &str) -> Vec<u8> {
     reply(from, body.as_bytes())
 }

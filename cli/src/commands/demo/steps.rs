@@ -45,7 +45,7 @@ impl Step {
         }
     }
 
-    /// Runs the step. The first line of the result is the summary.
+    /// Runs the step and returns its output lines, summary first.
     pub(super) async fn run(self, network: &mut Network) -> anyhow::Result<Vec<String>> {
         match self {
             Self::Ca => network.start_ca().await,
@@ -115,7 +115,7 @@ async fn restart(network: &mut Network) -> anyhow::Result<Vec<String>> {
 async fn leave(network: &mut Network) -> anyhow::Result<Vec<String>> {
     let index = network.pick_one();
     let id = network.client(index)?.id();
-    let watches = network.watch(id);
+    let watches = network.subscribe(id);
     let started = Instant::now();
     network.leave(index).await?;
     network.wait_until(move |view| view.member(&id).is_none_or(|seen| seen.state == State::Left)).await?;

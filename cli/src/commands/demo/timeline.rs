@@ -8,7 +8,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Interval between spinner frames.
 const SPINNER_INTERVAL: Duration = Duration::from_millis(80);
 
 pub(super) struct Timeline {
@@ -16,11 +15,10 @@ pub(super) struct Timeline {
     started: Instant,
 }
 
-/// A running step.
 pub(super) struct Running {
     name: &'static str,
     started: Instant,
-    /// Present only when writing to a terminal.
+    /// Progress spinner, shown only on a terminal.
     spinner: Option<ProgressBar>,
 }
 

@@ -17,7 +17,7 @@ use ratatui::{
 };
 use std::time::Duration;
 
-/// Traffic purposes shown in the traffic panel, with their labels.
+/// Values of the `purpose` metric label shown in the traffic panel, with their display names.
 const PURPOSES: [(&str, &str); 8] = [
     ("pings", "pings"),
     ("records", "records"),

@@ -7,7 +7,6 @@ use std::{
     time::Instant,
 };
 
-/// Maximum number of events to retain.
 const EVENTS_MAX: usize = 200;
 /// State filters that the `s` key cycles through.
 const FILTERS: [Option<&str>; 6] =

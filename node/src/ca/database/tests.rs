@@ -117,7 +117,7 @@ fn invite_secrets_are_not_stored() {
 }
 
 #[test]
-fn invites_expire_run_out_and_are_pruned() {
+fn invalid_invites_are_rejected_and_pruned() {
     let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 1);
     let wrong = Invite { secret: [1; SECRET_LEN], ..invite.clone() };
@@ -231,7 +231,7 @@ fn concurrent_enrolments_respect_use_limit() {
 }
 
 #[test]
-fn ids_are_random_and_serials_differ() {
+fn members_get_distinct_ids_and_full_validity() {
     let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 2);
     let a = parse(&ca, &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate);
@@ -240,7 +240,7 @@ fn ids_are_random_and_serials_differ() {
     assert!(a.not_before < NOW && NOW + MEMBER_VALIDITY == a.not_after);
 }
 
-/// Otherwise the owner could control which members expire it first.
+/// A shorter expiry would let a member control which peers see its certificate expire first.
 #[test]
 fn r14_renewal_never_shortens_expiry() {
     let (_dir, ca) = temp_ca();
@@ -315,7 +315,7 @@ fn contacts_are_sampled_regardless_of_enrolment_order() {
     }
     assert_eq!(seen.len(), 32, "every member should be sampled eventually");
     let c = Params::derive(&ca.root().params).contacts;
-    assert_eq!(self::invite(&ca, 1).members.len(), c, "an invite should contain c contacts");
+    assert_eq!(self::invite(&ca, 1).members.len(), c, "invite should list enough contacts to join");
 }
 
 #[test]
@@ -360,7 +360,7 @@ fn members_that_miss_check_in_are_not_contacts() {
 }
 
 #[test]
-fn departed_members_are_uncounted_fallback_contacts() {
+fn departed_members_serve_only_as_fallback_contacts() {
     let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 100);
     let members: Vec<_> = (1..=3).map(|port| join(&ca, &invite, port, NOW)).collect();
@@ -392,7 +392,7 @@ fn departed_members_are_uncounted_fallback_contacts() {
 }
 
 #[test]
-fn r14_revoked_member_is_listed_until_last_expiry() {
+fn r14_revoked_member_is_listed_until_certificates_expire() {
     let (dir, ca) = temp_ca();
     let (invite, key) = (invite(&ca, 9), generate_key());
     let old = enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds").certificate;
@@ -456,7 +456,7 @@ fn r14_rotations_do_not_overlap_and_survive_restart() {
     let (first, second) = (member(&ca), member(&ca));
     let id = parse(&ca, &first).id;
     assert!(matches!(ca.rotate(Duration::from_secs(9), NOW), Err(CaError::ShortOverlap)));
-    assert_eq!(ca.root(), old, "root should be unchanged");
+    assert_eq!(ca.root(), old);
     let revoked = ca.revoke(&parse(&ca, &second).id, "", NOW).expect("revocation succeeds");
     let rotated = ca.rotate(HOUR, NOW).expect("first rotation succeeds");
     let root = ca.root();

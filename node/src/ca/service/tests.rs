@@ -80,7 +80,7 @@ fn rejections_have_expected_status_and_code() {
     }
     assert_eq!(service.handle(NOW, SOURCE, "GET", CHECK_IN_PATH, b"").status, 405);
     // Unknown fields are ignored, since newer versions may add fields.
-    let later = with(&|v| v["of_a_later_version"] = true.into());
+    let later = with(&|v| v["future_field"] = true.into());
     assert_eq!(post(&service, ENROL_PATH, &later).0, 200, "rejected requests should not consume the invite");
 }
 
@@ -101,11 +101,11 @@ fn authenticated_requests_bypass_source_rate_limit() {
     assert_eq!(post(&service, "/", b"").0, 429);
     assert_eq!(post(&service, ENROL_PATH, &body(&good, "")).0, 200, "invite holder should be served");
     let certificate = || granted.certificate.clone();
-    let call = CheckInRequest { certificate: certificate(), csr: csr(), addr: None, again_s: 60 };
-    let call = serde_json::to_vec(&call).expect("request serialises");
+    let check_in = CheckInRequest { certificate: certificate(), csr: csr(), addr: None, again_s: 60 };
+    let check_in = serde_json::to_vec(&check_in).expect("request serialises");
     let renew = serde_json::to_vec(&RenewRequest { certificate: certificate(), csr: csr() })
         .expect("request serialises");
-    assert_eq!(post(&service, CHECK_IN_PATH, &call).0, 200, "member should be served");
+    assert_eq!(post(&service, CHECK_IN_PATH, &check_in).0, 200, "member should be served");
     for _ in 0..BURST {
         assert_eq!(post(&service, RENEW_PATH, &renew).0, 200);
     }

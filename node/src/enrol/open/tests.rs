@@ -46,14 +46,14 @@ fn network_with_ca_is_not_open() {
     assert!(!ca.root().is_open());
     let root = pem("CERTIFICATE", ca.root().der());
     assert!(matches!(join_open_network(root.as_bytes()), Err(OpenError::NotOpen(NetworkId([3, ..])))));
-    assert!(matches!(join_open_network(b"no PEM"), Err(OpenError::Pem(_))));
+    assert!(matches!(join_open_network(b"not PEM"), Err(OpenError::Pem(_))));
     // In a closed network, the CA may assign arbitrary ids.
     let key = generate_key().public_key();
     let der = ca.issue(&key, MemberId([9; 32]), begin, end, 7);
     assert_eq!(Certificate::parse(&der, ca.root()).map(|cert| cert.id), Ok(MemberId([9; 32])));
 }
 
-/// Covers the variations that an attacker could issue with the root's key, which is public in an open network.
+/// Covers the certificate variants that an attacker could issue with the root's key, which is public in an open network.
 #[test]
 fn key_has_exactly_one_valid_certificate() {
     let (root, pem) = network();
@@ -88,9 +88,9 @@ fn certificate_with_modified_fields_is_rejected() {
     assert_eq!(issue_with(&|_| ()), Ok(victim.certificate.hash));
     let extension = |oid: &[u64], value: &[u8]| CustomExtension::from_oid_content(oid, value.to_vec());
     let changes: [(&str, Change<'_>); 4] = [
-        ("a name", &|cert| cert.distinguished_name.push(DnType::CommonName, "me")),
+        ("subject name", &|cert| cert.distinguished_name.push(DnType::CommonName, "me")),
         ("extra extension", &|cert| cert.custom_extensions.push(extension(&[1, 2, 3, 4], &[5, 0]))),
-        ("no usage", &|cert| cert.extended_key_usages.clear()),
+        ("no key usage", &|cert| cert.extended_key_usages.clear()),
         // Basic constraints: not a CA.
         ("extra constraint", &|cert| cert.custom_extensions.push(extension(&[2, 5, 29, 19], &[0x30, 0]))),
     ];

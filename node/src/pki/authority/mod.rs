@@ -208,7 +208,7 @@ fn root(
     params.self_signed(&DeterministicKey::new(key)).expect("parameters are valid").der().to_vec()
 }
 
-/// Returns the parameters of a root or cross certificate. Each generation has a distinct subject name.
+/// Returns the parameters of a root certificate or cross-certificate. Each generation has a distinct subject name.
 fn ca_params(network: &NetworkId, generation: u64, not_before: Wall, not_after: Wall) -> CertificateParams {
     let suffix = if generation == 1 { String::new() } else { format!(" root {generation}") };
     let mut params = base_params(generation, not_before, not_after);

@@ -87,7 +87,7 @@ fn dates_after_2049_are_encoded_and_overflow_is_clamped() {
 }
 
 #[test]
-fn open_requires_root_and_matching_key() {
+fn opening_authority_requires_root_and_matching_key() {
     let ca = authority(1);
     assert!(Authority::open(signer(1), ca.root().der()).is_ok());
     assert_eq!(Authority::open(signer(2), ca.root().der()).err(), Some(AuthorityError::WrongKey));
@@ -95,7 +95,6 @@ fn open_requires_root_and_matching_key() {
     assert!(matches!(Authority::open(signer(2), &member), Err(AuthorityError::Root(_))));
 }
 
-/// The names and privileges that a requester asks for must not end up in the issued certificate.
 #[test]
 fn requested_names_and_privileges_are_ignored() {
     let ca = authority(1);
@@ -106,7 +105,7 @@ fn requested_names_and_privileges_are_ignored() {
     greedy.subject_alt_names.push(SanType::URI(
         member_uri(&ca.root().params.id, &MemberId([66; 32])).try_into().expect("URI is ASCII"),
     ));
-    let csr = greedy.serialize_request(&key).expect("failed to sign root");
+    let csr = greedy.serialize_request(&key).expect("failed to sign CSR");
     let requested = requested_key(csr.der()).expect("CSR should be valid");
 
     let der = ca.issue(&requested, MemberId([9; 32]), START, END, 7);
@@ -132,7 +131,7 @@ fn csr_requires_proof_of_possession() {
     assert_eq!(requested_key(b"garbage"), Err(CsrError::Malformed));
     assert_eq!(requested_key(&[0x30; CSR_MAX + 1]), Err(CsrError::Malformed));
     let p384 = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).expect("failed to generate key");
-    let csr = CertificateParams::default().serialize_request(&p384).expect("failed to sign certificate");
+    let csr = CertificateParams::default().serialize_request(&p384).expect("failed to sign CSR");
     assert_eq!(requested_key(csr.der()), Err(CsrError::UnsupportedAlgorithm));
 }
 

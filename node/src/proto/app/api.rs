@@ -49,7 +49,7 @@ pub enum StreamError {
     /// The member is not in the view.
     #[error("unknown member")]
     UnknownMember,
-    /// The local member has too many open streams, or too much data was buffered in incomplete messages and this stream had the largest share.
+    /// The local member has too many open streams, or too much data was buffered in incomplete messages and this stream was evicted as the largest consumer.
     #[error("too many open streams or too much buffered data")]
     Busy,
     /// This half of the stream has already ended.
@@ -143,7 +143,7 @@ pub enum RequestError {
     /// The member is not in the view.
     #[error("unknown member")]
     UnknownMember,
-    /// Either the local member has too many outstanding requests and did not send this one, or the request was handled but its response was dropped as the largest when too much data was buffered in incomplete responses.
+    /// Either the request was not sent because too many are outstanding, or it was handled but its response, being the largest, was evicted when incomplete responses exceeded the buffer limit.
     #[error("too many pending requests")]
     Busy,
     /// The request was cancelled by [`Requests::cancel`](crate::Requests::cancel) or because the node stopped. It may have been handled.

@@ -1,4 +1,4 @@
-//! Resolves a member ID or address to a link, dialling if necessary, and queues the operations waiting for one.
+//! Resolves a member id or address to a link, dialling if necessary, and queues the operations waiting for one.
 
 use super::{
     api::{RequestId, StreamId},
@@ -14,7 +14,7 @@ use std::{
     net::SocketAddr,
 };
 
-/// An operation waiting for a link or for stream credit. Lower IDs are older.
+/// An operation waiting for a link or for stream credit. Lower ids are older.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Waiter {
     Request(RequestId),
@@ -26,7 +26,7 @@ pub(crate) enum Waiter {
 pub(crate) struct Waiters {
     pub(super) requests: BTreeSet<RequestId>,
     pub(super) streams: BTreeSet<StreamId>,
-    /// Addresses left to try, or `None` if no lookup was needed because a link existed.
+    /// Addresses left to try, or `None` if no lookup was needed because a link already existed.
     addrs: Option<VecDeque<SocketAddr>>,
 }
 
@@ -46,8 +46,8 @@ struct AddressDial {
 
 /// Pending dials and the operations waiting for links.
 #[derive(Debug, Default)]
-pub(crate) struct Addresses {
-    /// Dials by address, keyed by the number in their [`DialToken::Request`].
+pub(crate) struct Dials {
+    /// Pending address dials, keyed by the number in their [`DialToken::Request`].
     dials: BTreeMap<u64, AddressDial>,
     next_dial: u64,
     waiting: BTreeMap<MemberId, Waiters>,
@@ -57,7 +57,7 @@ pub(crate) struct Addresses {
     unreachable: BTreeMap<MemberId, Mono>,
 }
 
-impl Addresses {
+impl Dials {
     /// Checks whether a member may be contacted. Returns the addresses to dial, or `None` if a link or dial already exists.
     pub(super) fn admit(
         &mut self,
@@ -77,7 +77,7 @@ impl Addresses {
         Ok(Some(addrs.into()))
     }
 
-    /// Queues a waiter for a stream to `to`. Dials the first of `addrs` if [`Addresses::admit`] returned any.
+    /// Queues a waiter for a stream to `to`. Dials the first of `addrs` if [`Dials::admit`] returned any.
     pub(super) fn wait_for_stream(
         &mut self,
         now: Now,
@@ -146,7 +146,6 @@ impl Addresses {
         self.waiting.remove(&to)
     }
 
-    /// Removes a waiter for a member.
     pub(super) fn remove_waiter(&mut self, to: &MemberId, waiter: Waiter) {
         let Some(waiting) = self.waiting.get_mut(to) else { return };
         match waiter {
@@ -192,7 +191,7 @@ impl Addresses {
     }
 }
 
-/// A purpose for which a link is in use.
+/// The reason that a link is in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkUse {
     /// An outgoing request.
@@ -203,7 +202,7 @@ pub(crate) enum LinkUse {
     RemoteStream,
 }
 
-/// Per-link usage counts by purpose, and the bytes granted to the link's message streams beyond the initial [`STREAM_INITIAL_WINDOW`] each.
+/// Per-link usage counts by purpose, and the bytes granted to the link's message streams beyond their [`STREAM_INITIAL_WINDOW`].
 #[derive(Debug, Default)]
 pub(crate) struct LinkUses(BTreeMap<LinkKey, ([usize; 3], u64)>);
 
@@ -249,7 +248,7 @@ impl LinkUses {
         self.0.contains_key(&link)
     }
 
-    /// Enables keep-alives while the link is in use and sizes its receive window. Each message stream gets its own share of the window, so that an unread stream cannot block the rest. The 25% headroom is needed because quinn only sends a window update once an eighth of the window has been freed.
+    /// Enables keep-alives while the link is in use and sizes its receive window. Each message stream gets its own share of the window, so that an unread stream cannot block the rest. The 25 % headroom is needed because quinn only sends a window update once an eighth of the window has been freed.
     fn apply(&self, now: Now, link: LinkKey, changed: LinkUse, transport: &mut Transport) {
         let count = |purpose| self.count(link, purpose);
         let mut flow = transport.flow_control(link);

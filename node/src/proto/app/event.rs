@@ -11,7 +11,7 @@ pub enum NodeEvent {
     Member(Notification),
     /// The outcome of an outgoing request. Emitted exactly once per request.
     Reply {
-        /// The request's ID.
+        /// Id of the request.
         id: RequestId,
         /// The member the request was sent to, or `None` if no member was found at the target address.
         from: Option<MemberId>,

@@ -2,7 +2,7 @@
 
 use super::{
     api::{RequestId, RequestToken, StreamId},
-    dials::{Addresses, LinkUses},
+    dials::{Dials, LinkUses},
     directory::Directory,
     event::NodeEvent,
 };
@@ -21,7 +21,7 @@ pub(crate) struct Io<'a> {
     pub(super) view: &'a dyn Directory,
     pub(super) streams: &'a mut StreamTable,
     pub(super) uses: &'a mut LinkUses,
-    pub(super) addresses: &'a mut Addresses,
+    pub(super) addresses: &'a mut Dials,
     pub(super) events: &'a mut VecDeque<NodeEvent>,
     pub(super) counters: &'a mut AppCounters,
     pub(super) offenders: &'a mut Offenders,
@@ -53,7 +53,6 @@ pub(crate) enum Owner {
 #[derive(Debug)]
 struct Entry {
     owner: Owner,
-    /// Whether the stream is in the read queue.
     is_queued: bool,
 }
 

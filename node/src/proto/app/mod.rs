@@ -34,7 +34,7 @@ pub(crate) use self::{directory::Directory, sign::AppSigner};
 
 use self::{
     broadcast::Relay,
-    dials::{Addresses, LinkUse, LinkUses, Waiter},
+    dials::{Dials, LinkUse, LinkUses, Waiter},
     io::{Io, Owner, StreamTable},
     requests::{Gossip, IncomingRequests, OutgoingRequests, Purpose},
     streams::{Framing, Messages},
@@ -49,14 +49,13 @@ use bytes::Bytes;
 use ifrit_core::{MemberId, Mono, Now};
 use std::{collections::VecDeque, fmt, time::Duration};
 
-/// The state of the application layer.
 #[derive(Debug)]
 pub(crate) struct App {
     signer: AppSigner,
     parts: Parts,
     streams: StreamTable,
     uses: LinkUses,
-    addresses: Addresses,
+    addresses: Dials,
     events: VecDeque<NodeEvent>,
     counters: AppCounters,
 }
@@ -82,7 +81,7 @@ impl App {
             gossip: Gossip::new(signer.network()),
             messages: Messages::default(),
             framing: Framing::default(),
-            relay: Relay::new(signer.clone(), limits.broadcast_kept),
+            relay: Relay::new(signer.clone(), limits.broadcast_bytes),
             is_closed: false,
         };
         Self {
@@ -90,7 +89,7 @@ impl App {
             parts,
             streams: StreamTable::default(),
             uses: LinkUses::default(),
-            addresses: Addresses::default(),
+            addresses: Dials::default(),
             events: VecDeque::new(),
             counters: AppCounters::default(),
         }
@@ -114,9 +113,8 @@ impl App {
         &self.signer
     }
 
-    /// Returns the next event for the application.
     pub(crate) fn next_event(&mut self) -> Option<NodeEvent> {
-        // Wake streams blocked on memory one at a time, so that the application can read each before the next is woken.
+        // Wake streams blocked on memory one at a time, so that the application can read each stream before the next is woken.
         let woken = || Some(NodeEvent::Stream(StreamEvent::Readable { id: self.parts.framing.wake_next()? }));
         self.events.pop_front().or_else(woken)
     }
@@ -135,7 +133,7 @@ impl App {
         self.streams.has_readable() || self.parts.messages.has_deferred()
     }
 
-    /// Returns `true` if requests or message streams use this link.
+    /// Returns `true` if any request or message stream uses this link.
     pub(crate) fn uses(&self, link: LinkKey) -> bool {
         self.uses.contains(link)
     }
@@ -222,7 +220,7 @@ impl<'a> Session<'a> {
         self.parts.messages.resume_deferred(self.io.events);
     }
 
-    /// Writes the data that should share a packet with the ping about to be sent to a member.
+    /// Writes pending relay data, so that it shares a packet with the ping that is about to be sent.
     pub(crate) fn on_ping(&mut self, to: MemberId) {
         self.parts.relay.on_ping(to, &mut self.io);
     }
@@ -240,7 +238,7 @@ impl<'a> Session<'a> {
         let Self { parts, io } = self;
         while let Some(to) = io.addresses.next_ready() {
             while let Some(link) = io.transport.link_to(&to) {
-                // At the limit, the next request is opened when an earlier one completes.
+                // Once the per-peer limit is reached, further requests wait until an earlier one completes.
                 let allows_requests = io.uses.count(link, LinkUse::Request) < REQUESTS_PER_PEER;
                 let is_opened = match io.addresses.next(&to, allows_requests) {
                     Some(Waiter::Request(id)) => parts.outgoing.open(id, to, io),
@@ -255,7 +253,6 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Handles a transport event.
     pub(crate) fn on_link_event(&mut self, event: &LinkEvent) {
         let Self { parts, io } = self;
         match *event {
@@ -296,7 +293,7 @@ impl<'a> Session<'a> {
             }
             LinkEvent::Opened { stream, from } => {
                 io.streams.insert(stream, Owner::Unidentified(from));
-                // The transport emits no `Readable` event for data that arrives as the stream is opened.
+                // The transport emits no `Readable` event for data that arrives together with a new stream.
                 io.streams.mark_readable(stream);
             }
             LinkEvent::Readable { stream } => io.streams.mark_readable(stream),

@@ -19,7 +19,6 @@ pub enum Verdict {
     Unknown,
 }
 
-/// Signs application data with the member's key.
 #[derive(Clone, Debug)]
 pub(crate) struct AppSigner {
     network: NetworkParams,
@@ -40,17 +39,17 @@ impl AppSigner {
         self.me
     }
 
-    /// R25: signs the wills that follow this member's note.
+    /// Signs the wills that supersede this member's note (R25).
     pub(crate) fn wills(&self, note: &Note) -> Vec<(Cause, Signed)> {
         note.wills(&mut self.key.clone()).collect()
     }
 
-    /// Signs a body that already includes its prefix.
+    /// Signs a body that already includes its domain separation prefix.
     pub(super) fn sign_raw(&self, body: &[u8]) -> Signature {
         self.key.clone().sign(body)
     }
 
-    /// Signs `bytes` with a prefix, so that the signature is never valid for a protocol message.
+    /// Signs `bytes` with a domain separation prefix, so that the signature is never valid for a protocol message.
     pub(crate) fn sign(&self, bytes: &[u8]) -> Signature {
         self.key.clone().sign(&records::application_body(&self.network, &self.me, bytes))
     }
@@ -107,7 +106,6 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(256))]
 
-        /// A signed application body never parses as a protocol record.
         #[test]
         fn application_body_never_parses_as_record(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
             let signer = signer(1);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ifrit_core::{MemberId, records::RunId};
 
 impl Session<'_> {
-    /// Gives a test direct access to the components.
+    /// Gives a test direct access to the session's components.
     pub(super) fn with<R>(&mut self, f: impl FnOnce(&mut Parts, &mut Io<'_>) -> R) -> R {
         f(self.parts, &mut self.io)
     }

@@ -22,7 +22,6 @@ const LONG: Duration = Duration::from_secs(30);
 pub(crate) struct NodeHost {
     n: u8,
     node: Node,
-    /// The events that the node has reported.
     pub(crate) events: Vec<NodeEvent>,
     deadline: Option<Mono>,
 }
@@ -30,7 +29,7 @@ pub(crate) struct NodeHost {
 #[derive(Default)]
 pub(crate) struct Environment {
     disks: BTreeMap<u8, PersistedState>,
-    /// The root bundle on each disk.
+    /// The root bundle saved by each member.
     roots: BTreeMap<u8, Vec<u8>>,
     /// Name resolution results that override the literal address.
     names: BTreeMap<String, Vec<SocketAddr>>,
@@ -344,7 +343,7 @@ fn stopped_node_cancels_requests_and_goes_idle() {
     world.end(1).stop(now);
     world.settle();
     assert_eq!(world.reply(1, request), Some(Err(RequestError::Cancelled)));
-    assert_eq!(world.ends[&1].deadline, None, "stopped node should have no deadline");
+    assert_eq!(world.ends[&1].deadline, None);
     let late = world.send_request(1, 2, b"?");
     assert_eq!(world.reply(1, late).map(|end| end.is_err()), Some(true));
 }
@@ -379,7 +378,7 @@ fn seeds_can_be_replaced() {
     world.until(|world| world.all_live(2));
 }
 
-/// R11: pings are processed again promptly, regardless of how much traffic has arrived in the meantime.
+/// R11: the work per turn is bounded, so pings are handled promptly however much traffic is queued.
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn flood_on_any_lane_does_not_lengthen_turn() {
@@ -443,7 +442,7 @@ fn queues_report_configured_limits() {
     let world = World::new();
     let mut config = world.config(identity(&world.authority, 1), 1, &[]);
     config.limits.requests = 7;
-    config.limits.broadcast_kept = 5 << 20;
+    config.limits.broadcast_bytes = 5 << 20;
     let queues = Node::new(config, world.origin, world.at()).expect("the configuration is valid").queues();
     let limit = |name| queues.iter().find(|queue| queue.name == name).map(|queue| queue.limit);
     assert_eq!(limit("outgoing requests"), Some(7));

@@ -50,7 +50,7 @@ pub(crate) fn addr(n: u8) -> SocketAddr {
 /// Host number of a machine that owns an entire IPv6 subnet.
 pub(crate) const MANY_ADDRS: u8 = u8::MAX;
 
-/// Returns the actual address of member `n`, taking shared machines into account.
+/// Returns the actual address of member `n`, which may share a machine with other members.
 fn actual_addr(hosts: &BTreeMap<u8, u8>, n: u8) -> SocketAddr {
     match hosts.get(&n) {
         Some(&MANY_ADDRS) => SocketAddr::from(([0x2001, 0xdb8, 0, 0, 0, 0, 0, n.into()], 7000)),

@@ -51,7 +51,7 @@ fn r14_members_adopt_new_root_renew_and_reconnect() {
     let next = next_authority(&world);
     announce_root(&mut world, 1, &next);
     world.until(|world| (1..=3).all(|n| trusts(world, n, &next)));
-    assert!((1..=3).all(|n| world.shared.roots[&n] == next.root().bundle()), "new root must be persisted");
+    assert!((1..=3).all(|n| world.shared.roots[&n] == next.root().bundle()));
     for n in 1..=3 {
         renew(&mut world, n, &next);
     }
@@ -83,11 +83,7 @@ fn r14_returning_member_learns_new_root_from_peers() {
     assert_eq!(world.shared.roots[&3], next.root().bundle());
     let is_rotation =
         |event: &NodeEvent| matches!(event, NodeEvent::Member(Notification::RootRotated { .. }));
-    assert_eq!(
-        world.ends[&3].events.iter().filter(|event| is_rotation(event)).count(),
-        1,
-        "rotation is reported once"
-    );
+    assert_eq!(world.ends[&3].events.iter().filter(|event| is_rotation(event)).count(), 1);
     renew(&mut world, 3, &next);
     assert!(has_renewed(&world, 3, &next));
 }

@@ -43,7 +43,7 @@ pub(crate) struct Acceptor {
     /// Separate budget for each host's first handshakes, which do not count towards `all`.
     first: KeyedRateLimiter<()>,
     first_by_host: KeyedRateLimiter<IpAddr>,
-    /// Separate budget for the addresses in members' notes, for which an outsider cannot pass address validation.
+    /// Separate budget for the addresses that members advertise. Non-members cannot pass address validation for these.
     members: KeyedRateLimiter<()>,
     by_member: KeyedRateLimiter<SocketAddr>,
     member_addrs: MemberAddrs,
@@ -129,8 +129,7 @@ impl Acceptor {
 
     /// Selects a connection to evict for a handshake from `newcomer`. Per-host counts are reliable here, because every address is validated once there are more than [`HALF_OPEN_RETRY`] handshakes. A handshake from a member's address immediately displaces any non-member's handshake.
     ///
-    /// Closed links are evicted first. Quinn retains each for three probe timeouts, which include delays reported by
-    /// the peer, so for up to 49 s. A peer that still sends to such a link gets a stateless reset.
+    /// Closed links are evicted first. Quinn retains each for three probe timeouts, which can add up to 49 s because they include delays reported by the peer. A peer that still sends on such a link gets a stateless reset.
     pub(super) fn select_eviction(
         &self,
         connections: &Connections,
@@ -147,7 +146,7 @@ impl Acceptor {
         let is_outsider = |link: &Link| !self.member_addrs.contains(link.remote_addr());
         let has_priority =
             self.member_addrs.contains(newcomer) && handshakes().any(|(_, link)| is_outsider(link));
-        // One handshake per member address gets its grace period, regardless of other handshakes from its host.
+        // One handshake per member address is protected during the grace period, regardless of other handshakes from its host.
         let mut protected = BTreeSet::new();
         let mut is_protected = |link: &Link| {
             has_priority || at < link.started() + HALF_OPEN_GRACE && protected.insert(link.remote_addr())
@@ -166,7 +165,7 @@ impl Acceptor {
         may_evict.then_some(Eviction::Handshake(slot))
     }
 
-    /// Returns `true` if an outsider's handshake should be dropped; the peer will retransmit it. Existing links take priority for CPU time: a seed that accepted all newcomers concurrently would rebut accusations too late.
+    /// Returns `true` if a non-member's handshake should be dropped; the peer will retransmit it. Existing links take priority for CPU time: a seed that accepted all newcomers concurrently would rebut accusations too late.
     fn must_shed(&self, from: SocketAddr, now: Mono) -> bool {
         self.is_overloaded_for(from, now) && !self.shedder.admits(from.ip(), now)
     }
@@ -175,7 +174,7 @@ impl Acceptor {
         self.shedder.is_overloaded(now) && !self.member_addrs.contains(from)
     }
 
-    /// Returns `true` if the address must be validated before the handshake; otherwise charges the handshake to the rate limit. Under overload, all outsiders are validated so that spoofed addresses cannot fill each batch.
+    /// Returns `true` if the address must be validated before the handshake; otherwise charges the handshake to the rate limit. Under overload, all non-members are validated so that spoofed addresses cannot fill each batch.
     fn must_validate(&mut self, from: SocketAddr, now: Mono) -> bool {
         let is_required = self.open >= HALF_OPEN_RETRY
             || self.is_overloaded_for(from, now)
@@ -222,7 +221,7 @@ impl Acceptor {
     }
 }
 
-/// Admits outsiders in batches while the local member is short of CPU time.
+/// Admits handshakes from non-members in batches while the local member is short of CPU time.
 #[derive(Default)]
 struct LoadShedder {
     overloaded_until: Mono,
@@ -323,23 +322,23 @@ mod tests {
 
     #[test]
     fn spoofed_addresses_do_not_consume_host_budget() {
-        let mut handshakes = Acceptor::default();
+        let mut acceptor = Acceptor::default();
         let taken =
-            (0..10_000).filter(|_| !handshakes.must_validate("10.9.9.9:7".parse().unwrap(), Mono(0))).count();
-        assert_eq!(taken, UNVALIDATED_BURST as usize, "remaining handshakes get a Retry");
-        assert!(handshakes.charge_host(IpAddr::from([10, 0, 0, 1]), Mono(0)));
+            (0..10_000).filter(|_| !acceptor.must_validate("10.9.9.9:7".parse().unwrap(), Mono(0))).count();
+        assert_eq!(taken, UNVALIDATED_BURST as usize, "remaining handshakes should get a Retry");
+        assert!(acceptor.charge_host(IpAddr::from([10, 0, 0, 1]), Mono(0)));
     }
 
     #[test]
     fn overload_batches_outsiders_but_always_admits_members() {
-        let (mut handshakes, member) = (Acceptor::default(), "10.0.0.1:7".parse().unwrap());
-        handshakes.member_addrs.set(MemberId([1; 32]), vec![member]);
-        handshakes.shedder.on_lag(OVERLOAD_LAG * 2, Mono(0));
+        let (mut acceptor, member) = (Acceptor::default(), "10.0.0.1:7".parse().unwrap());
+        acceptor.member_addrs.set(MemberId([1; 32]), vec![member]);
+        acceptor.shedder.on_lag(OVERLOAD_LAG * 2, Mono(0));
         let outsider = |host: u8| SocketAddr::from(([10, 0, 0, host], 8));
         let mut admitted = |host: u8, now: Mono| {
             let (from, mut count) = (outsider(host), 0);
-            while count < 1000 && !handshakes.must_shed(from, now) {
-                handshakes.shedder.charge(from.ip(), now);
+            while count < 1000 && !acceptor.must_shed(from, now) {
+                acceptor.shedder.charge(from.ip(), now);
                 count += 1;
             }
             count
@@ -348,43 +347,43 @@ mod tests {
         assert_eq!([1, 2, 3].map(|host| admitted(host, Mono(0))), [half, half, 0]);
         let next = Mono(0) + OVERLOAD_BATCH_PERIOD;
         assert_eq!([3, 2, 1].map(|host| admitted(host, next)), [half, half, 0]);
-        assert!(!handshakes.must_shed(member, next) && !handshakes.must_validate(member, next));
-        assert!(handshakes.must_validate(outsider(4), next), "spoofed address must not occupy a batch slot");
-        assert!(!handshakes.must_shed(outsider(1), Mono(0) + OVERLOAD_COOLDOWN));
+        assert!(!acceptor.must_shed(member, next) && !acceptor.must_validate(member, next));
+        assert!(acceptor.must_validate(outsider(4), next), "spoofed address must not occupy a batch slot");
+        assert!(!acceptor.must_shed(outsider(1), Mono(0) + OVERLOAD_COOLDOWN));
     }
 
     /// Attempts 10,000 simultaneous handshakes and returns the number admitted.
-    fn flood(handshakes: &mut Acceptor, from: impl Fn(u16) -> String) -> usize {
+    fn flood(acceptor: &mut Acceptor, from: impl Fn(u16) -> String) -> usize {
         let id = |n: u16| ConnectionId::new(&n.to_be_bytes());
-        (0..10_000).filter(|n| handshakes.admit(from(*n).parse().unwrap(), id(*n), Mono(0))).count()
+        (0..10_000).filter(|n| acceptor.admit(from(*n).parse().unwrap(), id(*n), Mono(0))).count()
     }
 
     #[test]
     fn single_address_cannot_exhaust_subnet_budget() {
-        let mut handshakes = Acceptor::default();
-        flood(&mut handshakes, |_| "[fd00::666]:7".into());
-        assert!(flood(&mut handshakes, |_| "[fd00::1]:7".into()) > 0);
+        let mut acceptor = Acceptor::default();
+        flood(&mut acceptor, |_| "[fd00::666]:7".into());
+        assert!(flood(&mut acceptor, |_| "[fd00::1]:7".into()) > 0);
     }
 
     #[test]
     fn outsiders_cannot_exhaust_member_budget() {
-        let mut handshakes = Acceptor::default();
-        handshakes.member_addrs.set(MemberId([1; 32]), vec!["10.0.0.1:7".parse().unwrap()]);
-        flood(&mut handshakes, |_| "[::ffff:10.0.0.1]:8".into());
-        flood(&mut handshakes, |n| format!("10.1.{}.{}:7", n / 256, n % 256));
-        assert_eq!(flood(&mut handshakes, |_| "[::ffff:10.0.0.1]:7".into()), ACCEPTS_PER_MEMBER as usize);
+        let mut acceptor = Acceptor::default();
+        acceptor.member_addrs.set(MemberId([1; 32]), vec!["10.0.0.1:7".parse().unwrap()]);
+        flood(&mut acceptor, |_| "[::ffff:10.0.0.1]:8".into());
+        flood(&mut acceptor, |n| format!("10.1.{}.{}:7", n / 256, n % 256));
+        assert_eq!(flood(&mut acceptor, |_| "[::ffff:10.0.0.1]:7".into()), ACCEPTS_PER_MEMBER as usize);
     }
 
     #[test]
     fn continuous_dial_flood_does_not_delay_newcomers() {
-        let (mut handshakes, mut taken) = (Acceptor::default(), 0);
+        let (mut acceptor, mut taken) = (Acceptor::default(), 0);
         let host = |n: u8| IpAddr::from([10, 0, 0, n]);
         for ms in (0..20_000).step_by(10) {
             let now = Mono(0) + Duration::from_millis(ms);
-            taken += (1..=40).filter(|n| handshakes.charge_host(host(*n), now)).count();
+            taken += (1..=40).filter(|n| acceptor.charge_host(host(*n), now)).count();
             if ms % 1000 == 0 {
                 let newcomer = host(100 + (ms / 1000) as u8);
-                assert!(handshakes.charge_host(newcomer, now), "after {ms} ms");
+                assert!(acceptor.charge_host(newcomer, now), "after {ms} ms");
             }
         }
         assert!(

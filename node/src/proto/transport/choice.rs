@@ -26,7 +26,7 @@ impl Transport {
             self.connections.with(slot, |link| link.peer_certificate()).flatten().unwrap_or_default();
         let id = self.endpoint.id_of(&certificate);
         let Some(link) = self.connections.get_mut(slot) else { return };
-        // The certificate verifier has already checked both conditions.
+        // The certificate verifier has already checked that the peer is the dialled member and not the local member.
         let Some(id) = id.filter(|&id| id != self.me && link.target().is_none_or(|target| target == id))
         else {
             return self.abort(slot, at, CloseReason::Misbehaviour);
@@ -69,7 +69,7 @@ impl Transport {
         }
         match other {
             Some(other) if self.connections.member(other).is_some() => self.supersede(slot, other, at),
-            // The other dial may be waiting at a stale address, while this one got a response.
+            // The other dial may be waiting at a stale address, whereas this dial got a response.
             Some(other) => {
                 self.supersede(other, slot, at);
                 self.peers.set_dial(id, Some(slot));
@@ -91,7 +91,7 @@ impl Transport {
         self.activate(slot, id);
     }
 
-    /// Makes this link the active link to `member`.
+    /// Makes the link in `slot` the active link to `member`.
     fn activate(&mut self, slot: usize, member: MemberId) {
         self.peers.set_active(member, slot);
         let Some(link) = self.connections.get_mut(slot) else { return };
@@ -105,7 +105,7 @@ impl Transport {
         self.connections.mark_busy(slot);
     }
 
-    /// Puts a second link on standby, and pings the first one to check whether it still works.
+    /// Puts a second link on standby, and pings the active link to check whether it still works.
     fn add_spare(&mut self, slot: usize, id: MemberId, at: Instant) {
         if let Some(evicted) = self.peers.push_spare(id, slot) {
             self.close_silently(evicted, at, CloseReason::Duplicate);

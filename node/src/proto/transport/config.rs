@@ -100,15 +100,15 @@ fn transport() -> TransportConfig {
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
         .receive_window(VarInt::from_u32(LINK_WINDOW))
         .send_window(SEND_WINDOW)
-        // Required: without it, the probe timeout of a link to a dead peer doubles forever.
+        // Without an idle timeout, the probe timeout of a link to a dead peer doubles forever.
         .max_idle_timeout(Some(idle))
         .keep_alive_interval(None)
         .datagram_receive_buffer_size(Some(4096))
         .datagram_send_buffer_size(4096)
-        // The RFC's default. With 100 ms, a burst of handshakes causes spurious probes and delays of 5 s.
+        // This is the RFC's default. With 100 ms, a burst of handshakes causes spurious probes and delays of 5 s.
         .initial_rtt(Duration::from_millis(333))
         .initial_mtu(1200)
-        // Saves 11.8 kB per link.
+        // Disabling MTU discovery saves 11.8 kB per link.
         .mtu_discovery_config(None)
         .congestion_controller_factory(Arc::new(BypassFactory::default()))
         .ack_frequency_config(None)

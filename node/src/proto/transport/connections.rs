@@ -33,7 +33,7 @@ pub(super) struct Connections {
     busy: VecDeque<usize>,
     /// Links that may have something to send, each listed once.
     senders: VecDeque<usize>,
-    /// One deadline per link.
+    /// Next deadline of each link, earliest first.
     deadlines: BTreeSet<(Instant, usize)>,
 }
 
@@ -79,7 +79,6 @@ impl Connections {
         slots.filter_map(|(slot, entry)| Some((slot, &entry.as_ref()?.link)))
     }
 
-    /// Returns all occupied slots.
     pub(super) fn slots(&self) -> Vec<usize> {
         self.iter().map(|(slot, _)| slot).collect()
     }
@@ -121,7 +120,6 @@ impl Connections {
         self.panics
     }
 
-    /// Queues a link that has new events.
     pub(super) fn mark_busy(&mut self, slot: usize) {
         if let Some(entry) = self.entry(slot)
             && !std::mem::replace(&mut entry.is_busy, true)
@@ -130,7 +128,6 @@ impl Connections {
         }
     }
 
-    /// Queues a link that may have something to send.
     pub(super) fn mark_sender(&mut self, slot: usize) {
         if let Some(entry) = self.entry(slot)
             && !std::mem::replace(&mut entry.is_sender, true)
@@ -170,7 +167,6 @@ impl Connections {
         }
     }
 
-    /// Returns the earliest deadline of any link.
     pub(super) fn deadline(&self) -> Option<Instant> {
         Some(self.deadlines.first()?.0)
     }

@@ -65,7 +65,7 @@ impl Dialer {
         self.needs_wakeup = !self.queue.is_empty();
     }
 
-    /// Returns `true` once after a dial has ended while others were queued.
+    /// Returns `true`, and clears the flag, if a dial has ended while other dials were queued.
     pub(super) fn take_wakeup(&mut self) -> bool {
         std::mem::take(&mut self.needs_wakeup)
     }

@@ -83,7 +83,7 @@ impl Endpoint {
         response: &mut Vec<u8>,
     ) -> Result<Option<DatagramEvent>, Box<dyn Any + Send>> {
         let ecn = ecn.and_then(EcnCodepoint::from_bits);
-        // Copied, because a slice of a received batch would keep the whole batch alive.
+        // Copy the datagram, because a slice of a received batch would keep the whole batch alive.
         let data = BytesMut::from(bytes);
         catch_unwind(AssertUnwindSafe(|| self.quic.handle(at, from, local, ecn, data, response)))
     }

@@ -18,13 +18,13 @@ pub(crate) enum LinkEvent {
     Dialing { member: MemberId },
     /// The link is gone, or the dial has failed.
     Down { member: MemberId },
-    /// The address dialed with this token belongs to `member`, and a link to that member is up.
+    /// The address dialled with this token belongs to `member`, and a link to that member is up.
     AddrUp { token: DialToken, member: MemberId },
     /// A dial by address has failed.
     AddrDown { token: DialToken },
     /// A member violated the framing of a lane, and its link was closed.
     Malformed { member: MemberId },
-    /// A ping or pong.
+    /// A ping or pong was received.
     Datagram { from: MemberId, bytes: Vec<u8> },
     /// The peer has acknowledged a packet since the last ping. Includes the round-trip time measured by QUIC.
     Acked { member: MemberId, round_trip: Duration },
@@ -57,7 +57,7 @@ pub(crate) enum DialToken {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DialTarget {
     Member(MemberId),
-    /// Any member at the dialed address.
+    /// Any member at the dialled address.
     Any(DialToken),
 }
 
@@ -77,7 +77,7 @@ pub(crate) struct LinkKey {
     pub(super) generation: u32,
 }
 
-/// Identifies a stream of a link.
+/// Identifies a stream on a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct StreamKey {
     pub(crate) link: LinkKey,
@@ -116,7 +116,6 @@ pub(crate) struct Packet {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// A received frame and its lane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
     pub(crate) from: MemberId,
@@ -197,7 +196,7 @@ mod tests {
         let reason = "x\nERROR \u{1b}[2J".into();
         let error_code = TransportErrorCode::NO_ERROR;
         let closed = ConnectionClose { error_code, frame_type: None, reason };
-        let words = describe_close(&ConnectionError::ConnectionClosed(closed));
-        assert!(words.ends_with("x\\nERROR \\u{1b}[2J"), "{words}");
+        let text = describe_close(&ConnectionError::ConnectionClosed(closed));
+        assert!(text.ends_with("x\\nERROR \\u{1b}[2J"), "{text}");
     }
 }

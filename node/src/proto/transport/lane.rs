@@ -33,7 +33,7 @@ pub(super) struct FramingError;
 #[derive(Debug, Default)]
 pub(super) struct LaneOut {
     stream: Option<StreamId>,
-    /// Buffers to write, each with the number of its bytes that are frame payload.
+    /// Buffers to write, each paired with the length of its frame payload.
     queue: VecDeque<(Vec<u8>, usize)>,
     /// Number of bytes of the first entry that have already been written.
     written: usize,

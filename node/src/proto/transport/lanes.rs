@@ -10,7 +10,7 @@ use crate::limits::LANE_EXTRA_WINDOWS_MAX;
 use ifrit_core::Lane;
 use std::collections::VecDeque;
 
-/// The result of reading the lane of one link.
+/// The result of reading a lane from one link.
 pub(super) enum LaneRead {
     Frame(Frame),
     Blocked,
@@ -51,7 +51,7 @@ impl Lanes {
         }
     }
 
-    /// Reads the lane of the next link, which then moves to the end of the queue. Returns `None` if no link is queued.
+    /// Reads `lane` from the next queued link, and moves that link to the back of the queue. Returns `None` if no link is queued.
     pub(super) fn read(&mut self, lane: Lane, connections: &mut Connections) -> Option<LaneRead> {
         let key = self.readable[lane as usize].pop_front()?;
         Some(self.read_link(key, lane, connections).unwrap_or(LaneRead::Blocked))
@@ -90,7 +90,7 @@ impl Lanes {
         };
         entry.deferred = Some(frame.bytes);
         self.set_wide(frame.link, frame.lane, true, connections);
-        // The lane remains flagged as queued, so that nothing else queues it.
+        // The lane remains flagged as queued, so that it is not queued again while paused.
         let queue = &mut self.readable[frame.lane as usize];
         if queue.back() == Some(&frame.link) {
             queue.pop_back();

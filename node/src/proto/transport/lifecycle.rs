@@ -93,7 +93,7 @@ impl Transport {
         });
     }
 
-    /// Accepts new lanes and streams, and writes the lanes as far as flow control allows.
+    /// Accepts new lanes and streams, and writes as much lane data as flow control allows.
     fn poll_lanes(&mut self, slot: usize, at: Instant) {
         let (Some(link), Some(key)) = (self.connections.get(slot), self.connections.key(slot)) else {
             return;
@@ -167,7 +167,7 @@ impl Transport {
         }
     }
 
-    /// Handles the end of a connection. Frames that arrived before the end are still delivered.
+    /// Handles a lost connection. Frames that have already arrived are still delivered.
     fn on_lost(&mut self, slot: usize, at: Instant, error: &ConnectionError) {
         let Some(link) = self.connections.get(slot) else { return };
         self.log.lost(link, at, error);
@@ -190,7 +190,7 @@ impl Transport {
         }
     }
 
-    /// Closes a link and reports its end.
+    /// Closes a link and reports that it has ended.
     pub(super) fn abort(&mut self, slot: usize, at: Instant, reason: CloseReason) {
         self.connections.with(slot, |link| link.close(at, reason));
         self.on_ended(slot);
@@ -204,7 +204,7 @@ impl Transport {
         self.connections.mark_busy(slot);
     }
 
-    /// Detaches a link that has ended in any stage, and reports the end.
+    /// Detaches a link that has ended, and emits the events appropriate to its stage.
     pub(super) fn on_ended(&mut self, slot: usize) {
         let stage = self.detach(slot);
         let Some(link) = self.connections.get(slot) else { return };
@@ -241,7 +241,7 @@ impl Transport {
         let Some(link) = self.connections.get_mut(slot) else { return Stage::Closed };
         let stage = link.stage();
         link.set_stage(Stage::Closed);
-        // This must happen before the slot is reused.
+        // Remove the link from `peers` before its slot can be reused.
         if let Some(member) = link.member().or_else(|| link.target()) {
             self.peers.remove_link(&member, slot);
         }

@@ -22,12 +22,11 @@ use std::{
 /// The side that opened a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Direction {
-    /// Dialed by the local member, either to a specific member or to any member at an address.
+    /// Dialled by the local member, either to a specific member or to any member at an address.
     Outgoing(Option<MemberId>),
     Incoming,
 }
 
-/// The stage of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     /// The TLS handshake is in progress.
@@ -47,7 +46,6 @@ pub(super) enum Stage {
     Closed,
 }
 
-/// A QUIC connection and its state.
 pub(super) struct Link {
     conn: Connection,
     direction: Direction,
@@ -59,7 +57,7 @@ pub(super) struct Link {
     certificate: Vec<u8>,
     /// Address dials waiting on this link.
     tokens: Vec<DialToken>,
-    /// Whether the link was dialed to replace an active link.
+    /// Whether the link was dialled to replace an active link.
     is_replacement: bool,
     /// Whether the link counts towards the limit on concurrent dials.
     has_permit: bool,
@@ -149,7 +147,7 @@ impl Link {
         if self.stage == Stage::Up { self.member } else { None }
     }
 
-    /// Returns the member that was dialed by id.
+    /// Returns the member that was dialled by id.
     pub(super) fn target(&self) -> Option<MemberId> {
         match self.direction {
             Direction::Outgoing(target) => target,
@@ -157,7 +155,7 @@ impl Link {
         }
     }
 
-    /// Makes this outgoing link count as the dial of `member`.
+    /// Marks this outgoing link as the pending dial to `member`.
     pub(super) fn set_target(&mut self, member: MemberId) {
         self.direction = Direction::Outgoing(Some(member));
     }
@@ -239,7 +237,7 @@ impl Link {
         is_changed
     }
 
-    /// Sends a QUIC ping, whose acknowledgement [`Link::is_alive`] reports.
+    /// Sends a QUIC ping. [`Link::is_alive`] returns `true` once the ping is acknowledged.
     pub(super) fn check_liveness(&mut self, now: Instant) {
         self.checked = now;
         self.conn.ping();
@@ -309,7 +307,6 @@ impl Link {
         is_due
     }
 
-    /// Returns the next ping or pong that has arrived.
     pub(super) fn next_ping(&mut self) -> Option<Bytes> {
         self.was_pinged = true;
         self.conn.datagrams().recv()
@@ -402,7 +399,6 @@ impl Link {
         Ok(identified)
     }
 
-    /// Returns the lane that a stream carries.
     pub(super) fn lane_by_stream(&self, stream: StreamId) -> Option<Lane> {
         Lane::ALL
             .into_iter()
@@ -437,7 +433,7 @@ impl Link {
         &mut self.headers
     }
 
-    /// Counts an accepted stream and doubles the peer's stream credit if half of it is in use or, up to [`STREAMS_BUSY`], if it has been used many times over. Credit starts low because it costs memory even when unused, and it doubles because granting streams one at a time would cost extra packets.
+    /// Counts an accepted stream. Doubles the peer's stream credit if half of it is in use, or if it is below [`STREAMS_BUSY`] and the peer has opened many short-lived streams. Credit starts low because it costs memory even when unused, and it doubles because granting streams one at a time would cost extra packets.
     pub(super) fn on_stream_accepted(&mut self) {
         let credit = self.conn.max_concurrent_streams(Dir::Bi);
         let open = self.conn.streams().remote_open_streams(Dir::Bi);

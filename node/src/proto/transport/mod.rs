@@ -260,7 +260,7 @@ impl Transport {
         tracing::trace!(%to, ?lane, len = bytes.len(), "sending frame");
         match self.connections.with(slot, |link| link.lane_out(lane).push(bytes)) {
             Some(Ok(())) => self.counters.frames_out += 1,
-            // The core ignored back-pressure. Lanes are reliable, so close the link rather than drop a frame.
+            // The core ignored backpressure. Lanes are reliable, so close the link rather than drop a frame.
             Some(Err(_)) => self.abort(slot, at, CloseReason::Crowded),
             None => {}
         }
@@ -314,7 +314,6 @@ impl Transport {
         }
     }
 
-    /// Closes all links.
     pub(crate) fn close_all(&mut self, now: Now) {
         let at = self.endpoint.tick(now);
         self.dialer.cancel_all();
@@ -325,7 +324,7 @@ impl Transport {
     }
 
     /// Handles a change of the local address. QUIC migrates outgoing links. Incoming links would only time out, so
-    /// they are closed and dialed again on demand.
+    /// they are closed and dialled again on demand.
     pub(crate) fn on_local_address_changed(&mut self, now: Now) {
         let at = self.endpoint.tick(now);
         for slot in self.connections.slots() {
@@ -347,7 +346,6 @@ impl Transport {
         self.connections.key(self.active(member)?)
     }
 
-    /// Returns `true` if there is an active link to the member.
     pub(crate) fn is_up(&self, member: &MemberId) -> bool {
         self.active(member).is_some()
     }

@@ -40,7 +40,7 @@ impl Peers {
         self.0.entry(member).or_default().active = Some(slot);
     }
 
-    /// Adds a spare as the newest. Returns the oldest spare if it was evicted.
+    /// Adds a spare link. If there are already two, evicts and returns the older one.
     pub(super) fn push_spare(&mut self, member: MemberId, slot: usize) -> Option<usize> {
         let spares = &mut self.0.entry(member).or_default().spares;
         let [older, newer] = *spares;

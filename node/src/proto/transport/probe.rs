@@ -1,13 +1,13 @@
 //! Dial probes: small packets that check whether a member is at an address before a dial that is likely to fail.
 //!
-//! An unanswered dial costs six padded packets (7.4 kB), and members that are down are redialed for a day. Dials to such members, and to addresses whose last dial failed, therefore start with a probe, and the handshake begins only once a response arrives. Only the requested member responds, so a reassigned address costs no handshake either. Responses are not authenticated; that is left to the handshake. They are stateless and smaller than the probe, so probes cannot be used for amplification or memory exhaustion.
+//! An unanswered dial costs six padded packets (7.4 kB), and members that are down are redialled for a day. Dials to such members, and to addresses whose last dial failed, therefore start with a probe, and the handshake begins only once a response arrives. Only the requested member responds, so a reassigned address costs no handshake either. Responses are not authenticated; that is left to the handshake. They are stateless and smaller than the probe, so probes cannot be used for amplification or memory exhaustion.
 //!
 //! | packet | content |
 //! |---|---|
 //! | probe | `word(0)`, the prefix of the member's id or zeros for any member, 8 random bytes |
 //! | response | `word(1)`, the same 8 random bytes |
 //!
-//! The words are 8 bytes long and derived from the network id. They start like QUIC short-header packets.
+//! `word(n)` is an 8-byte magic number derived from the network id. Its first bits are those of a QUIC short header.
 
 use super::event::DialTarget;
 use crate::limits::*;
@@ -43,7 +43,7 @@ struct Probe {
 pub(super) enum ProbePacket {
     /// A probe for this member, with the response to send.
     Probe(Vec<u8>),
-    /// The response for a pending dial.
+    /// A response to the probe of a pending dial.
     Response(DialTarget, SocketAddr),
     /// A probe for another member, or an unsolicited response.
     Ignored,
@@ -77,7 +77,7 @@ impl Probes {
     /// Records that a dial to this address has failed, or that its member is down.
     pub(crate) fn mark_unreachable(&mut self, addr: SocketAddr) {
         if self.unreachable.len() >= UNREACHABLE_ADDRS_MAX && !self.unreachable.contains(&addr) {
-            // Evict a random entry, so that an attacker cannot choose which one.
+            // Evict a random entry, so that an attacker cannot choose which address is evicted.
             let index = self.rng.next_u64() as usize % self.unreachable.len();
             if let Some(evicted) = self.unreachable.iter().nth(index).copied() {
                 self.unreachable.remove(&evicted);

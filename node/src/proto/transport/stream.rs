@@ -1,4 +1,4 @@
-//! Borrowed handles on bidirectional streams, and on the flow control of their links.
+//! Borrowed handles to bidirectional streams and to the flow control of their links.
 
 use super::{
     connections::Connections,
@@ -12,7 +12,6 @@ use ifrit_core::Now;
 use quinn_proto::{Chunks, ReadError, SendStream, VarInt, WriteError};
 use std::ops::Range;
 
-/// The result of reading a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Read {
     /// The number of bytes appended.
@@ -60,7 +59,6 @@ impl Reset {
     }
 }
 
-/// A bidirectional stream.
 pub(crate) struct Stream<'a> {
     connections: &'a mut Connections,
     key: StreamKey,

@@ -20,7 +20,7 @@ fn identity(ca: &Authority, key: &P256Signer) -> Identity {
 }
 
 #[test]
-fn files_round_trip_with_private_modes() {
+fn files_round_trip_with_private_permissions() {
     let dir = tempfile::tempdir().expect("failed to create temp dir");
     let dir = dir.path().join("node/deeper");
     let saved = identity(&authority(1), &generate_key());

@@ -1,4 +1,4 @@
-//! Replays every accusation it has ever received.
+//! Replays all previously received accusations.
 //!
 //! *Goal*: accuse a member again long after its rebuttal, using a correct member's signature. *Defence*: an accusation applies to a single epoch, and the rebuttal has a higher epoch (R1). Each frame is charged to its sender (R11).
 

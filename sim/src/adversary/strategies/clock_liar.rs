@@ -1,4 +1,4 @@
-//! Dates its notes in the future and reports to its peers that their clocks are wrong.
+//! Dates its notes in the future and claims that its peers' clocks are wrong.
 //!
 //! *Goal*: make a note outlive its lease and its owner, or stop a member that trusts its neighbours' clocks from renewing its note. *Defence*: a lease never outlasts the certificate, and members never adjust their clocks based on a peer's report (R9).
 

@@ -1,6 +1,6 @@
-//! Puts a bogus view digest in every ping and pong, replies to every ping, and stalls many of the resulting comparisons.
+//! Puts a bogus view digest in every ping and pong, replies to every ping, and stalls many of the resulting syncs.
 //!
-//! *Goal*: make every ping trigger a full view comparison, crowding out useful comparisons. *Defence*: a comparison that yields no updates is charged to the peer. After three such comparisons, further ones back off from 1 s to 60 s, and each has a deadline (R13).
+//! *Goal*: make every ping trigger a full sync, crowding out productive syncs. *Defence*: a sync that yields no updates is charged to the peer. After three such syncs, further syncs back off from 1 s to 60 s, and each has a deadline (R13).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -30,7 +30,6 @@ struct DigestLiar {
 }
 
 impl DigestLiar {
-    /// Sends a ping or pong with a bogus digest.
     fn send_bogus_digest(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, bytes: &[u8]) -> bool {
         let mut bytes = bytes.to_vec();
         let Some(digest) = bytes.get_mut(DIGEST_AT) else { return false };

@@ -1,4 +1,4 @@
-//! Colluders that precede one victim on many rings accuse it and suppress records both about it and addressed to it.
+//! Surrounds a victim with colluders that precede it on many rings, accuse it, and drop all records about it or addressed to it.
 //!
 //! *Goal*: remove the victim from every view, or leave only Byzantine members in the victim's view. *Defence*: with at most t colluders, the victim rebuts and disables their rings (R3), and its other neighbours forward its notes (R7, R13). With t+1 colluders around one victim there is no guarantee (R17): the victim has to keep rebutting.
 

@@ -1,4 +1,4 @@
-//! Accuses live members, both as their ring predecessor and on rings where it is not entitled to.
+//! Accuses live members, both on rings where the attacker is their predecessor and on rings where it is not.
 //!
 //! *Goal*: get a running victim declared down. *Defence*: the victim rebuts and disables the accuser's ring. It may disable t rings, and the probability that it has more than t Byzantine predecessors is only ε (R3). An accusation is only valid if it comes from the closest predecessor (R1).
 

@@ -1,6 +1,6 @@
-//! Sends valid but useless messages: records that every member already has, and requests for all records.
+//! Sends valid but redundant messages: records that every member already has, and requests for all records.
 //!
-//! *Goal*: keep peers so busy that they only process a rebuttal after the timeout. *Defence*: a known record costs no signature check (R10); each frame is charged to its sender, and reading is paused on a link with too much debt (R11); each member is served a limited number of bytes (R13); timers are paused during a flood (R4).
+//! *Goal*: keep peers so busy that they only process a rebuttal after the timeout. *Defence*: a known record costs no signature check (R10); each frame is charged to its sender, and reading is paused on a link that exceeds its work budget (R11); each member is served a limited number of bytes (R13); timers are paused during a flood (R4).
 
 use crate::{
     adversary::{BUNDLES_PER_FRAME, Param, Strategy, StrategyInput},

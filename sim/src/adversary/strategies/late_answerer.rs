@@ -56,7 +56,7 @@ impl Interceptor for LateAnswerer {
             && read_records(frame).is_some_and(|bundles| bundles.iter().any(accuses))
             && let Some(own) = ctx.note(|_| {})
         {
-            // The age of the accusation is unknown, so guess the delay.
+            // The age of the accusation is unknown, so pick a random delay.
             let steps = u32::try_from(self.rng.below(32)).expect("value is below 32");
             let delay = Params::derive(ctx.params).rebuttal_timeout * (32 + steps) / 60;
             self.phase = Phase::Delaying(own.epoch(), *own.hash(), ctx.now.mono + delay);

@@ -1,6 +1,6 @@
 //! Never sends accusations, not even against crashed members.
 //!
-//! *Goal*: keep a crashed member in every view, which works if all its monitors are mute. *Defence*: each of the t+1 or more enabled rings has its own monitor, so at least one monitor is correct (R5). The crashed member's successors also accuse it (R6).
+//! *Goal*: keep a crashed member in every view, which works if all its monitors are mute. *Defence*: each of the t+1 or more enabled rings has its own monitor, so at least one monitor is correct (R5).
 
 use crate::{
     adversary::{Strategy, StrategyInput},

@@ -1,4 +1,4 @@
-//! Tricks a victim into disabling the rings of its correct monitors, and then conceals the victim's crash. The attacker declares itself degraded and keeps the correct members accused, so that the victim must rebut accusations over them. It never validly accuses the victim, and it signs a note every second to reset the age of all accusations over itself (R4).
+//! Tricks a victim into disabling the rings of its correct monitors, and then conceals the victim's crash. The attacker declares itself degraded and keeps accusing the correct members, so that the victim must rebut accusations that skip them. It never validly accuses the victim, and it signs a note every second to reset the age of all accusations that skip the attacker itself (R4).
 //!
 //! *Goal*: in a small cluster, leave no enabled ring on which a correct member directly precedes the victim. *Defence*: the number of rings a member may disable is limited by the cluster size (R3).
 

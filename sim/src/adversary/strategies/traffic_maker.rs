@@ -1,6 +1,6 @@
 //! Provokes as much traffic as the rules allow. It continuously signs large notes, accuses its successors one ring at a time so that each accusation requires a separate rebuttal, and requests all records from every peer.
 //!
-//! *Goal*: traffic amplification, where a few bytes from the attacker cost every other member many. *Mitigation*: an accusation costs the accuser that ring (R3), only one note per member is propagated every Δ/2 (R12), and all data that a peer requests is metered (R13).
+//! *Goal*: traffic amplification, where a few bytes from the attacker cause far more traffic at every other member. *Mitigation*: the victim disables the accuser's ring (R3), only one note per member is propagated every Δ/2 (R12), and all data that a peer requests is metered (R13).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -39,7 +39,7 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
         ids: input.ids.to_vec(),
         epoch: 0,
         accused: BTreeMap::new(),
-        compared: BTreeSet::new(),
+        synced: BTreeSet::new(),
         round: 0,
         rng: Rng(input.seed),
     }))
@@ -57,8 +57,8 @@ struct TrafficMaker {
     epoch: u64,
     /// Epoch at which each member was last accused.
     accused: BTreeMap<MemberId, u64>,
-    /// Peers with which a view comparison has been started.
-    compared: BTreeSet<MemberId>,
+    /// Peers with which a sync has been started.
+    synced: BTreeSet<MemberId>,
     round: u64,
     rng: Rng,
 }
@@ -99,8 +99,8 @@ impl TrafficMaker {
             (0..IDS_PER_REQUEST).filter_map(|_| self.rng.pick(&self.ids).copied()).collect();
         let frame = want(&sampled.into_iter().collect::<Vec<_>>());
         for to in ctx.peers {
-            if self.compared.insert(*to) {
-                // Suppliers grant a larger quota to a peer that compares views.
+            if self.synced.insert(*to) {
+                // Suppliers grant a larger quota to a peer that starts a sync.
                 ctx.send_frame(*to, Lane::Sync, ask_root());
             }
             ctx.send_frame(*to, Lane::Records, frame.clone());

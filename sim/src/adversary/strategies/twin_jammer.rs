@@ -1,6 +1,6 @@
-//! Two Byzantine members are consecutive predecessors of a victim. The nearer attacker signs three notes with the same epoch, which in order of increasing hash declare it degraded, live and live. It sends the second note to all members, and later the first to all but the victim. The colluder with the highest id keeps replaying the third note to the victim.
+//! Two Byzantine members are consecutive predecessors of a victim. The nearer attacker signs three notes with the same epoch, of which the first (lowest hash) declares it degraded and the other two declare it live. It sends the second note to all members, and later the first to all but the victim. The colluder with the highest id keeps replaying the third note to the victim.
 //!
-//! *Goal*: starve the first note at the victim, since each replay consumes the owner's rate-limit token (R12). The farther attacker then accuses the victim over the nearer one, and in the victim's view the accusation needs no rebuttal (R3). *Defence*: pending notes are processed in order of precedence: by epoch, then by lowest hash.
+//! *Goal*: keep the victim from processing the first note, since each replay consumes the owner's rate-limit token (R12). The farther attacker then sends an accusation that skips the nearer attacker, which needs no rebuttal in the victim's view (R3). *Defence*: pending notes are processed in order of precedence: by epoch, then by lowest hash.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},

@@ -1,6 +1,6 @@
-//! Two Byzantine members are consecutive predecessors of a victim. The nearer attacker appears degraded to every member except the victim, and the farther attacker accuses the victim over it.
+//! Two Byzantine members are consecutive predecessors of a victim. The nearer attacker appears degraded to every member except the victim, and the farther attacker sends an accusation that skips the nearer attacker.
 //!
-//! *Goal*: make the accusation valid in every view in which the nearer attacker is degraded (R1), while the victim considers that attacker live and does not rebut (R3). The rate limit keeps the two sides from converging: each accepts one note per member every Δ/4, the one with the highest epoch, which always comes directly from the attacker (R12). *Defence*: an accusation is no older than the newest note it depends on (R4).
+//! *Goal*: make the accusation valid in every view in which the nearer attacker is degraded (R1), while the victim considers that attacker live and does not rebut (R3). The rate limit keeps the two sides from converging: each accepts one note per member every Δ/2, the one with the highest epoch, which always comes directly from the attacker (R12). *Defence*: an accusation is no older than the newest note it depends on (R4).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
@@ -63,7 +63,7 @@ struct TwoFaced {
 struct Roles {
     /// Members to which the attacker must appear live.
     fooled: BTreeSet<MemberId>,
-    /// Members to accuse over another colluder, with the ring to use for each.
+    /// Victims to accuse, each with the ring on which the accusation skips another colluder.
     accused: Vec<(MemberId, u8)>,
     /// Members from which these accusations are withheld.
     spared: Vec<MemberId>,
@@ -101,15 +101,15 @@ impl TwoFaced {
     /// Signs and sends a new note for one side: the members to which the attacker must appear live, or all other members.
     fn send_note(&mut self, ctx: &mut AdversaryCtx<'_>, roles: &Roles, live: bool) {
         // The first rounds only exhaust the rate limits.
-        let out = !live && (self.round > 2 || !self.ahead.is_zero());
+        let is_inactive = !live && (self.round > 2 || !self.ahead.is_zero());
         let ahead = if live { self.ahead } else { Duration::ZERO };
         let max_clock_skew = Duration::from_secs(ctx.params.max_clock_skew_s.into());
         let (now, next, leaves) = (ctx.now.wall, &mut self.epoch, self.leaves);
         let note = ctx.note(|note| {
             *next = note.epoch.max(*next + 1);
             note.epoch = *next;
-            note.degraded = out && !leaves;
-            note.leaving = out && leaves;
+            note.degraded = is_inactive && !leaves;
+            note.leaving = is_inactive && leaves;
             if !ahead.is_zero() {
                 note.epoch = (now + max_clock_skew + ahead).0;
             }

@@ -10,7 +10,7 @@ use core::time::Duration;
 use ifrit_core::{Command, Mono, limits::REVOKED_MAX, records::Cause};
 
 impl Runner<'_> {
-    /// Returns the correct, running members that no selector has taken, and the total number of running members.
+    /// Returns the correct, running members that have not been selected yet, and the total number of running members.
     pub(super) fn pool(&self) -> (Vec<usize>, usize) {
         let facts = &self.state.truth.facts;
         let runs = |member: &usize| facts[*member].is_running() && facts[*member].left.is_none();
@@ -74,7 +74,7 @@ impl Runner<'_> {
                     self.state.world.pause(*member, *span);
                 }
                 if *span <= self.state.params.patience {
-                    // R4: a pause within the patience excuses nothing, so these members stay eligible for other actions.
+                    // R4: a pause no longer than the patience is not a disturbance, so these members stay eligible for other actions.
                     let until = self.state.world.now() + *span;
                     for member in &members {
                         self.chooser.release(*member);
@@ -182,11 +182,11 @@ impl Runner<'_> {
     fn kill(&mut self, member: usize, now: Mono) {
         let world = &self.state.world;
         let Some(view) = world.running_member(member).map(|real| real.view()) else { return };
-        let heirs: Vec<_> = view.neighbours().map(|id| world.index(id)).collect();
+        let neighbours: Vec<_> = view.neighbours().map(|id| world.index(id)).collect();
         let will = world.will(member, Cause::OutOfMemory);
         self.crash(member, now);
-        for heir in heirs {
-            self.state.world.send_will(heir, &will);
+        for neighbour in neighbours {
+            self.state.world.send_will(neighbour, &will);
         }
     }
 

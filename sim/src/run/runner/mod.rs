@@ -34,7 +34,7 @@ use ifrit_core::{Mono, Notification, params::Params};
 const VIOLATIONS_MAX: usize = 20;
 /// Interval at which invariants inspect the whole world.
 const SECOND: Duration = Duration::from_secs(1);
-/// First index of the timeline tables in random decisions. Lower indices belong to adversaries. Each table may have up to [`GROUPS`] groups.
+/// Offset added to a timeline entry's index to key its random decisions. Lower keys belong to adversaries. Each entry may have up to [`GROUPS`] groups.
 const AT: usize = 1 << 20;
 const GROUPS: usize = 1 << 10;
 
@@ -59,7 +59,6 @@ struct ActiveInvariant {
     kept: usize,
 }
 
-/// A scheduled runner event.
 #[derive(Debug)]
 enum Scheduled {
     Occurrence(Occurrence),
@@ -339,7 +338,7 @@ impl<'a> Runner<'a> {
             Scheduled::Expires(..) | Scheduled::Forgotten(..) => {}
         }
         self.refresh();
-        // Handle the notifications caused by a member starting or stopping first.
+        // Process any notifications from members that just started or stopped before the next event.
         self.take_notices();
         Ok(())
     }

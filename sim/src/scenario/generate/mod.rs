@@ -28,7 +28,7 @@ const NAME: &str = "generated:";
 
 /// Generates the text of the scenario for `seed`.
 ///
-/// Half of the seeds mix all kinds of faults in a small cluster. The other half follow a theme, which combines conditions that independent sampling would rarely produce together. [`FEATURES`] classifies the contents of a scenario.
+/// Half of the seeds mix all kinds of faults in a small cluster. The other half follow a theme, which combines conditions that independent sampling would rarely produce together. [`FEATURES`] classifies the resulting scenarios.
 ///
 /// Generated scenarios stay within the protocol's guarantees: they have no more Byzantine members than the rings tolerate, and no expectations about removals if packets may take longer than Δ. Every run must therefore pass, and a failing seed indicates a bug in the protocol, the simulator or a check.
 pub fn generate(seed: u64) -> String {
@@ -50,14 +50,14 @@ fn mixed(seed: u64) -> String {
         rng.pick(&["lan", "lan", "local"]),
     );
     links(&mut rng, &mut text);
-    let liar_budget = add_adversaries(&mut rng, &mut text, members, rings);
+    let adversary_budget = add_adversaries(&mut rng, &mut text, members, rings);
     let entries = rng.below(5);
     let mut gone = 0;
     for _ in 0..entries {
         entry(&mut rng, &mut text, members, &mut gone);
     }
-    // Faults added later use separate random streams, so that most existing scenarios are unchanged.
-    let left = add_extras(&mut ScenarioRng(rng::mix(seed ^ 0x6d6f_7265)), &mut text, liar_budget);
+    // Faults added in later versions use separate random streams, so that most seeds still yield the same scenario.
+    let left = add_extras(&mut ScenarioRng(rng::mix(seed ^ 0x6d6f_7265)), &mut text, adversary_budget);
     // Reserve enough members for the maximum number of Byzantine members, plus one.
     let free = members.saturating_sub(gone + max_byzantine(members, rings) + 1);
     let left = add_blind_spots(
@@ -95,12 +95,13 @@ fn links(rng: &mut ScenarioRng, text: &mut String) {
     line(text, format_args!("\n[links]\nlatency = {latency}\nloss = {loss}\nreorder = {reorder}"));
 }
 
-/// Adds adversaries that members can counter with rebuttals alone, unless there are too few rings or members. Returns the remaining adversary budget.
+/// Adds adversaries, at most as many as members can counter with rebuttals alone. Returns the remaining adversary budget.
 fn add_adversaries(rng: &mut ScenarioRng, text: &mut String, members: u64, rings: u64) -> u64 {
     let most = max_byzantine(members, rings);
     let count = rng.below(most + 2).min(most);
     for _ in 0..count {
-        let names = STRATEGIES.iter().map(|strategy| strategy.name).filter(|name| !LATER.contains(name));
+        let names =
+            STRATEGIES.iter().map(|strategy| strategy.name).filter(|name| !NEWER_STRATEGIES.contains(name));
         let strategy = rng.pick(&names.collect::<Vec<_>>());
         let from = rng.below(20);
         line(
@@ -120,12 +121,12 @@ fn max_byzantine(members: u64, rings: u64) -> u64 {
     if rings < 11 || members < 7 { 0 } else { members / 7 }
 }
 
-/// Strategies added after the first random stream was fixed.
-const LATER: &[&str] =
+/// Newer strategies, which [`add_adversaries`] skips so that existing seeds yield the same scenarios.
+const NEWER_STRATEGIES: &[&str] =
     &["freezer", "fresh-face", "late-answerer", "outcast", "ring-stripper", "twin-jammer", "two-faced"];
 
-/// Gives one in four scenarios an extra event: a new certificate, a new root, or a clock jump within the maximum clock skew. Half of the scenarios with budget for another adversary get one of the later strategies. Returns the remaining adversary budget.
-fn add_extras(rng: &mut ScenarioRng, text: &mut String, liar_budget: u64) -> u64 {
+/// Adds an extra event to one in four scenarios: a new certificate, a new root, or a clock jump within the maximum clock skew. If the budget allows, also adds a `late-answerer` adversary to half of the scenarios. Returns the remaining adversary budget.
+fn add_extras(rng: &mut ScenarioRng, text: &mut String, adversary_budget: u64) -> u64 {
     let at = 1 + rng.below(30);
     match rng.below(12) {
         0 => entry_at(text, at, "{ certificate = { members = { count = 1 }, valid = \"24h\" } }"),
@@ -136,15 +137,15 @@ fn add_extras(rng: &mut ScenarioRng, text: &mut String, liar_budget: u64) -> u64
         2 => entry_at(text, at, "{ rotate = { count = 1 } }"),
         _ => {}
     }
-    if liar_budget == 0 || rng.below(2) > 0 {
-        return liar_budget;
+    if adversary_budget == 0 || rng.below(2) > 0 {
+        return adversary_budget;
     }
     add_adversary(text, "late-answerer", at);
-    liar_budget - 1
+    adversary_budget - 1
 }
 
-/// Adds cases that random sampling rarely reaches. `free` is the number of members not yet used. If there are enough, one in ten scenarios gets a clock that is more than a lease ahead, so that all notes appear expired to it; one in ten gets a revocation; and in one in five bootstraps a seed member crashes early. Any remaining adversary budget goes to one of a few selected strategies.
-fn add_rare_cases(rng: &mut ScenarioRng, text: &mut String, liar_budget: u64, free: u64) {
+/// Adds cases that random sampling rarely reaches. If enough members are still unused (`free`), one in ten scenarios gets a clock so far ahead that all notes appear expired, one in ten gets a revocation, and one in five bootstrap scenarios gets an early seed crash. Any remaining adversary budget goes to one of a few selected strategies.
+fn add_rare_cases(rng: &mut ScenarioRng, text: &mut String, adversary_budget: u64, free: u64) {
     let at = 1 + rng.below(30);
     match rng.below(10) {
         0 if free > 2 => entry_at(text, at, "{ skew = { members = { count = 1 }, by = \"90000s\" } }"),
@@ -154,7 +155,7 @@ fn add_rare_cases(rng: &mut ScenarioRng, text: &mut String, liar_budget: u64, fr
         }
         _ => {}
     }
-    if liar_budget > 0 {
+    if adversary_budget > 0 {
         add_adversary(
             text,
             rng.pick(&["chain-accuser", "chain-accuser", "heal-drainer", "outcast", "sybil", "sybil"]),
@@ -181,13 +182,13 @@ fn add_pauses(rng: &mut ScenarioRng, text: &mut String) {
     }
 }
 
-/// Gives up to half of the scenarios a case that the checks long failed to cover: slightly skewed clocks, Byzantine newcomers and contacts, or consecutive Byzantine members. Returns the remaining adversary budget.
+/// Adds a case that earlier checks missed to up to half of the scenarios: slightly skewed clocks, Byzantine newcomers and contacts, or consecutive Byzantine members. Returns the remaining adversary budget.
 fn add_blind_spots(
     rng: &mut ScenarioRng,
     text: &mut String,
     members: u64,
     rings: u64,
-    liar_budget: u64,
+    adversary_budget: u64,
     free: u64,
 ) -> u64 {
     let at = 1 + rng.below(20);
@@ -197,24 +198,23 @@ fn add_blind_spots(
             entry_at(text, at, &format!("{{ skew = {{ members = {{ fraction = 0.3 }}, by = \"{by}\" }} }}"));
         }
         2 => entry_at(text, at, "{ join = { count = 2, contacts = \"all\" } }"),
-        3 if liar_budget > 0 => {
+        3 if adversary_budget > 0 => {
             let strategy = rng.pick(&["fresh-face", "freezer", "false-accuser", "false-contact"]);
             let who = format_args!("strategy = \"{strategy}\"\nmembers = {{ ids = [{members}] }}");
             line(text, format_args!("\n[[adversary]]\n{who}"));
             entry_at(text, at, "{ join = { count = 1 } }");
-            return liar_budget - 1;
+            return adversary_budget - 1;
         }
-        5 if rings == 23 && members > 9 && liar_budget > 0 => {
+        5 if rings == 23 && members > 9 && adversary_budget > 0 => {
             let who = format_args!("strategy = \"two-faced\"\nmembers = {{ count = 2 }}\nfrom = \"{at}s\"");
             line(text, format_args!("\n[[adversary]]\n{who}"));
             return 0;
         }
         _ => {}
     }
-    liar_budget
+    adversary_budget
 }
 
-/// Adds an adversary that starts at `from`.
 fn add_adversary(text: &mut String, strategy: &str, from: u64) {
     let who = format_args!("strategy = \"{strategy}\"\nmembers = {{ count = 1 }}\nfrom = \"{from}s\"");
     line(text, format_args!("\n[[adversary]]\n{who}"));
@@ -275,7 +275,6 @@ fn line(text: &mut String, what: std::fmt::Arguments<'_>) {
     writeln!(text, "{what}").expect("writing to a String cannot fail");
 }
 
-/// The random stream of one scenario.
 struct ScenarioRng(u64);
 
 impl ScenarioRng {

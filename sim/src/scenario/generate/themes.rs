@@ -7,7 +7,7 @@ use ifrit_core::{
     params::{NetworkParams, NetworkSpec, Params, Preset},
 };
 
-/// Strategies that need several colluders. They are sampled more often, because few ring positions suit them.
+/// Strategies that need several colluders. They are sampled more often, because they only work in a few ring positions.
 const COLLUDING: &[&str] =
     &["twin-jammer", "twin-jammer", "two-faced", "chain-accuser", "mutual-accusers", "late-answerer"];
 /// Strategies that hinder crash detection.
@@ -82,7 +82,7 @@ impl Draft {
         self.crash_selected(at_s, "{ count = 1 }");
     }
 
-    /// Crashes the selected members, and extends the run until all members must have detected the crash.
+    /// Crashes the selected members, and extends the run past the detection deadline.
     fn crash_selected(&mut self, at_s: u64, selector: &str) {
         self.at(at_s, &format!("{{ crash = {selector} }}"));
         let params = Params::derive(&self.network());
@@ -115,7 +115,7 @@ fn small(draft: &mut Draft) {
     draft.size(3, 8);
     // Use the bound that R17 guarantees, not the bound computed by the core under test.
     let (strategy, count) = (draft.any_strategy(HIDING), if draft.members < 5 { 1 } else { 2 });
-    // Strategies with a victim target member 1. Ring positions are still random.
+    // Strategies that need a victim target member 1. Ring positions are still random.
     let ids = &[0, 2][..count];
     line(
         &mut draft.tables,
@@ -137,7 +137,7 @@ fn pauses(draft: &mut Draft) {
     draft.until_s = 40;
 }
 
-/// Theme: members are replaced until the dead outnumber the live, then some restart and more join.
+/// Theme: members are replaced until dead members outnumber live ones, then one restarts and more join.
 fn churn(draft: &mut Draft) {
     draft.size(4, 8);
     draft.preset = draft.rng.pick(&[Preset::Lan, Preset::Local]);

@@ -1,4 +1,4 @@
-//! Describes the messages between members.
+//! Formats the messages between members for transcripts.
 
 use super::{Transcript, letter};
 use crate::{

@@ -23,7 +23,7 @@ pub struct Transcript {
     certificates: BTreeMap<MemberId, Vec<Vec<u8>>>,
     /// Per (sender, receiver) pair, the time of the last ping and the number of missed pings before it.
     pings: BTreeMap<(usize, usize), (Mono, u32)>,
-    /// Selects the messages to include.
+    /// Predicate that selects the messages to include.
     message_filter: fn(&SentMessage, &str) -> bool,
 }
 
@@ -133,13 +133,13 @@ impl Transcript {
         self.reported = Mono(world.now().0 + 1);
     }
 
-    /// Adds the view of each running member and returns the text.
+    /// Appends the final view of each running member and returns the transcript text.
     pub fn finish(mut self, world: &World) -> String {
         self.add_views(world, "final views");
         self.text
     }
 
-    /// Adds the view of each running member.
+    /// Appends the current view of each running member.
     pub fn add_views(&mut self, world: &World, when: &str) {
         self.annotate(world, when);
         let mut views: BTreeMap<String, Vec<usize>> = BTreeMap::new();
@@ -152,7 +152,7 @@ impl Transcript {
         }
     }
 
-    /// Adds the accusations against `subject` that each member stores.
+    /// Appends each member's stored accusations against `subject`.
     pub fn add_accusations(&mut self, world: &World, subject: usize) {
         self.update(world);
         let mut cases: BTreeMap<String, Vec<usize>> = BTreeMap::new();

@@ -87,7 +87,7 @@ impl Latency {
         self.mean() * 3 + ACK_DELAY
     }
 
-    /// Returns `true` if messages arrive within `delta` at the given loss rate. An accusation reaches the accused by two paths, directly and by gossip, and both may be late with a probability of one in a thousand (ε).
+    /// Returns `true` if messages arrive within `delta` at the given loss rate. An accusation reaches the accused by two paths, directly and by gossip, and the probability that both are late must not exceed ε = 0.001.
     pub fn delivers_within(&self, delta: Duration, loss: f64) -> bool {
         let late = |losses: &u32| loss.powi(2 * (*losses as i32 + 1));
         let losses = (0..LOSSES_MAX).find(|losses| late(losses) <= 0.001);
@@ -125,7 +125,7 @@ pub struct Conditions {
     busy_until: Vec<Mono>,
     /// Per member, its partition group. Packets only pass within a group.
     groups: Vec<u32>,
-    /// Whether packets also pass from a group to later groups.
+    /// Whether packets also pass from earlier groups to later groups.
     oneway: bool,
     /// Blocked (source, destination) pairs.
     cuts: BTreeSet<(usize, usize)>,
@@ -249,7 +249,7 @@ mod tests {
         };
         assert_eq!(pass(&conditions), 4 + 1 + 1);
         conditions.partition(&[vec![0, 1]], true);
-        assert!(conditions.passes(0, 3) && !conditions.passes(3, 0), "partition is one-way");
+        assert!(conditions.passes(0, 3) && !conditions.passes(3, 0));
         conditions.heal();
         conditions.cut(1, 2);
         assert_eq!(pass(&conditions), 15);

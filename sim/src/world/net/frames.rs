@@ -16,7 +16,7 @@ use std::rc::Rc;
 
 /// Delay before a refused frame is redelivered.
 const REDELIVERY: Duration = Duration::from_millis(5);
-/// Maximum number of times that the retransmission timeout doubles. The idle timeout expires before any more.
+/// Maximum number of times that the retransmission timeout doubles. The link times out before further doublings would matter.
 const DOUBLINGS: u32 = 9;
 /// Number of losses after which a frame waits for the next acknowledgement.
 const OUTAGE_ATTEMPTS: u32 = 3;

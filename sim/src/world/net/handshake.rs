@@ -17,7 +17,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// Initial retransmission timeout: three times QUIC's initial RTT of 100 ms. Doubles with each attempt.
 const INITIAL_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Sizes of a dial probe and its response, in bytes (see `node/src/transport/knock.rs`).
+/// Sizes of a dial probe and its response, in bytes (see `node/src/proto/transport/probe.rs`).
 const PROBE_BYTES: u64 = 52;
 const PROBE_RESPONSE_BYTES: u64 = 44;
 
@@ -59,7 +59,7 @@ impl Net {
     pub(in crate::world) fn dial(&mut self, schedule: &mut Schedule, node: usize, mut dial: Dial) {
         let dials = self.dials.entry((node, dial.target.unwrap_or(node))).or_default();
         *dials += 1;
-        // Each dial has sixteen fault decisions, separate from those of the links.
+        // Reserve sixteen RNG counter values per dial, disjoint from those used by links.
         dial.count = 1 << 62 | *dials << 4;
         dial.started = schedule.now() + self.conditions.dial_delay;
         schedule_link_event(schedule, node, dial.started, LinkEvent::Dial(dial.into()));

@@ -13,7 +13,7 @@ pub(super) struct Endpoint {
     pub(super) links: LinkEnds,
     /// Links that are already up at the acceptor, by peer, with their generation and the time at which they come up locally.
     pub(super) connecting: BTreeMap<usize, (u32, Mono)>,
-    /// The members to which the state machine is waiting for a link.
+    /// Members that the state machine is currently dialling.
     pub(super) dialing: BTreeSet<MemberId>,
     /// Members that are probably unreachable.
     pub(super) unreachable: BTreeSet<usize>,
@@ -92,7 +92,7 @@ impl LinkEnds {
 #[derive(Debug)]
 pub(super) struct LinkEnd {
     pub(super) generation: u32,
-    /// Number of packets sent, used as the counter for fault decisions.
+    /// Number of packets sent, used as the RNG counter for fault injection.
     pub(super) packets: u32,
     /// Time at which the last packet arrived.
     pub(super) last_received: Mono,
@@ -100,7 +100,7 @@ pub(super) struct LinkEnd {
     pub(super) acks: Mono,
     /// Send time of the last ping. Cleared when anything sent since then is acknowledged.
     pub(super) pinged: Option<Mono>,
-    /// The ping for which QUIC is sending probes.
+    /// Send time of the ping for which QUIC is sending probes.
     pub(super) probing: Option<Mono>,
     /// Send time of the last frames, and the space left in their last packet. Frames sent at the same instant share packets.
     pub(super) burst: (Mono, u64),
@@ -193,7 +193,7 @@ impl LinkEnd {
         }
     }
 
-    /// Returns the index of the next fault decision on this link.
+    /// Returns the next RNG counter value for fault injection on this link.
     pub(super) fn count(&mut self) -> u64 {
         self.packets += 1;
         u64::from(self.generation) << 32 | u64::from(self.packets)

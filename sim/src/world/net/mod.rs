@@ -68,7 +68,7 @@ pub struct Net {
     endpoints: Vec<Endpoint>,
     /// Number of links that each pair of members has had.
     generations: BTreeMap<(usize, usize), u32>,
-    /// Number of dials and close packets per (sender, receiver), used as the counter for fault decisions.
+    /// Number of dials and close packets per (sender, receiver), used as the RNG counter for fault injection.
     dials: BTreeMap<(usize, usize), u64>,
 }
 
@@ -141,7 +141,7 @@ impl Net {
 
     fn send_close(&mut self, schedule: &mut Schedule, node: usize, link: Link) {
         self.endpoints[node].sent += CLOSE;
-        // The link's packet counter was dropped with this end, so use a separate counter for the fault decision.
+        // The link's packet counter was dropped with this end, so use a separate RNG counter.
         let count = self.dials.entry((node, link.peer)).or_default();
         *count += 1;
         let count = 1 << 63 | *count;
@@ -239,16 +239,13 @@ impl Net {
         end.last_received = now;
         end.acks = end.acks.max(packet.sent);
         let is_ping_acked = end.pinged.take_if(|pinged| packet.acks >= *pinged).is_some();
-        let held_back = if let Payload::Ack { ack_delay: held_back } = packet.payload {
-            held_back
-        } else {
-            Duration::ZERO
-        };
-        let round_trip = now.since(packet.acks + held_back);
+        let ack_delay =
+            if let Payload::Ack { ack_delay } = packet.payload { ack_delay } else { Duration::ZERO };
+        let round_trip = now.since(packet.acks + ack_delay);
         Some((packet, is_ping_acked.then_some(round_trip)))
     }
 
-    /// Returns the number of packets that `node` has sent on `link`. If handling an event adds none, `node` sends an ACK-only packet.
+    /// Returns the number of packets that `node` has sent on `link`. If handling an incoming packet leaves this count unchanged, `node` sends an ACK-only packet.
     pub(super) fn packets_sent(&mut self, node: usize, link: Link) -> Option<u32> {
         self.end(node, link).map(|end| end.packets)
     }
@@ -339,7 +336,7 @@ impl Net {
         }
     }
 
-    /// Transmits a real node's UDP packet. `count` is the counter for its fault decisions.
+    /// Transmits a real node's UDP packet. `count` is the RNG counter for fault injection.
     pub(super) fn send_udp(
         &mut self,
         schedule: &mut Schedule,

@@ -1,4 +1,4 @@
-//! An on-path attacker without a key that targets some members. Operates on real packets, so it requires `stack = "node"`.
+//! An on-path attacker that targets selected members but has no key. It operates on real packets, so it requires `stack = "node"`.
 //!
 //! The attacker withholds one in four of a victim's packets and, after the victim crashes, releases one for each packet sent to the victim. It also replays packets in both directions, races them with corrupted copies, and duplicates handshake packets many times.
 

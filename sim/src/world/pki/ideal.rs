@@ -1,4 +1,4 @@
-//! An ideal signature scheme: unforgeable, and signing and verifying cost one hash each.
+//! An ideal, unforgeable signature scheme in which signing and verifying cost one hash each.
 
 use ifrit_core::crypto::{Hash, PublicKey, Signature, Signer, Verifier};
 use ifrit_node::pki::RingVerifier;

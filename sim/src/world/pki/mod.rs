@@ -66,7 +66,7 @@ pub struct Credentials {
 }
 
 impl Pki {
-    /// Creates the network that the spec describes. All randomness is derived from `rng`.
+    /// Creates the PKI for the network described by `spec`. All randomness is derived from `rng`.
     ///
     /// # Panics
     /// Panics if the network spec is invalid.

@@ -1,4 +1,4 @@
-//! Real nodes, `stack = "node"`: QUIC, TLS and the core as in production, over virtual UDP.
+//! Real nodes (`stack = "node"`): QUIC, TLS and the core as in production, over virtual UDP.
 
 pub(crate) mod tls;
 
@@ -26,7 +26,7 @@ pub enum Stack {
     Node,
 }
 
-/// Strategies that only send. All other strategies need to filter, which real nodes do not support.
+/// Adversary strategies that only inject messages. All other strategies filter traffic, which real nodes do not support.
 pub const SENDING_STRATEGIES: &[&str] = &[
     "false-accuser",
     "chain-accuser",
@@ -42,7 +42,7 @@ pub const SENDING_STRATEGIES: &[&str] = &[
 pub(super) struct QuicNode {
     node: Node,
     tls_rng: TlsRng,
-    /// Number of packets sent to each address, used as the counter for fault decisions.
+    /// Number of packets sent to each address, used as the RNG counter for fault injection.
     sent: BTreeMap<SocketAddr, u64>,
     /// Events not yet consumed by the application, excluding membership notifications.
     events: Vec<NodeEvent>,

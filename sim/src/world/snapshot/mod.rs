@@ -12,7 +12,7 @@ use ifrit_core::{Mono, params::Params};
 /// The state of a run at a point in time.
 #[derive(Debug)]
 pub struct Snapshot<'a> {
-    /// The world.
+    /// The simulated world.
     pub world: &'a World,
     /// The ground truth about the members.
     pub truth: &'a GroundTruth,

@@ -20,19 +20,19 @@ pub struct MemberFacts {
     pub crashed: Option<Mono>,
     /// Time at which the member left, or by which all views had dropped it after its certificate expired.
     pub left: Option<Mono>,
-    /// End time of the member's last disturbance: its own packet loss, pause or latency, excessive clock skew, or an expired certificate. [`Mono::NEVER`] if no end is scheduled, and `Mono(0)` if there was no disturbance.
+    /// End time of the member's last disturbance: packet loss, a pause, added latency, excessive clock skew, or an expired certificate. [`Mono::NEVER`] if no end is scheduled, and `Mono(0)` if there was no disturbance.
     pub disturbed_until: Mono,
     /// End time of the member's last pause within the network's patience. Such a pause is not a disturbance, but the member cannot detect anything until it ends.
     pub paused_until: Mono,
     /// Start time of the member's last pause within the patience.
     pub paused_from: Mono,
-    /// End time of the last partition that names the member. A partition excuses nothing between members on the same side.
+    /// End time of the last partition that includes the member. A partition does not excuse removals within one side.
     pub partitioned_until: Mono,
     /// The member's side of the current partition, or 0 if there is no partition.
     pub group: u32,
     /// Sequence number of the first list that revokes the member, if any. From then on, the member counts as having left.
     pub revoked: Option<u64>,
-    /// Sequence number of the latest revocation list that the member should have, or soon receive from a member on its side. 0 if there is none.
+    /// Sequence number of the latest revocation list that the member should already have or will soon receive from its side of the partition, or 0 if there is none.
     pub list: u64,
 }
 
@@ -79,7 +79,7 @@ impl fmt::Display for Excuse {
     }
 }
 
-/// Classification of one member declaring another down.
+/// Classification of a removal, in which one member declares another down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
     /// The observer or the subject is Byzantine or gone, or the note is from an earlier incarnation.
@@ -155,7 +155,7 @@ impl GroundTruth {
         self.is_in_effect(fact.disturbed_until, now) || self.is_in_effect(fact.partitioned_until, now)
     }
 
-    /// Returns `true` if messages may take longer than Δ, or could have less than the detection bound ago.
+    /// Returns `true` if messages may take longer than Δ, or if such a period ended less than the detection bound ago.
     pub fn is_slow(&self, now: Mono) -> bool {
         self.is_in_effect(self.slow_until, now)
     }
@@ -203,7 +203,7 @@ impl GroundTruth {
             .map_or(Removal::False, |(excuse, _)| Removal::Excused(excuse))
     }
 
-    /// Returns `true` if `member` is correct, running and has no disturbance of its own. Partitions do not count, because all guarantees hold within a side.
+    /// Returns `true` if `member` is correct, running and has no disturbance of its own. Partitions do not count, because all guarantees hold within each side.
     pub fn is_well(&self, member: usize, now: Mono) -> bool {
         let fact = &self.facts[member];
         fact.is_present() && !self.is_in_effect(fact.disturbed_until, now)
@@ -215,7 +215,7 @@ impl GroundTruth {
         fact.crashed.is_some() || fact.revoked.is_none_or(|named| named <= self.facts[observer].list)
     }
 
-    /// Records that all members on each side will receive the latest list that any correct, running member on that side has.
+    /// Propagates the latest revocation list of any correct, running member to all members on the same side of the partition.
     pub(crate) fn spread_lists(&mut self) {
         let mut latest: BTreeMap<u32, u64> = BTreeMap::new();
         for fact in self.facts.iter().filter(|fact| fact.list > 0 && fact.correct && fact.is_running()) {

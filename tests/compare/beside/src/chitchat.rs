@@ -55,7 +55,7 @@ fn lie<'a>(others: impl Iterator<Item = &'a ChitchatId>) -> Result<()> {
     for id in &others {
         id.serialize(&mut packet);
         for number in [u64::MAX, 0, u64::MAX] {
-        number.serialize(&mut packet);
+            number.serialize(&mut packet);
         }
     }
     CLUSTER.serialize(&mut packet);

@@ -98,7 +98,8 @@ pub async fn run(me: usize, count: usize, mut commands: Commands) -> Result<()> 
 fn lie(attacker: &Node, runtime: &mut UdpRuntime) -> Result<()> {
     let others: Vec<Id> = attacker.iter_members().map(|member| *member.id()).collect();
     for to in others.sample(&mut rand::rng(), FANOUT) {
-        let header = Header { src: *attacker.identity(), src_incarnation: 0, dst: *to, message: Message::Gossip };
+        let header =
+            Header { src: *attacker.identity(), src_incarnation: 0, dst: *to, message: Message::Gossip };
         let mut packet = Vec::new();
         PostcardCodec.encode_header(&header, &mut packet)?;
         packet.extend((others.len() as u16 - 1).to_be_bytes());

@@ -2,8 +2,17 @@
 
 use crate::member::{Commands, addr, report_value, report_view};
 use anyhow::{Context, Result};
-use ifrit_tokio::{Client, Identity, MemberId, ValueChange, builder, ifrit_node::{pki::{Authority, generate_key}, ifrit_core::{records::Fields, crypto::Signer, NetworkId, params::Wish, Wall}}};
-use std::{path::Path, time::{Duration, SystemTime}};
+use ifrit_tokio::{
+    Client, Identity, MemberId, ValueChange, builder,
+    ifrit_node::{
+        ifrit_core::{NetworkId, Wall, crypto::Signer, params::NetworkSpec, records::AccusationFields},
+        pki::{Authority, generate_key},
+    },
+};
+use std::{
+    path::Path,
+    time::{Duration, SystemTime},
+};
 use tokio::select;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -12,7 +21,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 pub fn enrol(count: usize, dir: &Path) -> Result<()> {
     let now = Wall(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64);
     let network = NetworkId(generate_key().scalar());
-    let ca = Authority::create(generate_key(), network, &Wish::default(), now, now + DAY)?;
+    let ca = Authority::create(generate_key(), network, &NetworkSpec::default(), now, now + DAY)?;
     for member in 0..count {
         let (key, id) = (generate_key(), MemberId(generate_key().scalar()));
         let certificate = ca.issue(&key.public_key(), id, now, now + DAY, member as u64 + 2);
@@ -57,7 +66,7 @@ async fn lie(client: &Client, dir: &Path) -> Result<()> {
                 let Some(why) = view.explain(&accused) else { continue };
                 let epoch = why.suspicion.member.epoch;
                 for (ring, accuser) in why.monitors.into_iter().filter(|(_, monitor)| *monitor == view.me()) {
-                    lies.push(Fields { accused, epoch, ring, accuser });
+                    lies.push(AccusationFields { accused, epoch, ring, accuser });
                 }
             }
             (view.links().copied().collect::<Vec<_>>(), lies)

@@ -17,7 +17,7 @@ use std::{
 };
 
 const CONTENDERS: [&str; 4] = ["ifrit", "foca", "chitchat", "serf"];
-/// Delay between network starts. Starts are staggered because they use most of the CPU time.
+/// Delay between network starts. Starts are staggered because they are CPU-intensive.
 const STAGGER: Duration = Duration::from_secs(15);
 /// Command prefix that gives a program a private loopback interface, so that unrelated traffic is not counted.
 const OWN_LOOPBACK: [&str; 5] = ["unshare", "-rn", "sh", "-c", r#"ip link set lo up && exec "$0" "$@""#];
@@ -45,7 +45,9 @@ fn succeeds(words: &[&str]) -> bool {
 fn compare(count: &str) -> Result<()> {
     let side_by_side = succeeds(&[&OWN_LOOPBACK[..], &["true"]].concat());
     if !side_by_side {
-        eprintln!("`unshare -rn` or `ip` failed: running the networks sequentially; results include unrelated traffic");
+        eprintln!(
+            "`unshare -rn` or `ip` failed: running the networks sequentially; results include unrelated traffic"
+        );
     }
     let mut networks = Vec::new();
     for kind in CONTENDERS {

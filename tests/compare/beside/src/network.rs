@@ -154,7 +154,7 @@ impl Network {
         view.remove(&member);
     }
 
-    /// Processes output until `is_done` returns `true`, and returns the time at which it did, or `None` if `limit` elapses first.
+    /// Processes output until `is_done` returns `true`, and returns that instant, or `None` if `limit` elapses first.
     fn listen(&mut self, limit: Duration, is_done: impl Fn(&Self) -> bool) -> Option<Instant> {
         if is_done(self) {
             return Some(Instant::now());
@@ -172,7 +172,8 @@ impl Network {
     }
 
     fn until(&mut self, what: &str, is_done: impl Fn(&Self) -> bool) -> Result<Instant> {
-        self.listen(TIMEOUT, is_done).with_context(|| format!("{}: {what}: timed out after {TIMEOUT:?}", self.kind))
+        self.listen(TIMEOUT, is_done)
+            .with_context(|| format!("{}: {what}: timed out after {TIMEOUT:?}", self.kind))
     }
 
     fn run_for(&mut self, time: Duration) {
@@ -192,8 +193,9 @@ impl Network {
         }
         let interfaces = fs::read_to_string("/proc/net/dev")?;
         let loopback = interfaces.lines().find_map(|line| line.trim().strip_prefix("lo:"));
-        let bytes =
-            loopback.and_then(|fields| fields.split_whitespace().nth(8)).context("loopback interface not found")?;
+        let bytes = loopback
+            .and_then(|fields| fields.split_whitespace().nth(8))
+            .context("loopback interface not found")?;
         Ok(Usage { at: Instant::now(), cpu: Duration::from_millis(ticks * 10), bytes: bytes.parse()? })
     }
 
@@ -234,7 +236,7 @@ impl Network {
         self.send_line(from, &format!("{key} {value}"))
     }
 
-    /// Waits until every member has every value, and returns the propagation times in seconds, starting at index `first`.
+    /// Waits until every member has every value, and returns the propagation times, in seconds, of the values from index `first` onwards.
     fn delays(&mut self, first: usize) -> Result<Vec<f64>> {
         self.until("value propagation", |now| {
             now.values.iter().all(|value| value.at.len() + 1 == now.count)
@@ -242,7 +244,7 @@ impl Network {
         Ok(self.values[first..].iter().map(|value| (value.last - value.published).as_secs_f64()).collect())
     }
 
-    /// Measures value publishing by all members. `idle` is the baseline traffic per member in bytes per second.
+    /// Measures the cost and latency when all members publish values. `idle` is the baseline traffic per member in bytes per second.
     fn share(&mut self, idle: f64) -> Result<()> {
         let before = self.usage()?;
         (0..self.count).try_for_each(|member| self.publish(member, "state", 1024))?;

@@ -20,7 +20,7 @@ pub fn agent(me: usize) -> Command {
     agent
 }
 
-/// Sends one round of false reports. `incarnation` must increase with each call, because victims refute a report with the next incarnation.
+/// Sends one round of false reports. `incarnation` must increase with each call, because victims refute a report by incrementing their incarnation number.
 pub fn lie(attacker: usize, others: &[usize], incarnation: u32) -> Result<()> {
     let socket = UdpSocket::bind(("127.0.0.1", 0))?;
     for to in others.sample(&mut rand::rng(), FANOUT) {
@@ -28,7 +28,7 @@ pub fn lie(attacker: usize, others: &[usize], incarnation: u32) -> Result<()> {
         let lies: Vec<Vec<u8>> = victims.iter().map(|victim| dead(**victim, attacker, incarnation)).collect();
         let mut packet = vec![COMPOUND, lies.len() as u8];
         for lie in &lies {
-        packet.extend((lie.len() as u16).to_be_bytes());
+            packet.extend((lie.len() as u16).to_be_bytes());
         }
         socket.send_to(&[packet, lies.concat()].concat(), addr(*to))?;
     }

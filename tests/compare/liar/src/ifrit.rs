@@ -3,7 +3,11 @@
 use crate::{END, Views};
 use anyhow::Result;
 use ifrit_core::Notification;
-use ifrit_sim::{Expected, Listener, Options, scenario::{Adversary, Scenario}, world::{Snapshot, Observation}};
+use ifrit_sim::{
+    Expected, Listener, Options,
+    scenario::{Adversary, Scenario},
+    world::{Observation, Snapshot},
+};
 
 const SCENARIO: &str = r#"
 format = 1

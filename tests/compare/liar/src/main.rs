@@ -14,7 +14,7 @@ const LIE: Range<usize> = 30..90;
 const END: usize = 390;
 const PICTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../.github/liar.svg");
 
-/// Number of live members in each correct member's view (including itself), for each second.
+/// Number of live members in each correct member's view (including itself), sampled once per second.
 type Views = Vec<Vec<usize>>;
 
 fn main() -> Result<()> {

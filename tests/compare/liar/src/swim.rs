@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, num::NonZeroU32, time::Duration};
 
 const ATTACKER: usize = MEMBERS - 1;
-/// Time that the network runs before measurement starts.
+/// Warm-up period before measurement starts.
 const WARM_UP: Duration = Duration::from_secs(60);
 /// foca's gossip interval and fanout for a LAN.
 const GOSSIP: (Duration, usize) = (Duration::from_millis(200), 3);

@@ -1,8 +1,8 @@
-//! Plain quinn, with one bidirectional stream per request. Like Ifrit's links, it has MTU discovery disabled, and it uses the same flow control windows.
+//! Plain quinn, with one bidirectional stream per request. MTU discovery is disabled and the flow control windows match those of Ifrit's links.
 
 use crate::{Contender, MESSAGE, certs};
 use anyhow::Result;
-use ifrit_tokio::ifrit_node::limits::{LINK_WINDOW, SEND_WINDOW, STREAM_WINDOW_MAX, STREAM_WINDOW};
+use ifrit_tokio::ifrit_node::limits::{LINK_WINDOW, SEND_WINDOW, STREAM_WINDOW, STREAM_WINDOW_MAX};
 use quinn::{
     ClientConfig, Connection, Endpoint, RecvStream, SendStream, ServerConfig, TransportConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},

@@ -89,7 +89,7 @@ async fn main() -> Result<()> {
             // The first round is a warm-up.
             if round > 0 {
                 for (all, sample) in samples.iter_mut().zip(round_samples) {
-                all.push(sample);
+                    all.push(sample);
                 }
             }
         }
@@ -100,7 +100,7 @@ async fn main() -> Result<()> {
         let round_samples = [bulk(&ours).await?, bulk(&bare).await?, bulk(&grpc).await?];
         if round > 0 {
             for (all, sample) in samples.iter_mut().zip(round_samples) {
-            all.push(sample);
+                all.push(sample);
             }
         }
     }

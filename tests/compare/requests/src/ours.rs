@@ -3,7 +3,17 @@
 use crate::{Contender, MESSAGE};
 use anyhow::Result;
 use bytes::Bytes;
-use ifrit_tokio::{Client, Context, Identity, MemberId, MessageStream, builder, ifrit_node::{pki::{Authority, generate_key}, ifrit_core::{crypto::Signer, NetworkId, params::{Preset, Wish}, Wall}}};
+use ifrit_tokio::{
+    Client, Context, Identity, MemberId, MessageStream, builder,
+    ifrit_node::{
+        ifrit_core::{
+            NetworkId, Wall,
+            crypto::Signer,
+            params::{NetworkSpec, Preset},
+        },
+        pki::{Authority, generate_key},
+    },
+};
 use std::time::{Duration, SystemTime};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -18,7 +28,7 @@ pub struct Ours {
 
 pub async fn start() -> Result<Ours> {
     let begin = Wall(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64);
-    let wish = Wish { members: 8, rings: Some(3), preset: Preset::Lan, ..Wish::default() };
+    let wish = NetworkSpec { members: 8, rings: Some(3), preset: Preset::Lan, ..NetworkSpec::default() };
     let network = NetworkId(generate_key().scalar());
     let ca = Authority::create(generate_key(), network, &wish, begin, begin + HOUR)?;
     let identity = |serial| {
@@ -27,7 +37,8 @@ pub async fn start() -> Result<Ours> {
             ca.issue(&key.public_key(), MemberId(generate_key().scalar()), begin, begin + HOUR, serial);
         Identity::new(ca.root().der(), &certificate, key)
     };
-    let server = builder().identity(identity(2)?).on_request(|_, body| async { Ok(body) }).on_stream(count_bytes);
+    let server =
+        builder().identity(identity(2)?).on_request(|_, body| async { Ok(body) }).on_stream(count_bytes);
     let server = server.start().await?;
     let client = builder().identity(identity(3)?).seed_addr(server.local_addr()).start().await?;
     client.wait_for(|view| view.joined() && view.live() == 2).await?;

@@ -27,7 +27,7 @@ pub(super) struct Fetch {
     pub(super) requests: BTreeMap<u64, Vec<BodyRequest>>,
     /// Verified broadcasts that arrived out of order.
     pub(super) buffered: BTreeMap<u64, BroadcastMessage>,
-    /// Time since which the buffered broadcasts have been blocked solely by a gap.
+    /// Time at which a gap became the only obstacle to delivering the buffered broadcasts.
     pub(super) blocked_since: Option<Mono>,
     /// Number of times part of the current gap was skipped because a neighbour offered a later part.
     pub(super) partial_skips: u8,
@@ -52,7 +52,6 @@ impl Fetch {
             .is_some_and(|requests| requests.iter().any(|request| request.peer == *peer))
     }
 
-    /// Withdraws a request.
     pub(super) fn remove_request(&mut self, sequence: u64, peer: &MemberId) -> Option<BodyRequest> {
         let requests = self.requests.get_mut(&sequence)?;
         let at = requests.iter().position(|request| request.peer == *peer)?;
@@ -87,7 +86,7 @@ impl Fetch {
         self.requests.get(&sequence)?.iter().map(deadline).max()
     }
 
-    /// Marks the requests for `sequence` as overdue and returns the peers of those not already marked.
+    /// Marks the requests for `sequence` as overdue and returns the peers whose requests were newly marked.
     pub(super) fn mark_overdue(&mut self, sequence: u64) -> Vec<MemberId> {
         let requests = self.requests.get_mut(&sequence).into_iter().flatten();
         requests

@@ -25,7 +25,7 @@ pub(crate) enum RelayFrame {
     Body(Vec<u8>),
     /// Requests `count` broadcasts of a run, starting at `from`.
     Pull { run_id: RunId, from: u64, count: u32 },
-    /// Requests that all announcements be resent, because the receiver had to drop some.
+    /// Requests that all announcements be resent, because some were dropped for lack of capacity.
     Again,
     /// Tips of up to [`TIPS_MAX`] runs, identifying broadcasts that the neighbour probably already has.
     Tips(Vec<Tip>),
@@ -47,7 +47,6 @@ impl RelayFrame {
     /// Encoded size of an announcement.
     pub(crate) const RANGE_BYTES: usize = HEADER_LEN + 32 + 3 * 8 + size_of::<Tip>();
 
-    /// Encodes the frame in wire format.
     pub(crate) fn encode(&self) -> Vec<u8> {
         match self {
             Self::Range { run_id, first, next, tip } => {

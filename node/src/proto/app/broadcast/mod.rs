@@ -1,10 +1,10 @@
 //! Reliable broadcast: every correct member delivers each author's broadcasts exactly once and in order.
 //!
-//! The author signs each broadcast and relays forward it unchanged, so a relay can withhold a broadcast but not alter it. Each member announces the sequence numbers it has of a run to some of its ring neighbours ([`RelayFrame::Range`]), which request the ones they are missing. Each member therefore receives each body about once. Catching up after a partition, restart or late join uses the same mechanism: all runs are announced to a new neighbour. Delivery requires one path of correct members from author to receiver, which the rings provide.
+//! The author signs each broadcast and relays forward it unchanged, so a relay can withhold a broadcast but not alter it. Each member announces the sequence numbers it stores for each run to some of its ring neighbours ([`RelayFrame::Range`]), which request the ones they are missing. Each member therefore receives each body about once. Catching up after a partition, restart or late join uses the same mechanism: all runs are announced to a new neighbour. Delivery requires one path of correct members from author to receiver, which the rings provide.
 //!
-//! **Fan-out.** The hash of a broadcast selects the rings, so all members use the same ones. A member immediately notifies its successors on [`EAGER_FANOUT`] rings, which makes fan-in equal to fan-out. If 10% of members are Byzantine, about one member in 1000 has only Byzantine or silent predecessors on those rings. As a fallback, predecessors on [`LAZY_FANOUT`] further rings piggyback the broadcast's 8-byte tip ([`RelayFrame::Tips`]) on their next ping. A member that already has the broadcast does not respond.
+//! **Fan-out.** The hash of a broadcast selects the rings, so all members use the same ones. A member immediately notifies its successors on [`EAGER_FANOUT`] rings, which makes fan-in equal to fan-out. If 10 % of members are Byzantine, about one member in 1000 has only Byzantine or silent predecessors on those rings. As a fallback, predecessors on [`LAZY_FANOUT`] further rings piggyback the broadcast's 8-byte tip ([`RelayFrame::Tips`]) on their next ping. A member that already has the broadcast does not respond.
 //!
-//! If a relay does not respond within Δ/8, the request is sent to another relay. A relay that sends invalid data is temporarily ignored. Neither fault can block a broadcast, because only verified broadcasts count (R10). Broadcasts that no member stores any more are reported as missed. This happens when later broadcasts of the run have arrived and the gap is not filled within Δ, or within 4Δ if a trusted neighbour still offers the missing ones. If an author crashes before any member has fetched its last broadcasts, their loss is undetectable.
+//! If a relay does not respond within Δ/8, the request is sent to another relay. A relay that sends invalid data is temporarily ignored. Neither fault can block a broadcast, because only verified broadcasts count (R10). Broadcasts that are no longer stored anywhere are reported as missed. This happens when later broadcasts of the run have arrived and the gap is not filled within Δ, or within 4Δ if a trusted neighbour still offers the missing ones. If an author crashes before any member has fetched its last broadcasts, their loss is undetectable.
 //!
 //! Each receiver independently rate-limits each author with a token bucket. Broadcasts over the limit are fetched later and do not delay other authors.
 //!
@@ -12,7 +12,7 @@
 //!
 //! Broadcasts older than the retention time are never delivered, even if a neighbour still stores them. This prevents replays to members that are new or have lost their delivery state.
 //!
-//! This module is a sans-I/O state machine that consumes and produces [`RelayFrame`]s.
+//! This module is a sans-IO state machine that consumes and produces [`RelayFrame`]s.
 
 mod fetch;
 mod frame;
@@ -54,7 +54,7 @@ const UPLOAD_LIMIT: RateLimit = RateLimit::per_second(BROADCAST_UPLOAD_BURST, BR
 /// Interval between sweeps for expired broadcasts.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Number of neighbours notified of a broadcast immediately. With two, 1% of members would have to wait for a ping when 10% are Byzantine. Each additional neighbour costs an eighth of a 1 KiB body.
+/// Number of neighbours notified of a broadcast immediately. With a fan-out of two, 1 % of members would have to wait for a ping when 10 % are Byzantine. Each additional neighbour costs an eighth as much traffic as a 1 KiB body.
 const EAGER_FANOUT: usize = 3;
 
 /// Number of additional neighbours notified with the next ping. With 1000 members, only one broadcast in 10⁶ leaves some member with Byzantine predecessors on all selected rings.
@@ -170,7 +170,7 @@ impl BroadcastState {
             return Err(quota.ready_at(1, AUTHOR_LIMIT));
         }
         quota.take((bytes.len() + BROADCAST_OVERHEAD) as u64, AUTHOR_LIMIT, now);
-        // This may end an earlier local run, but no broadcasts are lost.
+        // Opening the run may end an earlier local run, but no broadcasts are lost.
         self.open(now, run_id);
         let sequence = self.store.range(run_id).0.end;
         self.store.append(now, BroadcastMessage::new(&self.network, run_id, sequence, wall, bytes, sign));
@@ -225,7 +225,6 @@ impl BroadcastState {
         }
     }
 
-    /// Handles a frame from a neighbour.
     pub(crate) fn receive(
         &mut self,
         now: Mono,
@@ -271,7 +270,6 @@ impl BroadcastState {
         self.timers.first().map(|(at, _)| *at).into_iter().chain(prune).min()
     }
 
-    /// Handles expired timers.
     pub(crate) fn wake(&mut self, now: Mono, validator: &impl Validator) {
         while self.timers.first().is_some_and(|(at, _)| *at <= now) {
             let Some((_, timer)) = self.timers.pop_first() else { break };
@@ -289,7 +287,6 @@ impl BroadcastState {
         }
     }
 
-    /// Returns the next event.
     pub(crate) fn next_event(&mut self) -> Option<BroadcastEvent> {
         self.events.pop_front()
     }
@@ -490,7 +487,7 @@ impl BroadcastState {
         }
     }
 
-    /// Requests the body behind a neighbour's tip if that tip differs from the local one, to obtain proof of equivocation.
+    /// Requests a neighbour's last broadcast if its tip differs from the local tip, to obtain proof of equivocation.
     fn check_tip(&mut self, from: MemberId, run_id: RunId, last: Option<u64>, tip: frame::Tip) {
         let Some(last) = last else { return };
         let differs = self.store.get(run_id, last).is_some_and(|ours| store::tip(ours) != tip);
@@ -531,7 +528,7 @@ impl BroadcastState {
         self.active.insert(id);
     }
 
-    /// Announces a run to the successors on the selected rings, skipping any that already offer as much of it.
+    /// Announces a run to the successors on the selected rings, skipping those that are already up to date.
     fn announce(&mut self, run_id: RunId, fetch: &Fetch, validator: &impl Validator) {
         let (range, tip) = self.store.range(run_id);
         let rings = self.network.rings;
@@ -593,7 +590,7 @@ impl BroadcastState {
         }
     }
 
-    /// Withdraws a neighbour's offer for a run, along with any requests to it outside `range`, which contains nothing new. Returns `true` if there was an offer.
+    /// Withdraws a neighbour's offer for a run, along with any requests to that neighbour outside `range`, which must contain no new broadcasts. Returns `true` if there was an offer.
     fn withdraw(&mut self, id: &MemberId, run_id: RunId, range: &Range<u64>) -> bool {
         let Some(fetch) = self.fetches.get_mut(&run_id) else { return false };
         let lost = fetch.remove_requests(id, range);

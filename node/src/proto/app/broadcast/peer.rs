@@ -49,7 +49,7 @@ impl RunQueue {
 
 #[derive(Debug)]
 pub(super) struct PeerState {
-    /// Runs to announce.
+    /// Runs whose sequence ranges have yet to be announced to this peer.
     pending_ranges: RunQueue,
     /// Runs whose tips will be piggybacked on the next ping.
     pending_tips: RunQueue,
@@ -108,7 +108,6 @@ impl PeerState {
         }
     }
 
-    /// Queues an announcement of a run.
     pub(super) fn queue_range(&mut self, run_id: RunId) {
         self.pending_ranges.push(run_id);
     }
@@ -124,7 +123,6 @@ impl PeerState {
         self.pending_tips.remove(run_id);
     }
 
-    /// Returns the next run to announce.
     pub(super) fn next_pending_range(&mut self) -> Option<RunId> {
         self.pending_ranges.pop()
     }

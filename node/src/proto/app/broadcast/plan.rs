@@ -58,7 +58,7 @@ impl BroadcastState {
             if fetch.offers.is_empty() && fetch.buffered.is_empty() {
                 return None;
             }
-            // An unknown author may become known later. Poll infrequently, since anyone can fabricate author IDs.
+            // An unknown author may become known later. Poll infrequently, since anyone can fabricate author ids.
             let known = validator.knows(&run_id.author);
             let at = if known { self.request_missing(now, run_id, fetch, next) } else { now + self.delta };
             match self.check_gap(now, run_id, fetch, next) {
@@ -188,7 +188,7 @@ impl BroadcastState {
         resume_at
     }
 
-    /// Returns `true` if another request may be sent. The next broadcast and retries are exempt from the per-run limit.
+    /// Returns `true` if another request may be sent. Retries and requests for the next broadcast are exempt from the per-run limit.
     fn has_capacity(&self, fetch: &Fetch, is_next: bool) -> bool {
         let is_full = fetch.buffered.len() + fetch.requests.len() >= BROADCAST_WINDOW
             || self.buffered_bytes >= BROADCAST_WAITING_BYTES;
@@ -197,7 +197,7 @@ impl BroadcastState {
 
     /// Selects a neighbour that offers `sequence` and has not been asked for it, preferring the fewest faults, then the fewest outstanding requests, then the oldest offer.
     ///
-    /// Part of each neighbour's quota is reserved for next-in-order broadcasts, so that they do not queue behind long runs. Part of the global quota is reserved for other neighbours, no matter how many requests attackers leave unanswered.
+    /// Part of each neighbour's quota is reserved for next-in-order broadcasts, so that they do not queue behind long runs. Part of the global quota always remains free, no matter how many requests attackers leave unanswered.
     fn select_peer(&self, fetch: &Fetch, sequence: u64, is_next: bool) -> Option<MemberId> {
         let (per_peer, parts) =
             if is_next { (BROADCAST_PULLS_PER_PEER, 4) } else { (BROADCAST_PULLS_PER_PEER * 3 / 4, 8) };

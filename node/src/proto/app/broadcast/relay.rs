@@ -183,7 +183,7 @@ impl Relay {
         if !io.view.admits(&from) || !io.view.is_neighbour(&from) || self.banned.contains_key(&from) {
             return None;
         }
-        // Every new stream triggers a full set of announcements, so limit how often a neighbour can reopen one: it must wait for half of the local backoff.
+        // Every new stream triggers a full set of announcements, so a neighbour must wait for half of the local backoff before reopening a stream.
         let remaining_backoff = self.backoff.get(&from).map(|until| until.since(io.now.mono));
         if remaining_backoff.is_some_and(|left| left > self.delta / 2) {
             return None;
@@ -291,7 +291,6 @@ impl Relay {
         self.flush(io);
     }
 
-    /// Returns the neighbour's stream with the given key.
     fn stream(&mut self, id: &MemberId, key: StreamKey) -> Option<&mut RelayStream> {
         let Neighbour { local: own, remote: theirs, .. } = self.neighbours.get_mut(id)?;
         [own, theirs].into_iter().find(|stream| stream.stream == Some(key))

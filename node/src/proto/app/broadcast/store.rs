@@ -38,7 +38,7 @@ struct Author {
     /// Number of bytes stored, including overhead.
     bytes: usize,
     quota: TokenBucket,
-    /// Time at which the author's last broadcast was stored or, failing that, this entry was created.
+    /// Time at which the author's last broadcast was stored, or this entry's creation time if there is none.
     last_seen: Mono,
 }
 
@@ -60,7 +60,6 @@ fn size(message: &BroadcastMessage) -> usize {
 }
 
 impl MessageStore {
-    /// Creates a store that holds up to `capacity` bytes.
     pub(super) fn new(capacity: usize) -> Self {
         Self { capacity, authors: BTreeMap::new(), sizes: BTreeSet::new(), tips: BTreeMap::new(), bytes: 0 }
     }

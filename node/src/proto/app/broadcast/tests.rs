@@ -1,4 +1,4 @@
-//! Multi-member state machine tests. Broadcasts must be delivered exactly once and in order, and every gap must be reported, however relays, authors and links behave.
+//! Multi-member state machine tests. Broadcasts must be delivered exactly once and in order, and every gap must be reported, regardless of how relays, authors and links behave.
 
 mod liars;
 mod net;
@@ -47,7 +47,7 @@ fn order_is_preserved_over_many_hops() {
 }
 
 #[test]
-fn late_joiner_and_healed_partition_catch_up() {
+fn late_and_partitioned_members_catch_up() {
     let mut net = Net::line(4);
     net.unlink(1, 2);
     for n in 0..300u64 {
@@ -118,7 +118,7 @@ fn only_latest_runs_are_tracked_after_repeated_restarts() {
 }
 
 #[test]
-fn silent_relay_delays_delivery_once_by_eighth_of_delta() {
+fn faulty_relay_delays_only_first_broadcast() {
     for behaviour in [Behaviour::Silent, Behaviour::Corrupting] {
         let mut net = Net::new(4);
         // Both relays are linked to the author. The Byzantine relay's announcement arrives first.

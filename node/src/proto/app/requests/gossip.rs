@@ -1,4 +1,4 @@
-//! Application gossip: periodically sends the content to two neighbours and collects their replies.
+//! Application gossip: periodically sends a payload to two neighbours and collects their replies.
 //!
 //! Each exchange is a request with a dedicated stream type and counts towards the request quotas. An exchange is dropped if no reply arrives within one period.
 
@@ -8,14 +8,13 @@ use bytes::Bytes;
 use ifrit_core::{Mono, params::NetworkParams};
 use std::time::Duration;
 
-/// The gossip content and schedule.
 #[derive(Debug)]
 pub(crate) struct Gossip {
     content: Option<Bytes>,
     /// Interval between rounds. Equal to Δ, the time a note update takes to propagate. A shorter period would cost more than the membership protocol itself; a longer one would slow down applications that rely on gossip.
     period: Duration,
     due: Mono,
-    /// The next ring to use.
+    /// Ring to use in the next round.
     ring: u8,
     rings: u8,
 }

@@ -17,7 +17,6 @@ use bytes::Bytes;
 use ifrit_core::MemberId;
 use std::collections::BTreeMap;
 
-/// The state of an incoming request.
 #[derive(Debug)]
 enum State {
     /// The body is being received. Holds the bytes read so far.
@@ -34,7 +33,7 @@ struct IncomingRequest {
     purpose: Purpose,
     stream: StreamKey,
     state: State,
-    /// Request bytes charged to the peer. Once a response is queued, `response_bytes` is charged instead.
+    /// Request bytes charged to the peer. Once a response is queued, the peer is charged `response_bytes` instead.
     bytes: usize,
     response_bytes: usize,
 }
@@ -91,7 +90,7 @@ impl IncomingRequests {
         }
     }
 
-    /// Charges the response in place of the request. Returns `false` if the peer has too much unread response data.
+    /// Releases the request's bytes and charges the peer for the response instead. Returns `false` if the peer has too much unread response data.
     fn charge_response(&mut self, token: RequestToken, bytes: usize) -> bool {
         let Some(request) = self.requests.get_mut(&token) else { return false };
         let (peer_bytes, total_bytes) = (self.responses.usage(&request.from), self.responses.total());

@@ -25,7 +25,6 @@ impl<K> Default for Ledger<K> {
 }
 
 impl<K: Ord + Copy> Ledger<K> {
-    /// Returns the total number of bytes across all members.
     pub(super) fn total(&self) -> usize {
         self.total
     }
@@ -69,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn largest_returns_top_entry_of_heaviest_member() {
+    fn largest_entry_belongs_to_member_with_highest_usage() {
         let mut ledger = Ledger::default();
         let [a, b] = [1, 2].map(|n| MemberId([n; 32]));
         ledger.set(a, 1, 0, 50);

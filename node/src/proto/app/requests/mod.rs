@@ -19,14 +19,13 @@ pub(super) use self::{gossip::Gossip, incoming::IncomingRequests, outgoing::Outg
 use super::stream_type;
 use crate::limits::{ECHO_MAX, GOSSIP_MAX, REQUEST_MAX};
 
-/// The kind of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// A request for the peer's application.
     Request,
     /// Application gossip. No caller waits for the response.
     Gossip,
-    /// A request that the peer's node echoes.
+    /// A ping, which the peer's node echoes back.
     Echo,
 }
 

@@ -27,11 +27,11 @@ use std::{
 /// The recipient of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// The application of this member.
+    /// The application running on the given member.
     Member(MemberId),
     /// The application of whichever member listens on this address. [`NodeEvent::Reply`] identifies that member.
     Addr(SocketAddr),
-    /// The node of this member, which echoes the body without involving its application. Use it as a ping.
+    /// The given member's node, which echoes the body without involving its application. Use it as a ping.
     Echo(MemberId),
 }
 
@@ -100,7 +100,6 @@ impl Requests<'_> {
     }
 }
 
-/// A pending outgoing request.
 #[derive(Debug)]
 struct OutgoingRequest {
     to: Target,
@@ -133,7 +132,6 @@ impl OutgoingRequest {
     }
 }
 
-/// The pending outgoing requests of the local member.
 #[derive(Debug)]
 pub(crate) struct OutgoingRequests {
     capacity: usize,
@@ -147,7 +145,6 @@ pub(crate) struct OutgoingRequests {
 }
 
 impl OutgoingRequests {
-    /// Creates a table that holds at most `capacity` concurrent requests.
     pub(crate) fn new(capacity: usize) -> Self {
         Self {
             capacity,
@@ -311,7 +308,7 @@ impl OutgoingRequests {
         0
     }
 
-    /// Charges the response to the peer that sends it. Drops this response if the per-peer limit is exceeded, and the largest responses if the total limit is. Otherwise a peer that receives many requests could exhaust memory with responses that it never completes.
+    /// Charges the buffered response bytes to the responder. Exceeding the per-peer limit drops this response; exceeding the global limit drops the largest responses. Otherwise a peer that receives many requests could exhaust memory with responses that it never completes.
     fn charge_response(&mut self, id: RequestId, io: &mut Io<'_>) {
         let Some(request) = self.requests.get_mut(&id) else { return };
         // The request has a stream, so its peer is known.
@@ -334,7 +331,6 @@ impl OutgoingRequests {
         }
     }
 
-    /// Cancels all pending requests.
     pub(crate) fn end_all(&mut self, io: &mut Io<'_>) {
         while let Some((&id, _)) = self.requests.first_key_value() {
             self.end(id, Err(RequestError::Cancelled), io);

@@ -49,7 +49,7 @@ fn wait_for_result(world: &mut World, n: u8, request: RequestId) -> Result<Vec<u
     world.until(|world| !results(world, n, request).is_empty());
     world.run(Duration::from_secs(60));
     let mut results = results(world, n, request);
-    assert_eq!(results.len(), 1, "request should have exactly one result");
+    assert_eq!(results.len(), 1);
     results.remove(0)
 }
 
@@ -78,7 +78,7 @@ fn request_and_response_take_two_packets() {
         |world: &World| world.ends.values().map(|end| end.transport.counters().datagrams_out).sum::<u64>();
     let (mut before, mut turns) = (0, 0);
     while turns < 2 * TURNS {
-        // After this warm-up, the link has the stream credit of a busy link.
+        // Start counting after a warm-up, once the link's stream credit has grown to `STREAMS_BUSY`.
         if turns == TURNS {
             before = sent(&world);
         }
@@ -90,7 +90,7 @@ fn request_and_response_take_two_packets() {
         turns += 1;
     }
     let packets = sent(&world) - before;
-    // New credit is announced in steps of one eighth, each in a packet that must be acknowledged.
+    // Stream credit is replenished in steps of one eighth of the limit, each in a packet that must be acknowledged.
     let credit = TURNS as u64 / (STREAMS_BUSY / 8);
     assert!(packets <= 2 * TURNS as u64 + 3 * credit, "{packets}");
 }
@@ -345,7 +345,7 @@ fn urgent_frames_overtake_requests() {
     assert!(received(&mut world, 2).len() < 8, "bulk data should still be in flight");
 }
 
-/// Makes members `first` to `last` send as many requests as allowed to member 2, and cuts them off before it responds.
+/// Makes members `first` to `last` send 20 requests each to member 2, then blackholes them so that the responses are never read.
 fn fill_with_unread_responses(world: &mut World, first: u8, last: u8) {
     for n in first..=last {
         for _ in 0..20 {
@@ -450,14 +450,13 @@ fn response_to_partial_request_leaves_no_stream_open() {
     world.end(2).transport.stream(stream).finish();
     world.until(|world| results(world, 1, request) == [Ok(vec![])]);
     world.run(Duration::from_secs(1));
-    assert_eq!(world.end(2).transport.remote_streams(&id(1)), 0, "stream should have been reset");
+    assert_eq!(world.end(2).transport.remote_streams(&id(1)), 0);
 }
 
 fn send_to_addr(world: &mut World, from: u8, addr: SocketAddr) -> RequestId {
     world.session(from).requests().send(addr, "whoever".into(), LONG)
 }
 
-/// Returns the member that responded to a request.
 fn responder(world: &mut World, n: u8, request: RequestId) -> Option<MemberId> {
     let reply = |event: &NodeEvent| match event {
         NodeEvent::Reply { id, from, .. } if *id == request => Some(*from),

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 /// Size of an encoded grant, in bytes.
 const GRANT_LEN: usize = 16;
 
-/// Encodes a grant from a QUIC stream id and the total number of bytes that the stream may carry.
+/// Encodes a grant that allows a total of `granted` bytes on the QUIC stream with id `stream`.
 pub(crate) fn encode(stream: u64, granted: u64) -> Vec<u8> {
     [stream, granted].map(u64::to_be_bytes).concat()
 }
@@ -123,7 +123,7 @@ impl Credit {
         let growth = self.max_growth(key.link, window.size);
         window.size += growth;
         window.granted = window.read + window.size;
-        // The entry is removed when the link closes. This cannot recreate it, since the stream's link still exists.
+        // The stream's link is still open, so this never recreates the entry of a closed link.
         let share = self.links.entry(key.link).or_default();
         share.extra += growth;
         self.extra += growth;
@@ -144,7 +144,7 @@ impl Credit {
         io.uses.set_extra_window(io.now, key.link, share.extra, io.transport);
     }
 
-    /// Sends a link's pending grants as far as flow control allows. The peer may refuse them.
+    /// Sends as many of a link's pending grants as flow control allows. Discards them if the peer refuses the credit stream.
     pub(crate) fn send(&mut self, to: MemberId, link: LinkKey, io: &mut Io<'_>) {
         let Some(share) = self.links.get_mut(&link) else { return };
         loop {

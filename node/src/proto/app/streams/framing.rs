@@ -28,7 +28,7 @@ const PREFIX: usize = 4;
 pub enum Sent {
     /// The transport has accepted the whole message.
     Complete,
-    /// Flow control blocks the rest of the message. Call [`Stream::flush`](crate::Stream::flush) after
+    /// The rest of the message is blocked by flow control. Call [`Stream::flush`](crate::Stream::flush) after
     /// [`StreamEvent::Writable`].
     Pending,
 }
@@ -53,7 +53,7 @@ pub(crate) struct Framing {
     /// Bytes reserved for each peer's incoming messages.
     reserved: BTreeMap<MemberId, usize>,
     reserved_total: usize,
-    /// Streams waiting for their peer's memory quota, oldest first.
+    /// Streams blocked because their peer's memory quota is exhausted, oldest first.
     waiting: BTreeMap<MemberId, VecDeque<StreamId>>,
     /// Peers that have released memory and whose waiting streams should be woken.
     released: BTreeSet<MemberId>,
@@ -80,9 +80,9 @@ struct Incoming {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReadState {
     Prefix,
-    /// The prefix is complete, and the stream is queued for memory.
+    /// The prefix is complete, and the stream is waiting for memory for the body.
     Waiting,
-    /// Reading a body for which this many bytes are reserved.
+    /// The body is being read. Holds the number of bytes reserved for it.
     Body(usize),
 }
 

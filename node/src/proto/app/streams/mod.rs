@@ -2,7 +2,7 @@
 //!
 //! `framing` splits the bytes of a stream into messages, `table` tracks both halves of each stream, and `credit` gives
 //! each stream its own window. The window starts small and grows while the application reads, so an unread stream blocks
-//! nothing else and a busy stream can fill a long-distance link.
+//! nothing else and a busy stream can saturate a high-latency link.
 
 mod credit;
 mod framing;
@@ -19,7 +19,7 @@ use super::{
 };
 use bytes::Bytes;
 
-/// One message stream. Created by [`Node::stream`](crate::Node::stream).
+/// A handle to a message stream. Created by [`Node::stream`](crate::Node::stream).
 ///
 /// The sending half ends with [`finish`](Self::finish) or [`reset`](Self::reset). The receiving half ends when the peer
 /// finishes, or with [`stop`](Self::stop). The node drops the stream once both halves have ended. An open stream keeps its

@@ -26,7 +26,6 @@ use std::{
     time::Duration,
 };
 
-/// The result of reading a message stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StreamRead {
     /// The given number of bytes was appended to the buffer.
@@ -37,7 +36,6 @@ pub(crate) enum StreamRead {
     Finished,
 }
 
-/// The state of one half of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HalfState {
     Open,
@@ -46,7 +44,6 @@ enum HalfState {
     Closed,
 }
 
-/// One message stream.
 #[derive(Debug)]
 struct AppStream {
     peer: MemberId,
@@ -67,7 +64,6 @@ struct AppStream {
     window: Window,
 }
 
-/// All message streams.
 #[derive(Debug, Default)]
 pub(crate) struct Messages {
     next: u64,
@@ -332,7 +328,7 @@ impl Messages {
             self.on_stopped(id, io);
             return Err(cause.into());
         }
-        // The peer cannot dispatch the stream without its type byte, so that must be sent first.
+        // The peer cannot dispatch the stream without its type byte, so send that byte before finishing.
         stream.is_finish_pending = !io.transport.stream(key).is_header_sent();
         if !stream.is_finish_pending {
             stream.sending = HalfState::Finishing;
@@ -341,7 +337,6 @@ impl Messages {
         Ok(())
     }
 
-    /// Resets the sending half with an error code.
     pub(crate) fn reset(&mut self, id: StreamId, code: u32, io: &mut Io<'_>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(key) = stream.key else { return self.fail(id, StreamError::Closed, io) };
@@ -352,7 +347,6 @@ impl Messages {
         }
     }
 
-    /// Stops the receiving half with an error code.
     pub(crate) fn stop(&mut self, id: StreamId, code: u32, io: &mut Io<'_>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(key) = stream.key else { return self.fail(id, StreamError::Closed, io) };
@@ -363,7 +357,6 @@ impl Messages {
         }
     }
 
-    /// Handles the arrival of data on a stream.
     pub(crate) fn on_readable(&mut self, id: StreamId, io: &mut Io<'_>) {
         if let Some(stream) = self.streams.get_mut(&id)
             && stream.receiving != HalfState::Closed
@@ -425,7 +418,6 @@ impl Messages {
         read
     }
 
-    /// Removes a stream if both of its halves are closed.
     fn remove_if_closed(&mut self, id: StreamId, io: &mut Io<'_>) {
         let is_closed =
             |stream: &AppStream| (stream.sending, stream.receiving) == (HalfState::Closed, HalfState::Closed);

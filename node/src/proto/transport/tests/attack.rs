@@ -104,7 +104,7 @@ fn black_holes_do_not_starve_other_dials() {
     world.dial(1, 2);
     let before = world.now;
     world.until(|world| world.linked(1, 2));
-    // 31 dials, four at a time. An unanswered dial counts towards the limit for one second.
+    // The 31 dials run four at a time, and each unanswered dial holds its permit for one second.
     assert!(world.now.since(before) <= Duration::from_secs(8), "{:?}", world.now.since(before));
     world.until(|world| (10..40).all(|black_hole| world.end(1).link_states(id(black_hole)) == [false]));
 }
@@ -204,7 +204,7 @@ fn backpressured_lane_does_not_block_other_lanes() {
     assert!(!world.end(1).saw(&LinkEvent::Down { member: id(2) }));
 }
 
-/// Returns a world in which peers without a valid certificate keep stalling the maximum number of handshakes.
+/// Returns a world in which peers without a valid certificate occupy all half-open slots with stalled handshakes.
 fn with_stalled_handshakes(hosts: impl Fn(u8) -> u8) -> World {
     let mut world = World::new(2);
     let attacker = identity(&authority(1), 40);
@@ -286,7 +286,7 @@ fn spoofed_packets_do_not_lock_out_spoofed_host() {
     assert!(world.now.since(before) < Duration::from_millis(50), "link should come up immediately");
 }
 
-/// Valid members can also flood a peer with dials. A handshake is far more expensive in CPU time than in bandwidth.
+/// Members with a valid certificate can also flood a peer with dials. A handshake is far more expensive in CPU time than in bandwidth.
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn dial_flood_is_rate_limited_without_blocking_other_peers() {

@@ -82,7 +82,7 @@ fn close_is_reported_only_to_remote_end() {
     let now = world.at();
     world.end(1).transport.close(now, id(2), DisconnectReason::Idle);
     world.until(|world| world.end(2).link_states(id(1)) == [true, false]);
-    assert_eq!(world.end(1).link_states(id(2)), [true], "closing side should not report the link as down");
+    assert_eq!(world.end(1).link_states(id(2)), [true]);
     world.run(Duration::from_secs(5));
     assert_eq!(world.end(1).transport.counters().links, 0);
     world.dial(2, 1);
@@ -292,7 +292,7 @@ fn queued_dial_is_reported_when_it_starts() {
     world.run(Duration::from_millis(10));
     let dialing = |member| LinkEvent::Dialing { member };
     assert!((10..last).all(|n| world.end(1).saw(&dialing(id(n)))));
-    assert!(!world.end(1).saw(&dialing(id(last))), "last dial should still be queued");
+    assert!(!world.end(1).saw(&dialing(id(last))));
     world.until(|world| world.end(1).saw(&dialing(id(last))));
     assert!(world.end(1).link_states(id(last)).is_empty());
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 const MEMBERS: u8 = 4;
 
-fn random_peer(rng: &mut Rng, of: u8) -> u8 {
+fn random_peer(rng: &mut Rng, member: u8) -> u8 {
     (1..=MEMBERS)
-        .filter(|&n| n != of)
+        .filter(|&n| n != member)
         .nth(rng.below(u64::from(MEMBERS) - 1) as usize)
         .expect("index is in range")
 }
@@ -77,7 +77,7 @@ fn counters_are_consistent_after_chaos() {
         }
         world.loss = 0;
         world.blackholed.clear();
-        // Wait long enough for one-sided links to time out, even if their probe timeouts have doubled many times.
+        // Wait long enough for links that only one end considers open to time out, even if their probe timeouts have doubled many times.
         world.run(Duration::from_secs(300));
         assert_consistent(&mut world, "after idling");
         assert!(world.ends.values().all(|end| end.transport.counters().links == 0));

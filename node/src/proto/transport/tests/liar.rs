@@ -15,7 +15,6 @@ fn with_attacker_link<R>(world: &mut World, f: impl FnOnce(&mut Link) -> R) -> R
     result
 }
 
-/// Opens a stream and writes `bytes` to it.
 fn open(world: &mut World, dir: Dir, bytes: &[u8]) -> Option<StreamId> {
     with_attacker_link(world, |link| {
         let stream = link.quic().streams().open(dir)?;
@@ -71,7 +70,7 @@ fn finishing_or_resetting_lane_closes_link() {
 }
 
 #[test]
-fn flood_of_unknown_lane_kinds_is_rejected() {
+fn flood_of_unknown_lanes_is_harmless() {
     let mut world = three_members();
     world.frame(1, 2, Lane::Sync, b"walk");
     let mut opened = 0;
@@ -157,7 +156,7 @@ fn datagrams_of_all_sizes_are_harmless() {
 }
 
 #[test]
-fn redial_flood_keeps_one_link_and_spares_other_peers() {
+fn redial_flood_is_bounded_and_does_not_affect_other_links() {
     let mut world = three_members();
     // Member 1 restarts 300 times, changing its address each time.
     for n in 0..300_u32 {
@@ -171,5 +170,5 @@ fn redial_flood_keeps_one_link_and_spares_other_peers() {
     assert!(world.end(2).transport.counters().links <= 2);
     world.run(Duration::from_secs(15));
     assert!(world.end(2).transport.connections.iter().count() <= 3);
-    assert_eq!(world.end(2).link_states(id(3)), [true], "other links should be unaffected");
+    assert_eq!(world.end(2).link_states(id(3)), [true]);
 }

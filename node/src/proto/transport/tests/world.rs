@@ -23,21 +23,19 @@ pub(crate) struct End {
     pub(crate) events: Vec<(Mono, LinkEvent)>,
     pub(crate) frames: Vec<Frame>,
     pub(crate) app: App,
-    /// Events emitted by the application layer.
     pub(crate) app_events: Vec<NodeEvent>,
     pub(crate) view: FakeView,
     /// Lanes whose frames are deferred, to simulate backpressure from the core.
     pub(crate) blocked_lanes: BTreeSet<Lane>,
 }
 
-/// A fake view containing all members numbered less than `limit`.
+/// A fake view containing all members whose number is below `limit`.
 #[derive(Clone, Debug)]
 pub(crate) struct FakeView {
     limit: u8,
     pub(crate) admits: bool,
     /// Stale addresses, which are tried first.
     pub(crate) stale: Vec<SocketAddr>,
-    /// Ring neighbours of the local member.
     pub(crate) ring_neighbours: Vec<u8>,
 }
 
@@ -153,7 +151,7 @@ impl Host for End {
 
     fn describe(&self) -> String {
         let ups: Vec<_> = (1..6).map(|of| self.link_states(id(of))).collect();
-        format!("ups {ups:?} {:?} {:?}", self.transport, self.transport.counters())
+        format!("link states {ups:?} {:?} {:?}", self.transport, self.transport.counters())
     }
 }
 

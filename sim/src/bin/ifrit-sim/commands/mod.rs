@@ -10,5 +10,5 @@ pub(crate) mod search;
 pub(crate) mod shrink;
 pub(crate) mod sweep;
 
-/// Whether all checks passed, or a message describing the invalid input.
+/// `Ok` with whether all checks passed, or `Err` with a message if the input is invalid.
 pub(crate) type CommandResult = Result<bool, String>;

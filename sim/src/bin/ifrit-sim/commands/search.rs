@@ -48,11 +48,10 @@ enum Exclusion {
     Faults,
 }
 
-/// JSON output for a counterexample.
 #[derive(Debug, Serialize)]
 struct Counterexample {
     seed: u64,
-    /// Number of runs and seconds needed to find the counterexample, excluding shrinking.
+    /// Runs and seconds needed to find the counterexample, excluding shrinking.
     runs: u64,
     seconds: f64,
     plan: String,

@@ -40,7 +40,6 @@ pub(crate) struct Args {
     results: Vec<PathBuf>,
 }
 
-/// One shard of a sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Shard {
     index: usize,
@@ -109,7 +108,7 @@ fn key(job: &Job) -> Result<Key, String> {
     Ok((scenario.name, scenario.members, job.seed))
 }
 
-/// A metric for which the worst run is printed: name, value (higher is worse) and unit.
+/// Name, accessor (higher is worse) and unit of a metric whose worst run is printed.
 type Metric = (&'static str, fn(&Outcome) -> Option<f64>, &'static str);
 
 const METRICS: &[Metric] = &[

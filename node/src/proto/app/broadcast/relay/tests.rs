@@ -130,7 +130,7 @@ fn malformed_frames_do_not_disrupt_link_or_delivery() {
 }
 
 #[test]
-fn non_neighbour_is_refused_and_retries() {
+fn refused_stream_is_retried_until_peer_is_neighbour() {
     let mut world = World::new(2);
     world.end(1).view.ring_neighbours.push(2);
     world.dial(1, 2);
@@ -212,7 +212,7 @@ fn pull_of_unavailable_broadcasts_gets_single_response() {
     assert!(responses.len() == 2 && responses.iter().all(is_range), "{responses:?}");
 }
 
-/// The neighbour never drops a stream on its own initiative, and opens a new one as soon as member 1 closes an earlier one.
+/// The neighbour never drops a stream itself, and opens a new one as soon as member 1 closes an earlier one.
 #[test]
 fn extra_streams_trigger_at_most_two_resyncs_per_delta() {
     let mut world = ring(2);

@@ -218,7 +218,7 @@ fn expired_broadcasts_cannot_be_replayed() {
         let validator = ClockedValidator { known: Known(u8::MAX), now };
         state.receive(now, id(1), range(run_id, 0..2), &validator);
         for n in 0..2 {
-            state.receive(now, id(1), body(&signed_message(run_id, n, b"said")), &validator);
+            state.receive(now, id(1), body(&signed_message(run_id, n, b"body")), &validator);
         }
         std::iter::from_fn(|| state.next_event()).collect::<Vec<_>>()
     };
@@ -239,7 +239,7 @@ fn briefly_unknown_author_is_not_pruned() {
     let mut state = with_neighbours(1..2);
     let validator = |known, now| ClockedValidator { known: Known(known), now };
     state.receive(now, id(1), range(run_id, 0..1), &validator(u8::MAX, now));
-    state.receive(now, id(1), body(&signed_message(run_id, 0, b"said")), &validator(u8::MAX, now));
+    state.receive(now, id(1), body(&signed_message(run_id, 0, b"body")), &validator(u8::MAX, now));
     let past_retention = BROADCAST_RETENTION + Duration::from_secs(20);
     while now < Mono(MS) + past_retention {
         now = now + Duration::from_secs(10);
@@ -248,7 +248,7 @@ fn briefly_unknown_author_is_not_pruned() {
     assert_eq!((state.store.bytes(), state.store.next(run_id)), (0, Some(1)));
 }
 
-/// 10% of members are Byzantine: they send nothing, withhold bodies or corrupt them.
+/// A tenth of the members are Byzantine: they send nothing, withhold bodies or corrupt them.
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn delivery_succeeds_with_ten_percent_byzantine_members() {

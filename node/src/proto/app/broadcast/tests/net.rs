@@ -13,7 +13,7 @@ pub(super) fn network() -> NetworkParams {
         .expect("network parameters should be valid")
 }
 
-/// Creates a fake signature from the first byte of the author's ID and the last byte of the body.
+/// Creates a fake signature from the first byte of the author's id and the last byte of the body.
 pub(super) fn sign(author: MemberId, body: &[u8]) -> Signature {
     let mut bytes = [0; 64];
     bytes[0] = author.0[0];
@@ -26,7 +26,7 @@ pub(super) fn clocks(now: Mono) -> Now {
     Now { mono: now, wall: Wall(now.0 / MS) }
 }
 
-/// A validator that knows all members with IDs below the given number.
+/// A validator that knows all members with ids below the given number.
 #[derive(Clone, Copy)]
 pub(super) struct Known(pub(super) u8);
 
@@ -50,7 +50,7 @@ impl Validator for Known {
     }
 }
 
-/// A member's validator that also provides its successor on each ring.
+/// A validator that also provides a member's successor on each ring.
 pub(super) struct RingValidator {
     known: Known,
     successors: Vec<u8>,

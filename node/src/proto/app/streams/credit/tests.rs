@@ -145,11 +145,11 @@ fn peer_exceeding_credit_stalls_only_itself() {
         write(&mut world, stream.0, &[7; 1_000_000]);
         world.run(LONG / 100);
     }
-    // The link's window plus overhead.
+    // The receiver buffers at most the link's window, plus overhead.
     let limit = (u64::from(LINK_WINDOW) + STREAM_INITIAL_WINDOW * 5 / 4) * 11 / 10;
     let bytes_in = world.end(2).transport.counters().bytes_in;
     assert!((u64::from(LINK_WINDOW)..limit).contains(&bytes_in), "{bytes_in}");
-    // The reader can still read everything.
+    // All buffered data is still readable.
     world.until(|world| read(world, stream.1) == 0);
     transfer(&mut world, stream, 1_000_000);
 }

@@ -1,4 +1,4 @@
-//! Tests of peers that start messages and never complete them, using full nodes in virtual time.
+//! Tests with peers that start messages and never complete them, using full nodes in virtual time.
 
 use super::*;
 use crate::proto::tests::{World, network::id};
@@ -88,7 +88,7 @@ fn start_messages(world: &mut World, from: u8, count: usize, len: usize) {
     }
 }
 
-/// Returns a world in which member 2 has exhausted its quota at member 1.
+/// Returns a world in which member 2 has exhausted the memory quota that member 1 allows it.
 fn saturated(members: u8) -> (World, Reader) {
     let (mut world, mut reader) = (World::joined(members), Reader::default());
     start_messages(&mut world, 2, PER_PEER, STREAM_MESSAGE_MAX);
@@ -127,7 +127,7 @@ fn released_memory_skips_stopped_and_unread_streams() {
 }
 
 #[test]
-fn total_limit_evicts_one_message_of_largest_peer() {
+fn exceeding_global_limit_evicts_one_partial_message() {
     let (mut world, mut reader) = (World::joined(10), Reader::default());
     for n in 2..10 {
         start_messages(&mut world, n, PER_PEER, STREAM_MESSAGE_MAX);

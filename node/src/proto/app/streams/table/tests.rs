@@ -35,7 +35,7 @@ fn connect_result(world: &mut World, n: u8, stream: StreamId) -> Option<Result<(
     };
     let mut outcomes = world.end(n).app_events.iter().filter_map(open);
     let first = outcomes.next();
-    assert_eq!(outcomes.next(), None, "`Connected` should be reported only once");
+    assert_eq!(outcomes.next(), None, "duplicate `Connected` event");
     first
 }
 
@@ -90,7 +90,6 @@ fn transfer(
     received
 }
 
-/// Asserts that no stream state remains on any member.
 fn assert_no_streams(world: &World) {
     for end in world.ends.values() {
         assert_eq!((end.app.parts.messages.count(), end.app.streams.len()), ([0; 2], 0));
@@ -171,7 +170,7 @@ fn bytes_arrive_intact_and_in_order_under_loss() {
 #[test]
 fn stalled_reader_blocks_only_its_own_stream() {
     let mut world = World::pair();
-    // Fill more unread streams than fit into the link's initial window.
+    // Fill enough unread streams to exceed the link's initial window.
     for _ in 0..40 {
         let (local, _) = open_and_accept(&mut world, 1, 2);
         while write(&mut world, 1, local, &[7; 10_000]).expect("stream is open") > 0 {
@@ -247,7 +246,7 @@ fn stop_is_reported_to_blocked_and_finished_writers() {
         has_event(world, 1, &NodeEvent::Stream(StreamEvent::Delivered { id: local, result }))
             || has_event(world, 1, &NodeEvent::Stream(StreamEvent::Delivered { id: local, result: Ok(()) }))
     });
-    // If the stop arrives first, `finish` fails immediately.
+    // If the peer has already stopped the stream, `finish` fails immediately.
     let (local, remote) = open_and_accept(&mut world, 1, 2);
     stop(&mut world, 2, remote, 5);
     world.run(RTT * 4);
@@ -255,7 +254,7 @@ fn stop_is_reported_to_blocked_and_finished_writers() {
 }
 
 #[test]
-fn thousands_of_streams_obey_quota_and_allow_requests() {
+fn requests_still_work_when_stream_quota_is_exhausted() {
     let mut world = World::new(4);
     let mut streams = Vec::new();
     for n in 2..=4 {
