@@ -43,10 +43,10 @@ fn readme_example_matches_first_rs() {
 
 #[test]
 fn readme_is_short() {
-    let lines = read("README.md").lines().count();
+    let words = read("README.md").split_whitespace().count();
     assert!(
-        lines <= 120,
-        "{lines} lines: move measurements to tests/BENCHMARKS.md and operational details to cli/OPERATING.md"
+        words <= 1070,
+        "{words} words: move measurements to tests/BENCHMARKS.md and operational details to cli/OPERATING.md"
     );
 }
 
