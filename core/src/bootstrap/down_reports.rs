@@ -118,10 +118,7 @@ impl DownReports {
                 if epochs.len() * 2 > counted.len() { params.detection } else { params.rebuttal_timeout };
             // A Byzantine contact must not be able to lower the epoch or make it unreachably high, because this member forwards it in its own reports.
             let limit = members.peer(ix).note.epoch().max(join.now.0);
-            doubts.insert(
-                ix,
-                Doubt { epoch: epochs.into_iter().fold(0, u64::max).min(limit), duration: duration },
-            );
+            doubts.insert(ix, Doubt { epoch: epochs.into_iter().fold(0, u64::max).min(limit), duration });
         }
         // Contacts that sent no report have not joined, so they may all have restarted together from the same stale state. A Byzantine minority must not be able to sway this decision by sending or withholding a report.
         let silent = join.synced.iter().filter(|contact| !reports.contains_key(contact)).count();

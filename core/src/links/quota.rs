@@ -1,6 +1,6 @@
 //! Limits the number of bytes served to each peer (R13).
 //!
-//! Every Byzantine member can send requests to every member, so a uniform quota large enough for a newcomer could be consumed N times by each attacker. Instead, large grants have conditions that a peer cannot meet repeatedly or at every member. Bytes are drawn from the first of these sources that is not empty:
+//! Every Byzantine member can send requests to every member, so a uniform quota large enough for a newcomer could be consumed N times by each attacker. Instead, large quotas are granted conditionally, so that a peer cannot claim one repeatedly or from every member. Bytes are drawn from the first of these sources that is not empty:
 //!
 //! 1. **Offered**: the records that this member has announced to the peer.
 //! 2. **Supplied**: the whole view once per hour, if the peer is a newcomer or this member is one of its few suppliers.

@@ -338,7 +338,7 @@ impl Node {
         let view = self.protocol.view();
         let Some(certificate) = view.certificate(&view.me()) else { return };
         let result = self.transport.endpoint().trust(view.root(), certificate);
-        result.map_err(|error| tracing::error!(%error, "TLS rejected the new root")).ok();
+        result.map_err(|error| tracing::error!(%error, "failed to install the new root certificate")).ok();
         self.pending.push_back(PendingOutput::Persist(None, Save::Root(view.root().bundle())));
     }
 

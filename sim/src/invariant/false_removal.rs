@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_network_excuses_removal_but_attackers_do_not() {
+    fn false_removal_is_tolerated_on_slow_network_but_not_under_attack() {
         let slow = findings(&[], |truth| truth.slow_until = Mono::NEVER);
         assert_eq!((slow.violations.len(), slow.excused.len()), (0, 1), "{slow:?}");
         let everywhere: Vec<_> = (0..7).map(|ring| (ring, 1)).collect();

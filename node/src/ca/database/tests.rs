@@ -319,7 +319,7 @@ fn contacts_are_sampled_regardless_of_enrolment_order() {
 }
 
 #[test]
-fn members_that_miss_check_in_are_not_contacts() {
+fn overdue_members_are_excluded_from_contacts() {
     let (dir, ca) = temp_ca();
     let invite = ca.invite("127.0.0.1:8300", 100, HOUR * 100, NOW).expect("invite is created");
     let check_in = |ca: &Ca, (key, enrolled): &(P256Signer, Enrolled), port, now| {

@@ -21,7 +21,7 @@ pub(crate) struct Io<'a> {
     pub(super) view: &'a dyn Directory,
     pub(super) streams: &'a mut StreamTable,
     pub(super) uses: &'a mut LinkUses,
-    pub(super) addresses: &'a mut Dials,
+    pub(super) dials: &'a mut Dials,
     pub(super) events: &'a mut VecDeque<NodeEvent>,
     pub(super) counters: &'a mut AppCounters,
     pub(super) offenders: &'a mut Offenders,

@@ -55,7 +55,7 @@ pub(crate) struct App {
     parts: Parts,
     streams: StreamTable,
     uses: LinkUses,
-    addresses: Dials,
+    dials: Dials,
     events: VecDeque<NodeEvent>,
     counters: AppCounters,
 }
@@ -89,7 +89,7 @@ impl App {
             parts,
             streams: StreamTable::default(),
             uses: LinkUses::default(),
-            addresses: Dials::default(),
+            dials: Dials::default(),
             events: VecDeque::new(),
             counters: AppCounters::default(),
         }
@@ -102,11 +102,8 @@ impl App {
         view: &'a dyn Directory,
         offenders: &'a mut Offenders,
     ) -> Session<'a> {
-        let Self { parts, streams, uses, addresses, events, counters, .. } = self;
-        Session {
-            parts,
-            io: Io { now, transport, view, streams, uses, addresses, events, counters, offenders },
-        }
+        let Self { parts, streams, uses, dials, events, counters, .. } = self;
+        Session { parts, io: Io { now, transport, view, streams, uses, dials, events, counters, offenders } }
     }
 
     pub(crate) fn signer(&self) -> &AppSigner {
@@ -236,11 +233,11 @@ impl<'a> Session<'a> {
     /// Opens QUIC streams for pending requests and message streams whose target has a link with stream credit.
     fn open_ready(&mut self) {
         let Self { parts, io } = self;
-        while let Some(to) = io.addresses.next_ready() {
+        while let Some(to) = io.dials.next_ready() {
             while let Some(link) = io.transport.link_to(&to) {
                 // Once the per-peer limit is reached, further requests wait until an earlier one completes.
                 let allows_requests = io.uses.count(link, LinkUse::Request) < REQUESTS_PER_PEER;
-                let is_opened = match io.addresses.next(&to, allows_requests) {
+                let is_opened = match io.dials.next(&to, allows_requests) {
                     Some(Waiter::Request(id)) => parts.outgoing.open(id, to, io),
                     Some(Waiter::Stream(id)) => parts.messages.connect(id, to, io),
                     None => false,
@@ -248,7 +245,7 @@ impl<'a> Session<'a> {
                 if !is_opened {
                     break;
                 }
-                io.addresses.set_reachable(&to);
+                io.dials.set_reachable(&to);
             }
         }
     }
@@ -257,7 +254,7 @@ impl<'a> Session<'a> {
         let Self { parts, io } = self;
         match *event {
             LinkEvent::Up { member, .. } => {
-                io.addresses.set_ready(member);
+                io.dials.set_ready(member);
                 self.open_ready();
                 self.parts.relay.refresh_neighbours(&self.io);
                 self.parts.relay.flush_to(member, &mut self.io);
@@ -267,13 +264,12 @@ impl<'a> Session<'a> {
                 if let Some(link) = io.transport.link_to(&member) {
                     parts.messages.credit.send(member, link, io);
                 }
-                io.addresses.set_ready(member);
+                io.dials.set_ready(member);
                 self.open_ready();
                 self.parts.relay.flush_to(member, &mut self.io);
             }
             LinkEvent::Down { member } => {
-                let waiters =
-                    io.addresses.dial_next(io.now, member, io.transport, io.view).unwrap_or_default();
+                let waiters = io.dials.dial_next(io.now, member, io.transport, io.view).unwrap_or_default();
                 for id in waiters.requests {
                     parts.outgoing.end(id, Err(RequestError::Unreachable), io);
                 }
@@ -282,12 +278,12 @@ impl<'a> Session<'a> {
                 }
             }
             LinkEvent::AddrUp { token, member } => {
-                for id in io.addresses.end_dial(token) {
+                for id in io.dials.end_dial(token) {
                     parts.outgoing.set_owner(id, member, io);
                 }
             }
             LinkEvent::AddrDown { token } => {
-                for id in io.addresses.end_dial(token) {
+                for id in io.dials.end_dial(token) {
                     parts.outgoing.end(id, Err(RequestError::Unreachable), io);
                 }
             }

@@ -46,7 +46,7 @@ struct Outcast {
 }
 
 impl Outcast {
-    /// Forges a list that is newer than all others and revokes a correct member.
+    /// Forges a revocation list that supersedes all others and names a correct member.
     fn forge(&mut self, ctx: &mut AdversaryCtx<'_>) -> Option<Revocations> {
         let victim = *self.rng.pick(&self.ids).filter(|id| !self.colluders.contains(id))?;
         let entries = vec![RevocationEntry { id: victim, until: ctx.now.wall + VALIDITY }];

@@ -187,15 +187,13 @@ impl OutgoingRequests {
         match to {
             Target::Member(member) | Target::Echo(member) => {
                 let addrs =
-                    io.addresses.admit(io.now, member, io.transport, io.view).map_err(
-                        |error| match error {
-                            AddressError::Unknown => RequestError::UnknownMember,
-                            AddressError::Unreachable => RequestError::Unreachable,
-                        },
-                    )?;
-                io.addresses.wait_for_stream(io.now, member, Waiter::Request(id), addrs, io.transport);
+                    io.dials.admit(io.now, member, io.transport, io.view).map_err(|error| match error {
+                        AddressError::Unknown => RequestError::UnknownMember,
+                        AddressError::Unreachable => RequestError::Unreachable,
+                    })?;
+                io.dials.wait_for_stream(io.now, member, Waiter::Request(id), addrs, io.transport);
             }
-            Target::Addr(addr) => io.addresses.wait_for_owner(io.now, addr, id, io.transport),
+            Target::Addr(addr) => io.dials.wait_for_owner(io.now, addr, id, io.transport),
         }
         let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
         self.bytes += body.len();
@@ -230,7 +228,7 @@ impl OutgoingRequests {
         if let Some(request) = self.requests.get_mut(&id) {
             request.to = Target::Member(to);
         }
-        io.addresses.wait_for_stream(io.now, to, Waiter::Request(id), None, io.transport);
+        io.dials.wait_for_stream(io.now, to, Waiter::Request(id), None, io.transport);
     }
 
     fn next_id(&mut self) -> RequestId {
@@ -242,7 +240,7 @@ impl OutgoingRequests {
     pub(crate) fn open(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) -> bool {
         let purpose = self.requests.get(&id).map_or(Purpose::Request, |request| request.purpose);
         let Some(stream) = io.open_stream(to, purpose.stream_type(), Owner::Out(id)) else { return false };
-        io.addresses.remove_waiter(&to, Waiter::Request(id));
+        io.dials.remove_waiter(&to, Waiter::Request(id));
         io.uses.begin(io.now, stream.link, LinkUse::Request, io.transport);
         if let Some(request) = self.requests.get_mut(&id) {
             request.stream = Some(stream);
@@ -356,10 +354,8 @@ impl OutgoingRequests {
                 }
                 io.uses.end(io.now, stream.link, LinkUse::Request, io.transport);
             }
-            (None, Target::Member(to) | Target::Echo(to)) => {
-                io.addresses.remove_waiter(&to, Waiter::Request(id))
-            }
-            (None, Target::Addr(addr)) => io.addresses.remove_addr_waiter(addr, id),
+            (None, Target::Member(to) | Target::Echo(to)) => io.dials.remove_waiter(&to, Waiter::Request(id)),
+            (None, Target::Addr(addr)) => io.dials.remove_addr_waiter(addr, id),
         }
         match (request.purpose, from, result) {
             (Purpose::Request | Purpose::Echo, from, result) => {
@@ -371,7 +367,7 @@ impl OutgoingRequests {
             (Purpose::Gossip, ..) => {}
         }
         if let Some(to) = from {
-            io.addresses.set_ready(to);
+            io.dials.set_ready(to);
         }
     }
 }

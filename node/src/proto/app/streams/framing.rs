@@ -6,7 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::table::{Messages, StreamRead};
+use super::messages::{Messages, StreamRead};
 use crate::{
     limits::{STREAM_BYTES_PER_PEER, STREAM_BYTES_TOTAL, STREAM_MESSAGE_MAX},
     proto::app::{

@@ -1,17 +1,17 @@
 //! Message streams: bidirectional, ordered sequences of messages. Each direction is closed independently.
 //!
-//! `framing` splits the bytes of a stream into messages, `table` tracks both halves of each stream, and `credit` gives
+//! `framing` splits the bytes of a stream into messages, `messages` tracks both halves of each stream, and `credit` gives
 //! each stream its own window. The window starts small and grows while the application reads, so an unread stream blocks
 //! nothing else and a busy stream can saturate a high-latency link.
 
 mod credit;
 mod framing;
-mod table;
+mod messages;
 
 #[cfg(test)]
 pub(super) use self::credit::encode as encode_grant;
 pub use self::framing::{Received, Sent};
-pub(super) use self::{framing::Framing, table::Messages};
+pub(super) use self::{framing::Framing, messages::Messages};
 
 use super::{
     Session,

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::proto::{
-    app::{App, NodeEvent, Parts, StreamEvent, streams::table::StreamRead},
+    app::{App, NodeEvent, Parts, StreamEvent, streams::messages::StreamRead},
     transport::tests::world::{World, id},
 };
 use bytes::Bytes;

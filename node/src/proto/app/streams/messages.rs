@@ -149,7 +149,7 @@ impl Messages {
         is_closed: bool,
         io: &mut Io<'_>,
     ) -> StreamId {
-        let admitted = match io.addresses.admit(io.now, to, io.transport, io.view) {
+        let admitted = match io.dials.admit(io.now, to, io.transport, io.view) {
             _ if is_closed => Err(StreamError::Stopped),
             _ if self.is_full(&to, LinkUse::LocalStream) => Err(StreamError::Busy),
             // A link to a crashed member can take a minute to time out, and the stream's own timeout no longer applies once the stream is open.
@@ -164,7 +164,7 @@ impl Messages {
                 let deadline = io.now.mono + timeout.min(REQUEST_TIMEOUT_MAX);
                 self.deadlines.insert((deadline, id));
                 self.streams.entry(id).and_modify(|stream| stream.deadline = Some(deadline));
-                io.addresses.wait_for_stream(io.now, to, Waiter::Stream(id), addrs, io.transport);
+                io.dials.wait_for_stream(io.now, to, Waiter::Stream(id), addrs, io.transport);
                 id
             }
             Err(error) => {
@@ -180,7 +180,7 @@ impl Messages {
     pub(crate) fn connect(&mut self, id: StreamId, to: MemberId, io: &mut Io<'_>) -> bool {
         let owner = Owner::Messages(id);
         let Some(key) = io.open_stream(to, stream_type::MESSAGES, owner) else { return false };
-        io.addresses.remove_waiter(&to, Waiter::Stream(id));
+        io.dials.remove_waiter(&to, Waiter::Stream(id));
         io.uses.begin(io.now, key.link, LinkUse::LocalStream, io.transport);
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.key = Some(key);
@@ -197,7 +197,7 @@ impl Messages {
     /// Removes an outgoing stream that failed to open, and reports the error.
     pub(crate) fn fail(&mut self, id: StreamId, error: StreamError, io: &mut Io<'_>) {
         if let Some(stream) = self.remove(id) {
-            io.addresses.remove_waiter(&stream.peer, Waiter::Stream(id));
+            io.dials.remove_waiter(&stream.peer, Waiter::Stream(id));
             io.events.push_back(NodeEvent::Stream(StreamEvent::Connected { id, result: Err(error) }));
         }
     }
