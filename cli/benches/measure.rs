@@ -1,4 +1,5 @@
-//! Measurements for `tests/BENCHMARKS.md`, using real processes on this machine: `cargo bench -p ifrit --bench measure`.
+//! Measurements for `tests/BENCHMARKS.md`, using real processes on this machine: `cargo bench -p
+//! ifrit --bench measure`.
 
 #[path = "../tests/common/mod.rs"]
 mod common;
@@ -25,7 +26,8 @@ fn network(world: &World, members: usize, more: &[&str]) -> Vec<Agent> {
     agents
 }
 
-/// Measures the time from a kill until all members report it. Without a supervisor, they must detect the crash themselves, as after a machine failure.
+/// Measures the time from a kill until all members report it. Without a supervisor, they must
+/// detect the crash themselves, as after a machine failure.
 fn measure_kill_detection(members: usize, supervisor_flag: &str) {
     let world = World::new();
     let mut agents = network(&world, members, &[supervisor_flag]);
@@ -33,8 +35,9 @@ fn measure_kill_detection(members: usize, supervisor_flag: &str) {
     pause(INTERVAL);
     for _ in 0..3 {
         let victim = agents.remove(0);
-        let watch =
-            |agent: &Agent| Process::start(&world, "monitor", &["monitor", "--json", "--dir", agent.dir()]);
+        let watch = |agent: &Agent| {
+            Process::start(&world, "monitor", &["monitor", "--json", "--dir", agent.dir()])
+        };
         let monitors: Vec<_> = agents.iter().map(watch).collect();
         for monitor in &monitors {
             drop(wait_for_event(monitor, "watching", None));
@@ -43,7 +46,8 @@ fn measure_kill_detection(members: usize, supervisor_flag: &str) {
             .duration_since(UNIX_EPOCH)
             .expect("system time is after the Unix epoch")
             .as_millis() as u64;
-        let pid = std::fs::read_to_string(victim.dir.join("lock")).expect("failed to read the lock file");
+        let pid =
+            std::fs::read_to_string(victim.dir.join("lock")).expect("failed to read the lock file");
         let kill = Command::new("kill").args(["-9", pid.trim()]).status();
         assert!(kill.expect("failed to run `kill`").success());
         let down = |monitor| {
@@ -65,14 +69,17 @@ fn measure_kill_detection(members: usize, supervisor_flag: &str) {
 }
 
 fn main() {
-    for (members, supervisor_flag) in [(8, "--supervisor=false"), (8, "--supervisor"), (32, "--supervisor")] {
+    for (members, supervisor_flag) in
+        [(8, "--supervisor=false"), (8, "--supervisor"), (32, "--supervisor")]
+    {
         measure_kill_detection(members, supervisor_flag);
     }
     measure_idle_traffic();
 }
 
 fn wait_for_event(monitor: &Process, event: &str, member: Option<&str>) -> Value {
-    let is_match = |row: &Value| row["event"] == event && member.is_none_or(|id| row["member"] == id);
+    let is_match =
+        |row: &Value| row["event"] == event && member.is_none_or(|id| row["member"] == id);
     wait_with_context(
         event,
         || json_lines(&monitor.output()[0]).into_iter().find(is_match),
@@ -92,7 +99,9 @@ fn measure_idle_traffic() {
         let idle: Vec<f64> = grown.map(|bytes| bytes / INTERVAL.as_secs_f64()).collect();
         let mean = idle.iter().sum::<f64>() / idle.len() as f64;
         let max = idle.iter().copied().fold(0.0, f64::max);
-        println!("{members} members: {mean:.0} bytes/s sent per member, including headers (max: {max:.0})");
+        println!(
+            "{members} members: {mean:.0} bytes/s sent per member, including headers (max: {max:.0})"
+        );
     }
 }
 

@@ -1,6 +1,11 @@
-//! A soak test with real agents on separate hosts, one fault per minute, and continuous requests and broadcasts. Run as root: `cargo bench -p ifrit --bench soak -- --agents 30 --for 3d --seed 1`
+//! A soak test with real agents on separate hosts, one fault per minute, and continuous requests
+//! and broadcasts. Run as root: `cargo bench -p ifrit --bench soak -- --agents 30 --for 3d --seed
+//! 1`
 //!
-//! Failures are printed as they occur and again at the end. A broadcast that any agent misses counts as a failure. One status line per minute shows the fault and the affected agent, the time until all agents saw all members live again, the number of completed requests and broadcasts, and the median [`STATS`] across agents.
+//! Failures are printed as they occur and again at the end. A broadcast that any agent misses
+//! counts as a failure. One status line per minute shows the fault and the affected agent, the time
+//! until all agents saw all members live again, the number of completed requests and broadcasts,
+//! and the median [`STATS`] across agents.
 
 #[path = "../tests/common/mod.rs"]
 mod common;
@@ -8,7 +13,11 @@ mod common;
 #[expect(dead_code, reason = "the remaining items are used by the tests")]
 mod hosts;
 #[path = "../tests/namespaces/site.rs"]
-#[expect(dead_code, clippy::unwrap_used, reason = "test code; the remaining items are used by the tests")]
+#[expect(
+    dead_code,
+    clippy::unwrap_used,
+    reason = "test code; the remaining items are used by the tests"
+)]
 mod site;
 
 use clap::Parser;
@@ -31,7 +40,8 @@ const QUIET: Duration = Duration::from_secs(20);
 const MINUTE: Duration = Duration::from_secs(60);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Stats that must not grow in a steady state, with the slack allowed for each. Final values may exceed initial values by 50 % plus the slack.
+/// Stats that must not grow in a steady state, with the slack allowed for each. Final values may
+/// exceed initial values by 50 % plus the slack.
 const STATS: [(&str, f64); 5] = [
     ("ms CPU per minute", 100.0),
     ("kB memory", 2048.0),
@@ -113,10 +123,12 @@ fn main() -> ExitCode {
 /// Runs an embedded member that broadcasts every request it receives.
 #[tokio::main(flavor = "current_thread")]
 async fn broadcaster(dir: &str, addr: &str, invite: &str) -> ExitCode {
-    let handler =
-        |context: Context, body| async move { Ok(context.client()?.broadcast(body).await?.to_string()) };
+    let handler = |context: Context, body| async move {
+        Ok(context.client()?.broadcast(body).await?.to_string())
+    };
     let addr = addr.parse().expect("invalid address");
-    let member = builder().data_dir(dir).invite(invite).bind(addr).on_request(handler).start().await;
+    let member =
+        builder().data_dir(dir).invite(invite).bind(addr).on_request(handler).start().await;
     let member = member.expect("failed to start the member");
     println!("{}", member.id());
     std::future::pending().await
@@ -132,10 +144,12 @@ fn median(values: impl Iterator<Item = f64>) -> f64 {
 fn stats(agent: &Agent) -> Stats {
     let proc = format!("/proc/{}", agent.process.child.id());
     // proc(5): user and system time in ticks of 10 ms, memory in pages of 4 kB.
-    let stat = fs::read_to_string(format!("{proc}/stat")).expect("failed to read the agent's stat file");
+    let stat =
+        fs::read_to_string(format!("{proc}/stat")).expect("failed to read the agent's stat file");
     let stat: Vec<f64> = stat.split(' ').map(|field| field.parse().unwrap_or_default()).collect();
-    let files =
-        fs::read_dir(format!("{proc}/fd")).expect("failed to list the agent's file descriptors").count();
+    let files = fs::read_dir(format!("{proc}/fd"))
+        .expect("failed to list the agent's file descriptors")
+        .count();
     let disk = fs::read_dir(&agent.dir).expect("failed to list the agent's directory").flatten();
     let disk: u64 = disk.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
     let log = agent.process.output()[1].len();
@@ -197,11 +211,15 @@ impl Soak {
         let received = self.received();
         self.inject(fault, one, other);
         let recovery = self.recover().as_secs_f32();
-        self.check_reports(matches!(fault, Fault::Kill | Fault::Pause | Fault::CutOff).then_some(one));
+        self.check_reports(
+            matches!(fault, Fault::Kill | Fault::Pause | Fault::CutOff).then_some(one),
+        );
 
-        let (quiet, before) = (Instant::now(), self.site.agents.iter().map(stats).collect::<Vec<_>>());
+        let (quiet, before) =
+            (Instant::now(), self.site.agents.iter().map(stats).collect::<Vec<_>>());
         self.generate_load(QUIET.max(MINUTE.saturating_sub(began.elapsed())), &[]);
-        let (quiet, after) = (quiet.elapsed(), self.site.agents.iter().map(stats).collect::<Vec<_>>());
+        let (quiet, after) =
+            (quiet.elapsed(), self.site.agents.iter().map(stats).collect::<Vec<_>>());
         self.check_reports(None);
         for (agent, (now, then)) in self.received().into_iter().zip(received).enumerate() {
             let is_new = agent == one && matches!(fault, Fault::Restart | Fault::Kill);
@@ -214,7 +232,8 @@ impl Soak {
             }
         }
         let minute = std::array::from_fn(|at| {
-            let grown = median(before.iter().zip(&after).map(|(before, after)| after[at] - before[at]));
+            let grown =
+                median(before.iter().zip(&after).map(|(before, after)| after[at] - before[at]));
             match at {
                 0 => grown * MINUTE.as_secs_f64() / quiet.as_secs_f64(),
                 4 => grown,
@@ -222,7 +241,8 @@ impl Soak {
             }
         });
         self.minutes.push(minute);
-        let summary = STATS.iter().zip(minute).map(|((name, _), value)| format!(", {value:.0} {name}"));
+        let summary =
+            STATS.iter().zip(minute).map(|((name, _), value)| format!(", {value:.0} {name}"));
         let (number, failures, sent) = (self.minutes.len(), self.failures.len(), self.sent);
         let summary: String = summary.collect();
         println!(
@@ -254,8 +274,9 @@ impl Soak {
             }
             Fault::CutLink | Fault::CutOff => {
                 let all = 0..=self.site.agents.len();
-                let far: Vec<_> =
-                    all.filter(|host| *host != one && (fault == Fault::CutOff || *host == other)).collect();
+                let far: Vec<_> = all
+                    .filter(|host| *host != one && (fault == Fault::CutOff || *host == other))
+                    .collect();
                 let dropping_from = |drop_from| Faults { drop_from, ..Faults::default() };
                 self.site.lab.set(one, &dropping_from(far.clone()));
                 for host in &far {
@@ -269,15 +290,18 @@ impl Soak {
         }
     }
 
-    /// Once per second, sends a request from a random agent to another agent and to the broadcaster. Agents in `out` are skipped.
+    /// Once per second, sends a request from a random agent to another agent and to the
+    /// broadcaster. Agents in `out` are skipped.
     fn generate_load(&mut self, time: Duration, out: &[usize]) {
         let began = Instant::now();
-        let agents: Vec<_> = (0..self.site.agents.len()).filter(|agent| !out.contains(agent)).collect();
+        let agents: Vec<_> =
+            (0..self.site.agents.len()).filter(|agent| !out.contains(agent)).collect();
         while began.elapsed() < time {
             let from = self.below(agents.len());
             let to = agents[(from + 1 + self.below(agents.len() - 1)) % agents.len()];
             let from = &self.site.agents[agents[from]];
-            let send = |to: &String| self.site.world.run(&["send", "--dir", from.dir(), to, "hello"]);
+            let send =
+                |to: &String| self.site.world.run(&["send", "--dir", from.dir(), to, "hello"]);
             let done = [&self.site.agents[to].id, &self.broadcaster.0].map(send);
             for failed in done.iter().filter(|done| done.code != Some(0)) {
                 self.report_failure(&format!("no reply: {failed:?}"));
@@ -292,7 +316,8 @@ impl Soak {
         let (began, all) = (Instant::now(), self.site.agents.len() + 1);
         for agent in 0..all - 1 {
             let members = || self.site.agents[agent].query(&self.site.world, "members", &[]);
-            // After a partition, some members are briefly accused again, so seeing them live once is enough.
+            // After a partition, some members are briefly accused again, so seeing them live once
+            // is enough.
             while members().iter().filter(|member| member["state"] == "live").count() != all {
                 if began.elapsed() > RECOVERY {
                     self.report_failure(&format!(
@@ -310,23 +335,25 @@ impl Soak {
     fn read_logs(&mut self) {
         for (number, agent) in self.site.agents.iter().enumerate() {
             let [_, log] = agent.process.output();
-            let is_report = |line: &&str| line.contains("event=down") || line.contains("event=degraded");
+            let is_report =
+                |line: &&str| line.contains("event=down") || line.contains("event=degraded");
             let reports = log[self.read[number]..].lines().filter(is_report);
             self.reports.extend(reports.map(|line| (number, line.to_owned())));
             self.read[number] = log.len();
         }
     }
 
-    /// Checks that all other agents reported agent `out` as down or degraded. Any other report counts as false, unless `out` itself made it.
+    /// Checks that all other agents reported agent `out` as down or degraded. Any other report
+    /// counts as false, unless `out` itself made it.
     fn check_reports(&mut self, out: Option<usize>) {
         self.read_logs();
         let reports = std::mem::take(&mut self.reports);
         let id = out.map(|out| self.site.agents[out].id[..10].to_owned());
         // Match the id as the subject of the message, with or without a preceding name.
         let is_subject = |line: &str, id: &str| {
-            [" is down", " reports poor connectivity"]
-                .iter()
-                .any(|verb| line.contains(&format!("{id}{verb}")) || line.contains(&format!("{id}){verb}")))
+            [" is down", " reports poor connectivity"].iter().any(|verb| {
+                line.contains(&format!("{id}{verb}")) || line.contains(&format!("{id}){verb}"))
+            })
         };
         let is_expected = |line: &str| id.as_ref().is_some_and(|id| is_subject(line, id));
         for agent in (0..self.read.len()).filter(|agent| out.is_some_and(|out| out != *agent)) {
@@ -334,7 +361,8 @@ impl Soak {
                 self.report_failure(&format!("agent {agent} did not report agent {out:?} down"));
             }
         }
-        for (by, line) in reports.iter().filter(|(by, line)| Some(*by) != out && !is_expected(line)) {
+        for (by, line) in reports.iter().filter(|(by, line)| Some(*by) != out && !is_expected(line))
+        {
             self.report_failure(&format!("false report by agent {by}: {line}"));
         }
     }
@@ -349,7 +377,8 @@ impl Soak {
         self.site.agents.iter().map(of).collect()
     }
 
-    /// Compares the last third of the run with the first third, after discarding the first fifth as warm-up.
+    /// Compares the last third of the run with the first third, after discarding the first fifth as
+    /// warm-up.
     fn check_growth(&mut self) {
         let minutes: Vec<_> = self.minutes.iter().skip(self.minutes.len() / 5).copied().collect();
         let third = minutes.len().div_ceil(3);

@@ -27,7 +27,8 @@ fn main() -> ExitCode {
     let cli = Cli::read();
     let out = Out::new(cli.json);
     if let Some(level) = cli.command.log_level() {
-        let wanted = std::env::var("RUST_LOG").ok().and_then(|filter| filter.parse::<LogFilter>().ok());
+        let wanted =
+            std::env::var("RUST_LOG").ok().and_then(|filter| filter.parse::<LogFilter>().ok());
         let filter = wanted.unwrap_or_else(|| level.parse().expect("default log level is valid"));
         Logging::start(&filter, LogFormat::Text);
     }

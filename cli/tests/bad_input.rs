@@ -26,7 +26,10 @@ fn tools_report_invalid_input() {
     world.run(&["members"]).expect_code(2).expect_stderr(&["--dir"]);
     world.run(&["members", "--dir", &ca.dir]).expect_code(2).expect_stderr(&["a CA's directory"]);
     for command in ["init", "invite"] {
-        world.run(&["ca", command, "--dir", dir]).expect_code(2).expect_stderr(&["an agent's directory"]);
+        world
+            .run(&["ca", command, "--dir", dir])
+            .expect_code(2)
+            .expect_stderr(&["an agent's directory"]);
     }
     world.run(&["no-such-command"]).expect_code(2).expect_stderr(&["unrecognized subcommand"]);
 
@@ -76,7 +79,10 @@ fn agent_reports_cause_of_startup_failure() {
         .process
         .expect_failure(1, &["203.0.113.1", "this machine"]);
     world.agent("other", &["--seed-addr", "nonsense"]).process.expect_failure(2, &["HOST:PORT"]);
-    world.agent("other", &["--listen", "8301"]).process.expect_failure(2, &["IP address and a port"]);
+    world
+        .agent("other", &["--listen", "8301"])
+        .process
+        .expect_failure(2, &["IP address and a port"]);
     // The first agent is unaffected.
     running.wait_for_live(&world, 1);
 }
@@ -141,7 +147,8 @@ fn unreachable_agent_suggests_advertise_flag() {
         || lost.process.output().concat(),
     );
     assert!(
-        lost.process.output()[1].contains(&unused_addr) && lost.process.output()[1].contains("--advertise")
+        lost.process.output()[1].contains(&unused_addr)
+            && lost.process.output()[1].contains("--advertise")
     );
 }
 
@@ -190,8 +197,14 @@ fn invite_enforces_use_limit_and_expiry() {
     world.agent("three", &["--join", "not-an-invite"]).process.expect_failure(2, &["invite"]);
     let file = world.path("invite").to_str().unwrap().to_owned();
     fs::write(&file, &once).unwrap();
-    world.agent("three", &["--join", &file]).process.expect_failure(2, &[&format!("use --join @{file}")]);
-    world.agent("three", &["--join", &once[..once.len() - 3]]).process.expect_failure(2, &["invite"]);
+    world
+        .agent("three", &["--join", &file])
+        .process
+        .expect_failure(2, &[&format!("use --join @{file}")]);
+    world
+        .agent("three", &["--join", &once[..once.len() - 3]])
+        .process
+        .expect_failure(2, &["invite"]);
 
     ca.stop();
     let fresh = ca.invite(&world, &[]);
@@ -211,7 +224,10 @@ fn ca_with_wrong_fingerprint_is_rejected() {
     let mut other = Ca::init(&world, "other");
     other.port = genuine.port;
     let _other = other.serve(&world);
-    world.agent("node", &["--join", &invite]).process.expect_failure(2, &["does not match the invite"]);
+    world
+        .agent("node", &["--join", &invite])
+        .process
+        .expect_failure(2, &["does not match the invite"]);
 }
 
 #[test]

@@ -1,6 +1,8 @@
-//! Repeatedly kills the CA during concurrent enrolments. It must never lose a confirmed enrolment or issue a duplicate certificate.
+//! Repeatedly kills the CA during concurrent enrolments. It must never lose a confirmed enrolment
+//! or issue a duplicate certificate.
 //!
-//! `IFRIT_KILLS=500 cargo test -p ifrit ca_crash::` overrides the number of kills. Add `--nocapture` to print statistics.
+//! `IFRIT_KILLS=500 cargo test -p ifrit ca_crash::` overrides the number of kills. Add
+//! `--nocapture` to print statistics.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Ca, World, pause, wait_for};
@@ -33,8 +35,14 @@ fn wall() -> Wall {
     Wall(since.as_millis() as u64)
 }
 
-/// Enrols new members with the current invite until `stop` is set. Retries with the same key when a response is lost.
-fn enrol_repeatedly(invite: &Mutex<Invite>, stop: &AtomicBool, received: &Received, lost: &AtomicUsize) {
+/// Enrols new members with the current invite until `stop` is set. Retries with the same key when a
+/// response is lost.
+fn enrol_repeatedly(
+    invite: &Mutex<Invite>,
+    stop: &AtomicBool,
+    received: &Received,
+    lost: &AtomicUsize,
+) {
     let mut key = generate_key();
     let mut retry_invite = None;
     while !stop.load(Relaxed) {
@@ -46,7 +54,8 @@ fn enrol_repeatedly(invite: &Mutex<Invite>, stop: &AtomicBool, received: &Receiv
                 key = generate_key();
                 retry_invite = None;
             }
-            // After a lost response, a retry with the same key and invite must yield the same result.
+            // After a lost response, a retry with the same key and invite must yield the same
+            // result.
             Err(error) if error.is_temporary() => {
                 lost.fetch_add(1, Relaxed);
                 retry_invite = Some(invite);
@@ -83,11 +92,13 @@ fn killed_ca_never_loses_certificates_or_overuses_invites() {
                     received.lock().unwrap().values().any(|invite| *invite == current).then_some(())
                 });
             }
-            // Kill the CA after a random delay, which may fall during its first request or many requests later.
+            // Kill the CA after a random delay, which may fall during its first request or many
+            // requests later.
             let random = u64::from_le_bytes(generate_key().scalar()[..8].try_into().unwrap());
             pause(Duration::from_micros(random % 60_000));
             ca.stop();
-            // Alternate between creating the invite while the CA is running and while it is stopped.
+            // Alternate between creating the invite while the CA is running and while it is
+            // stopped.
             if kill % 2 == 0 {
                 ca.start(&world, &[]);
             }
@@ -120,10 +131,12 @@ fn killed_ca_never_loses_certificates_or_overuses_invites() {
     assert!(received.len() >= kills.div_ceil(4), "every fourth invite should have been used");
     let mut ids = BTreeSet::new();
     for (der, invite) in &received {
-        let certificate = ifrit_core::certificate::Certificate::parse(der, &database.root()).unwrap();
+        let certificate =
+            ifrit_core::certificate::Certificate::parse(der, &database.root()).unwrap();
         let row = rows.iter().find(|row| row.id == certificate.id.to_string());
-        let row =
-            row.unwrap_or_else(|| panic!("{} was issued but is missing from the database", certificate.id));
+        let row = row.unwrap_or_else(|| {
+            panic!("{} was issued but is missing from the database", certificate.id)
+        });
         assert_eq!(row.invite.as_ref(), Some(invite));
         assert_eq!(row.not_after_ms, certificate.not_after.0);
         assert!(ids.insert(certificate.id), "duplicate member id");

@@ -110,17 +110,20 @@ fn env_overrides_file_and_flags_override_env() {
         let mut command = ifrit();
         command.args(["config", "show", "--json", "--dir"]).arg(&dir).args(flags);
         let output = command.envs(variables.iter().copied()).output().unwrap();
-        let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        let [out, err] =
+            [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
         (output.status.code(), out, err)
     };
     let numbers = [("IFRIT_EVENTS", "2"), ("IFRIT_HANDLERS", "2"), ("IFRIT_SEED_ADDR", "a:1,b:2")];
-    // Add an empty variable (as set by Docker Compose), a misspelt variable, and a variable meant for a CA in the same container.
+    // Add an empty variable (as set by Docker Compose), a misspelt variable, and a variable meant
+    // for a CA in the same container.
     let others = [("IFRIT_LISTEN", ""), ("IFRIT_LISTNE", "x"), ("IFRIT_CA_LISTEN", "x")];
     let (code, out, err) = show(&[numbers, others].concat(), &["--handlers", "3"]);
     assert_eq!(code, Some(0), "{err}");
     let settings = &json_lines(&out)[0]["settings"];
-    let value =
-        |key: &str| (settings[key]["value"].to_string(), settings[key]["from"].as_str().unwrap().to_owned());
+    let value = |key: &str| {
+        (settings[key]["value"].to_string(), settings[key]["from"].as_str().unwrap().to_owned())
+    };
     assert!(value("history").1.ends_with("ifrit.toml:1"), "{settings:#}");
     assert_eq!(value("events"), ("2".to_owned(), "variable IFRIT_EVENTS".to_owned()));
     assert_eq!(value("handlers"), ("3".to_owned(), "--handlers".to_owned()));
@@ -167,7 +170,8 @@ fn effective(world: &World, name: &str, init: &[&str]) -> Value {
     json_lines(&world.ok(&["config", "show", "--effective", "--json", "--dir", node])).remove(0)
 }
 
-/// The network parameters replace the Go library's `gossip_interval`, `monitor_interval`, `ping_limit`, `removal_timeout` and `num_rings`.
+/// The network parameters replace the Go library's `gossip_interval`, `monitor_interval`,
+/// `ping_limit`, `removal_timeout` and `num_rings`.
 #[test]
 fn network_parameters_determine_intervals_and_timeouts() {
     let world = World::new();
@@ -200,7 +204,8 @@ fn network_parameters_determine_intervals_and_timeouts() {
     );
     assert_eq!(rings["network"]["rings"], 9);
     assert_eq!(
-        changed("lease", &["--members", "100", "--lease", "2h"], &["network.lease_ms"])["network"]["lease_ms"],
+        changed("lease", &["--members", "100", "--lease", "2h"], &["network.lease_ms"])["network"]
+            ["lease_ms"],
         7_200_000
     );
 
@@ -215,7 +220,18 @@ fn patience_determines_rebuttal_timeout() {
     let world = World::new();
     let ca = world.path("ca");
     let ca = ca.to_str().unwrap();
-    world.ok(&["ca", "init", "--dir", ca, "--members", "8", "--preset", "local", "--patience", "3s"]);
+    world.ok(&[
+        "ca",
+        "init",
+        "--dir",
+        ca,
+        "--members",
+        "8",
+        "--preset",
+        "local",
+        "--patience",
+        "3s",
+    ]);
     let ca = Ca { dir: ca.to_owned(), port: 0, process: None };
     for name in ["a", "b"] {
         ca.issue(&world, name);
@@ -232,11 +248,13 @@ fn patience_determines_rebuttal_timeout() {
         past.unwrap_or_else(|| panic!("no {event} in {explanation:#}"))["ago_ms"].as_u64().unwrap()
     };
     let waited = ago("accused") - ago("down");
-    // The expected interval is 3.1 s, minus the delay in recording the first event. The preset's default would give 1.3 s.
+    // The expected interval is 3.1 s, minus the delay in recording the first event. The preset's
+    // default would give 1.3 s.
     assert!(waited > 2_000, "down {waited} ms after it was accused: {explanation:#}");
 }
 
-/// These settings replace the Go library's `use_ca`, `ca_addr`, `boot_nodes`, `entry_addrs` and CA port.
+/// These settings replace the Go library's `use_ca`, `ca_addr`, `boot_nodes`, `entry_addrs` and CA
+/// port.
 #[test]
 fn settings_control_ca_and_peer_discovery() {
     let world = World::new();
@@ -245,7 +263,8 @@ fn settings_control_ca_and_peer_discovery() {
     let listen = format!("listen = \"127.0.0.1:{}\"\n", ca.port);
     fs::write(world.path("ca").join("ifrit.toml"), format!("{listen}contacts = 0\n")).unwrap();
     let serve = |world: &World| {
-        Process::start(world, "ca", &["ca", "serve", "--dir", world.path("ca").to_str().unwrap()]).serving()
+        Process::start(world, "ca", &["ca", "serve", "--dir", world.path("ca").to_str().unwrap()])
+            .serving()
     };
     ca.process = Some(serve(&world));
     let invite = ca.invite(&world, &["--uses", "9"]);
@@ -262,11 +281,15 @@ fn settings_control_ca_and_peer_discovery() {
     // Move the CA to another port. New members with an old invite must pass the new address.
     ca.stop();
     let port = common::free_port();
-    fs::write(world.path("ca").join("ifrit.toml"), format!("listen = \"127.0.0.1:{port}\"\ncontacts = 1\n"))
-        .unwrap();
+    fs::write(
+        world.path("ca").join("ifrit.toml"),
+        format!("listen = \"127.0.0.1:{port}\"\ncontacts = 1\n"),
+    )
+    .unwrap();
     ca.process = Some(serve(&world));
     world.agent("three", &["--join", &invite]).wait_for_log("cannot reach the CA");
-    let three = world.agent("three", &["--join", &invite, "--ca", &format!("127.0.0.1:{port}")]).started();
+    let three =
+        world.agent("three", &["--join", &invite, "--ca", &format!("127.0.0.1:{port}")]).started();
     assert_eq!(contacts(&three), 1, "the CA should provide one contact");
 
     // An identity from `ca issue` works without a running CA.
@@ -290,7 +313,8 @@ fn control_socket_path_is_configurable() {
     let page = &json_lines(&world.ok(&["web", "--json", "--dir", socket]))[0];
     assert!(page["url"].as_str().unwrap().contains("token="), "{page}");
     let bundle = world.path("bundle.tar.gz");
-    let output = world.ok(&["debug", "bundle", "--json", "--dir", socket, bundle.to_str().unwrap()]);
+    let output =
+        world.ok(&["debug", "bundle", "--json", "--dir", socket, bundle.to_str().unwrap()]);
     assert!(output.contains("cert.pem") && output.contains("directory.jsonl"), "{output}");
     world
         .run(&["members", "--dir", node.dir()])

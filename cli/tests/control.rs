@@ -34,9 +34,12 @@ fn line(stream: &UnixStream) -> Option<Value> {
 fn agent_survives_garbage_and_oversized_requests() {
     let world = World::new();
     let agent = agent(&world);
-    for bad in
-        [&b"garbage\n"[..], b"{\"request\":\"no-such-thing\"}\n", b"\xff\xfe\n", b"{\"request\":\"send\"}\n"]
-    {
+    for bad in [
+        &b"garbage\n"[..],
+        b"{\"request\":\"no-such-thing\"}\n",
+        b"\xff\xfe\n",
+        b"{\"request\":\"send\"}\n",
+    ] {
         let mut stream = connect(&agent);
         stream.write_all(bad).expect("failed to send request");
         let response = line(&stream).expect("no response");
@@ -53,7 +56,8 @@ fn idle_and_excess_clients_are_disconnected() {
     let world = World::new();
     let agent = agent(&world);
     let idle: Vec<_> = (0..32).map(|_| connect(&agent)).collect();
-    let is_refused = || world.run(&["members", "--dir", agent.dir()]).stderr.contains("tools are connected");
+    let is_refused =
+        || world.run(&["members", "--dir", agent.dir()]).stderr.contains("tools are connected");
     wait_with_context("an excess client is refused", || is_refused().then_some(()), String::new);
     for stream in &idle {
         assert_eq!(line(stream), None);

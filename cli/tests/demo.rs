@@ -9,9 +9,14 @@ fn demo_runs_all_steps_and_cleans_up() {
     let world = World::new();
     let lines = json_lines(&world.ok(&["demo", "--members", "6", "--seed", "7", "--json"]));
     let (last, steps) = lines.split_last().expect("no output");
-    let names: Vec<_> = steps.iter().map(|step| step["step"].as_str().unwrap_or_default()).collect();
+    let names: Vec<_> =
+        steps.iter().map(|step| step["step"].as_str().unwrap_or_default()).collect();
     assert_eq!(names, STEPS);
-    assert!(steps.iter().all(|step| step["ok"] == true && step["ms"].is_u64() && step["detail"].is_string()));
+    assert!(
+        steps
+            .iter()
+            .all(|step| step["ok"] == true && step["ms"].is_u64() && step["detail"].is_string())
+    );
     assert!(last["ok"] == true && last["members"] == 6 && last["ms"].is_u64(), "{last}");
     assert!(steps[3]["detail"].as_str().unwrap_or_default().contains("on ring"), "{}", steps[3]);
     assert_eq!(world.leftover_temp_files(), [""; 0]);

@@ -27,8 +27,11 @@ impl Tmpfs {
     }
 
     fn remount(&self, mode: &str) {
-        let done =
-            Command::new("mount").args(["-o", &format!("remount,{mode}")]).arg(&self.0).output().unwrap();
+        let done = Command::new("mount")
+            .args(["-o", &format!("remount,{mode}")])
+            .arg(&self.0)
+            .output()
+            .unwrap();
         assert!(done.status.success(), "{done:?}");
     }
 

@@ -18,7 +18,8 @@ impl Network {
         Self { world, _ca: ca, invite }
     }
 
-    /// Starts an example in its own directory. Cargo builds the examples next to the `ifrit` binary.
+    /// Starts an example in its own directory. Cargo builds the examples next to the `ifrit`
+    /// binary.
     fn start(&self, program: &str, name: &str, args: &[&str]) -> Process {
         let path = Path::new(env!("CARGO_BIN_EXE_ifrit")).with_file_name("examples").join(program);
         assert!(
@@ -127,5 +128,8 @@ fn file_arrives_intact() {
     fs::write(&file, vec![7; 300_000]).unwrap();
     let sender = network.start("file", "sender", &[&id, file.to_str().unwrap()]);
     wait_for_line(&sender, "data was delivered intact");
-    assert_eq!(fs::read(network.world.path("receiver").join("received/data")).unwrap(), vec![7; 300_000]);
+    assert_eq!(
+        fs::read(network.world.path("receiver").join("received/data")).unwrap(),
+        vec![7; 300_000]
+    );
 }

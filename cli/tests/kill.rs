@@ -1,6 +1,8 @@
-//! Sends SIGKILL at random times. The agent must always restart with the same identity and never reuse an epoch.
+//! Sends SIGKILL at random times. The agent must always restart with the same identity and never
+//! reuse an epoch.
 //!
-//! `KILLS=500 SEED=7 cargo test -p ifrit kill:: -- --nocapture` overrides the number and timing of the kills and prints statistics.
+//! `KILLS=500 SEED=7 cargo test -p ifrit kill:: -- --nocapture` overrides the number and timing of
+//! the kills and prints statistics.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{self, Agent, Ca, Process, World, json_lines, pause, wait_with_context};
@@ -24,12 +26,15 @@ fn kill_delay(rng: &mut Rng) -> Duration {
     Duration::from_millis(from + rng.below(to - from))
 }
 
-/// Returns the epoch ceiling and warnings that the next run would load. Reads a copy, to leave `dir` untouched.
+/// Returns the epoch ceiling and warnings that the next run would load. Reads a copy, to leave
+/// `dir` untouched.
 fn load_persisted_state(world: &World, dir: &Path) -> (u64, Vec<Warning>) {
     let copy = world.path("copy");
     let _ = fs::remove_dir_all(&copy);
     fs::create_dir(&copy).unwrap();
-    for entry in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_file()) {
+    for entry in
+        fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_file())
+    {
         fs::copy(&entry, copy.join(entry.file_name().unwrap())).unwrap();
     }
     let loaded = Store::open(&copy).unwrap().load();
@@ -67,8 +72,9 @@ fn r15_killed_agent_restarts_with_same_id_and_new_epoch() {
     let b = world.agent("b", &["--seed-addr", &a.addr]).started();
     a.wait_for_live(&world, 2);
     let others = [&a, &b];
-    let monitors =
-        others.map(|agent| Process::start(&world, "monitor", &["monitor", "--json", "--dir", agent.dir()]));
+    let monitors = others.map(|agent| {
+        Process::start(&world, "monitor", &["monitor", "--json", "--dir", agent.dir()])
+    });
     for monitor in &monitors {
         wait_with_context(
             "the monitor is subscribed",
@@ -93,7 +99,10 @@ fn r15_killed_agent_restarts_with_same_id_and_new_epoch() {
         let lost = warned.iter().any(|warning| matches!(warning, Warning::Lost { .. }));
         assert!(!lost, "kill {n}: {warned:?}");
         let used = others.iter().map(|other| other.epoch_of(&world, &id)).max().unwrap();
-        assert!(used < ceiling, "kill {n}: epoch {used} was used, but the next run starts at {ceiling}");
+        assert!(
+            used < ceiling,
+            "kill {n}: epoch {used} was used, but the next run starts at {ceiling}"
+        );
         assert!(seen.last().is_none_or(|last| *last <= used), "kill {n}: the epoch decreased");
         seen.insert(used);
     }
@@ -105,11 +114,14 @@ fn r15_killed_agent_restarts_with_same_id_and_new_epoch() {
     }
     let last = restarted.epoch_of(&world, &id);
     assert!(seen.last().is_some_and(|seen| *seen < last), "{last} after {seen:?}");
-    let left: Vec<_> = fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    let left: Vec<_> =
+        fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert!(left.len() <= 12, "stale files should be removed: {left:?}");
     for monitor in &monitors {
         let bad = |event: &Value| {
-            ["equivocation", "identity-in-use", "misbehaviour"].iter().any(|kind| event["event"] == *kind)
+            ["equivocation", "identity-in-use", "misbehaviour"]
+                .iter()
+                .any(|kind| event["event"] == *kind)
         };
         assert_eq!(
             events_about(monitor, &id).into_iter().find(bad),
@@ -117,7 +129,10 @@ fn r15_killed_agent_restarts_with_same_id_and_new_epoch() {
             "equivocation or other misbehaviour"
         );
     }
-    println!("{kills} kills: peers saw {} epochs; fell back to a previous file {warnings} times", seen.len());
+    println!(
+        "{kills} kills: peers saw {} epochs; fell back to a previous file {warnings} times",
+        seen.len()
+    );
 }
 
 #[test]
@@ -134,7 +149,8 @@ fn interrupted_enrolment_creates_exactly_one_member() {
         members.insert(world.agent(&name, &["--join", &invite]).started().id.clone());
     }
     let listed = json_lines(&world.ok(&["ca", "list", "--json", "--dir", &ca.dir]));
-    let listed: BTreeSet<_> = listed.iter().filter_map(|row| row["id"].as_str().map(str::to_owned)).collect();
+    let listed: BTreeSet<_> =
+        listed.iter().filter_map(|row| row["id"].as_str().map(str::to_owned)).collect();
     assert_eq!(listed, members, "expected one certificate per member");
     println!("{} enrolments killed three times each: {} members", kills.div_ceil(3), members.len());
 }

@@ -1,4 +1,5 @@
-//! Integration tests for the `ifrit` command, built as a single binary so that they link once and run in parallel.
+//! Integration tests for the `ifrit` command, built as a single binary so that they link once and
+//! run in parallel.
 
 mod bad_input;
 mod ca;

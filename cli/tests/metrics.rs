@@ -27,7 +27,9 @@ fn network(world: &World, count: usize) -> Vec<(Agent, u16)> {
     let ca = Ca::init(world, "ca");
     let mut agents = vec![agent(world, &ca, "node0", &[])];
     let seed = agents[0].0.addr.clone();
-    agents.extend((1..count).map(|n| agent(world, &ca, &format!("node{n}"), &["--seed-addr", &seed])));
+    agents.extend(
+        (1..count).map(|n| agent(world, &ca, &format!("node{n}"), &["--seed-addr", &seed])),
+    );
     for (agent, _) in &agents {
         agent.wait_for_live(world, count);
     }
@@ -39,7 +41,8 @@ type Metrics = BTreeMap<String, f64>;
 
 fn scrape(port: u16) -> Metrics {
     let text = get(port, "/metrics").unwrap().body;
-    let values = text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.rsplit_once(' '));
+    let values =
+        text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.rsplit_once(' '));
     values.map(|(name, value)| (name.to_owned(), value.parse().unwrap())).collect()
 }
 
@@ -68,7 +71,8 @@ fn agent_exports_exactly_the_documented_metrics() {
         .filter_map(|line| line.strip_prefix("# TYPE "))
         .map(|line| {
             let (name, kind) = line.split_once(' ').unwrap();
-            let units = ["bytes", "seconds"].into_iter().filter(|unit| name.ends_with(&format!("_{unit}")));
+            let units =
+                ["bytes", "seconds"].into_iter().filter(|unit| name.ends_with(&format!("_{unit}")));
             let unit = units.map(str::to_owned).next().unwrap_or_default();
             let total = if kind == "counter" { "_total" } else { "" };
             [format!("{name}{total}"), kind.to_owned(), unit]
@@ -127,8 +131,10 @@ fn metrics_reflect_crash_and_traffic() {
     for (agent, port) in &agents {
         let mismatches = |f: &Metrics| -> Vec<&str> {
             let still = non_zero.iter().filter(|name| value_of(f, name) == 0.0);
-            let other =
-                exact.iter().filter(|(name, value)| value_of(f, name) != *value).map(|(name, _)| name);
+            let other = exact
+                .iter()
+                .filter(|(name, value)| value_of(f, name) != *value)
+                .map(|(name, _)| name);
             still.chain(other).copied().collect()
         };
         wait_with_context(
@@ -139,8 +145,11 @@ fn metrics_reflect_crash_and_traffic() {
     }
     let all: Vec<_> = agents.iter().map(|(_, port)| scrape(*port)).collect();
     for f in &all {
-        let purposes: f64 =
-            f.iter().filter(|(name, _)| name.starts_with("ifrit_sent_bytes")).map(|(_, bytes)| bytes).sum();
+        let purposes: f64 = f
+            .iter()
+            .filter(|(name, _)| name.starts_with("ifrit_sent_bytes"))
+            .map(|(_, bytes)| bytes)
+            .sum();
         assert!(
             value_of(f, "ifrit_udp_bytes_total{direction=\"sent\"}") > purposes,
             "UDP bytes should include QUIC overhead: {f:#?}"
@@ -148,17 +157,23 @@ fn metrics_reflect_crash_and_traffic() {
         let last = value_of(f, "ifrit_round_trip_seconds_bucket{le=\"+Inf\"}");
         assert_eq!(last, value_of(f, "ifrit_round_trip_seconds_count"));
         assert!(
-            value_of(f, "ifrit_queue{queue=\"links\"}") <= value_of(f, "ifrit_queue_limit{queue=\"links\"}")
+            value_of(f, "ifrit_queue{queue=\"links\"}")
+                <= value_of(f, "ifrit_queue_limit{queue=\"links\"}")
         );
     }
-    // Check the sum, because not every agent misses a ping and sends an accusation. In such a small network, an agent may not precede the crashed member on any ring, or may send an accusation without a missed ping because the member is already down (R6).
+    // Check the sum, because not every agent misses a ping and sends an accusation. In such a small
+    // network, an agent may not precede the crashed member on any ring, or may send an accusation
+    // without a missed ping because the member is already down (R6).
     for name in [
         "ifrit_pings_missed_total",
         "ifrit_probe_failures_total",
         "ifrit_accusations_made_total",
         "ifrit_accusations_received_total{outcome=\"accepted\"}",
     ] {
-        assert!(all.iter().map(|f| value_of(f, name)).sum::<f64>() > 0.0, "{name} is 0 in {all:#?}");
+        assert!(
+            all.iter().map(|f| value_of(f, name)).sum::<f64>() > 0.0,
+            "{name} is 0 in {all:#?}"
+        );
     }
     // Requests are counted under their own `purpose` label.
     let [(first, port), (second, _)] = &agents[..] else { panic!("expected two agents") };
@@ -221,7 +236,8 @@ fn metrics_server_rejects_unknown_host_names() {
     ca.issue(&world, "open");
     let port = free_port();
     let addr = format!("0.0.0.0:{port}");
-    let _open = world.agent("open", &["--metrics", &addr, "--metrics-name", "node1.example"]).started();
+    let _open =
+        world.agent("open", &["--metrics", &addr, "--metrics-name", "node1.example"]).started();
     let hosts = ["localhost", "10.0.0.1:8390", "node1.example:8390", "evil.example"];
     assert_eq!(hosts.map(|host| status(port, host)), ["200", "200", "200", "421"]);
 }
@@ -243,11 +259,13 @@ fn idle_cluster_logs_nothing_at_info_level() {
     let pings = |f: &Metrics| value_of(f, "ifrit_pings_sent_total");
     // An overloaded machine may produce real events, so look for a period without any.
     let event_counts = || -> Vec<f64> {
-        let notices = |f: Metrics| f.into_iter().filter(|(name, _)| name.starts_with("ifrit_events"));
+        let notices =
+            |f: Metrics| f.into_iter().filter(|(name, _)| name.starts_with("ifrit_events"));
         agents.iter().flat_map(|(_, port)| notices(scrape(*port))).map(|(_, count)| count).collect()
     };
-    let logs =
-        || -> Vec<String> { agents.iter().map(|(agent, _)| agent.process.output()[1].clone()).collect() };
+    let logs = || -> Vec<String> {
+        agents.iter().map(|(agent, _)| agent.process.output()[1].clone()).collect()
+    };
     wait_with_context(
         "a period passes without events or log output",
         || {
@@ -255,7 +273,9 @@ fn idle_cluster_logs_nothing_at_info_level() {
             let start: Vec<_> = agents.iter().map(|(_, port)| pings(&scrape(*port))).collect();
             wait_for("all agents have sent pings", || {
                 let all = agents.iter().zip(&start);
-                all.into_iter().all(|((_, port), start)| pings(&scrape(*port)) > start + 20.0).then_some(())
+                all.into_iter()
+                    .all(|((_, port), start)| pings(&scrape(*port)) > start + 20.0)
+                    .then_some(())
             });
             let (now, logged) = (event_counts(), logs());
             (now == before).then(|| assert_eq!(logged, log))

@@ -27,7 +27,10 @@ fn agents_join_send_crash_restart_and_leave() {
 
     let [first, second] = [&agents[0], &agents[1]];
     let reply = first.query(&world, "send", &[&second.id, "hello"]);
-    assert_eq!((&reply[0]["text"], &reply[0]["from"]), (&"hello".into(), &second.id.as_str().into()));
+    assert_eq!(
+        (&reply[0]["text"], &reply[0]["from"]),
+        (&"hello".into(), &second.id.as_str().into())
+    );
     let mode = std::fs::metadata(first.dir.join("control.sock")).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
 
@@ -68,7 +71,8 @@ fn first_of(agents: &[Agent]) -> &Agent {
     &agents[0]
 }
 
-/// Asserts that the explanation for a down member includes the signed evidence and the event history.
+/// Asserts that the explanation for a down member includes the signed evidence and the event
+/// history.
 fn assert_explains_crash(agent: &Agent, world: &World, id: &str) {
     let explanation = &agent.query(world, "explain", &[&id[..10]])[0];
     let accusation = &explanation["accusations"][0];
@@ -119,7 +123,8 @@ fn agent_keeps_identity_and_honours_leave_on_stop() {
     assert!(!b.dir.join("control.sock").exists());
     let mut restarted = world.agent("b", &["--leave-on-stop"]).started();
     assert_eq!(restarted.id, b.id);
-    // The agent restores its view from disk and may be back before its absence is detected. Only the new epoch proves that the two agents have reconnected.
+    // The agent restores its view from disk and may be back before its absence is detected. Only
+    // the new epoch proves that the two agents have reconnected.
     wait_with_context(
         "the peer sees the new epoch",
         || (a.epoch_of(&world, &b.id) > epoch).then_some(()),

@@ -52,7 +52,10 @@ fn invalid_open_network_root_is_reported() {
     let dir = world.path("net");
     let dir = dir.to_str().unwrap();
     // `ca init` never overwrites an existing network, whether open or not.
-    world.run(&["ca", "init", "--dir", dir]).expect_code(2).expect_stderr(&["already contains a CA"]);
+    world
+        .run(&["ca", "init", "--dir", dir])
+        .expect_code(2)
+        .expect_stderr(&["already contains a CA"]);
     world
         .run(&["ca", "init", "--dir", dir, "--open"])
         .expect_code(2)

@@ -1,4 +1,5 @@
-//! Checks that the commands, flags, settings and metrics in the operator's guide and in `deploy/` exist, and that the numbers quoted there are correct.
+//! Checks that the commands, flags, settings and metrics in the operator's guide and in `deploy/`
+//! exist, and that the numbers quoted there are correct.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{World, ifrit, json_lines};
@@ -27,7 +28,8 @@ fn files_below(dir: &Path) -> Vec<PathBuf> {
 fn pages() -> Vec<(String, String)> {
     let files = files_below(&crate_dir().join("deploy"));
     assert!(files.len() >= 6, "{files:?}");
-    let named = files.iter().map(|file| (file.display().to_string(), fs::read_to_string(file).unwrap()));
+    let named =
+        files.iter().map(|file| (file.display().to_string(), fs::read_to_string(file).unwrap()));
     named.chain([("OPERATING.md".to_owned(), guide())]).collect()
 }
 
@@ -64,12 +66,14 @@ impl HelpCache {
     }
 }
 
-/// Checks a documented command line. Returns an error message, or `None` if the line is valid or is not a command.
+/// Checks a documented command line. Returns an error message, or `None` if the line is valid or is
+/// not a command.
 fn check_command(line: &str, helps: &mut HelpCache) -> Option<String> {
     let mut path = Vec::new();
     let mut words = line.split_whitespace().peekable();
-    let is_name =
-        |word: &str| word.chars().all(|c| c.is_ascii_lowercase() || c == '-') && !word.starts_with('-');
+    let is_name = |word: &str| {
+        word.chars().all(|c| c.is_ascii_lowercase() || c == '-') && !word.starts_with('-')
+    };
     while let Some(word) = words.peek().copied().filter(|word| is_name(word)) {
         if !helps.has(&path, word) {
             break;
@@ -82,12 +86,15 @@ fn check_command(line: &str, helps: &mut HelpCache) -> Option<String> {
         let word = words.peek().copied().unwrap_or("-");
         return is_name(word).then(|| format!("ifrit {line}: unknown command {word:?}"));
     }
-    let flags = words.filter_map(|word| word.strip_prefix("--")).map(|flag| flag.split('=').next().unwrap());
+    let flags = words
+        .filter_map(|word| word.strip_prefix("--"))
+        .map(|flag| flag.split('=').next().unwrap());
     let help = helps.get(&path);
     let known = |flag: &&str| {
         help.split([' ', ',', '\n', '=', '[']).any(|word| word.strip_prefix("--") == Some(*flag))
     };
-    let unknown: Vec<_> = flags.filter(|flag| !flag.is_empty()).filter(|flag| !known(flag)).collect();
+    let unknown: Vec<_> =
+        flags.filter(|flag| !flag.is_empty()).filter(|flag| !known(flag)).collect();
     (!unknown.is_empty()).then(|| format!("ifrit {line}: unknown flags {unknown:?}"))
 }
 
@@ -153,7 +160,8 @@ fn sizing_table_matches_plan_output() {
         .collect();
     assert!(rows.len() >= 8, "{rows:?}");
     for row in rows {
-        let plan = &json_lines(&world.ok(&["--json", "plan", "--members", row[0], "--preset", row[1]]))[0];
+        let plan =
+            &json_lines(&world.ok(&["--json", "plan", "--members", row[0], "--preset", row[1]]))[0];
         let seconds = |key: &str| format!("{:.1} s", plan[key].as_f64().unwrap() / 1000.0);
         let expected = [
             plan["rings"].to_string(),
@@ -171,18 +179,23 @@ fn sizing_table_matches_plan_output() {
 #[test]
 fn systemd_units_are_valid() {
     if Command::new("systemd-analyze").arg("--version").output().is_err() {
-        let _ =
-            writeln!(std::io::stderr(), "SKIPPED: systemd-analyze not found; the units were NOT VERIFIED");
+        let _ = writeln!(
+            std::io::stderr(),
+            "SKIPPED: systemd-analyze not found; the units were NOT VERIFIED"
+        );
         return;
     }
     let world = World::new();
     for unit in ["ifrit-agent.service", "ifrit-ca.service"] {
         let text = fs::read_to_string(crate_dir().join("deploy/systemd").join(unit)).unwrap();
         // systemd-analyze checks that the program exists.
-        let text = text
-            .replace("ExecStart=/usr/local/bin/ifrit", concat!("ExecStart=", env!("CARGO_BIN_EXE_ifrit")));
+        let text = text.replace(
+            "ExecStart=/usr/local/bin/ifrit",
+            concat!("ExecStart=", env!("CARGO_BIN_EXE_ifrit")),
+        );
         fs::write(world.path(unit), text).unwrap();
-        let output = Command::new("systemd-analyze").arg("verify").arg(world.path(unit)).output().unwrap();
+        let output =
+            Command::new("systemd-analyze").arg("verify").arg(world.path(unit)).output().unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success() && !stderr.contains(unit), "{stderr}");
     }

@@ -14,7 +14,8 @@ fn recording(world: &World, name: &str, file: &Path, others: &[&str]) -> Agent {
 
 fn replayed(file: &Path) -> Replayed {
     let trace = std::fs::read(file).unwrap();
-    replay(&trace, Arc::new(RingVerifier)).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+    replay(&trace, Arc::new(RingVerifier))
+        .unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }
 
 #[test]
@@ -34,13 +35,19 @@ fn recording_can_be_replayed_after_sigkill() {
     two.process.kill();
     one.wait_for_state(&world, &two.id, "down");
     let truncated = replayed(&files[1]);
-    assert!(matches!(truncated.ended, Ended::Truncated { .. }) && truncated.events > 5, "{truncated:?}");
+    assert!(
+        matches!(truncated.ended, Ended::Truncated { .. }) && truncated.events > 5,
+        "{truncated:?}"
+    );
     assert_eq!(truncated.member.to_string(), two.id);
 
     one.process.signal("-TERM");
     assert_eq!(one.process.wait(), Some(0));
     let complete = replayed(&files[0]);
-    assert!(complete.ended == Ended::Complete && complete.events > truncated.events, "{complete:?}");
+    assert!(
+        complete.ended == Ended::Complete && complete.events > truncated.events,
+        "{complete:?}"
+    );
     assert_eq!(std::fs::metadata(&files[0]).unwrap().permissions().mode() & 0o777, 0o600);
 
     // An existing recording is not overwritten.

@@ -11,7 +11,8 @@ fn text(path: &Path) -> &str {
 /// Starts the named agents and waits until their views converge.
 fn start_agents(world: &World, ca: &Ca, names: &[&str]) -> Vec<Agent> {
     let invite = ca.invite(world, &["--uses", "9"]);
-    let agents: Vec<_> = names.iter().map(|name| world.agent(name, &["--join", &invite]).started()).collect();
+    let agents: Vec<_> =
+        names.iter().map(|name| world.agent(name, &["--join", &invite]).started()).collect();
     for agent in &agents {
         agent.wait_for_live(world, names.len());
     }
@@ -25,8 +26,15 @@ fn r14_revocation_spreads_from_one_agent_to_all() {
     let ca = Ca::init(&world, "ca").serve(&world);
     let mut agents = start_agents(&world, &ca, &["a", "b", "c"]);
     let mut revoked = agents.pop().unwrap();
-    let output =
-        world.ok(&["ca", "revoke", "--dir", &ca.dir, &revoked.id[..10], "--notify", agents[0].dir()]);
+    let output = world.ok(&[
+        "ca",
+        "revoke",
+        "--dir",
+        &ca.dir,
+        &revoked.id[..10],
+        "--notify",
+        agents[0].dir(),
+    ]);
     assert!(output.contains(&revoked.id), "{output}");
     for agent in &agents {
         agent.wait_for_state(&world, &revoked.id, "revoked");
@@ -60,7 +68,16 @@ fn r14_revocation_spreads_from_one_agent_to_all() {
         .run(&["ca", "revoke", "--dir", &ca.dir, &unknown_id])
         .expect_code(2)
         .expect_stderr(&["ifrit ca list"]);
-    world.ok(&["ca", "revoke", "--dir", &ca.dir, &unknown_id, "--unknown", "--notify", restarted.dir()]);
+    world.ok(&[
+        "ca",
+        "revoke",
+        "--dir",
+        &ca.dir,
+        &unknown_id,
+        "--unknown",
+        "--notify",
+        restarted.dir(),
+    ]);
     restarted.wait_for_state(&world, &unknown_id, "revoked");
 }
 
@@ -71,11 +88,22 @@ fn r14_revocations_can_be_imported_from_file() {
     let agents = start_agents(&world, &ca, &["a", "b", "c"]);
     ca.stop();
     let file = world.path("revoked.pem");
-    let import = |file: &Path| world.run(&["revocations", "--dir", agents[0].dir(), "--import", text(file)]);
+    let import =
+        |file: &Path| world.run(&["revocations", "--dir", agents[0].dir(), "--import", text(file)]);
     import(&file).expect_code(2).expect_stderr(&["failed to read"]);
     fs::write(&file, "nothing").unwrap();
     import(&file).expect_code(2).expect_stderr(&["no revocation list"]);
-    world.ok(&["ca", "revoke", "--dir", &ca.dir, &agents[2].id, "--reason", "stolen", "--out", text(&file)]);
+    world.ok(&[
+        "ca",
+        "revoke",
+        "--dir",
+        &ca.dir,
+        &agents[2].id,
+        "--reason",
+        "stolen",
+        "--out",
+        text(&file),
+    ]);
     import(&file).expect_code(0);
     for agent in &agents[..2] {
         agent.wait_for_state(&world, &agents[2].id, "revoked");
@@ -127,7 +155,10 @@ fn r14_agents_fetch_revocations_from_ca() {
     agents[0].wait_for_state(&world, &agents[1].id, "revoked");
     let [_, log] = ca.process.as_ref().unwrap().output();
     let logged = log.matches("request").count();
-    assert!((1..=agents.len()).contains(&logged), "only enrolments should be logged, not check-ins:\n{log}");
+    assert!(
+        (1..=agents.len()).contains(&logged),
+        "only enrolments should be logged, not check-ins:\n{log}"
+    );
 }
 
 /// Returns the serial numbers of a member's certificates.
@@ -143,8 +174,11 @@ fn r14_agents_renew_their_certificates() {
     let mut ca = Ca::init(&world, "ca");
     ca.start(&world, &["--cert-lifetime", "6s"]);
     let agents = start_agents(&world, &ca, &["a", "b"]);
-    let monitor = Process::start(&world, "monitor", &["monitor", "--json", "--dir", agents[0].dir()]);
-    wait_for("the monitor is subscribed", || monitor.output()[0].contains("watching").then_some(()));
+    let monitor =
+        Process::start(&world, "monitor", &["monitor", "--json", "--dir", agents[0].dir()]);
+    wait_for("the monitor is subscribed", || {
+        monitor.output()[0].contains("watching").then_some(())
+    });
     let certificate = || fs::read_to_string(agents[0].dir.join("cert.pem")).unwrap();
     let first = certificate();
     let renewed = |id: &str| serials(&world, &ca, id).len() >= 3;
@@ -158,7 +192,10 @@ fn r14_agents_renew_their_certificates() {
     let alarming = |event: &&serde_json::Value| {
         !["watching", "updated", "joined"].contains(&event["event"].as_str().unwrap())
     };
-    assert_eq!(events.iter().filter(alarming).collect::<Vec<_>>(), Vec::<&serde_json::Value>::new());
+    assert_eq!(
+        events.iter().filter(alarming).collect::<Vec<_>>(),
+        Vec::<&serde_json::Value>::new()
+    );
 
     // The agent can restart without the CA.
     ca.stop();

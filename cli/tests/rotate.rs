@@ -20,8 +20,9 @@ fn r14_root_can_be_rotated_without_downtime() {
     let world = World::new();
     let mut ca = Ca::init(&world, "ca").serve(&world);
     let invite = ca.invite(&world, &["--uses", "9"]);
-    let join =
-        |name: &str, more: &[&str]| world.agent(name, &[&["--join", &invite], more].concat()).started();
+    let join = |name: &str, more: &[&str]| {
+        world.agent(name, &[&["--join", &invite], more].concat()).started()
+    };
     let a = join("a", &[]);
     let seed = ["--seed-addr", &a.addr];
     let (b, c) = (join("b", &seed), join("c", &seed));
@@ -38,8 +39,12 @@ fn r14_root_can_be_rotated_without_downtime() {
     let patience = ["ca", "rotate", "--dir", &ca.dir, "--patience", "1ms"];
     world.run(&patience).expect_code(2).expect_stderr(&["the patience must be between"]);
     let rings = ["ca", "rotate", "--dir", &ca.dir, "--rings", "31"];
-    world.run(&rings).expect_code(2).expect_stderr(&["only --patience can change", "ifrit ca init"]);
-    // Agents renew in the first half of the overlap period. The second half leaves time for the rest of the test on a busy machine.
+    world
+        .run(&rings)
+        .expect_code(2)
+        .expect_stderr(&["only --patience can change", "ifrit ca init"]);
+    // Agents renew in the first half of the overlap period. The second half leaves time for the
+    // rest of the test on a busy machine.
     let output = world.ok(&[
         "ca",
         "rotate",
@@ -63,11 +68,15 @@ fn r14_root_can_be_rotated_without_downtime() {
         .expect_code(2)
         .expect_stderr(&["rotated recently", "the next rotation must wait for "]);
     for agent in [&a, &b] {
-        wait_for("the new root is on disk", || (certificates(agent, "root.pem") == 3).then_some(()));
+        wait_for("the new root is on disk", || {
+            (certificates(agent, "root.pem") == 3).then_some(())
+        });
     }
     let log = || a.process.output()[1].contains("the network has a new root").then_some(());
     wait_with_context("the rotation is logged", log, || a.process.output().concat());
-    wait_for("all online members have renewed", || (pending_renewals(&world, &ca) <= 1).then_some(()));
+    wait_for("all online members have renewed", || {
+        (pending_renewals(&world, &ca) <= 1).then_some(())
+    });
     let reply = world.ok(&["send", "--dir", a.dir(), &b.id, "still there"]);
     assert_eq!(reply.trim(), "still there");
 
@@ -76,7 +85,9 @@ fn r14_root_can_be_rotated_without_downtime() {
     let c = world.agent("c", &["--seed-addr", &a.addr]).started();
     assert_eq!(c.id, id);
     c.wait_for_live(&world, 3);
-    wait_for("the returning member has the new root", || (certificates(&c, "root.pem") == 3).then_some(()));
+    wait_for("the returning member has the new root", || {
+        (certificates(&c, "root.pem") == 3).then_some(())
+    });
     let (dir, addr) = (b.dir.clone(), b.addr.clone());
     drop(b);
     let b = world.agent("b", &["--listen", &addr, "--seed-addr", &a.addr]).started();
@@ -93,7 +104,8 @@ fn r14_root_can_be_rotated_without_downtime() {
     a.wait_for_state(&world, &b.id, "down");
     let explanation = &a.query(&world, "explain", &[&b.id])[0];
     let ago = |event: &str| {
-        let history = explanation["history"].as_array().unwrap().iter().filter(|past| past["event"] == event);
+        let history =
+            explanation["history"].as_array().unwrap().iter().filter(|past| past["event"] == event);
         history.map(|past| past["ago_ms"].as_u64().unwrap()).min().unwrap()
     };
     let waited = ago("accused") - ago("down");

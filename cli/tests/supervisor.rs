@@ -1,4 +1,5 @@
-//! Tests of the supervisor: peers learn immediately how an agent exited (R25), and scripts see a single process.
+//! Tests of the supervisor: peers learn immediately how an agent exited (R25), and scripts see a
+//! single process.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Agent, Ca, World, free_port, wait_for, wait_with_context};
@@ -23,24 +24,33 @@ impl Victim {
         let agent = world.agent("victim", &args).started();
         let pid = agent_pid(&agent);
         let is_ready = || {
-            let wills: Value = serde_json::from_slice(&fs::read(agent.dir.join("wills")).ok()?).ok()?;
+            let wills: Value =
+                serde_json::from_slice(&fs::read(agent.dir.join("wills")).ok()?).ok()?;
             let contacts = wills["to"].as_array()?.len();
             (wills["pid"].as_u64() == pid.parse().ok() && contacts == 2).then_some(())
         };
-        wait_with_context("the agent has signed its wills", is_ready, || agent.process.output().concat());
+        wait_with_context("the agent has signed its wills", is_ready, || {
+            agent.process.output().concat()
+        });
         agent
     }
 }
 
 fn assert_down_with_cause(world: &World, observer: &Agent, id: &str, cause: &str) {
     let find_row = || {
-        observer.query(world, "members", &[]).into_iter().find(|row| row["id"] == id && row["cause"] == cause)
+        observer
+            .query(world, "members", &[])
+            .into_iter()
+            .find(|row| row["id"] == id && row["cause"] == cause)
     };
     let row = wait_with_context(cause, find_row, || observer.process.output().concat());
     assert_eq!(row["state"], "down");
     let explanation = observer.query(world, "explain", &[id]);
     assert_eq!(explanation[0]["history"].as_array().unwrap().last().unwrap()["detail"], cause);
-    assert!(explanation[0]["accusations"].as_array().unwrap().is_empty(), "no accusation should be needed");
+    assert!(
+        explanation[0]["accusations"].as_array().unwrap().is_empty(),
+        "no accusation should be needed"
+    );
 }
 
 #[test]
@@ -55,11 +65,14 @@ fn r25_supervisor_reports_cause_and_forwards_exit_code() {
     a.wait_for_live(&world, 2);
     let victim = Victim { listen: format!("127.0.0.1:{}", free_port()), seed: a.addr.clone() };
 
-    for (signal, code, cause) in [("-KILL", 137, "killed by signal 9"), ("-ABRT", 134, "killed by signal 6")]
+    for (signal, code, cause) in
+        [("-KILL", 137, "killed by signal 9"), ("-ABRT", 134, "killed by signal 6")]
     {
         let mut agent = victim.start(&world);
         a.wait_for_state(&world, &agent.id, "live");
-        assert!(Command::new("kill").args([signal, &agent_pid(&agent)]).status().unwrap().success());
+        assert!(
+            Command::new("kill").args([signal, &agent_pid(&agent)]).status().unwrap().success()
+        );
         assert_eq!(agent.process.wait(), Some(code));
         for other in [&a, &b] {
             assert_down_with_cause(&world, other, &agent.id, cause);

@@ -78,11 +78,15 @@ fn agent_notifies_readiness_status_and_shutdown() {
     let mut command = second.command();
     // The agent pings the watchdog three times per period.
     command.env("WATCHDOG_USEC", "300000");
-    // systemd tracks only the process that it started, which here is the supervisor rather than the agent.
-    let mut b: Agent = world.agent_with(command, "b", &["--supervisor", "--seed-addr", &a.addr]).started();
+    // systemd tracks only the process that it started, which here is the supervisor rather than the
+    // agent.
+    let mut b: Agent =
+        world.agent_with(command, "b", &["--supervisor", "--seed-addr", &a.addr]).started();
     second.expect_line("READY=1");
     second.expect_line("STATUS=2 of 2 members live");
-    wait_for("the watchdog has been pinged repeatedly", || (second.count("WATCHDOG=1") >= 5).then_some(()));
+    wait_for("the watchdog has been pinged repeatedly", || {
+        (second.count("WATCHDOG=1") >= 5).then_some(())
+    });
 
     assert_eq!(second.count("READY=1"), 1, "{:?}", second.received());
 
@@ -99,7 +103,10 @@ fn agent_notifies_readiness_status_and_shutdown() {
     assert!(at("READY=1") < at("RELOADING=1") && at("RELOADING=1") < last_ready, "{received:?}");
     // Only watchdog messages may follow.
     assert!(last_ready < at("STOPPING=1"), "{received:?}");
-    assert!(received[at("STOPPING=1") + 2..].iter().all(|line| line == "WATCHDOG=1"), "{received:?}");
+    assert!(
+        received[at("STOPPING=1") + 2..].iter().all(|line| line == "WATCHDOG=1"),
+        "{received:?}"
+    );
     terminate(&mut a.process);
 }
 
@@ -114,7 +121,9 @@ fn agent_is_not_ready_while_contacts_are_unreachable() {
     // The seed address is reserved for documentation, so it never responds.
     let mut a = world.agent_with(command, "a", &["--seed-addr", "192.0.2.1:8301"]).started();
     manager.expect_line("STATUS=joining");
-    wait_for("the watchdog has been pinged repeatedly", || (manager.count("WATCHDOG=1") >= 5).then_some(()));
+    wait_for("the watchdog has been pinged repeatedly", || {
+        (manager.count("WATCHDOG=1") >= 5).then_some(())
+    });
     assert_eq!(manager.count("READY=1"), 0, "{:?}", manager.received());
     terminate(&mut a.process);
 }

@@ -44,7 +44,9 @@ fn members_command_lists_and_filters_members() {
     };
     assert_eq!(names(&["--tag", "role=web"]), ["node1", "node2"]);
     assert_eq!(names(&["--tag", "zone", "--tag", "role=db"]), ["node0"]);
-    assert!(names(&["--tag", "rack"]).is_empty() && names(&["--state", "down,degraded"]).is_empty());
+    assert!(
+        names(&["--tag", "rack"]).is_empty() && names(&["--state", "down,degraded"]).is_empty()
+    );
     assert_eq!(names(&["--state", "live,accused"]).len(), 3);
     // The agent monitors at least one of its two peers.
     wait_for("a round trip has been measured", || {
@@ -57,7 +59,11 @@ fn members_command_lists_and_filters_members() {
     }
     let mut command = ifrit();
     command.arg("members").env("IFRIT_DIR", agents[0].dir());
-    assert_eq!(Process::spawn(&world, "variable", command).wait(), Some(0), "tools should honour IFRIT_DIR");
+    assert_eq!(
+        Process::spawn(&world, "variable", command).wait(),
+        Some(0),
+        "tools should honour IFRIT_DIR"
+    );
     // A unique name can be used in place of an id.
     assert_eq!(agents[0].query(&world, "explain", &["node2"])[0]["id"], agents[2].id.as_str());
     world
@@ -73,7 +79,9 @@ fn members_command_lists_and_filters_members() {
         "monitor",
         &["monitor", "--json", "--dir", agents[0].dir(), "--event", "down"],
     );
-    wait_for("the monitor is subscribed", || monitor.output()[0].contains("watching").then_some(()));
+    wait_for("the monitor is subscribed", || {
+        monitor.output()[0].contains("watching").then_some(())
+    });
     let victim = agents.pop().unwrap();
     let id = victim.id.clone();
     drop(victim);
@@ -84,7 +92,10 @@ fn members_command_lists_and_filters_members() {
     monitor.kill();
     let output = monitor.lines();
     let events: Vec<_> = output.iter().map(|row| text(&row["event"])).collect();
-    assert!(events[0] == "watching" && events[1..].iter().all(|event| *event == "down"), "{output:?}");
+    assert!(
+        events[0] == "watching" && events[1..].iter().all(|event| *event == "down"),
+        "{output:?}"
+    );
     assert!(output.iter().any(|row| row["member"] == id), "{output:?}");
     let rows = agents[0].query(&world, "members", &["--state", "down"]);
     assert_eq!(rows.iter().map(|row| text(&row["id"])).collect::<Vec<_>>(), [id]);
@@ -112,13 +123,17 @@ fn ping_command_reports_round_trip_times() {
         assert!(!row["rings"].as_array().unwrap().is_empty());
     }
     assert!(
-        world.ok(&["ping", "--dir", agents[0].dir()]).contains(&format!("monitoring {} member", rows.len()))
+        world
+            .ok(&["ping", "--dir", agents[0].dir()])
+            .contains(&format!("monitoring {} member", rows.len()))
     );
     let ping = ["--count", "3", "--interval", "10ms"];
     let pongs = agents[0].query(&world, "ping", &[&[agents[1].id.as_str()], &ping[..]].concat());
     assert_eq!(pongs.len(), 3);
     assert!(
-        pongs.iter().all(|row| row["rtt_ms"].as_f64() > Some(0.0) && row["from"] == agents[1].id.as_str())
+        pongs
+            .iter()
+            .all(|row| row["rtt_ms"].as_f64() > Some(0.0) && row["from"] == agents[1].id.as_str())
     );
     let sequence: Vec<_> = pongs.iter().map(|row| row["sequence"].as_u64().unwrap()).collect();
     assert_eq!(sequence, [0, 1, 2]);
@@ -138,7 +153,8 @@ fn ping_command_reports_round_trip_times() {
     let id = victim.id.clone();
     drop(victim);
     agents[0].wait_for_state(&world, &id, "down");
-    let done = world.run(&["ping", "--dir", agents[0].dir(), &id, "--count", "1", "--timeout", "300ms"]);
+    let done =
+        world.run(&["ping", "--dir", agents[0].dir(), &id, "--count", "1", "--timeout", "300ms"]);
     done.expect_code(1).expect_stderr(&["no reply from", "ifrit explain"]);
 }
 
@@ -148,7 +164,9 @@ fn debug_bundle_contains_no_secrets() {
     let ca = Ca::init(&world, "ca").serve(&world);
     let invite = ca.invite(&world, &[]);
     let agent = world.agent("node", &["--join", &invite, "--name", "first"]).started();
-    wait_for("the agent has logged a line", || (!agent.process.output()[1].is_empty()).then_some(()));
+    wait_for("the agent has logged a line", || {
+        (!agent.process.output()[1].is_empty()).then_some(())
+    });
     // The archive's top-level directory is named after the archive.
     let file = path(&world, "bundle.tar.gz");
     world.ok(&["debug", "bundle", "--dir", agent.dir(), &file]);
@@ -177,13 +195,22 @@ fn debug_bundle_contains_no_secrets() {
 
 fn assert_bundle_contents(out: &str, agent: &Agent, invite: &str) {
     let read = |name: &str| fs::read_to_string(format!("{out}/{name}")).unwrap();
-    assert!(read("settings.toml").contains("name = \"first\"") && read("settings.toml").contains("secret"));
-    assert!(read("members.jsonl").contains(&agent.id) && read("metrics.jsonl").contains("ifrit_members"));
     assert!(
-        read("about.json").contains(env!("CARGO_PKG_VERSION")) && read("directory.jsonl").contains("key.pem")
+        read("settings.toml").contains("name = \"first\"")
+            && read("settings.toml").contains("secret")
+    );
+    assert!(
+        read("members.jsonl").contains(&agent.id)
+            && read("metrics.jsonl").contains("ifrit_members")
+    );
+    assert!(
+        read("about.json").contains(env!("CARGO_PKG_VERSION"))
+            && read("directory.jsonl").contains("key.pem")
     );
     assert!(read("log.txt").lines().any(|line| !line.is_empty()));
-    assert!(read("explain.jsonl").contains(&agent.id) && read("cert.pem").contains("BEGIN CERTIFICATE"));
+    assert!(
+        read("explain.jsonl").contains(&agent.id) && read("cert.pem").contains("BEGIN CERTIFICATE")
+    );
     let key = fs::read_to_string(agent.dir.join("key.pem")).unwrap();
     let body: Vec<_> = key.lines().filter(|line| !line.starts_with('-')).collect();
     let token = invite.rsplit('/').next().unwrap();
@@ -204,15 +231,20 @@ fn completions_and_man_pages_cover_subcommands() {
     let world = World::new();
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let script = world.ok(&["completions", shell]);
-        assert!(["bundle", "ping", "invite"].iter().all(|command| script.contains(command)), "{shell}");
+        assert!(
+            ["bundle", "ping", "invite"].iter().all(|command| script.contains(command)),
+            "{shell}"
+        );
     }
     let dir = path(&world, "man");
     let files = json_lines(&world.ok(&["man", "--json", &dir])).remove(0);
-    let names: Vec<_> = files["files"].as_array().unwrap().iter().map(|file| text(file).to_owned()).collect();
+    let names: Vec<_> =
+        files["files"].as_array().unwrap().iter().map(|file| text(file).to_owned()).collect();
     for page in ["ifrit.1", "ifrit-agent.1", "ifrit-debug-bundle.1", "ifrit-ca-invite.1"] {
         let file = names.iter().find(|name| name.ends_with(&format!("/{page}")));
         let text =
-            fs::read_to_string(file.unwrap_or_else(|| panic!("{page} not found in {names:?}"))).unwrap();
+            fs::read_to_string(file.unwrap_or_else(|| panic!("{page} not found in {names:?}")))
+                .unwrap();
         assert!(text.contains(".TH") && text.contains("Examples"), "{page}:\n{text}");
     }
 }

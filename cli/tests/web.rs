@@ -54,9 +54,12 @@ fn page_requires_token() {
     for (path, headers) in attempts {
         let response = get(path, headers);
         assert_eq!(response.status, 401, "{path} {headers:?}");
-        assert!(!response.body.contains(&agent.id[..10]) && response.header("set-cookie").is_none());
+        assert!(
+            !response.body.contains(&agent.id[..10]) && response.header("set-cookie").is_none()
+        );
     }
-    // The server exchanges the token in the URL for a cookie that scripts and other sites cannot use.
+    // The server exchanges the token in the URL for a cookie that scripts and other sites cannot
+    // use.
     let redirect = get(&format!("/?token={}", token(&url)), &[]);
     assert_eq!((redirect.status, redirect.header("location")), (303, Some("/")));
     let cookie = redirect.header("set-cookie").unwrap().to_owned();
@@ -102,7 +105,10 @@ fn page_is_self_contained_and_not_cached() {
     let url = url(&world, &agent);
     let page = request(port, "GET", "/", &[&bearer(&url)]).unwrap();
     let policy = page.header("content-security-policy").unwrap();
-    assert!(policy.contains("default-src 'none'") && policy.contains("style-src 'sha256-"), "{policy}");
+    assert!(
+        policy.contains("default-src 'none'") && policy.contains("style-src 'sha256-"),
+        "{policy}"
+    );
     assert!(policy.contains("frame-ancestors 'none'") && !policy.contains("unsafe"), "{policy}");
     for (header, value) in [
         ("cache-control", "no-store"),
@@ -112,7 +118,9 @@ fn page_is_self_contained_and_not_cached() {
     ] {
         assert_eq!(page.header(header), Some(value), "{header}");
     }
-    for forbidden in ["<script", "http:", "https:", "<link", "<img", "@import", "url(h", "style=", "onload"] {
+    for forbidden in
+        ["<script", "http:", "https:", "<link", "<img", "@import", "url(h", "style=", "onload"]
+    {
         assert!(!page.body.contains(forbidden), "the page contains {forbidden}");
     }
     assert!(page.body.contains("&lt;script&gt;alert(1)"), "tags should be HTML-escaped");
@@ -145,7 +153,8 @@ fn page_is_disabled_by_default_and_loopback_only() {
     assert_eq!(request(port, "GET", "/", &[&bearer(&new)]).unwrap().status, 200);
 }
 
-/// Creates a network with a crashed member and waits until the first agent's page shows a traffic chart.
+/// Creates a network with a crashed member and waits until the first agent's page shows a traffic
+/// chart.
 fn network_with_crash(world: &World) -> (Vec<Agent>, u16, String) {
     let ca = Ca::init(world, "ca");
     let (first, port) = agent(world, &ca, "node0", &["--name", "first", "--tags", "role=db"]);
@@ -197,14 +206,22 @@ fn page_renders_all_sections_in_light_and_dark_mode() {
             format!("{missing:?} not found in\n{page}")
         },
     );
-    assert_eq!(page.matches("class=\"ring\"").count(), 12, "only the first 12 rings should be drawn");
+    assert_eq!(
+        page.matches("class=\"ring\"").count(),
+        12,
+        "only the first 12 rings should be drawn"
+    );
     let Some(browser) = Browser::find() else { return };
     let scratch = tempfile::tempdir().unwrap();
     let dir = std::env::var_os("KEEP_REPORTS").map_or_else(|| scratch.path().into(), PathBuf::from);
     for (scheme, background) in [(Scheme::Light, [255, 255, 255]), (Scheme::Dark, [17, 22, 28])] {
-        // Load the page in a real browser, which exercises the cookie exchange and the stylesheet's CSP hash.
-        let screenshot =
-            browser.screenshot_url(scheme, &url, &dir.join(format!("web-{scheme:?}.png").to_lowercase()));
+        // Load the page in a real browser, which exercises the cookie exchange and the stylesheet's
+        // CSP hash.
+        let screenshot = browser.screenshot_url(
+            scheme,
+            &url,
+            &dir.join(format!("web-{scheme:?}.png").to_lowercase()),
+        );
         assert_eq!((screenshot.width, screenshot.background()), (WIDTH, background), "{scheme:?}");
         assert!(
             (0.02..0.6).contains(&screenshot.foreground_fraction()),
@@ -214,7 +231,8 @@ fn page_renders_all_sections_in_light_and_dark_mode() {
         let file = dir.join(format!("web-{scheme:?}.html").to_lowercase());
         fs::write(&file, page.replace("http-equiv=\"refresh\"", "name=\"no-refresh\"")).unwrap();
         let measured = browser.measure(scheme, &file);
-        let one = |kind: &str| measured.iter().find(|(of, _)| of == kind).map(|(_, what)| what.as_str());
+        let one =
+            |kind: &str| measured.iter().find(|(of, _)| of == kind).map(|(_, what)| what.as_str());
         assert_eq!(one("dark"), Some(if scheme == Scheme::Dark { "true" } else { "false" }));
         assert_eq!(
             one("width"),
@@ -223,7 +241,9 @@ fn page_renders_all_sections_in_light_and_dark_mode() {
         );
         let faults: Vec<_> = measured
             .iter()
-            .filter(|(kind, _)| ["outside", "overlap", "faint", "nameless"].contains(&kind.as_str()))
+            .filter(|(kind, _)| {
+                ["outside", "overlap", "faint", "nameless"].contains(&kind.as_str())
+            })
             .collect();
         assert!(faults.is_empty(), "{scheme:?}: {faults:#?}");
     }

@@ -1,4 +1,5 @@
-//! Benchmarks the memory usage and update cost of the rings. Run with `cargo bench -p ifrit-core --bench rings`.
+//! Benchmarks the memory usage and update cost of the rings. Run with `cargo bench -p ifrit-core
+//! --bench rings`.
 //!
 //! Timings vary between machines; only the byte counts and ratios are meaningful.
 
@@ -58,7 +59,11 @@ fn main() {
     let (_, hashed, _) = cost(|| sample.iter().map(hash).collect::<Vec<_>>());
     let closest = |id| black_box(rings.predecessors(&ids, 3, id).next());
     let (_, lookup_time, _) = cost(|| sample.iter().map(closest).collect::<Vec<_>>());
-    println!("closest predecessor       {:?}, of which hashing {:?}", lookup_time / PAGE, hashed / PAGE);
+    println!(
+        "closest predecessor       {:?}, of which hashing {:?}",
+        lookup_time / PAGE,
+        hashed / PAGE
+    );
 
     let removed = all.iter().filter(|i| *i % 3 != 0 && rings.remove(&ids, **i)).count();
     assert_eq!(removed + rings.len(), all.len());
@@ -75,5 +80,7 @@ fn change(rings: &mut Rings, ids: &[MemberId]) {
 
 fn report(what: &str, time: Duration, bytes: usize, copied: Duration, copy: usize) {
     let (times, sizes) = (copied.as_secs_f64() / time.as_secs_f64(), copy / bytes.max(1));
-    println!("{what:<25} {time:?}, {bytes} bytes: 1/{times:.0} of the time, 1/{sizes} of the bytes");
+    println!(
+        "{what:<25} {time:?}, {bytes} bytes: 1/{times:.0} of the time, 1/{sizes} of the bytes"
+    );
 }

@@ -1,4 +1,5 @@
-//! Benchmarks the trie: memory, updates, digests and walks. Run with `cargo bench -p ifrit-core --bench trie`.
+//! Benchmarks the trie: memory, updates, digests and walks. Run with `cargo bench -p ifrit-core
+//! --bench trie`.
 //!
 //! Timings vary between machines; only the byte counts and ratios are meaningful.
 
@@ -17,12 +18,16 @@ const N: u32 = 100_000;
 const CHANGES: u32 = 1_000;
 
 fn main() {
-    let ids: Vec<MemberId> = (0..N).map(|i| MemberId(hash(b"bench", &[&i.to_be_bytes()]))).collect();
+    let ids: Vec<MemberId> =
+        (0..N).map(|i| MemberId(hash(b"bench", &[&i.to_be_bytes()]))).collect();
     // At 40,000 members the trie's runs have just been split and are at their shortest.
     for count in [1_000, 3_000, 10_000, 30_000, 40_000, 65_000, N] {
         let before = live();
         let trie = build(&ids, count);
-        println!("N = {count:>6}: {:.1} bytes per member", (live() - before) as f64 / f64::from(count));
+        println!(
+            "N = {count:>6}: {:.1} bytes per member",
+            (live() - before) as f64 / f64::from(count)
+        );
         drop(trie);
     }
     let mut trie = build(&ids, N);
@@ -82,7 +87,8 @@ fn walk(ids: &[MemberId], mine: &Trie) {
         theirs.settle(ids);
         let (mut todo, mut found, mut bytes) = (WalkRequest::root(mine).nodes, 0, 0);
         while !todo.is_empty() {
-            let request = WalkRequest { nodes: todo.split_off(todo.len().saturating_sub(WALK_MAX)) };
+            let request =
+                WalkRequest { nodes: todo.split_off(todo.len().saturating_sub(WALK_MAX)) };
             let response = respond(&theirs, ids, &request);
             bytes += request.encode().len() + response.encode().len();
             let differences = compare(mine, ids, &response);

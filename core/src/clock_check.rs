@@ -1,6 +1,9 @@
-//! Determines whether the local wall clock is wrong (R9). Randomly chosen members vote, so that no single faulty clock or Byzantine member decides the outcome.
+//! Determines whether the local wall clock is wrong (R9). Randomly chosen members vote, so that no
+//! single faulty clock or Byzantine member decides the outcome.
 //!
-//! A vote starts when the local clock jumps or a peer's clock disagrees with it. A jump does not expire any lease. After a jump, this member renews its note only if the vote does not find its clock to be wrong. The application is notified only if the local clock is wrong, and only once.
+//! A vote starts when the local clock jumps or a peer's clock disagrees with it. A jump does not
+//! expire any lease. After a jump, this member renews its note only if the vote does not find its
+//! clock to be wrong. The application is notified only if the local clock is wrong, and only once.
 
 use crate::{
     api::event::Lane,
@@ -16,11 +19,14 @@ use core::time::Duration;
 
 /// Number of voters. If a tenth of all members are faulty, they win a majority in one vote out of 370.
 const VOTERS: usize = 7;
-/// Minimum number of voters; with fewer, a single wrong clock could decide the vote. Voters are scarce right after startup, when most links are not yet up. The vote is then retried, and only the last attempt may go below this minimum.
+/// Minimum number of voters; with fewer, a single wrong clock could decide the vote. Voters are
+/// scarce right after startup, when most links are not yet up. The vote is then retried, and only
+/// the last attempt may go below this minimum.
 const VOTERS_MIN: usize = 3;
 /// Minimum interval between votes triggered by peers.
 const VOTE_INTERVAL: Duration = Duration::from_secs(60);
-/// Maximum number of attempts per vote. A vote is retried if at least half of the voters do not respond, or there are too few voters.
+/// Maximum number of attempts per vote. A vote is retried if at least half of the voters do not
+/// respond, or there are too few voters.
 const ATTEMPTS: u8 = 3;
 
 /// The current vote on this member's clock.
@@ -36,7 +42,8 @@ pub(crate) struct ClockCheck {
     /// Deadline of the current vote, or `None` if no vote is in progress.
     until: Option<Mono>,
     attempts: u8,
-    /// Whether the local clock has jumped. If so, the note is renewed once the vote confirms the clock.
+    /// Whether the local clock has jumped. If so, the note is renewed once the vote confirms the
+    /// clock.
     has_jumped: bool,
     /// Earliest time at which a peer can trigger another vote.
     next: Mono,
@@ -51,9 +58,11 @@ pub(crate) enum ClockStep {
     Retry,
     /// The vote is over.
     Done {
-        /// Offset of the peers' clocks in milliseconds, if the local clock is wrong and the application has not been notified yet.
+        /// Offset of the peers' clocks in milliseconds, if the local clock is wrong and the
+        /// application has not been notified yet.
         report: Option<i64>,
-        /// Whether to renew the note with a new timestamp, because the clock has jumped and is correct.
+        /// Whether to renew the note with a new timestamp, because the clock has jumped and is
+        /// correct.
         renew: bool,
     },
 }
@@ -76,7 +85,8 @@ impl ClockCheck {
         self.attempts = ATTEMPTS;
     }
 
-    /// Handles a peer whose clock disagrees with the local clock. Returns `true` if the caller must start a vote.
+    /// Handles a peer whose clock disagrees with the local clock. Returns `true` if the caller must
+    /// start a vote.
     pub(crate) fn on_difference(&mut self, now: Mono) -> bool {
         let starts = self.until.is_none() && self.next <= now;
         if starts {
@@ -85,7 +95,10 @@ impl ClockCheck {
         starts
     }
 
-    /// Starts a vote among the ring neighbours, since attackers cannot choose their ring positions. If too few of them have a link, as happens when this member rejects all notes because of their timestamps, any linked member may be queried. `live` is the number of other live members.
+    /// Starts a vote among the ring neighbours, since attackers cannot choose their ring positions.
+    /// If too few of them have a link, as happens when this member rejects all notes because of
+    /// their timestamps, any linked member may be queried. `live` is the number of other live
+    /// members.
     pub(crate) fn start_vote(
         &mut self,
         neighbours: &IdSet,
@@ -124,7 +137,8 @@ impl ClockCheck {
 
     /// Ends a vote that is complete or has timed out.
     pub(crate) fn poll(&mut self, max_clock_skew: Duration, now: Mono) -> Option<ClockStep> {
-        let is_complete = self.pending.is_empty() && (self.has_enough_voters || self.attempts >= ATTEMPTS);
+        let is_complete =
+            self.pending.is_empty() && (self.has_enough_voters || self.attempts >= ATTEMPTS);
         self.until.filter(|until| *until <= now || is_complete)?;
         let has_quorum = self.offsets.len() * 2 > self.count;
         if (!has_quorum || !self.has_enough_voters) && self.attempts < ATTEMPTS {
@@ -133,7 +147,8 @@ impl ClockCheck {
         }
         self.until = None;
         self.next = now + VOTE_INTERVAL;
-        let ahead = if has_quorum { majority_offset(&mut self.offsets, max_clock_skew) } else { None };
+        let ahead =
+            if has_quorum { majority_offset(&mut self.offsets, max_clock_skew) } else { None };
         let is_wrong = ahead.is_some();
         let report = if self.is_reported { None } else { ahead };
         if has_quorum {
@@ -144,7 +159,8 @@ impl ClockCheck {
     }
 }
 
-/// Returns the offset of the peers' clocks if a majority is more than `max_clock_skew` ahead of the local clock, or a majority is that far behind. Faulty clocks may deviate in either direction.
+/// Returns the offset of the peers' clocks if a majority is more than `max_clock_skew` ahead of the
+/// local clock, or a majority is that far behind. Faulty clocks may deviate in either direction.
 fn majority_offset(offsets: &mut [i64], max_clock_skew: Duration) -> Option<i64> {
     offsets.sort_unstable();
     let (below, above) = (offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
@@ -173,7 +189,13 @@ mod tests {
         let mut check = ClockCheck::default();
         assert!(check.on_difference(Mono(0)));
         let neighbours = (0..peers).map(peer).collect();
-        check.start_vote(&neighbours, live, &mut out, &mut crate::seed::RngSeed([0; 32]).rng(), Mono(10));
+        check.start_vote(
+            &neighbours,
+            live,
+            &mut out,
+            &mut crate::seed::RngSeed([0; 32]).rng(),
+            Mono(10),
+        );
         for ahead in answers {
             let from = check.pending[0];
             check.on_response(&from, *ahead);
@@ -184,10 +206,16 @@ mod tests {
     #[test]
     fn r9_majority_vote_reports_wrong_clock_once() {
         let mut right = vote(7, 9, &[0, 0, 0, 0, HOUR, HOUR, HOUR]);
-        assert_eq!(right.poll(MAX_CLOCK_SKEW, Mono(1)), Some(ClockStep::Done { report: None, renew: false }));
+        assert_eq!(
+            right.poll(MAX_CLOCK_SKEW, Mono(1)),
+            Some(ClockStep::Done { report: None, renew: false })
+        );
         let mut wrong = vote(7, 9, &[0, 0, 0, HOUR, HOUR, HOUR, HOUR]);
         let report = Some(HOUR);
-        assert_eq!(wrong.poll(MAX_CLOCK_SKEW, Mono(1)), Some(ClockStep::Done { report, renew: false }));
+        assert_eq!(
+            wrong.poll(MAX_CLOCK_SKEW, Mono(1)),
+            Some(ClockStep::Done { report, renew: false })
+        );
         assert!(!wrong.on_difference(Mono(2)), "peers can trigger at most one vote per minute");
         for undecided in [&[-HOUR, 0, HOUR][..], &[-HOUR, -HOUR, HOUR, HOUR], &[0, 0, HOUR, HOUR]] {
             assert_eq!(majority_offset(&mut undecided.to_vec(), MAX_CLOCK_SKEW), None);
@@ -205,7 +233,11 @@ mod tests {
             "two voters are not enough"
         );
         let mut starting = vote(3, 5, &[HOUR, HOUR, 0]);
-        assert_eq!(starting.poll(MAX_CLOCK_SKEW, Mono(9)), None, "only three of five members are connected");
+        assert_eq!(
+            starting.poll(MAX_CLOCK_SKEW, Mono(9)),
+            None,
+            "only three of five members are connected"
+        );
         assert_eq!(starting.poll(MAX_CLOCK_SKEW, Mono(10)), Some(ClockStep::Retry));
     }
 }

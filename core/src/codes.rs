@@ -76,7 +76,8 @@ pub const FRAME_LATER: u8 = 255;
 pub const DATAGRAM_PING: u8 = 1;
 /// The response to a ping.
 pub const DATAGRAM_PONG: u8 = 2;
-/// A ping that the transport acknowledges. It requires a pong only if the pong would carry new information.
+/// A ping that the transport acknowledges. It requires a pong only if the pong would carry new
+/// information.
 pub const DATAGRAM_QUIET_PING: u8 = 3;
 
 /// Hash domain for ring positions. Each use of the hash function has its own domain.

@@ -1,6 +1,7 @@
 //! Hashes, keys and signatures.
 //!
-//! All verifiers must accept exactly the same signatures, or views will diverge: 64 bytes r‖s over SHA-256, with low s only.
+//! All verifiers must accept exactly the same signatures, or views will diverge: 64 bytes r‖s over
+//! SHA-256, with low s only.
 
 use alloc::{boxed::Box, sync::Arc};
 use core::fmt;
@@ -12,7 +13,8 @@ use sha2::{Digest, Sha256};
 /// A SHA-256 hash.
 pub type Hash = [u8; 32];
 
-/// Computes SHA-256 over `domain` followed by `parts`. The domain must determine the lengths of the parts.
+/// Computes SHA-256 over `domain` followed by `parts`. The domain must determine the lengths of the
+/// parts.
 pub fn hash(domain: &[u8], parts: &[&[u8]]) -> Hash {
     let mut state = Sha256::new();
     state.update(domain);
@@ -22,7 +24,8 @@ pub fn hash(domain: &[u8], parts: &[&[u8]]) -> Hash {
     state.finalize().into()
 }
 
-/// An ECDSA P-256 signature: r‖s, big-endian. Never used to identify a record, because a relay can negate s.
+/// An ECDSA P-256 signature: r‖s, big-endian. Never used to identify a record, because a relay can
+/// negate s.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Signature(pub [u8; 64]);
 
@@ -34,8 +37,8 @@ impl fmt::Debug for Signature {
 
 /// Half the order of P-256, rounded down: the largest low s.
 const HALF_ORDER: [u8; 32] = [
-    0x7f, 0xff, 0xff, 0xff, 0x80, 0x00, 0x00, 0x00, 0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xde,
-    0x73, 0x7d, 0x56, 0xd3, 0x8b, 0xcf, 0x42, 0x79, 0xdc, 0xe5, 0x61, 0x7e, 0x31, 0x92, 0xa8,
+    0x7f, 0xff, 0xff, 0xff, 0x80, 0x00, 0x00, 0x00, 0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
+    0xde, 0x73, 0x7d, 0x56, 0xd3, 0x8b, 0xcf, 0x42, 0x79, 0xdc, 0xe5, 0x61, 0x7e, 0x31, 0x92, 0xa8,
 ];
 
 impl Signature {
@@ -57,7 +60,8 @@ impl fmt::Debug for PublicKey {
 
 /// Verifies signatures. Implementations must give the same result on every machine.
 pub trait Verifier: Send + Sync + fmt::Debug {
-    /// Returns `true` if `signature` is a valid low-s signature by `key` over the SHA-256 hash of `message`.
+    /// Returns `true` if `signature` is a valid low-s signature by `key` over the SHA-256 hash of
+    /// `message`.
     fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> bool;
 }
 
@@ -67,7 +71,8 @@ pub trait Signer: Send + fmt::Debug {
     fn sign(&mut self, message: &[u8]) -> Signature;
     /// Returns the public key.
     fn public_key(&self) -> PublicKey;
-    /// Takes the signatures created since the last call, in order. Only signers used with a [recorder](crate::recorder) log their signatures.
+    /// Takes the signatures created since the last call, in order. Only signers used with a
+    /// [recorder](crate::recorder) log their signatures.
     fn take_log(&mut self) -> alloc::vec::Vec<Signature> {
         alloc::vec::Vec::new()
     }
@@ -93,7 +98,8 @@ impl Verifier for P256Verifier {
 pub struct P256Signer(Box<SigningKey>);
 
 impl P256Signer {
-    /// Creates a signer from a 32-byte secret scalar. Returns `None` if the scalar is zero or not less than the group order.
+    /// Creates a signer from a 32-byte secret scalar. Returns `None` if the scalar is zero or not
+    /// less than the group order.
     pub fn from_scalar(scalar: &[u8; 32]) -> Option<Self> {
         SigningKey::from_slice(scalar).ok().map(|key| Self(Box::new(key)))
     }
@@ -106,7 +112,8 @@ impl P256Signer {
 
 impl Signer for P256Signer {
     fn sign(&mut self, message: &[u8]) -> Signature {
-        // Signing a 32-byte digest cannot fail: r = 0 or s = 0 has probability 2⁻²⁵⁶, and RFC 6979 retries.
+        // Signing a 32-byte digest cannot fail: r = 0 or s = 0 has probability 2⁻²⁵⁶, and RFC 6979
+        // retries.
         #[expect(clippy::unwrap_used)]
         let signature: P256Signature = self.0.sign_prehash(&Sha256::digest(message)).unwrap();
         Signature(signature.normalize_s().to_bytes().into())
@@ -183,7 +190,8 @@ impl fmt::Debug for Signed {
     }
 }
 
-/// The first 16 bytes of a [`tyalias@Hash`]. A collision only costs an extra round of synchronisation.
+/// The first 16 bytes of a [`tyalias@Hash`]. A collision only costs an extra round of
+/// synchronisation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct ShortHash(pub [u8; 16]);
 
@@ -206,7 +214,8 @@ mod tests {
         assert!(signed.verify(&P256Verifier, &signer.public_key()));
         let flipped = P256Signature::from_slice(&signed.signature().0).expect("valid signature");
         let (r, s) = flipped.split_scalars();
-        let high = P256Signature::from_scalars(r.to_bytes(), (-s).to_bytes()).expect("valid signature");
+        let high =
+            P256Signature::from_scalars(r.to_bytes(), (-s).to_bytes()).expect("valid signature");
         let high = Signature(high.to_bytes().into());
         assert!(!high.is_low_s());
         assert!(!P256Verifier.verify(&signer.public_key(), b"body", &high));

@@ -1,4 +1,5 @@
-//! State that two members exchange when a link is established, and when one of them considers the other down (R3).
+//! State that two members exchange when a link is established, and when one of them considers the
+//! other down (R3).
 
 use crate::{
     api::event::Lane,
@@ -16,10 +17,13 @@ use crate::{
 use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
-/// Minor protocol version of this build. WIRE.md describes what later versions may add, which this build ignores. Peers are never rejected because of their minor version, which allows rolling upgrades.
+/// Minor protocol version of this build. WIRE.md describes what later versions may add, which this
+/// build ignores. Peers are never rejected because of their minor version, which allows rolling
+/// upgrades.
 const MINOR: u16 = 0;
 
-/// Maximum number of clock queries per Δ that are answered for each peer (R9). Correct members query once; the headroom is for queries that were delayed by the network and arrive together.
+/// Maximum number of clock queries per Δ that are answered for each peer (R9). Correct members
+/// query once; the headroom is for queries that were delayed by the network and arrive together.
 const CLOCKS_PER_DELTA: u32 = 8;
 
 /// Handshake state of each connected peer.
@@ -27,7 +31,8 @@ const CLOCKS_PER_DELTA: u32 = 8;
 pub(crate) struct Handshakes {
     peers: IdMap<Peer>,
     minor: u16,
-    /// Whether the certificate was renewed during this run, in which case older links may have presented the previous one.
+    /// Whether the certificate was renewed during this run, in which case older links may have
+    /// presented the previous one.
     is_renewed: bool,
 }
 
@@ -92,7 +97,9 @@ impl Handshakes {
         }
     }
 
-    /// Sends the local member's records after the hello, followed by any accusations against the peer, which it could not receive while it was disconnected (R3). A peer that is already down needs no accusations, because it reacts to the hello.
+    /// Sends the local member's records after the hello, followed by any accusations against the
+    /// peer, which it could not receive while it was disconnected (R3). A peer that is already down
+    /// needs no accusations, because it reacts to the hello.
     pub(crate) fn send_records(
         &mut self,
         peer: MemberId,
@@ -114,28 +121,49 @@ impl Handshakes {
         }
     }
 
-    /// Sends a peer all accusations against it, unless the same set was already sent on this link (R3). Links are reliable and the peer stores the accusations, so once is enough. Without this check, a peer whose rebuttal is never accepted, for example because of a wrong clock, would receive them every Δ.
-    fn send_accusations(&mut self, peer: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
-        let Some(suspicion) = members.ix(&peer).and_then(|ix| members.suspicion(ix)) else { return };
+    /// Sends a peer all accusations against it, unless the same set was already sent on this link
+    /// (R3). Links are reliable and the peer stores the accusations, so once is enough. Without
+    /// this check, a peer whose rebuttal is never accepted, for example because of a wrong clock,
+    /// would receive them every Δ.
+    fn send_accusations(
+        &mut self,
+        peer: MemberId,
+        members: &Membership,
+        out: &mut Outbox,
+        now: Mono,
+    ) {
+        let Some(suspicion) = members.ix(&peer).and_then(|ix| members.suspicion(ix)) else {
+            return;
+        };
         let stored: Vec<Arc<Accusation>> =
             suspicion.slots.iter().map(|slot| Arc::clone(&slot.accusation)).collect();
         let hashes: Vec<&[u8]> = stored.iter().map(|stored| &stored.hash()[..]).collect();
         let all = crypto::hash(HASH_CHARGES, &hashes).into();
-        let Some(known) = self.peers.get_mut(&peer).filter(|known| known.sent_accusations != Some(all))
+        let Some(known) =
+            self.peers.get_mut(&peer).filter(|known| known.sent_accusations != Some(all))
         else {
             return;
         };
         for accusation in stored {
-            // R13: prevents a peer that is down from downloading all accusations again on every new link.
+            // R13: prevents a peer that is down from downloading all accusations again on every new
+            // link.
             if out.is_quota_exhausted(&peer, now) {
                 return;
             }
-            out.upload(peer, Lane::Urgent, frames::accusation(members, &accusation, true, now), now);
+            out.upload(
+                peer,
+                Lane::Urgent,
+                frames::accusation(members, &accusation, true, now),
+                now,
+            );
         }
         known.sent_accusations = Some(all);
     }
 
-    /// Notifies a peer that is down in the local view but still sends pings or pongs, at most once per Δ (R3). This heals partitions, because the peer's next note supersedes all accusations against it. The accusations themselves, up to a page per ring, are sent only if no such note arrives. Returns `true` if the peer was notified.
+    /// Notifies a peer that is down in the local view but still sends pings or pongs, at most once
+    /// per Δ (R3). This heals partitions, because the peer's next note supersedes all accusations
+    /// against it. The accusations themselves, up to a page per ring, are sent only if no such note
+    /// arrives. Returns `true` if the peer was notified.
     pub(crate) fn notify_down(
         &mut self,
         peer: MemberId,
@@ -187,7 +215,9 @@ impl Handshakes {
         }
     }
 
-    /// Sends the new note directly to all peers that consider this member down at `epoch`. Those peers may be down in the local view too, and pushes skip members that are down. The note counts against their quotas (R13).
+    /// Sends the new note directly to all peers that consider this member down at `epoch`. Those
+    /// peers may be down in the local view too, and pushes skip members that are down. The note
+    /// counts against their quotas (R13).
     pub(crate) fn send_note_to_all(
         &self,
         epoch: u64,
@@ -202,8 +232,15 @@ impl Handshakes {
         }
     }
 
-    /// Echoes a peer's newest note back to it. The peer sent an older note, so it does not know its latest epoch (R15).
-    pub(crate) fn echo_note(&mut self, peer: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
+    /// Echoes a peer's newest note back to it. The peer sent an older note, so it does not know its
+    /// latest epoch (R15).
+    pub(crate) fn echo_note(
+        &mut self,
+        peer: MemberId,
+        members: &Membership,
+        out: &mut Outbox,
+        now: Mono,
+    ) {
         if let Some(ix) = members.ix(&peer)
             && self.try_acquire_notice(&peer, members, now)
         {
@@ -211,8 +248,15 @@ impl Handshakes {
         }
     }
 
-    /// Responds to a clock query with the local wall-clock time (R9). The limit is independent of other messages to the peer, because a vote needs every response.
-    pub(crate) fn reply_with_clock(&mut self, peer: MemberId, delta: Duration, out: &mut Outbox, now: Now) {
+    /// Responds to a clock query with the local wall-clock time (R9). The limit is independent of
+    /// other messages to the peer, because a vote needs every response.
+    pub(crate) fn reply_with_clock(
+        &mut self,
+        peer: MemberId,
+        delta: Duration,
+        out: &mut Outbox,
+        now: Now,
+    ) {
         let Some(known) = self.peers.get_mut(&peer) else { return };
         if known.next_clock <= now.mono {
             known.next_clock = now.mono + delta / CLOCKS_PER_DELTA;
@@ -221,7 +265,13 @@ impl Handshakes {
     }
 
     /// Sends the local wall-clock time to a peer whose clock differs (R9).
-    pub(crate) fn send_clock(&mut self, peer: MemberId, members: &Membership, out: &mut Outbox, now: Now) {
+    pub(crate) fn send_clock(
+        &mut self,
+        peer: MemberId,
+        members: &Membership,
+        out: &mut Outbox,
+        now: Now,
+    ) {
         if self.try_acquire_notice(&peer, members, now.mono) {
             out.send(peer, Lane::Urgent, Frame::Clock(now.wall.0).encode());
         }
@@ -256,13 +306,15 @@ mod tests {
         (members, handshakes, out)
     }
 
-    /// Drains the outbox. Returns the number of accusations sent, and the epoch at which the peer was reported down.
+    /// Drains the outbox. Returns the number of accusations sent, and the epoch at which the peer
+    /// was reported down.
     fn drain_sent(out: &mut Outbox) -> (usize, Option<u64>) {
         let (mut accusations, mut down_at) = (0, None);
         while let Action::Frame { bytes, .. } = out.poll(None, WaitReason::Idle) {
             match Frame::decode(bytes) {
                 Ok(Frame::Records(bundles)) => {
-                    accusations += bundles.iter().map(|bundle| bundle.accusations.len()).sum::<usize>();
+                    accusations +=
+                        bundles.iter().map(|bundle| bundle.accusations.len()).sum::<usize>();
                 }
                 Ok(Frame::Hello(hello)) => down_at = Some(hello.down_at),
                 other => panic!("{other:?}"),

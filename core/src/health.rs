@@ -1,10 +1,19 @@
-//! Flap damping (R8): a member whose links keep failing declares itself degraded until they recover.
+//! Flap damping (R8): a member whose links keep failing declares itself degraded until they
+//! recover.
 //!
-//! Only the member itself can declare that it is degraded, by setting a flag in its note. A degraded member is not live in any view, is never accused, and makes no accusations. It is still pinged and still takes part in gossip.
+//! Only the member itself can declare that it is degraded, by setting a flag in its note. A
+//! degraded member is not live in any view, is never accused, and makes no accusations. It is still
+//! pinged and still takes part in gossip.
 //!
-//! The evidence is local: the member was [isolated](Isolation) for at least the rebuttal timeout + Δ. A *strike* is an accusation that it must rebut during or immediately after such an isolation. On the second strike, it declares itself degraded instead of rebutting. A single healed partition therefore has no effect, a restart clears all strikes, and accusations alone never cause a strike.
+//! The evidence is local: the member was [isolated](Isolation) for at least the rebuttal timeout +
+//! Δ. A *strike* is an accusation that it must rebut during or immediately after such an isolation.
+//! On the second strike, it declares itself degraded instead of rebutting. A single healed
+//! partition therefore has no effect, a restart clears all strikes, and accusations alone never
+//! cause a strike.
 //!
-//! Peers can only prevent degradation, not cause it. Pings and pongs carry the sender's percentage of late responses, and loss that affects nearly all peers degrades no member. Otherwise, two outages of a switch would leave no member live.
+//! Peers can only prevent degradation, not cause it. Pings and pongs carry the sender's percentage
+//! of late responses, and loss that affects nearly all peers degrades no member. Otherwise, two
+//! outages of a switch would leave no member live.
 //!
 //! A degraded member recovers after a probation period without isolation ([`RecoveryPolicy`]).
 
@@ -22,7 +31,8 @@ use core::time::Duration;
 /// Value reported by a member that has too few samples.
 const UNKNOWN: u8 = 255;
 
-/// Returns the percentage of late responses to report to `peer`, measured on the links to all other members.
+/// Returns the percentage of late responses to report to `peer`, measured on the links to all other
+/// members.
 pub(crate) fn report(detector: &Detector, peer: &MemberId, params: &Params, now: Mono) -> u8 {
     if recent(detector.isolation(), params, now).is_some() || detector.is_nearly_isolated(peer) {
         return 100;
@@ -30,7 +40,8 @@ pub(crate) fn report(detector: &Detector, peer: &MemberId, params: &Params, now:
     detector.late_percent(peer).unwrap_or(UNKNOWN)
 }
 
-/// Returns the isolation if it lasted long enough for this member to be marked down, and is ongoing or has just ended.
+/// Returns the isolation if it lasted long enough for this member to be marked down, and is ongoing
+/// or has just ended.
 fn recent(isolation: Option<Isolation>, params: &Params, now: Mono) -> Option<Isolation> {
     isolation.filter(|isolation| {
         is_long(isolation, params, now)
@@ -38,7 +49,9 @@ fn recent(isolation: Option<Isolation>, params: &Params, now: Mono) -> Option<Is
     })
 }
 
-/// Returns `true` if the isolation is long enough to count. Shorter isolations can result from a single lost ping, or from peers that pause for up to the patience and then have to be pinged again.
+/// Returns `true` if the isolation is long enough to count. Shorter isolations can result from a
+/// single lost ping, or from peers that pause for up to the patience and then have to be pinged
+/// again.
 fn is_long(isolation: &Isolation, params: &Params, now: Mono) -> bool {
     isolation.until.unwrap_or(now).since(isolation.since) >= params.rebuttal_timeout + params.delta
 }
@@ -63,21 +76,31 @@ struct Strike {
     at: Mono,
     /// Whether another strike occurred shortly before this one.
     is_repeat: bool,
-    /// Whether peers had healthy links at this strike or the previous one. The previous strike counts because a fully isolated member receives no current reports.
+    /// Whether peers had healthy links at this strike or the previous one. The previous strike
+    /// counts because a fully isolated member receives no current reports.
     is_own_fault: bool,
 }
 
 impl Health {
     pub(crate) fn new(config: RecoveryPolicy) -> Self {
         let (probation, reports) = (config.first, IdMap::default());
-        Self { config, is_degraded: false, strike: None, probation, recovers: None, recovered: None, reports }
+        Self {
+            config,
+            is_degraded: false,
+            strike: None,
+            probation,
+            recovers: None,
+            recovered: None,
+            reports,
+        }
     }
 
     pub(crate) fn is_degraded(&self) -> bool {
         self.is_degraded
     }
 
-    /// Returns `false` while the local member is degraded: its missed pings say nothing about its peers (R8).
+    /// Returns `false` while the local member is degraded: its missed pings say nothing about its
+    /// peers (R8).
     pub(crate) fn may_accuse(&self) -> bool {
         !self.is_degraded
     }
@@ -91,7 +114,8 @@ impl Health {
         self.reports.remove(peer);
     }
 
-    /// Returns `true` if this member became degraded or recovered. Must be called before a rebuttal is signed.
+    /// Returns `true` if this member became degraded or recovered. Must be called before a rebuttal
+    /// is signed.
     pub(crate) fn poll(
         &mut self,
         isolation: Option<Isolation>,
@@ -116,14 +140,16 @@ impl Health {
             self.strike = Some(Strike { at: now, is_repeat: last.is_some(), is_own_fault });
         }
         let has_healthy_peers = self.has_healthy_peers(isolation.since);
-        let Some(strike) = self.strike.as_mut().filter(|strike| strike.at >= isolation.since) else {
+        let Some(strike) = self.strike.as_mut().filter(|strike| strike.at >= isolation.since)
+        else {
             return false;
         };
         strike.is_own_fault |= has_healthy_peers;
         strike.is_repeat && strike.is_own_fault && self.degrade(now)
     }
 
-    /// Returns `true` if at least a quarter of the peers that have reported since `since` have healthy links.
+    /// Returns `true` if at least a quarter of the peers that have reported since `since` have
+    /// healthy links.
     fn has_healthy_peers(&self, since: Mono) -> bool {
         let fresh = self.reports.values().filter(|(_, at)| *at >= since);
         let (all, healthy) = fresh.fold((0, 0), |(all, healthy), (percent, _)| {
@@ -134,8 +160,11 @@ impl Health {
 
     fn degrade(&mut self, now: Mono) -> bool {
         let is_relapse = self.recovered.is_some_and(|at| now.since(at) < self.config.longest);
-        self.probation =
-            if is_relapse { (self.probation * 2).min(self.config.longest) } else { self.config.first };
+        self.probation = if is_relapse {
+            (self.probation * 2).min(self.config.longest)
+        } else {
+            self.config.first
+        };
         self.is_degraded = true;
         self.recovers = None;
         true
@@ -182,7 +211,8 @@ mod tests {
         Some(Isolation { since: at(since), until: until.map(at), last_loss: at(last_loss) })
     }
 
-    /// Simulates an accusation at `now`, just after a peer reported `late`. Returns `true` if the state changes.
+    /// Simulates an accusation at `now`, just after a peer reported `late`. Returns `true` if the
+    /// state changes.
     fn accused(health: &mut Health, isolation: Option<Isolation>, late: u8, now: u64) -> bool {
         health.on_report(id(1), late, at(now));
         health.poll(isolation, || true, &Params::derive(&network(RINGS)), at(now))
@@ -226,8 +256,8 @@ mod tests {
         let (mut now, mut served) = (0, Vec::new());
         for pause in [0, 0, 0, 0, 101] {
             let since = now + pause + 1;
-            let set =
-                (since..since + 20).find(|now| accused(&mut health, isolation(since, None, *now), 0, *now));
+            let set = (since..since + 20)
+                .find(|now| accused(&mut health, isolation(since, None, *now), 0, *now));
             let ended = set.expect("member should degrade") + 5;
             let over = isolation(since, Some(ended), ended);
             now = (ended..ended + 200)

@@ -1,13 +1,17 @@
 //! A map and a set for per-peer state, ordered by member id.
 //!
-//! Each event looks up its peer in several of these maps, which are cache-cold because the member has slept since the previous event. A lookup reads about three cache lines where a `BTreeMap` reads ten, and the map needs two thirds of the memory. However, insertion and removal shift the other entries, so do not use it for data that a single frame can fill.
+//! Each event looks up its peer in several of these maps, which are cache-cold because the member
+//! has slept since the previous event. A lookup reads about three cache lines where a `BTreeMap`
+//! reads ten, and the map needs two thirds of the memory. However, insertion and removal shift the
+//! other entries, so do not use it for data that a single frame can fill.
 
 use crate::id::MemberId;
 use alloc::vec::Vec;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct IdMap<V> {
-    /// First two bytes of each id. Ids are random, so a prefix is almost always enough for a lookup.
+    /// First two bytes of each id. Ids are random, so a prefix is almost always enough for a
+    /// lookup.
     prefixes: Vec<u16>,
     entries: Vec<(MemberId, V)>,
 }
@@ -26,7 +30,11 @@ impl<V> IdMap<V> {
     /// Returns the index of `id`, or the index at which it would be inserted.
     fn find(&self, id: &MemberId) -> Result<usize, usize> {
         let at = self.prefixes.binary_search(&id_prefix(id))?;
-        if self.entries[at].0 == *id { Ok(at) } else { self.entries.binary_search_by_key(id, |(id, _)| *id) }
+        if self.entries[at].0 == *id {
+            Ok(at)
+        } else {
+            self.entries.binary_search_by_key(id, |(id, _)| *id)
+        }
     }
 
     fn insert_at(&mut self, at: usize, id: MemberId, value: V) {

@@ -1,4 +1,6 @@
-//! Building blocks of the protocol, for transports, simulators and tests: wire format codes, rings, the Merkle trie, rate limits, and record sharing between simulated members. Applications do not need them.
+//! Building blocks of the protocol, for transports, simulators and tests: wire format codes, rings,
+//! the Merkle trie, rate limits, and record sharing between simulated members. Applications do not
+//! need them.
 
 pub use crate::{
     codes::*,

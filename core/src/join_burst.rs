@@ -1,11 +1,13 @@
-//! Detects bursts of newly discovered members (R16). The ring neighbours are not final until the burst ends.
+//! Detects bursts of newly discovered members (R16). The ring neighbours are not final until the
+//! burst ends.
 
 use crate::time::Mono;
 use core::time::Duration;
 
 /// Divisor of Δ that gives the pause after which a burst ends.
 const PAUSE: u32 = 8;
-/// Maximum time to wait for a burst to end, in multiples of Δ. Without this limit, a peer that keeps announcing new members could prevent this member from joining and opening links.
+/// Maximum time to wait for a burst to end, in multiples of Δ. Without this limit, a peer that
+/// keeps announcing new members could prevent this member from joining and opening links.
 pub(crate) const BURST_DELTAS_MAX: u32 = 4;
 
 /// The most recent burst of new members.
@@ -26,7 +28,8 @@ impl JoinBurst {
         self.count = self.count.saturating_add(1);
     }
 
-    /// Returns the time at which the burst ends unless more members follow, or a time in the past if there is no burst.
+    /// Returns the time at which the burst ends unless more members follow, or a time in the past
+    /// if there is no burst.
     pub(crate) fn ends(&self, delta: Duration) -> Mono {
         match self.count {
             0 => Mono(0),
@@ -62,6 +65,10 @@ mod tests {
         for ms in (1_150..9_000).step_by(50) {
             burst.on_new_member(at(ms), DELTA);
         }
-        assert_eq!(burst.ends(DELTA), at(1_150 + 3_200), "a trickle must not extend the burst beyond 4Δ");
+        assert_eq!(
+            burst.ends(DELTA),
+            at(1_150 + 3_200),
+            "a trickle must not extend the burst beyond 4Δ"
+        );
     }
 }

@@ -1,6 +1,11 @@
-//! The Fireflies membership protocol as a pure, deterministic, sans-IO state machine. It determines which members are alive, even when some of them are Byzantine.
+//! The Fireflies membership protocol as a pure, deterministic, sans-IO state machine. It determines
+//! which members are alive, even when some of them are Byzantine.
 //!
-//! [`Protocol`] is the state machine of one member. [`Protocol::handle`] takes an [`Event`]: a packet, a timer or a [`Command`]. [`Protocol::poll_action`] returns each resulting [`Action`]: a packet to send, a dial, a [`Notification`] or the next deadline. [`Protocol::view`] answers queries. The crate is `no_std` and has no sockets, clocks or threads; its only randomness comes from an [`RngSeed`].
+//! [`Protocol`] is the state machine of one member. [`Protocol::handle`] takes an [`Event`]: a
+//! packet, a timer or a [`Command`]. [`Protocol::poll_action`] returns each resulting [`Action`]: a
+//! packet to send, a dial, a [`Notification`] or the next deadline. [`Protocol::view`] answers
+//! queries. The crate is `no_std` and has no sockets, clocks or threads; its only randomness comes
+//! from an [`RngSeed`].
 //!
 //! ```
 //! use ifrit_core::{Action, Event, Mono, Now, Protocol};
@@ -17,23 +22,45 @@
 //! }
 //! ```
 //!
-//! `PROTOCOL.md` in this crate's directory describes the protocol, its terminology, its rules, and the attack that each rule prevents. [`recorder`] records a run and replays it bit for bit. [`limits`] bounds the resources that a peer can consume, and all periods and quotas are derived from [`params`].
+//! `PROTOCOL.md` in this crate's directory describes the protocol, its terminology, its rules, and
+//! the attack that each rule prevents. [`recorder`] records a run and replays it bit for bit.
+//! [`limits`] bounds the resources that a peer can consume, and all periods and quotas are derived
+//! from [`params`].
 //!
 //! # Guarantees
-//! **No correct member is down in the view of another correct member, and a crashed member is down in all such views within [`Params::detection`](params::Params::detection)**, under the following assumptions:
-//! * **Rings**: every member has a correct predecessor on at least one of its enabled rings. Only crash detection depends on this. The CA generates ids at random, so members cannot choose their ring positions. [`rings_for`](params::rings_for) computes the number of rings needed for a Byzantine fraction p. Small clusters [disable fewer rings](params::Params::disabled_rings_max) instead. A residual risk ε remains for the whole network at any given time, and every replaced member adds to it: see [`risk`](params::NetworkParams::risk).
+//! **No correct member is down in the view of another correct member, and a crashed member is down
+//! in all such views within [`Params::detection`](params::Params::detection)**, under the following
+//! assumptions:
+//! * **Rings**: every member has a correct predecessor on at least one of its enabled rings. Only
+//!   crash detection depends on this. The CA generates ids at random, so members cannot choose
+//!   their ring positions. [`rings_for`](params::rings_for) computes the number of rings needed for
+//!   a Byzantine fraction p. Small clusters [disable fewer
+//!   rings](params::Params::disabled_rings_max) instead. A residual risk ε remains for the whole
+//!   network at any given time, and every replaced member adds to it: see
+//!   [`risk`](params::NetworkParams::risk).
 //! * **Δ**: a message from a correct member reaches all other correct members within Δ.
-//! * **Clocks**: the clocks of correct members differ by at most [`Params::max_clock_skew`](params::Params::max_clock_skew), which is 10 minutes, or less with short leases.
-//! * **Contacts**: at least one of the [`Params::contacts`](params::Params::contacts) through which a newcomer joins is correct.
-//! * **CPU**: every correct member has enough CPU time to respond to pings and accusations within Δ.
+//! * **Clocks**: the clocks of correct members differ by at most
+//!   [`Params::max_clock_skew`](params::Params::max_clock_skew), which is 10 minutes, or less with
+//!   short leases.
+//! * **Contacts**: at least one of the [`Params::contacts`](params::Params::contacts) through which
+//!   a newcomer joins is correct.
+//! * **CPU**: every correct member has enough CPU time to respond to pings and accusations within
+//!   Δ.
 //!
-//! For 1000 members with the LAN preset: p = 10 %, ε = 10⁻³, k = 23, Δ = 0.9 s. A member may pause for 2 s. A crash is typically detected in 2.6 s, and in 17.6 s in the worst case.
+//! For 1000 members with the LAN preset: p = 10 %, ε = 10⁻³, k = 23, Δ = 0.9 s. A member may pause
+//! for 2 s. A crash is typically detected in 2.6 s, and in 17.6 s in the worst case.
 //!
 //! Limitations:
-//! * Byzantine members that directly precede a member on more than t rings cannot remove it (see the proof in [`membership`], module `verdict`). They can, however, force it to rebut accusations repeatedly, and delay the detection of its crash. If attackers could choose their ids, t + 1 of them would suffice for this.
-//! * A member with poor connectivity declares itself *degraded* and is not live until its links recover.
-//! * A crashed member stays live for as long as an attacker who holds its key responds on its behalf.
-//! * The CA is trusted. In a network without a CA ("open"), anyone can create any number of members, and no guarantees apply.
+//! * Byzantine members that directly precede a member on more than t rings cannot remove it (see
+//!   the proof in [`membership`], module `verdict`). They can, however, force it to rebut
+//!   accusations repeatedly, and delay the detection of its crash. If attackers could choose their
+//!   ids, t + 1 of them would suffice for this.
+//! * A member with poor connectivity declares itself *degraded* and is not live until its links
+//!   recover.
+//! * A crashed member stays live for as long as an attacker who holds its key responds on its
+//!   behalf.
+//! * The CA is trusted. In a network without a CA ("open"), anyone can create any number of
+//!   members, and no guarantees apply.
 //!
 //! # Components
 //! ```text
@@ -55,20 +82,39 @@
 //! ```
 //!
 //! # Walkthrough: a crash
-//! [`detector`] pings the members that the local member monitors. A ping that times out is a miss and triggers faster pings. After enough consecutive misses, `Protocol::accuse` signs an [accusation](records::Accusation) for each ring on which the local member is the closest live predecessor, and sends it to the accused. [`dissemination`] pushes it to other members, together with all the records it depends on.
+//! [`detector`] pings the members that the local member monitors. A ping that times out is a miss
+//! and triggers faster pings. After enough consecutive misses, `Protocol::accuse` signs an
+//! [accusation](records::Accusation) for each ring on which the local member is the closest live
+//! predecessor, and sends it to the accused. [`dissemination`] pushes it to other members, together
+//! with all the records it depends on.
 //!
-//! On each receiver, [`intake`] parses the accusation, compares it with the stored records, and verifies its signature last. In [`membership`], `verdict` decides whether the accusation is valid, and `ages` tracks how long it has been valid. When the rebuttal timeout expires, all queued records about the accused are processed first. Then **`Membership::on_timeout` marks the member down** and emits [`Notification::Down`] with the evidence.
+//! On each receiver, [`intake`] parses the accusation, compares it with the stored records, and
+//! verifies its signature last. In [`membership`], `verdict` decides whether the accusation is
+//! valid, and `ages` tracks how long it has been valid. When the rebuttal timeout expires, all
+//! queued records about the accused are processed first. Then **`Membership::on_timeout` marks the
+//! member down** and emits [`Notification::Down`] with the evidence.
 //!
 //! # Walkthrough: a rebuttal
-//! [`intake`] passes an accusation against the local member to [`rebuttal`], where **`LocalNote::must_rebut` decides whether to rebut it**. The rebuttal is a note with a higher epoch, which may also disable the false accuser's ring. It is pushed in full. On other members it supersedes all accusations for older epochs and emits [`Notification::Rebutted`].
+//! [`intake`] passes an accusation against the local member to [`rebuttal`], where
+//! **`LocalNote::must_rebut` decides whether to rebut it**. The rebuttal is a note with a higher
+//! epoch, which may also disable the false accuser's ring. It is pushed in full. On other members
+//! it supersedes all accusations for older epochs and emits [`Notification::Rebutted`].
 //!
 //! # Walkthrough: a join
-//! [`bootstrap`] dials seeds and members remembered from an earlier run. The member syncs its whole view with each such contact (`dissemination::sync`) and requests the missing records. **`Bootstrap::poll_join` decides when the member has joined**, which emits [`Notification::Joined`]. Other members consider a newcomer live as soon as they accept its first note in `Membership::apply_note`, which emits [`Notification::Up`].
+//! [`bootstrap`] dials seeds and members remembered from an earlier run. The member syncs its whole
+//! view with each such contact (`dissemination::sync`) and requests the missing records.
+//! **`Bootstrap::poll_join` decides when the member has joined**, which emits
+//! [`Notification::Joined`]. Other members consider a newcomer live as soon as they accept its
+//! first note in `Membership::apply_note`, which emits [`Notification::Up`].
 //!
 //! # Walkthrough: a value update
-//! [`Command::SetValues`] is handled by [`values`], which signs a new set of all values and announces it. Each member requests the changes, verifies the hash of the whole set, re-announces it, and emits [`Notification::ValuesChanged`].
+//! [`Command::SetValues`] is handled by [`values`], which signs a new set of all values and
+//! announces it. Each member requests the changes, verifies the hash of the whole set, re-announces
+//! it, and emits [`Notification::ValuesChanged`].
 //!
-//! `RULES.md` in this crate's directory lists the module and the tests of each rule. `cargo doc --document-private-items` documents the private modules too. The `planted!` and `mark!` macros are test hooks that are compiled out of normal builds.
+//! `RULES.md` in this crate's directory lists the module and the tests of each rule. `cargo doc
+//! --document-private-items` documents the private modules too. The `planted!` and `mark!` macros
+//! are test hooks that are compiled out of normal builds.
 #![no_std]
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
@@ -76,7 +122,11 @@
     rustdoc::private_intra_doc_links,
     reason = "the overview links to private modules, which resolve in private docs"
 )]
-#![warn(clippy::std_instead_of_core, clippy::alloc_instead_of_core, clippy::wildcard_enum_match_arm)]
+#![warn(
+    clippy::std_instead_of_core,
+    clippy::alloc_instead_of_core,
+    clippy::wildcard_enum_match_arm
+)]
 
 extern crate alloc;
 

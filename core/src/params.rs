@@ -15,7 +15,8 @@ pub enum Preset {
     Local,
 }
 
-/// Parameters shared by all members, stored in an extension of the root certificate (PROTOCOL.md, "Identity").
+/// Parameters shared by all members, stored in an extension of the root certificate (PROTOCOL.md,
+/// "Identity").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkParams {
     /// Unique network id.
@@ -26,11 +27,13 @@ pub struct NetworkParams {
     pub members: u32,
     /// Fraction of members that may be Byzantine (p), in parts per million.
     pub byzantine_ppm: u32,
-    /// Accepted probability (ε), in parts per million, that at any given time some member has Byzantine predecessors on more than t rings.
+    /// Accepted probability (ε), in parts per million, that at any given time some member has
+    /// Byzantine predecessors on more than t rings.
     pub epsilon_ppm: u32,
     /// Deployment environment.
     pub preset: Preset,
-    /// Longest pause that a healthy member can survive without being reported down, in milliseconds (R4).
+    /// Longest pause that a healthy member can survive without being reported down, in milliseconds
+    /// (R4).
     pub patience_ms: u32,
     /// Lease duration of a note, in seconds (R9).
     pub lease_s: u32,
@@ -63,7 +66,8 @@ pub enum ParamsError {
     /// The lease or the member count is zero.
     #[error("the lease and the member count must be non-zero")]
     Zero,
-    /// The patience is too short for a rebuttal to reach all members, or so long that links would time out.
+    /// The patience is too short for a rebuttal to reach all members, or so long that links would
+    /// time out.
     #[error(
         "the patience must be between {min:?} and {PATIENCE_MAX:?} for {members} members with this preset"
     )]
@@ -110,9 +114,11 @@ impl Default for NetworkSpec {
 
 /// Maximum clock skew (R9), achievable even without NTP.
 const MAX_CLOCK_SKEW_S: u32 = 600;
-/// Minimum ratio of the lease to the max clock skew (R9). Members renew their notes with a quarter of the lease remaining, which must be well before expiry on every clock.
+/// Minimum ratio of the lease to the max clock skew (R9). Members renew their notes with a quarter
+/// of the lease remaining, which must be well before expiry on every clock.
 const LEASE_TO_SKEW_RATIO: u64 = 16;
-/// Lease duration for up to 10⁴ members. Beyond that it scales with N, which keeps renewals at about one every 9 s (R9).
+/// Lease duration for up to 10⁴ members. Beyond that it scales with N, which keeps renewals at
+/// about one every 9 s (R9).
 const LEASE_S: u32 = 24 * 3600;
 
 impl NetworkParams {
@@ -166,75 +172,96 @@ impl NetworkParams {
         Ok(())
     }
 
-    /// Returns `true` if a running network can switch from `former` to these parameters (R14). Only the patience may change: a note determines the rings on which its owner can be accused and when its lease expires, and members with different ring counts or leases would disagree on both.
+    /// Returns `true` if a running network can switch from `former` to these parameters (R14). Only
+    /// the patience may change: a note determines the rings on which its owner can be accused and
+    /// when its lease expires, and members with different ring counts or leases would disagree on
+    /// both.
     pub fn can_replace(&self, former: &Self) -> bool {
         *self == Self { patience_ms: self.patience_ms, ..*former }
     }
 
-    /// Returns the longest pause that a healthy member can survive without being reported down (R4).
+    /// Returns the longest pause that a healthy member can survive without being reported down
+    /// (R4).
     pub fn patience(&self) -> Duration {
         Duration::from_millis(self.patience_ms.into())
     }
 
-    /// Returns the time that an accused member has to rebut (R4). A member that pauses for the full patience after being accused still has one push time left to rebut.
+    /// Returns the time that an accused member has to rebut (R4). A member that pauses for the full
+    /// patience after being accused still has one push time left to rebut.
     pub fn rebuttal_timeout(&self) -> Duration {
         self.patience() + push_time(self.members, self.preset)
     }
 
-    /// Returns Δ, the time allowed for a message to reach all correct members. It is half the rebuttal timeout, within which both the accusation and the rebuttal must arrive. Δ is capped so that retries and healing, which also depend on it, stay fast with a long patience.
+    /// Returns Δ, the time allowed for a message to reach all correct members. It is half the
+    /// rebuttal timeout, within which both the accusation and the rebuttal must arrive. Δ is capped
+    /// so that retries and healing, which also depend on it, stay fast with a long patience.
     pub fn delta(&self) -> Duration {
         let max = Timings::of(self.preset).delta_max.max(push_time(self.members, self.preset) * 2);
         (self.rebuttal_timeout() / 2).min(max)
     }
 
-    /// Returns t, where k = 2t + 1: the number of rings on which a member may have a Byzantine predecessor.
+    /// Returns t, where k = 2t + 1: the number of rings on which a member may have a Byzantine
+    /// predecessor.
     pub fn tolerance(&self) -> u8 {
         self.rings / 2
     }
 
-    /// Returns the largest number of Byzantine members that can hide a crash among `members` live members with probability at most ε (R17).
+    /// Returns the largest number of Byzantine members that can hide a crash among `members` live
+    /// members with probability at most ε (R17).
     pub fn tolerated_byzantine(&self, members: u32) -> u32 {
         tolerated_byzantine(members, epsilon(self.epsilon_ppm), |attackers| {
             self.risk_with(members, attackers)
         })
     }
 
-    /// Returns an upper bound on the probability that `byzantine` out of `members` members can hide the crash of some correct member (R17).
+    /// Returns an upper bound on the probability that `byzantine` out of `members` members can hide
+    /// the crash of some correct member (R17).
     pub fn risk_with(&self, members: u32, byzantine: u32) -> f64 {
         risk(self.rings, self.ring_policy().disabled_max(members), members, byzantine.into(), 0)
     }
 
     fn ring_policy(&self) -> RingPolicy {
         let members = self.members.max(SIZED_FOR_MIN);
-        let is_tolerant = risk(self.rings, self.tolerance(), members, 1.0, 0) <= epsilon(self.epsilon_ppm);
+        let is_tolerant =
+            risk(self.rings, self.tolerance(), members, 1.0, 0) <= epsilon(self.epsilon_ppm);
         RingPolicy { rings: self.rings, epsilon_ppm: is_tolerant.then_some(self.epsilon_ppm) }
     }
 
-    /// Returns how many of the expected members may be Byzantine at the same time (R17): the fraction for which the rings were sized, but at least two, capped at what the rings tolerate.
+    /// Returns how many of the expected members may be Byzantine at the same time (R17): the
+    /// fraction for which the rings were sized, but at least two, capped at what the rings
+    /// tolerate.
     pub fn byzantine_max(&self) -> u32 {
-        self.tolerated_byzantine(self.members)
-            .min((byzantine_count(self.members, self.byzantine_ppm) as u32).max(SMALL_CLUSTER_BYZANTINE))
+        self.tolerated_byzantine(self.members).min(
+            (byzantine_count(self.members, self.byzantine_ppm) as u32).max(SMALL_CLUSTER_BYZANTINE),
+        )
     }
 
-    /// Returns an upper bound on the probability that the tolerated Byzantine members precede some correct member on all its enabled rings, at any time before `replaced` members have been replaced (R17).
+    /// Returns an upper bound on the probability that the tolerated Byzantine members precede some
+    /// correct member on all its enabled rings, at any time before `replaced` members have been
+    /// replaced (R17).
     pub fn risk(&self, replaced: u32) -> f64 {
         let disabled = self.ring_policy().disabled_max(self.members);
         risk(self.rings, disabled, self.members, self.byzantine_max().into(), replaced)
     }
 }
 
-/// Number of Byzantine members tolerated by clusters of five or more, even if it exceeds the fraction p (R17).
+/// Number of Byzantine members tolerated by clusters of five or more, even if it exceeds the
+/// fraction p (R17).
 const SMALL_CLUSTER_BYZANTINE: u32 = 2;
-/// Minimum network size used to choose k. Smaller networks disable fewer rings instead: four members would need 99 rings before t of them could be disabled.
+/// Minimum network size used to choose k. Smaller networks disable fewer rings instead: four
+/// members would need 99 rings before t of them could be disabled.
 const SIZED_FOR_MIN: u32 = 7;
 
 /// Limits the number of rings that a member may disable (R3).
 ///
-/// Attackers control which rings get disabled, because they can also provoke rebuttals on the rings of correct monitors. In a small cluster they precede a member on up to half of its rings, so disabling t rings could leave it without a correct monitor.
+/// Attackers control which rings get disabled, because they can also provoke rebuttals on the rings
+/// of correct monitors. In a small cluster they precede a member on up to half of its rings, so
+/// disabling t rings could leave it without a correct monitor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RingPolicy {
     rings: u8,
-    /// Accepted risk (ε), or `None` if the operator chose too few rings to tolerate any Byzantine member.
+    /// Accepted risk (ε), or `None` if the operator chose too few rings to tolerate any Byzantine
+    /// member.
     epsilon_ppm: Option<u32>,
 }
 
@@ -243,7 +270,8 @@ impl RingPolicy {
         let tolerance = self.rings / 2;
         planted!(SmallClusterDisables => return tolerance);
         let Some(epsilon_ppm) = self.epsilon_ppm else { return tolerance };
-        // Attackers that declare themselves degraded are not counted in `live`, which errs on the safe side.
+        // Attackers that declare themselves degraded are not counted in `live`, which errs on the
+        // safe side.
         let is_affordable = |disabled: &u8| {
             live > 2 * SMALL_CLUSTER_BYZANTINE + 1
                 && risk(self.rings, *disabled, live, SMALL_CLUSTER_BYZANTINE.into(), 0)
@@ -257,7 +285,10 @@ fn epsilon(ppm: u32) -> f64 {
     f64::from(ppm) / 1e6
 }
 
-/// Returns the smallest odd k = 2t + 1 that tolerates a Byzantine fraction of `byzantine_ppm` among `members`, and at least one Byzantine member. With this k, the probability at any given time that attackers precede some correct member on more than t rings is at most ε. Networks with fewer than seven members are sized for seven.
+/// Returns the smallest odd k = 2t + 1 that tolerates a Byzantine fraction of `byzantine_ppm` among
+/// `members`, and at least one Byzantine member. With this k, the probability at any given time
+/// that attackers precede some correct member on more than t rings is at most ε. Networks with
+/// fewer than seven members are sized for seven.
 ///
 /// Called once, by the CA. Members read k from the root certificate.
 pub fn rings_for(members: u32, byzantine_ppm: u32, epsilon_ppm: u32) -> Result<u8, ParamsError> {
@@ -276,7 +307,9 @@ pub fn rings_for(members: u32, byzantine_ppm: u32, epsilon_ppm: u32) -> Result<u
         .step_by(2)
         .find(|rings| risk(*rings, byzantine_count(sized_for, byzantine_ppm)) <= epsilon)
         .ok_or_else(|| {
-            let max = tolerated_byzantine(sized_for, epsilon, |attackers| risk(RINGS_MAX, attackers.into()));
+            let max = tolerated_byzantine(sized_for, epsilon, |attackers| {
+                risk(RINGS_MAX, attackers.into())
+            });
             ParamsError::TooManyByzantine { members: sized_for, max }
         })
 }
@@ -299,15 +332,19 @@ fn tolerated_byzantine(members: u32, epsilon: f64, risk: impl Fn(u32) -> f64) ->
     tolerated
 }
 
-/// Computes [`NetworkParams::risk`] for `byzantine` attackers when members disable up to `disabled` rings.
+/// Computes [`NetworkParams::risk`] for `byzantine` attackers when members disable up to `disabled`
+/// rings.
 ///
-/// Ids are random, so on each ring every other member is equally likely to be the predecessor. Replacing a member adds 2k + 1 trials: the departure and the join each change the predecessor of at most k members, and the newcomer is one more.
+/// Ids are random, so on each ring every other member is equally likely to be the predecessor.
+/// Replacing a member adds 2k + 1 trials: the departure and the join each change the predecessor of
+/// at most k members, and the newcomer is one more.
 fn risk(rings: u8, disabled: u8, members: u32, byzantine: f64, replaced: u32) -> f64 {
     let share = byzantine / f64::from(members.max(2) - 1);
     if share > 0.5 {
         return 1.0;
     }
-    let trials = f64::from(members) - byzantine + f64::from(replaced) * (2.0 * f64::from(rings) + 1.0);
+    let trials =
+        f64::from(members) - byzantine + f64::from(replaced) * (2.0 * f64::from(rings) + 1.0);
     (trials * binomial_tail(rings, share, rings - disabled)).min(1.0)
 }
 
@@ -328,7 +365,8 @@ fn binomial_tail(k: u8, p: f64, min: u8) -> f64 {
 /// Number of members to which each receiver pushes a new record (R7).
 pub const FAN_OUT: u32 = 4;
 
-/// Returns the time for a pushed record to reach all `members`, allowing for two consecutive packet losses.
+/// Returns the time for a pushed record to reach all `members`, allowing for two consecutive packet
+/// losses.
 pub fn push_time(members: u32, preset: Preset) -> Duration {
     let times = Timings::of(preset);
     times.hop * hops(members) + times.loss_recovery
@@ -339,14 +377,17 @@ fn hops(members: u32) -> u32 {
     (0..32).find(|hops| FAN_OUT.saturating_pow(*hops) >= members).unwrap_or(32) + 1
 }
 
-/// Returns the minimum patience, at which the rebuttal timeout equals four push times: one each for the accusation and the rebuttal, and one for the delay before each is sent (R3, R12).
+/// Returns the minimum patience, at which the rebuttal timeout equals four push times: one each for
+/// the accusation and the rebuttal, and one for the delay before each is sent (R3, R12).
 fn min_patience(members: u32, preset: Preset) -> Duration {
     push_time(members, preset) * 3
 }
 
-/// Maximum patience: half of the one-minute link timeout, because a member without links cannot rebut.
+/// Maximum patience: half of the one-minute link timeout, because a member without links cannot
+/// rebut.
 const PATIENCE_MAX: Duration = Duration::from_secs(30);
-/// Minimum ratio of the patience to the ping timeout, so that the pings before an accusation take about a fifth of the patience (R5).
+/// Minimum ratio of the patience to the ping timeout, so that the pings before an accusation take
+/// about a fifth of the patience (R5).
 const PINGS_PER_PATIENCE: u32 = 20;
 
 /// Timing values defined directly by a preset.
@@ -363,7 +404,8 @@ struct Timings {
     batch_window: Duration,
     /// Maximum ping timeout.
     ping_timeout: Duration,
-    /// Ping timeout when round trips are short. A member that is busy for a few of these timeouts is accused and must rebut.
+    /// Ping timeout when round trips are short. A member that is busy for a few of these timeouts
+    /// is accused and must rebut.
     ping_timeout_min: Duration,
     /// Maximum interval between pings to a member, across all its monitors.
     ping_period: Duration,
@@ -412,7 +454,8 @@ impl Timings {
     }
 }
 
-/// Values derived from the network parameters and the preset. Used by members, the simulator and the calculator.
+/// Values derived from the network parameters and the preset. Used by members, the simulator and
+/// the calculator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Params {
     /// Longest pause that a healthy member can survive without being reported down (R4).
@@ -421,7 +464,8 @@ pub struct Params {
     pub rebuttal_timeout: Duration,
     /// Time allowed for a message to reach all correct members (Δ).
     pub delta: Duration,
-    /// Time for a note accepted by one correct member to reach all correct members, even if its owner keeps their rate limits exhausted (R12). Each hop adds Δ/2.
+    /// Time for a note accepted by one correct member to reach all correct members, even if its
+    /// owner keeps their rate limits exhausted (R12). Each hop adds Δ/2.
     pub note_spread: Duration,
     /// Number of rings (k).
     pub rings: u8,
@@ -436,7 +480,8 @@ pub struct Params {
     pub max_clock_skew: Duration,
     /// Interval between pings to a member across all its monitors, 1/R (R5).
     pub ping_period: Duration,
-    /// Time after which an unanswered ping counts as a miss, unless the round-trip time to that member is longer (R5).
+    /// Time after which an unanswered ping counts as a miss, unless the round-trip time to that
+    /// member is longer (R5).
     pub ping_timeout: Duration,
     /// Ping timeout when round trips are short.
     pub ping_timeout_min: Duration,
@@ -462,7 +507,8 @@ impl Params {
         let times = Timings::of(network.preset);
         let (patience, rebuttal_timeout, delta) =
             (network.patience(), network.rebuttal_timeout(), network.delta());
-        // Scale the period down for a short patience, much of which would otherwise elapse before the first ping.
+        // Scale the period down for a short patience, much of which would otherwise elapse before
+        // the first ping.
         let ping_period = (patience * 2 / 5).clamp(times.ping_period / 2, times.ping_period);
         let probes = times.ping_timeout * (crate::limits::MISSES_MAX + 1);
         Self {
@@ -482,15 +528,21 @@ impl Params {
             loss_ppm: times.loss_ppm,
             contacts: contacts(network),
             fan_out: FAN_OUT as usize,
-            // Worst case: the only remaining monitor pings once every k periods, followed by the fast pings, the maximum backoff, the push and the rebuttal timeout.
-            detection: ping_period * u32::from(network.rings) + probes + patience + delta + rebuttal_timeout,
+            // Worst case: the only remaining monitor pings once every k periods, followed by the
+            // fast pings, the maximum backoff, the push and the rebuttal timeout.
+            detection: ping_period * u32::from(network.rings)
+                + probes
+                + patience
+                + delta
+                + rebuttal_timeout,
             heal_period: delta * 2,
             seed_backoff: delta.max(Duration::from_millis(500)),
             batch_window: times.batch_window,
         }
     }
 
-    /// Returns how many rings a member may disable with `live` live members (R3): t in a large cluster, none with five or fewer.
+    /// Returns how many rings a member may disable with `live` live members (R3): t in a large
+    /// cluster, none with five or fewer.
     pub fn disabled_rings_max(&self, live: usize) -> u8 {
         self.ring_policy.disabled_max(u32::try_from(live).unwrap_or(u32::MAX))
     }
@@ -500,7 +552,8 @@ impl Params {
         self.ping_period * u32::from(self.rings)
     }
 
-    /// Returns the refill interval of the per-member note limit (R12). Correct members never sign notes faster (R3).
+    /// Returns the refill interval of the per-member note limit (R12). Correct members never sign
+    /// notes faster (R3).
     pub fn note_refill(&self) -> Duration {
         self.delta / 2
     }
@@ -510,18 +563,22 @@ impl Params {
         RateLimit::every(NOTE_BUCKET.into(), self.note_refill())
     }
 
-    /// Returns the round-trip time above which [`Notification::Slow`](crate::Notification::Slow) is raised. A round trip above Δ/2 suggests that Δ is too short for the network (R4).
+    /// Returns the round-trip time above which [`Notification::Slow`](crate::Notification::Slow) is
+    /// raised. A round trip above Δ/2 suggests that Δ is too short for the network (R4).
     pub fn slow_rtt(&self) -> Duration {
         self.delta / 2
     }
 
-    /// Estimates the time from a crash until all members have detected it: half a ping period, the missed pings, the rebuttal timeout and one push. `loss_ppm` is the loss rate measured by the monitors. For display only; the bound is [`Params::detection`].
+    /// Estimates the time from a crash until all members have detected it: half a ping period, the
+    /// missed pings, the rebuttal timeout and one push. `loss_ppm` is the loss rate measured by the
+    /// monitors. For display only; the bound is [`Params::detection`].
     pub fn expected_detection(&self, loss_ppm: u32) -> Duration {
         let probes = self.ping_timeout_min * self.misses(loss_ppm);
         self.ping_period / 2 + probes + self.batch_window + self.rebuttal_timeout
     }
 
-    /// Returns the number of consecutive misses that trigger an accusation (R5): the smallest m with lossᵐ ≤ 10⁻⁶, clamped between 3 and [`MISSES_MAX`](crate::limits::MISSES_MAX).
+    /// Returns the number of consecutive misses that trigger an accusation (R5): the smallest m
+    /// with lossᵐ ≤ 10⁻⁶, clamped between 3 and [`MISSES_MAX`](crate::limits::MISSES_MAX).
     pub fn misses(&self, loss_ppm: u32) -> u32 {
         const FALSE_POSITIVE_RATE: u64 = 1_000_000; // 10⁻⁶ in units of 10⁻¹²
         let mut chance: u64 = 1_000_000_000_000;
@@ -535,7 +592,8 @@ impl Params {
     }
 }
 
-/// Returns the number of contacts: the smallest c with N · pᶜ ≤ ε (R16), so that ε bounds the risk across all N joins. In small networks, a majority of the other members suffices.
+/// Returns the number of contacts: the smallest c with N · pᶜ ≤ ε (R16), so that ε bounds the risk
+/// across all N joins. In small networks, a majority of the other members suffices.
 fn contacts(network: &NetworkParams) -> usize {
     let members = u128::from(network.members);
     // In units of 10⁻¹⁸.
@@ -561,7 +619,11 @@ mod tests {
             (10_000, 100_000, 27),
             (100_000, 100_000, 31),
         ] {
-            assert_eq!(rings_for(members, byzantine_ppm, 1_000), Ok(rings), "N={members} p={byzantine_ppm}");
+            assert_eq!(
+                rings_for(members, byzantine_ppm, 1_000),
+                Ok(rings),
+                "N={members} p={byzantine_ppm}"
+            );
         }
     }
 
@@ -570,7 +632,11 @@ mod tests {
         for (members, contacts) in [(1, 1), (3, 2), (5, 3), (50, 5), (1_000, 6), (100_000, 8)] {
             let spec = NetworkSpec { members, rings: Some(7), ..NetworkSpec::default() };
             let network = NetworkParams::new(NetworkId([0; 32]), &spec);
-            assert_eq!(Params::derive(&network.expect("valid spec")).contacts, contacts, "{members} members");
+            assert_eq!(
+                Params::derive(&network.expect("valid spec")).contacts,
+                contacts,
+                "{members} members"
+            );
         }
     }
 
@@ -607,8 +673,8 @@ mod tests {
 
     #[test]
     fn r17_smaller_clusters_tolerate_fewer_attackers() {
-        let network =
-            NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default()).expect("default spec is valid");
+        let network = NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default())
+            .expect("default spec is valid");
         for (members, byzantine) in [
             (0, 0),
             (1, 0),
@@ -628,8 +694,8 @@ mod tests {
 
     #[test]
     fn r17_small_clusters_tolerate_one_or_two_attackers() {
-        let network =
-            NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default()).expect("default spec is valid");
+        let network = NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default())
+            .expect("default spec is valid");
         let params = Params::derive(&network);
         for members in 3..=1_000 {
             let byzantine = if members < 5 { 1 } else { 2 };
@@ -647,8 +713,8 @@ mod tests {
     /// Uses 1000 members, 10 % of them Byzantine. Each replacement samples new predecessors.
     #[test]
     fn r17_risk_grows_with_churn() {
-        let network =
-            NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default()).expect("default spec is valid");
+        let network = NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default())
+            .expect("default spec is valid");
         let (now, replaced) = (network.risk(0), network.risk(1_000));
         assert!(now <= 1e-3 && replaced > 1e-2, "{now} {replaced}");
         assert_eq!(network.risk(u32::MAX), 1.0);
@@ -674,7 +740,8 @@ mod tests {
         preset: Preset,
         patience: Option<Duration>,
     ) -> Result<NetworkParams, ParamsError> {
-        let spec = NetworkSpec { members, preset, patience, rings: Some(23), ..NetworkSpec::default() };
+        let spec =
+            NetworkSpec { members, preset, patience, rings: Some(23), ..NetworkSpec::default() };
         NetworkParams::new(NetworkId([0; 32]), &spec)
     }
 
@@ -684,8 +751,9 @@ mod tests {
             for members in [1, 4, 100, 1_000, 100_000, u32::MAX] {
                 let (push, min) = (push_time(members, preset), min_patience(members, preset));
                 for patience in [None, Some(min), Some(PATIENCE_MAX)] {
-                    let params =
-                        Params::derive(&with_patience(members, preset, patience).expect("valid spec"));
+                    let params = Params::derive(
+                        &with_patience(members, preset, patience).expect("valid spec"),
+                    );
                     assert_eq!(params.rebuttal_timeout, params.patience + push);
                     assert!(
                         params.rebuttal_timeout >= params.delta * 2 && params.delta >= push * 2,
@@ -700,13 +768,17 @@ mod tests {
         }
     }
 
-    /// Targets for a LAN with 1000 members: all members detect a crash within the patience plus 0.9 s, or within 1 s in total with a patience of 0.5 s, at up to twice the ping cost.
+    /// Targets for a LAN with 1000 members: all members detect a crash within the patience plus 0.9
+    /// s, or within 1 s in total with a patience of 0.5 s, at up to twice the ping cost.
     #[test]
     fn r4_crash_is_detected_shortly_after_patience() {
-        for (patience, later, pings) in [(500, 500, 2), (1_000, 900, 2), (2_000, 900, 1), (10_000, 900, 1)] {
+        for (patience, later, pings) in
+            [(500, 500, 2), (1_000, 900, 2), (2_000, 900, 1), (10_000, 900, 1)]
+        {
             let ms = Duration::from_millis;
-            let params =
-                Params::derive(&with_patience(1_000, Preset::Lan, Some(ms(patience))).expect("valid spec"));
+            let params = Params::derive(
+                &with_patience(1_000, Preset::Lan, Some(ms(patience))).expect("valid spec"),
+            );
             let probes = params.ping_timeout_min * params.misses(params.loss_ppm);
             let known = params.ping_period + probes + params.batch_window + params.rebuttal_timeout;
             assert!(known <= ms(patience + later), "{known:?} with {patience} ms");

@@ -9,7 +9,8 @@ use crate::{
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-/// Tracks pending writes and schedules snapshots. The first snapshot is taken soon after the first new record, so that a crash does not lose everything. Later snapshots back off exponentially.
+/// Tracks pending writes and schedules snapshots. The first snapshot is taken soon after the first
+/// new record, so that a crash does not lose everything. Later snapshots back off exponentially.
 #[derive(Debug)]
 pub(crate) struct Persistence {
     sequence: u64,
@@ -33,7 +34,8 @@ impl Persistence {
         out.push(Out::Persist { seq: self.sequence, what: Persist::EpochCeiling(ceiling) });
     }
 
-    /// Handles a completed write. Returns the new epoch ceiling if the write was an epoch reservation.
+    /// Handles a completed write. Returns the new epoch ceiling if the write was an epoch
+    /// reservation.
     pub(crate) fn on_persisted(&mut self, sequence: u64) -> Option<u64> {
         self.ceilings.remove(&sequence)
     }

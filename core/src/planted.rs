@@ -1,11 +1,16 @@
 //! Planted bugs and coverage marks, used to verify that the tests detect errors.
 //!
-//! Both are compiled in only with `--cfg ifrit_bug`. Such a build contains every bug, and `plant` selects the one that is active in the process. `sim/tests/bugs` lists which test detects each bug.
+//! Both are compiled in only with `--cfg ifrit_bug`. Such a build contains every bug, and `plant`
+//! selects the one that is active in the process. `sim/tests/bugs` lists which test detects each
+//! bug.
 
-/// Plants a bug, as a one-line statement before or after the correct code. It expands to nothing in normal builds.
+/// Plants a bug, as a one-line statement before or after the correct code. It expands to nothing in
+/// normal builds.
 ///
-/// - `planted!(Bug => wrong)` runs `wrong` if the bug is active, and `planted!(Bug if condition => wrong)` only if the condition holds too.
-/// - `planted!(Bug => let name = wrong)` replaces the value of the variable `name` if the bug is active.
+/// - `planted!(Bug => wrong)` runs `wrong` if the bug is active, and `planted!(Bug if condition =>
+///   wrong)` only if the condition holds too.
+/// - `planted!(Bug => let name = wrong)` replaces the value of the variable `name` if the bug is
+///   active.
 #[cfg(not(ifrit_bug))]
 macro_rules! planted {
     ($bug:ident $($wrong:tt)*) => {};

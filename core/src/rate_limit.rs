@@ -3,7 +3,8 @@
 use crate::time::Mono;
 use core::time::Duration;
 
-/// The capacity and refill rate of a [`TokenBucket`]. A token is one unit of the limited resource, such as a byte, a note or a handshake.
+/// The capacity and refill rate of a [`TokenBucket`]. A token is one unit of the limited resource,
+/// such as a byte, a note or a handshake.
 ///
 /// ```
 /// use core::time::Duration;
@@ -38,21 +39,25 @@ impl RateLimit {
 
     /// Returns the time needed to refill `tokens`.
     fn refill_time(self, tokens: u64) -> Duration {
-        let ns = u128::from(tokens).saturating_mul(self.period.as_nanos()) / u128::from(self.tokens.max(1));
+        let ns = u128::from(tokens).saturating_mul(self.period.as_nanos())
+            / u128::from(self.tokens.max(1));
         Duration::from_nanos(u64::try_from(ns).unwrap_or(u64::MAX))
     }
 }
 
-/// A token bucket, represented by the time at which it will be full (the generic cell rate algorithm, ITU-T I.371). A default bucket is full.
+/// A token bucket, represented by the time at which it will be full (the generic cell rate
+/// algorithm, ITU-T I.371). A default bucket is full.
 ///
-/// The limit is passed to each call, so a bucket occupies only 8 bytes and many buckets can share one limit.
+/// The limit is passed to each call, so a bucket occupies only 8 bytes and many buckets can share
+/// one limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TokenBucket {
     full_at: Mono,
 }
 
 impl TokenBucket {
-    /// Takes `tokens` unconditionally, going into debt if necessary. Intended for costs that are only known after the fact.
+    /// Takes `tokens` unconditionally, going into debt if necessary. Intended for costs that are
+    /// only known after the fact.
     pub fn take(&mut self, tokens: u64, limit: RateLimit, now: Mono) {
         self.full_at = self.full_at.max(now) + limit.refill_time(tokens);
     }
@@ -71,12 +76,14 @@ impl TokenBucket {
         self.ready_at(tokens, limit) <= now
     }
 
-    /// Returns the time, possibly in the past, at which `tokens` tokens are available. `tokens` is capped at the burst size.
+    /// Returns the time, possibly in the past, at which `tokens` tokens are available. `tokens` is
+    /// capped at the burst size.
     pub fn ready_at(self, tokens: u64, limit: RateLimit) -> Mono {
         self.full_at - limit.refill_time(limit.burst.saturating_sub(tokens))
     }
 
-    /// Returns the number of tokens not yet refilled, which may exceed the burst size after [`TokenBucket::take`].
+    /// Returns the number of tokens not yet refilled, which may exceed the burst size after
+    /// [`TokenBucket::take`].
     pub fn used(self, limit: RateLimit, now: Mono) -> u64 {
         let used = self.full_at.since(now).as_nanos() * u128::from(limit.tokens.max(1));
         u64::try_from(used.div_ceil(limit.period.as_nanos().max(1))).unwrap_or(u64::MAX)
@@ -87,7 +94,8 @@ impl TokenBucket {
         limit.burst.saturating_sub(self.used(limit, now))
     }
 
-    /// Returns `true` if the bucket is full. A full bucket is equivalent to a new one and need not be stored.
+    /// Returns `true` if the bucket is full. A full bucket is equivalent to a new one and need not
+    /// be stored.
     pub fn is_full(self, now: Mono) -> bool {
         self.full_at <= now
     }

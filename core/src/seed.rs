@@ -8,12 +8,15 @@ use chacha20::{
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// 32 bytes that determine all random choices of a member. Obtain them from the operating system, because anyone who knows the seed can predict those choices. A recording contains the core's seed, from which the transport's seed cannot be derived.
+/// 32 bytes that determine all random choices of a member. Obtain them from the operating system,
+/// because anyone who knows the seed can predict those choices. A recording contains the core's
+/// seed, from which the transport's seed cannot be derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RngSeed(pub [u8; 32]);
 
 impl RngSeed {
-    /// Derives an independent seed for `label`, so that components do not affect each other's random streams.
+    /// Derives an independent seed for `label`, so that components do not affect each other's
+    /// random streams.
     pub fn child(&self, label: &str) -> Self {
         let mut hash = Sha256::new();
         hash.update(b"ifrit seed 1");
@@ -28,7 +31,8 @@ impl RngSeed {
     }
 }
 
-/// A cryptographically secure generator (ChaCha12). Peers observe many of its outputs, such as QUIC connection ids and push targets, so earlier outputs must not reveal later ones.
+/// A cryptographically secure generator (ChaCha12). Peers observe many of its outputs, such as QUIC
+/// connection ids and push targets, so earlier outputs must not reveal later ones.
 #[derive(Debug)]
 pub struct Rng(ChaCha12Rng);
 
@@ -38,7 +42,8 @@ impl Rng {
         self.0.next_u64()
     }
 
-    /// Returns a random number less than `bound`, or 0 if `bound` is 0. The bias is less than `bound` / 2⁶⁴.
+    /// Returns a random number less than `bound`, or 0 if `bound` is 0. The bias is less than
+    /// `bound` / 2⁶⁴.
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
@@ -58,7 +63,8 @@ impl Rng {
 mod tests {
     use super::*;
 
-    /// Checks the ChaCha12 test vector for a zero key (draft-strombergson-chacha-test-vectors-01, TC1). Recordings depend on this output.
+    /// Checks the ChaCha12 test vector for a zero key (draft-strombergson-chacha-test-vectors-01,
+    /// TC1). Recordings depend on this output.
     #[test]
     fn generator_is_chacha12_keyed_by_full_seed() {
         assert_eq!(

@@ -1,4 +1,5 @@
-//! Measures how long this member was stalled and could not process input (R4). Accusations do not age during that time.
+//! Measures how long this member was stalled and could not process input (R4). Accusations do not
+//! age during that time.
 
 use crate::time::Mono;
 use core::time::Duration;
@@ -16,7 +17,10 @@ impl Stalls {
         Self { counted_to: now, was_late: false }
     }
 
-    /// Returns how long the event loop may have been stalled, if the delay is significant. The loop last ran at `last` and was due to run at `expected`. The stall may have begun at any point in between, so that interval is included. If the loop is late repeatedly, only the time since `expected` counts, because accusations would otherwise never age.
+    /// Returns how long the event loop may have been stalled, if the delay is significant. The loop
+    /// last ran at `last` and was due to run at `expected`. The stall may have begun at any point
+    /// in between, so that interval is included. If the loop is late repeatedly, only the time
+    /// since `expected` counts, because accusations would otherwise never age.
     pub(crate) fn loop_stall(
         &mut self,
         last: Mono,
@@ -35,7 +39,8 @@ impl Stalls {
         Some(now.since(since)).filter(|duration| *duration > delta / 4)
     }
 
-    /// Records a stall of `duration` that ends at `now`. Returns the part that had not been counted yet.
+    /// Records a stall of `duration` that ends at `now`. Returns the part that had not been counted
+    /// yet.
     pub(crate) fn count(&mut self, duration: Duration, now: Mono) -> Duration {
         let from = (now - duration).max(self.counted_to);
         self.counted_to = self.counted_to.max(now);

@@ -1,4 +1,5 @@
-//! Checks that this version's encodings match the examples in WIRE.md byte for byte. Any change breaks compatibility with deployed members.
+//! Checks that this version's encodings match the examples in WIRE.md byte for byte. Any change
+//! breaks compatibility with deployed members.
 
 use crate::{
     codes::{HASH_BUCKET, HASH_LEAF, HASH_RING},
@@ -21,7 +22,10 @@ use crate::{
     },
     rings::Rings,
     time::Wall,
-    wire::{AdvertisedSet, Bundle, Datagram, Frame, Hello, Kind, Summary, ValuesDigest, Want, pack::pack},
+    wire::{
+        AdvertisedSet, Bundle, Datagram, Frame, Hello, Kind, Summary, ValuesDigest, Want,
+        pack::pack,
+    },
 };
 use alloc::{boxed::Box, collections::BTreeMap, format, string::String, vec, vec::Vec};
 use data_encoding::HEXLOWER;
@@ -34,7 +38,8 @@ const OTHER: MemberId = MemberId([2; 32]);
 /// 2026-01-01.
 const EPOCH: u64 = 1_767_225_600_000;
 
-/// Returns the examples by name, excluding those for the node crate. The first word of each line is hex, unless the line starts with `=`.
+/// Returns the examples by name, excluding those for the node crate. The first word of each line is
+/// hex, unless the line starts with `=`.
 fn examples() -> BTreeMap<&'static str, Vec<u8>> {
     let core_kinds = ["record", "params", "pairs", "frame", "datagram", "hash"];
     let blocks = WIRE_SPEC.split("\n```vector ").skip(1).filter_map(|block| {
@@ -67,7 +72,8 @@ impl Records {
         let (network, mut signer) = (network(), signer());
         let mut mask = Mask::all(network.rings);
         mask.disable(2);
-        let addrs = ["192.0.2.1:8400", "[2001:db8::1]:8400"].map(|addr| addr.parse().expect("valid address"));
+        let addrs = ["192.0.2.1:8400", "[2001:db8::1]:8400"]
+            .map(|addr| addr.parse().expect("valid address"));
         let note = note::NoteFields {
             id: ME,
             epoch: EPOCH,
@@ -78,13 +84,17 @@ impl Records {
             addrs: addrs.into(),
             tags: b"web".to_vec(),
         };
-        let accusation = accusation::AccusationFields { accused: OTHER, epoch: EPOCH, ring: 2, accuser: ME };
+        let accusation =
+            accusation::AccusationFields { accused: OTHER, epoch: EPOCH, ring: 2, accuser: ME };
         let entry = RevocationEntry { id: OTHER, until: Wall(EPOCH + 1) };
-        let list = revocation::RevocationFields { sequence: 7, entries: vec![entry], succession: vec![] };
-        let mut set = |number, previous: Option<&ValueSet>, pairs: &[(&'static str, &'static [u8])]| {
-            let pairs = pairs.iter().copied();
-            ValueSet::sign(&network, &ME, number, previous, pairs, &mut signer).expect("pairs have changed")
-        };
+        let list =
+            revocation::RevocationFields { sequence: 7, entries: vec![entry], succession: vec![] };
+        let mut set =
+            |number, previous: Option<&ValueSet>, pairs: &[(&'static str, &'static [u8])]| {
+                let pairs = pairs.iter().copied();
+                ValueSet::sign(&network, &ME, number, previous, pairs, &mut signer)
+                    .expect("pairs have changed")
+            };
         let first = set(EPOCH, None, &[("old", b"1"), ("port", b"8400")]);
         let values = set(EPOCH + 1, Some(&first), &[("port", b"8400")]);
         Self {
@@ -98,14 +108,19 @@ impl Records {
     fn records(&self) -> Vec<(&'static str, Vec<u8>)> {
         let (network, mut signer) = (network(), signer());
         let mut wills = self.note.wills(&mut signer);
-        let (_, will) = wills.find(|(cause, _)| *cause == Cause::Signal(9)).expect("SIGKILL has a will");
+        let (_, will) =
+            wills.find(|(cause, _)| *cause == Cause::Signal(9)).expect("SIGKILL has a will");
         drop(wills);
-        let succession =
-            revocation::RevocationFields { sequence: 8, entries: vec![], succession: vec![0x30, 0] };
+        let succession = revocation::RevocationFields {
+            sequence: 8,
+            entries: vec![],
+            succession: vec![0x30, 0],
+        };
         let succession = succession.sign(&network, &mut signer).expect("list is within limits");
         let run_id = RunId { author: ME, run: EPOCH + 15 };
         let mut sign = |body: &[u8]| -> Signature { signer.sign(body) };
-        let broadcast = BroadcastMessage::new(&network, run_id, 0, Wall(EPOCH), b"hello", &mut sign);
+        let broadcast =
+            BroadcastMessage::new(&network, run_id, 0, Wall(EPOCH), b"hello", &mut sign);
         let application = Signed::sign(&application_body(&network, &ME, b"hello"), &mut signer);
         vec![
             ("record note", self.note.signed().bytes().to_vec()),
@@ -126,10 +141,17 @@ impl Records {
         let summary = Summary { id, leaf: [9; 8] };
         let bundle = |id| Bundle { id, certificate: None, note: None, accusations: vec![] };
         let note = Bundle { note: Some(self.note.signed().bytes()), ..bundle(ME) };
-        let accusation = Bundle { accusations: vec![self.accusation.signed().bytes()], ..bundle(OTHER) };
-        let want =
-            Want { id, epoch: EPOCH, note: [9; 8], certificate: false, accusations: Some(vec![[8; 4]]) };
-        let request = WalkRequest { nodes: vec![(Prefix::ROOT, short), (Prefix::of(&OTHER, 3), short)] };
+        let accusation =
+            Bundle { accusations: vec![self.accusation.signed().bytes()], ..bundle(OTHER) };
+        let want = Want {
+            id,
+            epoch: EPOCH,
+            note: [9; 8],
+            certificate: false,
+            accusations: Some(vec![[8; 4]]),
+        };
+        let request =
+            WalkRequest { nodes: vec![(Prefix::ROOT, short), (Prefix::of(&OTHER, 3), short)] };
         let response = WalkResponse {
             nodes: vec![
                 (Prefix::ROOT, RemoteNode::Inner(Box::new([short; 16]))),
@@ -153,7 +175,11 @@ impl Records {
             ("frame down-ask", Frame::DownAsk),
             (
                 "frame down",
-                Frame::Down(vec![crate::wire::DownEntry { id, epoch: 1_767_225_600_001, is_down: true }]),
+                Frame::Down(vec![crate::wire::DownEntry {
+                    id,
+                    epoch: 1_767_225_600_001,
+                    is_down: true,
+                }]),
             ),
             ("frame no-news", Frame::NoNews(vec![id])),
             ("frame values-announce", Frame::ValuesAnnounce(vec![advertised])),
@@ -175,8 +201,13 @@ impl Records {
 }
 
 fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
-    let datagram =
-        |kind, values| Datagram { kind, token: 7, digest: ShortHash([9; 16]), late_percentage: 20, values };
+    let datagram = |kind, values| Datagram {
+        kind,
+        token: 7,
+        digest: ShortHash([9; 16]),
+        late_percentage: 20,
+        values,
+    };
     vec![
         ("datagram ping", datagram(Kind::Ping, ValuesDigest::default()).encode()),
         ("datagram quiet-ping", datagram(Kind::QuietPing, ValuesDigest::default()).encode()),
@@ -194,7 +225,11 @@ fn hash_inputs() -> Vec<(&'static str, Vec<u8>)> {
     let (mut trie, ids) = (Trie::new(), [ME]);
     trie.set(&ids[..], 0, Some([9; 32]));
     let all = [
-        ("hash ring", [HASH_RING, &NETWORK.0, &[2], &ME.0].concat(), Rings::new(NETWORK, 3).position(2, &ME)),
+        (
+            "hash ring",
+            [HASH_RING, &NETWORK.0, &[2], &ME.0].concat(),
+            Rings::new(NETWORK, 3).position(2, &ME),
+        ),
         ("hash leaf", leaf, members.leaf(ix)),
         ("hash bucket", [HASH_BUCKET, &ME.0, &[9; 32]].concat(), trie.settle(&ids[..])),
     ];
@@ -210,9 +245,18 @@ fn hash_inputs() -> Vec<(&'static str, Vec<u8>)> {
 fn encodings_match_wire_spec() {
     let (mut examples, records) = (examples(), Records::new());
     let all = [records.records(), records.frames(), datagrams(), hash_inputs()].concat();
-    let mismatches = all.into_iter().filter(|(name, bytes)| examples.remove(name).as_ref() != Some(bytes));
+    let mismatches =
+        all.into_iter().filter(|(name, bytes)| examples.remove(name).as_ref() != Some(bytes));
     let mismatches: Vec<String> =
         mismatches.map(|(name, bytes)| format!("{name}: {}", HEXLOWER.encode(&bytes))).collect();
-    assert!(mismatches.is_empty(), "encodings that do not match WIRE.md:\n{}", mismatches.join("\n"));
-    assert!(examples.is_empty(), "examples in WIRE.md without a matching encoding: {:?}", examples.keys());
+    assert!(
+        mismatches.is_empty(),
+        "encodings that do not match WIRE.md:\n{}",
+        mismatches.join("\n")
+    );
+    assert!(
+        examples.is_empty(),
+        "examples in WIRE.md without a matching encoding: {:?}",
+        examples.keys()
+    );
 }

@@ -5,8 +5,11 @@ use serde::{Deserialize, Serialize};
 
 /// A time on the driver's monotonic clock, in nanoseconds since an arbitrary origin.
 ///
-/// Arithmetic saturates. Prefer a clock that keeps running during suspend, because it is used to measure leases (R9).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// Arithmetic saturates. Prefer a clock that keeps running during suspend, because it is used to
+/// measure leases (R9).
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct Mono(pub u64);
 
 impl Mono {
@@ -35,8 +38,11 @@ impl core::ops::Sub<Duration> for Mono {
     }
 }
 
-/// Wall-clock time in milliseconds since the Unix epoch. Used for leases, certificates and monitor scheduling (R5), but never to decide whether a member is down.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// Wall-clock time in milliseconds since the Unix epoch. Used for leases, certificates and monitor
+/// scheduling (R5), but never to decide whether a member is down.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct Wall(pub u64);
 
 impl Wall {

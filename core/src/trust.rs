@@ -18,7 +18,8 @@ use alloc::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BadSignature;
 
-/// The trusted root, the signature verifier, and the interner that deduplicates records across the members in a process.
+/// The trusted root, the signature verifier, and the interner that deduplicates records across the
+/// members in a process.
 #[derive(Debug)]
 pub(crate) struct Trust {
     network: NetworkParams,
@@ -33,7 +34,11 @@ pub(crate) struct Trust {
 }
 
 impl Trust {
-    pub(crate) fn new(root: Root, verifier: Arc<dyn Verifier>, store: Arc<dyn RecordInterner>) -> Self {
+    pub(crate) fn new(
+        root: Root,
+        verifier: Arc<dyn Verifier>,
+        store: Arc<dyn RecordInterner>,
+    ) -> Self {
         let (network, budget) = (root.params, VERIFIES_PER_EVENT);
         let bad = BadSignatures::default();
         Self { network, root, verifier, store, bad, budget, checked: 0, failed: 0 }
@@ -65,7 +70,9 @@ impl Trust {
         self.check(certificate.der(), |trust| certificate.verify(&trust.root, &*trust.verifier))
     }
 
-    /// Verifies a revocation list and returns the root to trust from then on (R14). Returns `None` if the list must be ignored without blaming the sender: it was signed by the former root, or its root requires a newer version.
+    /// Verifies a revocation list and returns the root to trust from then on (R14). Returns `None`
+    /// if the list must be ignored without blaming the sender: it was signed by the former root, or
+    /// its root requires a newer version.
     ///
     /// # Errors
     /// Fails if the list was not signed by the trusted root, its successor or the former root.
@@ -132,7 +139,8 @@ impl Trust {
     }
 }
 
-/// Cache of recent records with an invalid signature, keyed by both body and signature (R10). Keying by the body alone would let a forgery that arrives first suppress the genuine record.
+/// Cache of recent records with an invalid signature, keyed by both body and signature (R10).
+/// Keying by the body alone would let a forgery that arrives first suppress the genuine record.
 #[derive(Debug, Default)]
 struct BadSignatures {
     set: BTreeSet<Hash>,

@@ -65,13 +65,19 @@ fn digest(leaves: &BTreeMap<MemberId, Hash>, depth: usize) -> Hash {
     match leaves.len() {
         0 => [0; 32],
         1..=16 => {
-            let bytes: Vec<u8> = leaves.iter().flat_map(|(id, leaf)| [id.0, *leaf]).flatten().collect();
+            let bytes: Vec<u8> =
+                leaves.iter().flat_map(|(id, leaf)| [id.0, *leaf]).flatten().collect();
             hash(HASH_BUCKET, &[&bytes])
         }
         _ => {
             let nibble = |id: &MemberId| id.0[depth / 2] >> (4 - depth % 2 * 4) & 15;
-            let child =
-                |n| leaves.iter().filter(|(id, _)| nibble(id) == n).map(|(id, leaf)| (*id, *leaf)).collect();
+            let child = |n| {
+                leaves
+                    .iter()
+                    .filter(|(id, _)| nibble(id) == n)
+                    .map(|(id, leaf)| (*id, *leaf))
+                    .collect()
+            };
             let bytes: Vec<u8> = (0..16).flat_map(|n| digest(&child(n), depth + 1)).collect();
             hash(HASH_NODE, &[&bytes])
         }

@@ -1,4 +1,5 @@
-// A chat program. Run `chat DIR NAME`; each input line is broadcast. The name is a tag visible to all members. Broadcasts are signed, so no member can impersonate another.
+// A chat program. Run `chat DIR NAME`; each input line is broadcast. The name is a tag visible to
+// all members. Broadcasts are signed, so no member can impersonate another.
 use ifrit_smol::{Broadcast, Client, Event, MemberId, builder};
 use smol::io::{AsyncBufReadExt, BufReader};
 use smol::stream::StreamExt;
@@ -42,16 +43,21 @@ async fn chat() -> Result<(), Error> {
             Input::Broadcast(Some(Broadcast::Missed { author, from, to, .. })) => {
                 println!("* missed {} lines from {}", to - from, name_of(&me, author).await?);
             }
-            Input::Event(Some(event @ (Event::Up { .. } | Event::Left { .. } | Event::Down { .. }))) => {
+            Input::Event(Some(
+                event @ (Event::Up { .. } | Event::Left { .. } | Event::Down { .. }),
+            )) => {
                 println!("* {event}");
             }
-            Input::Broadcast(None) | Input::Event(None) => return Err("the member has stopped".into()),
+            Input::Broadcast(None) | Input::Event(None) => {
+                return Err("the member has stopped".into());
+            }
             Input::Broadcast(Some(_)) | Input::Event(Some(_)) => {}
         }
     }
 }
 
-/// Returns a member's name followed by its short id, which distinguishes members with the same name.
+/// Returns a member's name followed by its short id, which distinguishes members with the same
+/// name.
 async fn name_of(me: &Client, member: MemberId) -> Result<String, Error> {
     let name = me.member(member).await?.and_then(|member| member.name).unwrap_or_default();
     Ok(format!("{name} ({})", member.short()))

@@ -11,7 +11,8 @@
 //!  └────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! The following example enrols with an invite from `ifrit ca invite`, joins the network, greets all peers, replies to their greetings and prints events.
+//! The following example enrols with an invite from `ifrit ca invite`, joins the network, greets
+//! all peers, replies to their greetings and prints events.
 //!
 //! ```no_run
 //! use ifrit_smol::builder;
@@ -46,7 +47,10 @@
 //! }
 //! ```
 //!
-//! smol's executor is single-threaded unless `SMOL_THREADS` is set. Everything except the runtime integration is shared with `ifrit-tokio`, and the same tests run on both. See the `ifrit-tokio` documentation for an overview of the [`Client`]. The `ca` feature enables the `ca` and `testing` modules.
+//! smol's executor is single-threaded unless `SMOL_THREADS` is set. Everything except the runtime
+//! integration is shared with `ifrit-tokio`, and the same tests run on both. See the `ifrit-tokio`
+//! documentation for an overview of the [`Client`]. The `ca` feature enables the `ca` and `testing`
+//! modules.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
@@ -126,7 +130,8 @@ impl Socket for SmolSocket {
         self.0.writable().await
     }
 
-    // The socket is non-blocking, so attempting the read is cheaper than checking a readiness flag that may be stale.
+    // The socket is non-blocking, so attempting the read is cheaper than checking a readiness flag
+    // that may be stale.
     fn try_receive(&mut self, into: &mut ReadBuffer) -> io::Result<()> {
         self.1.receive(self.0.get_ref(), into)
     }

@@ -15,7 +15,8 @@
 //! # }).expect("example failed");
 //! ```
 //!
-//! Use [`Client::abort`](crate::Client::abort) to crash a member and [`Network::ca`] to admit additional members.
+//! Use [`Client::abort`](crate::Client::abort) to crash a member and [`Network::ca`] to admit
+//! additional members.
 
 use crate::Smol;
 

@@ -1,4 +1,6 @@
-// A sharded cache. Run `cache DIR`, then enter KEY=VALUE to store or KEY to read, on any member. Each key is stored on the member that owns it and migrates as members join and leave. The entries of a crashed member are lost; use `owners(key, 2)` for replication.
+// A sharded cache. Run `cache DIR`, then enter KEY=VALUE to store or KEY to read, on any member.
+// Each key is stored on the member that owns it and migrates as members join and leave. The entries
+// of a crashed member are lost; use `owners(key, 2)` for replication.
 use ifrit_tokio::{Bytes, Client, Context, Failure, builder};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,7 +19,8 @@ impl Shard {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Handles a write (`KEY=VALUE`) or a read (`KEY`). A migrated value never replaces an existing entry, which is newer.
+    /// Handles a write (`KEY=VALUE`) or a read (`KEY`). A migrated value never replaces an existing
+    /// entry, which is newer.
     fn handle(&self, text: &str, is_migration: bool) -> Result<String, Failure> {
         let mut entries = self.entries();
         let Some((key, value)) = text.split_once('=') else {
@@ -36,7 +39,9 @@ impl Shard {
     async fn rebalance(&self, me: &Client) -> Result<(), Error> {
         let entries = self.entries().clone();
         for (key, value) in entries {
-            if !me.owns(&key).await? && request_owner(me, &key, format!("+{key}={value}")).await.is_ok() {
+            if !me.owns(&key).await?
+                && request_owner(me, &key, format!("+{key}={value}")).await.is_ok()
+            {
                 self.entries().remove(&key);
             }
         }
@@ -63,7 +68,8 @@ async fn main() -> Result<(), Error> {
         let shard = handler_shard.clone();
         async move {
             let text = std::str::from_utf8(&body)?;
-            let (text, is_migration) = text.strip_prefix('+').map_or((text, false), |text| (text, true));
+            let (text, is_migration) =
+                text.strip_prefix('+').map_or((text, false), |text| (text, true));
             let key = text.split('=').next().unwrap_or_default();
             if !context.client()?.owns(key).await? {
                 return Err(Failure::new(421, "another member owns this key: retry"));

@@ -1,4 +1,5 @@
-// File transfer over a stream. `file DIR` receives files. `file DIR MEMBER FILE` sends a file and verifies that it arrived intact.
+// File transfer over a stream. `file DIR` receives files. `file DIR MEMBER FILE` sends a file and
+// verifies that it arrived intact.
 use ifrit_tokio::{MemberId, MessageStream, builder};
 use indicatif::{ProgressBar, ProgressStyle};
 use sha2::{Digest, Sha256};
@@ -74,7 +75,8 @@ async fn send(mut stream: MessageStream, path: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Receives a file. The name is untrusted, so only its last component is used and existing files are never overwritten.
+/// Receives a file. The name is untrusted, so only its last component is used and existing files
+/// are never overwritten.
 async fn receive(mut stream: MessageStream, target_dir: &Path) -> Result<PathBuf, Error> {
     let name = String::from_utf8(stream.recv().await?.ok_or("missing file name")?.into())?;
     let path = target_dir.join(Path::new(&name).file_name().ok_or("invalid file name")?);

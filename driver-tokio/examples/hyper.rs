@@ -1,4 +1,6 @@
-// HTTP between members. `hyper DIR` runs a server; `hyper DIR MEMBER` sends a request to that member. hyper treats a stream like any other connection, but both ends are authenticated by certificate, so no login is needed.
+// HTTP between members. `hyper DIR` runs a server; `hyper DIR MEMBER` sends a request to that
+// member. hyper treats a stream like any other connection, but both ends are authenticated by
+// certificate, so no login is needed.
 use http_body_util::{BodyExt, Empty};
 use hyper::body::{Bytes, Incoming};
 use hyper::{Request, Response, client, server, service::service_fn};
@@ -10,8 +12,10 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// An ordinary hyper service that reads the caller's id from the request extensions.
 async fn greet(request: Request<Incoming>) -> Result<Response<String>, Infallible> {
-    let caller =
-        request.extensions().get::<MemberId>().map_or_else(|| "unknown peer".into(), MemberId::to_string);
+    let caller = request
+        .extensions()
+        .get::<MemberId>()
+        .map_or_else(|| "unknown peer".into(), MemberId::to_string);
     Ok(Response::new(format!("Hello {caller}, this is {}", request.uri())))
 }
 
@@ -40,7 +44,8 @@ async fn serve(context: Context, stream: MessageStream) {
         request.extensions_mut().insert(caller);
         greet(request)
     });
-    let connection = server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
+    let connection =
+        server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
     if let Err(error) = connection.await {
         println!("connection from {caller} failed: {error}");
     }

@@ -1,4 +1,6 @@
-// A crash-tolerant work queue. `jobs DIR` starts a worker. `jobs DIR FILE...` distributes the files to the workers for hashing, one job per worker at a time. If a worker goes down, its job is reassigned.
+// A crash-tolerant work queue. `jobs DIR` starts a worker. `jobs DIR FILE...` distributes the files
+// to the workers for hashing, one job per worker at a time. If a worker goes down, its job is
+// reassigned.
 use ifrit_tokio::{Bytes, Change, Client, Context, MemberId, RequestError, builder};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,7 +22,8 @@ async fn main() -> Result<(), Error> {
         Ok(Sha256::digest(&body).to_vec())
     };
     let role = if files.is_empty() { "worker" } else { "boss" };
-    let me = builder().data_dir(dir).invite(invite).tag("role", role).on_request(work).start().await?;
+    let me =
+        builder().data_dir(dir).invite(invite).tag("role", role).on_request(work).start().await?;
     me.joined().await?;
     if files.is_empty() {
         println!("{} is waiting for jobs", me.id());
@@ -54,7 +57,8 @@ async fn run(me: &Client, mut jobs: VecDeque<PathBuf>) -> Result<(), Error> {
                     Change::Added(member) if member.tag("role") == Some("worker") => _ = free.insert(member.id),
                     Change::Removed(member) => {
                         free.remove(&member.id);
-                        // The worker will not reply, so requeue its job without waiting for the request to time out.
+                        // The worker will not reply, so requeue its job without waiting for the
+                        // request to time out.
                         if let Some((job, task)) = busy.remove(&member.id) {
                             println!("requeueing {}: {} is {}", job.display(), member.id, member.state);
                             task.abort();

@@ -1,4 +1,6 @@
-// A replicated register. Run `register DIR`, then enter KEY=VALUE to write or KEY to read, on any member. Writes are broadcast, and the last write wins regardless of arrival order. A member that missed writes fetches the full state from a peer.
+// A replicated register. Run `register DIR`, then enter KEY=VALUE to write or KEY to read, on any
+// member. Writes are broadcast, and the last write wins regardless of arrival order. A member that
+// missed writes fetches the full state from a peer.
 use ifrit_tokio::{Broadcast, Client, MemberId, builder};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -69,7 +71,8 @@ async fn main() -> Result<(), Error> {
     loop {
         tokio::select! {
             write = writes.next() => match write.ok_or("the member has stopped")? {
-                // The signature authenticates the author, who must match the author named in the line.
+                // The signature authenticates the author, who must match the author named in the
+                // line.
                 Broadcast::Message { author, body, .. } => {
                     let line = String::from_utf8_lossy(&body);
                     if line.split(' ').nth(1) == Some(&author.to_string()) {

@@ -1,4 +1,5 @@
-// A web service built on axum. Run `web DIR ADDR:PORT`. Any instance can serve a request by forwarding it to the member that owns the visitor's counter.
+// A web service built on axum. Run `web DIR ADDR:PORT`. Any instance can serve a request by
+// forwarding it to the member that owns the visitor's counter.
 //   curl http://127.0.0.1:8080/visit/alice    curl http://127.0.0.1:8080/members
 use axum::extract::{Path, State};
 use axum::{Json, Router, http::StatusCode, routing::get};
@@ -17,7 +18,11 @@ fn unavailable(error: impl ToString) -> HttpError {
 }
 
 async fn visit(State(me): State<Client>, Path(name): Path<String>) -> Result<String, HttpError> {
-    let owner = me.owner(&name).await.map_err(unavailable)?.ok_or_else(|| unavailable("no live members"))?;
+    let owner = me
+        .owner(&name)
+        .await
+        .map_err(unavailable)?
+        .ok_or_else(|| unavailable("no live members"))?;
     let count = me.request(owner.id, name.clone()).await.map_err(unavailable)?;
     Ok(format!(
         "{name} was here {} times, according to {}\n",
@@ -45,7 +50,8 @@ async fn main() -> Result<(), Error> {
         *count += 1;
         std::future::ready(Ok(count.to_string()))
     };
-    let me = builder().data_dir(dir).invite(invite).tag("http", addr).on_request(count).start().await?;
+    let me =
+        builder().data_dir(dir).invite(invite).tag("http", addr).on_request(count).start().await?;
     me.joined().await?;
     let app = Router::new()
         .route("/visit/{name}", get(visit))

@@ -23,7 +23,9 @@
 //! # }
 //! ```
 //!
-//! Members need the CA only to enrol and to renew their certificates. The CA's directory is compatible with `ifrit ca`, which can use it while your program is not running. See [`builder`] for more options.
+//! Members need the CA only to enrol and to renew their certificates. The CA's directory is
+//! compatible with `ifrit ca`, which can use it while your program is not running. See [`builder`]
+//! for more options.
 
 #[doc(inline)]
 pub use ifrit_node::ca::{Builder, Ca, CaError, ServeError, Server, builder, serve};

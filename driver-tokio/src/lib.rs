@@ -11,7 +11,8 @@
 //!  └────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! To run the following example, set `IFRIT_JOIN` to an invite from `ifrit ca invite` and run `cargo run -p ifrit-tokio --example first -- DIR`:
+//! To run the following example, set `IFRIT_JOIN` to an invite from `ifrit ca invite` and run
+//! `cargo run -p ifrit-tokio --example first -- DIR`:
 //!
 //! ```no_run
 #![doc = include_str!("../examples/first.rs")]
@@ -99,7 +100,10 @@ impl Runtime for Tokio {
     }
 
     /// Uses a dedicated thread, because a tokio runtime waits for its blocking tasks on shutdown.
-    async fn spawn_lookup<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    async fn spawn_lookup<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
         let (done, result) = oneshot::channel();
         let thread = thread::Builder::new().name("ifrit-lookup".to_owned());
         thread.spawn(move || drop(done.send(work()))).ok()?;

@@ -16,7 +16,8 @@
 //! # }
 //! ```
 //!
-//! Use [`Client::abort`](crate::Client::abort) to crash a member and [`Network::ca`] to admit additional members.
+//! Use [`Client::abort`](crate::Client::abort) to crash a member and [`Network::ca`] to admit
+//! additional members.
 
 use crate::Tokio;
 

@@ -1,12 +1,20 @@
-//! Runs the bare core over a custom transport: four members on four threads, connected by in-memory channels. One member is killed and reported down by its peers, then restarts and is reported up again. Run with `cargo run -p ifrit-node --example core_only`.
+//! Runs the bare core over a custom transport: four members on four threads, connected by in-memory
+//! channels. One member is killed and reported down by its peers, then restarts and is reported up
+//! again. Run with `cargo run -p ifrit-node --example core_only`.
 //!
-//! A transport must identify the peer on each link, pass on that peer's certificate, preserve the order within each lane, and report when a link closes (see `ifrit_core` for the full contract). Here, `Transport` does all of this. It tags every message with its sender, so members cannot impersonate each other. On a real network, TLS provides that guarantee.
-#![expect(clippy::disallowed_methods, reason = "the event loop reads the clocks and passes the time in")]
+//! A transport must identify the peer on each link, pass on that peer's certificate, preserve the
+//! order within each lane, and report when a link closes (see `ifrit_core` for the full contract).
+//! Here, `Transport` does all of this. It tags every message with its sender, so members cannot
+//! impersonate each other. On a real network, TLS provides that guarantee.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the event loop reads the clocks and passes the time in"
+)]
 
 use ifrit_node::{
     ifrit_core::{
-        Action, Config, Event, Lane, MemberId, Mono, NetworkId, Notification, Now, Persist, PersistedState,
-        Protocol, RecoveryPolicy, Refused, RngSeed, Seeds, Wall,
+        Action, Config, Event, Lane, MemberId, Mono, NetworkId, Notification, Now, Persist,
+        PersistedState, Protocol, RecoveryPolicy, Refused, RngSeed, Seeds, Wall,
         crypto::Signer,
         params::{NetworkSpec, Preset},
     },
@@ -61,10 +69,12 @@ impl Transport {
         }
     }
 
-    /// Opens a link and gives each side its peer's certificate, unless the members are already linked.
+    /// Opens a link and gives each side its peer's certificate, unless the members are already
+    /// linked.
     fn dial(&mut self, from: MemberId, to: MemberId) {
         self.deliver(to, from, Message::Dialing);
-        let (Some(mine), Some(theirs)) = (self.mailboxes.get(&from), self.mailboxes.get(&to)) else {
+        let (Some(mine), Some(theirs)) = (self.mailboxes.get(&from), self.mailboxes.get(&to))
+        else {
             return self.deliver(to, from, Message::Down);
         };
         let (mine, theirs) = (mine.1.clone(), theirs.1.clone());
@@ -94,13 +104,15 @@ fn locked(transport: &Mutex<Transport>) -> MutexGuard<'_, Transport> {
     transport.lock().expect("lock is not poisoned")
 }
 
-/// Event loop of a single member. Runs until the member is killed, then returns its persisted state.
+/// Event loop of a single member. Runs until the member is killed, then returns its persisted
+/// state.
 struct Runner {
     member: Protocol,
     me: MemberId,
     transport: Arc<Mutex<Transport>>,
     mailbox: Receiver<Envelope>,
-    /// Messages that the core cannot accept yet (backpressure). They must not be dropped or reordered.
+    /// Messages that the core cannot accept yet (backpressure). They must not be dropped or
+    /// reordered.
     backlog: VecDeque<Envelope>,
     seeds: Vec<MemberId>,
     disk: PersistedState,
@@ -110,19 +122,25 @@ struct Runner {
 
 fn now(clock: Instant) -> Now {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    Now { mono: Mono(0) + clock.elapsed(), wall: Wall(since.map_or(0, |since| since.as_millis() as u64)) }
+    Now {
+        mono: Mono(0) + clock.elapsed(),
+        wall: Wall(since.map_or(0, |since| since.as_millis() as u64)),
+    }
 }
 
 impl Runner {
     fn run(mut self) -> PersistedState {
         loop {
             let until = self.drain();
-            let timeout = until.map_or(Duration::from_secs(1), |until| until.since(now(self.clock).mono));
+            let timeout =
+                until.map_or(Duration::from_secs(1), |until| until.since(now(self.clock).mono));
             let timeout = if self.backlog.is_empty() { timeout } else { Duration::from_millis(5) };
             match self.mailbox.recv_timeout(timeout) {
                 Ok((_, Message::Kill)) | Err(RecvTimeoutError::Disconnected) => break,
                 Ok(message) => self.backlog.push_back(message),
-                Err(RecvTimeoutError::Timeout) => _ = self.member.handle(now(self.clock), Event::Wake),
+                Err(RecvTimeoutError::Timeout) => {
+                    _ = self.member.handle(now(self.clock), Event::Wake)
+                }
             }
             while let Some(message) = self.backlog.pop_front() {
                 if self.handle_message(&message) == Err(Refused::Backpressure) {
@@ -138,12 +156,18 @@ impl Runner {
     fn handle_message(&mut self, (from, message): &Envelope) -> Result<(), Refused> {
         let (now, from) = (now(self.clock), *from);
         match message {
-            Message::Up(certificate) => self.member.handle(now, Event::LinkUp { member: from, certificate }),
-            Message::Seed(seed) => self.member.handle(now, Event::SeedUp { seed: *seed, member: from }),
+            Message::Up(certificate) => {
+                self.member.handle(now, Event::LinkUp { member: from, certificate })
+            }
+            Message::Seed(seed) => {
+                self.member.handle(now, Event::SeedUp { seed: *seed, member: from })
+            }
             Message::Dialing => self.member.handle(now, Event::Dialing { member: from }),
             Message::Down => self.member.handle(now, Event::LinkDown { member: from }),
             Message::Datagram(bytes) => self.member.handle(now, Event::Datagram { from, bytes }),
-            Message::Frame(lane, bytes) => self.member.handle(now, Event::Frame { from, lane: *lane, bytes }),
+            Message::Frame(lane, bytes) => {
+                self.member.handle(now, Event::Frame { from, lane: *lane, bytes })
+            }
             Message::Kill => Ok(()),
         }
     }
@@ -184,7 +208,9 @@ impl Runner {
                 Action::Wait { until, .. } if events.is_empty() => return until,
                 Action::Wait { .. } => {
                     for event in events.drain(..) {
-                        self.member.handle(now(self.clock), event).expect("these events are always accepted");
+                        self.member
+                            .handle(now(self.clock), event)
+                            .expect("these events are always accepted");
                     }
                 }
             }
@@ -235,10 +261,16 @@ fn wait_for_reports(
 }
 
 fn main() -> Result<(), Error> {
-    let spec = NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
+    let spec =
+        NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
     let (begin, hour) = (now(Instant::now()).wall, Duration::from_secs(3600));
-    let ca =
-        Authority::create(generate_key(), NetworkId(generate_key().scalar()), &spec, begin, begin + hour)?;
+    let ca = Authority::create(
+        generate_key(),
+        NetworkId(generate_key().scalar()),
+        &spec,
+        begin,
+        begin + hour,
+    )?;
     let mut identities = Vec::new();
     for serial in 2..6 {
         let (key, id) = (generate_key(), MemberId(generate_key().scalar()));
@@ -246,7 +278,8 @@ fn main() -> Result<(), Error> {
         identities.push(Identity::new(ca.root().der(), &certificate, key)?);
     }
     let first = identities[0].id();
-    let (transport, (notify_tx, notify_rx)) = (Arc::new(Mutex::new(Transport::default())), channel());
+    let (transport, (notify_tx, notify_rx)) =
+        (Arc::new(Mutex::new(Transport::default())), channel());
     let mut threads = Vec::new();
     for identity in &identities {
         let seeds = if identity.id() == first { Vec::new() } else { vec![first] };
@@ -254,7 +287,9 @@ fn main() -> Result<(), Error> {
     }
     let victim = identities[3].id();
     let up = |notification: &Notification| match notification {
-        Notification::Up { member, epoch } if *member == victim => Some(format!("up, epoch {epoch}")),
+        Notification::Up { member, epoch } if *member == victim => {
+            Some(format!("up, epoch {epoch}"))
+        }
         _ => None,
     };
     let down = |notification: &Notification| match notification {

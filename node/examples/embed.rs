@@ -1,5 +1,11 @@
-// A member driven by a custom event loop. `embed DIR HOST:PORT` loads the identity created by `ifrit ca issue --out DIR` and joins through HOST:PORT. It sends a "who are you?" request to each member that comes up, and responds to incoming requests. It can be killed and restarted at any time.
-#![expect(clippy::disallowed_methods, reason = "the event loop reads the clocks and passes the time in")]
+// A member driven by a custom event loop. `embed DIR HOST:PORT` loads the identity created by
+// `ifrit ca issue --out DIR` and joins through HOST:PORT. It sends a "who are you?" request to each
+// member that comes up, and responds to incoming requests. It can be killed and restarted at any
+// time.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the event loop reads the clocks and passes the time in"
+)]
 use ifrit_node::{
     Input, Node, NodeConfig, NodeEvent, Output, StreamEvent,
     ifrit_core::{Mono, Notification, Now, RecoveryPolicy, RngSeed, Wall},
@@ -20,7 +26,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let local_addr = SocketAddr::new(probe.local_addr()?.ip(), socket.local_addr()?.port());
     let now = || Now {
         mono: Mono(0) + origin.elapsed(),
-        wall: Wall(SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)),
+        wall: Wall(
+            SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .map_or(0, |since| since.as_millis() as u64),
+        ),
     };
     let mut random = [0; 32];
     std::io::Read::read_exact(&mut std::fs::File::open("/dev/urandom")?, &mut random)?;
@@ -52,13 +62,18 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                 }
             }
             Output::Resolve { seed, name } => {
-                let addrs: Vec<_> = name.to_socket_addrs().map(Iterator::collect).unwrap_or_default();
+                let addrs: Vec<_> =
+                    name.to_socket_addrs().map(Iterator::collect).unwrap_or_default();
                 node.handle(now(), Input::Resolved { seed, addrs: &addrs })?;
             }
             Output::Notify(event) => match event {
                 NodeEvent::Member(Notification::Up { member, .. }) if member != me => {
                     println!("{member} is up");
-                    node.requests(now()).send(member, "who are you?".into(), Duration::from_secs(10)); // completes with a `Reply` event
+                    node.requests(now()).send(
+                        member,
+                        "who are you?".into(),
+                        Duration::from_secs(10),
+                    ); // completes with a `Reply` event
                 }
                 NodeEvent::Member(notification) => println!("{notification:?}"),
                 NodeEvent::Request { token, from, body } => {

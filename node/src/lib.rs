@@ -1,6 +1,9 @@
-//! A complete Ifrit member: the membership protocol over QUIC, with requests, streams, broadcasts, storage and enrolment.
+//! A complete Ifrit member: the membership protocol over QUIC, with requests, streams, broadcasts,
+//! storage and enrolment.
 //!
-//! The central type is [`Node`], a state machine that performs no I/O. Pass it each [`Input`], then poll it for [`Output`]s until it asks you to wait. Most applications use `ifrit-tokio` or `ifrit-smol` instead, which run a `Node` behind a `Client`.
+//! The central type is [`Node`], a state machine that performs no I/O. Pass it each [`Input`], then
+//! poll it for [`Output`]s until it asks you to wait. Most applications use `ifrit-tokio` or
+//! `ifrit-smol` instead, which run a `Node` behind a `Client`.
 //!
 //! ```text
 //! ┌────────────────────────────────────────────────────────────────────┐
@@ -27,7 +30,8 @@
 //! | `client`, `driver` (feature `client`) | the async API and its event loop, for any runtime | UDP, files, DNS |
 //! | `testing` (features `ca` and `client`) | an in-process network for application tests | as `driver` |
 //!
-//! The feature `metrics` adds Prometheus metrics. The feature `fault-injection` adds hooks that violate the protocol, for tests and demonstrations.
+//! The feature `metrics` adds Prometheus metrics. The feature `fault-injection` adds hooks that
+//! violate the protocol, for tests and demonstrations.
 //!
 //! # Delivery guarantees
 //!
@@ -40,7 +44,8 @@
 //!
 //! # Custom event loops
 //!
-//! This example runs a member on a plain [`std::net::UdpSocket`], without a runtime. Send [`Input::Persisted`] only after the data is on disk, so that an epoch is never reused (R15).
+//! This example runs a member on a plain [`std::net::UdpSocket`], without a runtime. Send
+//! [`Input::Persisted`] only after the data is on disk, so that an epoch is never reused (R15).
 //!
 //! ```no_run
 #![doc = include_str!("../examples/embed.rs")]
@@ -71,11 +76,11 @@ mod types;
 pub use self::metrics::{METRICS, Metric, MetricValue, MetricsSample, prometheus_client};
 pub use self::{
     proto::{
-        AppCounters, Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER,
-        CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Contacts, Counters, Failure, History, Input, Node,
-        NodeConfig, NodeError, NodeEvent, Offence, Offenders, Output, Queue, Received, RequestError,
-        RequestId, RequestToken, Requests, Save, Sent, Stream, StreamError, StreamEvent, StreamId, Target,
-        Transition, TransportCounters, Verdict, WaitFor, Wills,
+        AppCounters, Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR,
+        CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Contacts, Counters, Failure,
+        History, Input, Node, NodeConfig, NodeError, NodeEvent, Offence, Offenders, Output, Queue,
+        Received, RequestError, RequestId, RequestToken, Requests, Save, Sent, Stream, StreamError,
+        StreamEvent, StreamId, Target, Transition, TransportCounters, Verdict, WaitFor, Wills,
     },
     types::{
         addr::{dialable, host_of},

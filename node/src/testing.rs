@@ -31,13 +31,17 @@ macro_rules! networks_for {
             network_with(count, |_, builder| builder).await
         }
 
-        /// Like [`network`], but calls `with` to configure each member, passing the member's zero-based index.
+        /// Like [`network`], but calls `with` to configure each member, passing the member's
+        /// zero-based index.
         ///
         /// # Errors
         /// Returns [`NetworkError`] if the network fails to start.
         pub async fn network_with(
             count: usize,
-            with: impl FnMut(usize, $crate::client::Builder<$runtime>) -> $crate::client::Builder<$runtime>,
+            with: impl FnMut(
+                usize,
+                $crate::client::Builder<$runtime>,
+            ) -> $crate::client::Builder<$runtime>,
         ) -> Result<Network, NetworkError> {
             $crate::testing::network($runtime, count, with).await
         }
@@ -80,7 +84,8 @@ pub enum NetworkError {
     JoinTimeout,
 }
 
-/// Starts a CA and `count` members, and waits until all members see each other. Calls `with` to configure each member, passing the member's index.
+/// Starts a CA and `count` members, and waits until all members see each other. Calls `with` to
+/// configure each member, passing the member's index.
 ///
 /// # Errors
 /// Returns [`NetworkError`] if the network fails to start.
@@ -91,12 +96,16 @@ pub async fn network<R: Runtime>(
 ) -> Result<Network, NetworkError> {
     let dir = tempfile::tempdir()?;
     let uses = u32::try_from(count.max(1)).unwrap_or(u32::MAX);
-    let spec =
-        NetworkSpec { members: uses.max(MEMBERS_MIN), preset: Preset::Local, ..NetworkSpec::default() };
+    let spec = NetworkSpec {
+        members: uses.max(MEMBERS_MIN),
+        preset: Preset::Local,
+        ..NetworkSpec::default()
+    };
     let ca = ca::builder(dir.path().join("ca")).network(spec).start().await?;
     let invite = ca.invite_many(uses, INVITE_LIFETIME).await.map_err(ServeError::from)?;
     let mut starts = (0..count).map(|n| {
-        let builder = Builder::new(runtime.clone()).data_dir(dir.path().join(n.to_string())).invite(&invite);
+        let builder =
+            Builder::new(runtime.clone()).data_dir(dir.path().join(n.to_string())).invite(&invite);
         with(n, builder.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))).start()
     });
     let mut members = Vec::new();
@@ -109,10 +118,14 @@ pub async fn network<R: Runtime>(
     Ok(Network { members, ca, _dir: dir })
 }
 
-async fn wait_for_convergence(runtime: &impl Runtime, members: &[Client]) -> Result<(), NetworkError> {
+async fn wait_for_convergence(
+    runtime: &impl Runtime,
+    members: &[Client],
+) -> Result<(), NetworkError> {
     let count = members.len();
-    let waits =
-        members.iter().map(|member| member.wait_for(move |view| view.joined() && view.live() == count));
+    let waits = members
+        .iter()
+        .map(|member| member.wait_for(move |view| view.joined() && view.live() == count));
     let all = pin!(try_join_all(waits));
     let timeout = pin!(runtime.sleep_until(runtime.now() + JOIN_TIMEOUT));
     match select(all, timeout).await {

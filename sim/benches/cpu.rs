@@ -1,6 +1,8 @@
-//! Measures the CPU cost of links and signatures on this machine. The results supply most of the cost table in `sim/src/world/cpu.rs`.
+//! Measures the CPU cost of links and signatures on this machine. The results supply most of the
+//! cost table in `sim/src/world/cpu.rs`.
 //!
-//! Run with `cargo bench -p ifrit-sim --bench cpu`. Two members communicate over QUIC and TLS in a single thread. Operating system overhead is not included.
+//! Run with `cargo bench -p ifrit-sim --bench cpu`. Two members communicate over QUIC and TLS in a
+//! single thread. Operating system overhead is not included.
 
 mod clock;
 
@@ -61,7 +63,8 @@ fn node(pki: &Pki, index: usize) -> Node {
     let Credentials { certificate, scalar, .. } = pki.enrol(index);
     let signer = P256Signer::from_scalar(&scalar).expect("valid scalar");
     let config = NodeConfig {
-        identity: Identity::new(pki.root().der(), &certificate, signer).expect("certificate matches the key"),
+        identity: Identity::new(pki.root().der(), &certificate, signer)
+            .expect("certificate matches the key"),
         addrs: vec![address(index)],
         tags: Vec::new(),
         seeds: if index == 0 { Vec::new() } else { vec![address(0).to_string()] },
@@ -106,7 +109,12 @@ impl Pair {
                 self.packets += 1;
                 self.step(
                     to,
-                    Input::Datagram { from: address(1 - to), local: None, ecn: None, bytes: &bytes },
+                    Input::Datagram {
+                        from: address(1 - to),
+                        local: None,
+                        ecn: None,
+                        bytes: &bytes,
+                    },
                 );
             }
         }

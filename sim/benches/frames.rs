@@ -1,6 +1,9 @@
-//! Measures the CPU time that each kind of frame costs a member: per frame, per work unit (R11) and per megabyte.
+//! Measures the CPU time that each kind of frame costs a member: per frame, per work unit (R11) and
+//! per megabyte.
 //!
-//! Run with `cargo bench -p ifrit-sim --bench frames [-- MEMBERS]`. [`ifrit_core::limits::WORK_PER_SECOND`] assumes that a unit takes about 20 ns. Results for 1000 members on a shared core, with a clock resolution of 4 ms per 2000 frames:
+//! Run with `cargo bench -p ifrit-sim --bench frames [-- MEMBERS]`.
+//! [`ifrit_core::limits::WORK_PER_SECOND`] assumes that a unit takes about 20 ns. Results for 1000
+//! members on a shared core, with a clock resolution of 4 ms per 2000 frames:
 //!
 //! | kind | bytes | µs each | ns per unit | CPU s per MB |
 //! |---|---|---|---|---|
@@ -31,7 +34,8 @@ use ifrit_core::{Event, Lane};
 use ifrit_sim::wire::{Bundle, records};
 use std::time::Duration;
 
-/// Number of full bursts that the peer sends. Chosen so that each run is long enough to measure on a clock with a resolution of a few milliseconds.
+/// Number of full bursts that the peer sends. Chosen so that each run is long enough to measure on
+/// a clock with a resolution of a few milliseconds.
 const BURSTS: usize = 10;
 /// Number of new members introduced to the victim.
 const NEWCOMERS: u32 = 1000;
@@ -69,13 +73,19 @@ fn linked(members: u32) -> (Victim, TestPeer) {
 
 fn main() {
     let members = std::env::args().filter_map(|arg| arg.parse().ok()).next().unwrap_or(1000);
-    println!("{:32} {:>6} {:>9} {:>11} {:>12}", "kind", "bytes", "us each", "ns per unit", "CPU s per MB");
+    println!(
+        "{:32} {:>6} {:>9} {:>11} {:>12}",
+        "kind", "bytes", "us each", "ns per unit", "CPU s per MB"
+    );
     let kinds = kinds(&Victim::with_members(members), members);
     for kind in &kinds {
         let (mut victim, attacker) = linked(members);
         let frames = &kind.frames;
-        let frame =
-            |n: usize| Event::Frame { from: attacker.id, lane: kind.lane, bytes: &frames[n % frames.len()] };
+        let frame = |n: usize| Event::Frame {
+            from: attacker.id,
+            lane: kind.lane,
+            bytes: &frames[n % frames.len()],
+        };
         let (us, work) = cost(&mut victim, &attacker, frame);
         let bytes = frames[0].len() + 4;
         let (unit, megabyte) = (us * 1000.0 / work, us / bytes as f64);
@@ -83,7 +93,8 @@ fn main() {
     }
     let (mut victim, attacker) = linked(members);
     let ping = [&[1u8][..], &[0; 25]].concat();
-    let (us, _) = cost(&mut victim, &attacker, |_| Event::Datagram { from: attacker.id, bytes: &ping });
+    let (us, _) =
+        cost(&mut victim, &attacker, |_| Event::Datagram { from: attacker.id, bytes: &ping });
     println!("{:32} {:6} {us:9.2}", "ping", ping.len());
     let (us, _) = cost(&mut victim, &attacker, |_| Event::LinkUp {
         member: attacker.id,

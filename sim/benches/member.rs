@@ -1,6 +1,8 @@
-//! Measures the cost of a real member: bytes per known member, and the CPU time of a join relative to its signature checks.
+//! Measures the cost of a real member: bytes per known member, and the CPU time of a join relative
+//! to its signature checks.
 //!
-//! Run with `cargo bench -p ifrit-sim --bench member [N] [memory] [rings=K]`. Passing `memory` skips the join, which is useful for large N.
+//! Run with `cargo bench -p ifrit-sim --bench member [N] [memory] [rings=K]`. Passing `memory`
+//! skips the join, which is useful for large N.
 
 mod clock;
 #[path = "../../core/benches/counting/mod.rs"]
@@ -29,7 +31,8 @@ const BYTES_BUDGET: usize = 1_200;
 const JOIN_BUDGET: f64 = 1.5;
 /// Number of members per page of records.
 const PAGE: usize = 25;
-/// Number of pages between clock readings. Interleaving the two measurements spreads background load evenly across them.
+/// Number of pages between clock readings. Interleaving the two measurements spreads background
+/// load evenly across them.
 const PAGES: usize = 20;
 
 fn memory(count: usize) {
@@ -110,11 +113,20 @@ impl Known {
     /// Returns the signature checks for the member's certificate and note.
     fn checks(&self, pki: &Pki) -> [Check; 2] {
         let root = pki.root();
-        let certificate = Certificate::parse(&self.credentials.certificate, root).expect("valid certificate");
+        let certificate =
+            Certificate::parse(&self.credentials.certificate, root).expect("valid certificate");
         let note = self.note.signed();
         [
-            Check { key: root.key, body: certificate.tbs().to_vec(), signature: certificate.signature() },
-            Check { key: certificate.key(), body: note.body().to_vec(), signature: note.signature() },
+            Check {
+                key: root.key,
+                body: certificate.tbs().to_vec(),
+                signature: certificate.signature(),
+            },
+            Check {
+                key: certificate.key(),
+                body: note.body().to_vec(),
+                signature: note.signature(),
+            },
         ]
     }
 }

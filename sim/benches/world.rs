@@ -15,14 +15,20 @@ fn megabytes(key: &str) -> u64 {
 /// Returns the CPU time of this process in seconds.
 fn cpu() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-    let ticks = |at: usize| fields.get(at).and_then(|ticks| ticks.parse::<f64>().ok()).unwrap_or(0.0);
+    let fields: Vec<&str> =
+        stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
+    let ticks =
+        |at: usize| fields.get(at).and_then(|ticks| ticks.parse::<f64>().ok()).unwrap_or(0.0);
     (ticks(11) + ticks(12)) / 100.0
 }
 
 /// Runs one phase and prints a line with its cost.
 #[expect(clippy::disallowed_methods, reason = "the benchmark measures wall-clock time")]
-fn measured<T>(label: &str, world: impl FnOnce() -> T, stats: impl FnOnce(&T) -> (Duration, u64)) -> T {
+fn measured<T>(
+    label: &str,
+    world: impl FnOnce() -> T,
+    stats: impl FnOnce(&T) -> (Duration, u64),
+) -> T {
     let (start, busy) = (Instant::now(), cpu());
     let result = world();
     let (span, events) = stats(&result);
@@ -54,7 +60,11 @@ fn main() {
             || world.run_for(Duration::from_secs(seconds)),
             |()| (Duration::from_secs(seconds), 0),
         );
-        println!("         {} events, digest {:016x}", world.events_handled() - handled, world.digest());
+        println!(
+            "         {} events, digest {:016x}",
+            world.events_handled() - handled,
+            world.digest()
+        );
         assert_eq!(world.now().since(at), Duration::from_secs(seconds));
     };
     let sent = |world: &World| (0..world.len()).map(|node| world.sent(node)).sum::<u64>();
@@ -68,8 +78,11 @@ fn main() {
     }
     let begun = world.now();
     run_phase(&mut world, "crash", number(2, 30));
-    let correct =
-        world.running().iter().filter(|node| world.member(**node).view().live() == members - crashed).count();
+    let correct = world
+        .running()
+        .iter()
+        .filter(|node| world.member(**node).view().live() == members - crashed)
+        .count();
     let last = world.observations_since(begun).last().map(|seen| seen.at.since(begun));
     println!(
         "         {correct} of {} views are correct, last notification after {last:?}",

@@ -1,5 +1,5 @@
-//! Prints a digest of all packets for several application workloads. `sim/digests` runs this to show that a
-//! refactoring of `ifrit-node` or its driver does not change behaviour.
+//! Prints a digest of all packets for several application workloads. `sim/digests` runs this to
+//! show that a refactoring of `ifrit-node` or its driver does not change behaviour.
 
 use ifrit_node::{
     client::{Builder, Bytes, Client, Failure, StartError},
@@ -69,7 +69,11 @@ fn requests(net: &mut Network, members: &[Client]) {
         }
         assert!(me.request(peer, "fail").await.is_err());
         assert!(me.request_with(peer, "late", Duration::from_millis(10)).await.is_err());
-        assert!(tokio::time::timeout(Duration::from_millis(10), me.request(peer, "dropped")).await.is_err());
+        assert!(
+            tokio::time::timeout(Duration::from_millis(10), me.request(peer, "dropped"))
+                .await
+                .is_err()
+        );
         me.request(me.id(), "local").await.expect("the local handler responds");
         me.request_addr(members[2].local_addr(), "by address")
             .await

@@ -1,6 +1,9 @@
-//! Measures broadcasts of three sizes to 100 members: the time to reach all members, and the traffic relative to the payload size. UDP, IP and QUIC headers are included; idle traffic is not.
+//! Measures broadcasts of three sizes to 100 members: the time to reach all members, and the
+//! traffic relative to the payload size. UDP, IP and QUIC headers are included; idle traffic is
+//! not.
 //!
-//! Latency is fixed. With the default per-packet latency, QUIC would treat reordered packets as lost and retransmit them.
+//! Latency is fixed. With the default per-packet latency, QUIC would treat reordered packets as
+//! lost and retransmit them.
 //!
 //! `cargo run --release -p ifrit-sim --example broadcast_cost`
 
@@ -12,7 +15,8 @@ use std::time::Duration;
 const MEMBERS: usize = 100;
 /// Number of broadcasts of each size.
 const COUNT: u32 = 5;
-/// Time allowed per broadcast. Exceeds one ping round, because broadcast tips are piggybacked on pings.
+/// Time allowed per broadcast. Exceeds one ping round, because broadcast tips are piggybacked on
+/// pings.
 const SPAN: Duration = Duration::from_secs(12);
 const SIZES: [usize; 3] = [200, 1024, 64 * 1024];
 
@@ -22,7 +26,8 @@ fn sent(world: &World) -> u64 {
 
 /// Returns the number of members that have received a broadcast since the last call.
 fn receivers(world: &mut World) -> usize {
-    let is_broadcast = |event: &NodeEvent| matches!(event, NodeEvent::Broadcast(Broadcast::Message { .. }));
+    let is_broadcast =
+        |event: &NodeEvent| matches!(event, NodeEvent::Broadcast(Broadcast::Message { .. }));
     (0..MEMBERS).filter(|member| world.take_node_events(*member).iter().any(is_broadcast)).count()
 }
 
@@ -61,10 +66,16 @@ fn main() {
             latencies.push(broadcast(&mut world, n as usize * 3, &vec![7; size]));
             world.run_for(SPAN - latencies[n as usize]);
         }
-        let cost = (sent(&world) - before).saturating_sub(idle) / u64::from(COUNT) / (MEMBERS as u64 - 1);
+        let cost =
+            (sent(&world) - before).saturating_sub(idle) / u64::from(COUNT) / (MEMBERS as u64 - 1);
         latencies.sort();
-        let (median, slowest) =
-            (latencies[latencies.len() / 2].as_millis(), latencies[latencies.len() - 1].as_millis());
-        println!("{size:>8} {median:>14} {slowest:>14} {cost:>12} {:>8.2}", cost as f64 / size as f64);
+        let (median, slowest) = (
+            latencies[latencies.len() / 2].as_millis(),
+            latencies[latencies.len() - 1].as_millis(),
+        );
+        println!(
+            "{size:>8} {median:>14} {slowest:>14} {cost:>12} {:>8.2}",
+            cost as f64 / size as f64
+        );
     }
 }

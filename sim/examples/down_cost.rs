@@ -19,7 +19,8 @@ fn traffic(world: &mut World) -> i64 {
     ((sum(world) - before) / live.len() as u64 / SPAN.as_secs()) as i64
 }
 
-/// Crashes `down` members and compares the survivors' traffic with that of a healthy cluster of the same size.
+/// Crashes `down` members and compares the survivors' traffic with that of a healthy cluster of the
+/// same size.
 fn down(setup: Setup, down: usize) {
     let (members, stack) = (setup.members, setup.stack);
     let mut world = World::converged(setup.clone());
@@ -30,7 +31,10 @@ fn down(setup: Setup, down: usize) {
     world.run_for(WARM_UP);
     control.run_for(SECOND * 10);
     let (with, without) = (traffic(&mut world), traffic(&mut control));
-    println!("{down:>4} of {members:<4} down, {stack:?}: {with} B/s per live member, {:+}", with - without);
+    println!(
+        "{down:>4} of {members:<4} down, {stack:?}: {with} B/s per live member, {:+}",
+        with - without
+    );
 }
 
 /// Isolates every member for 15 s and measures the time until all are live again.

@@ -4,7 +4,9 @@
 //! cargo run -p ifrit-sim --example shards
 //! ```
 //!
-//! Each counter is stored on the member that owns its key. When members join, counters are handed over to their new owners. The bug is that a handed-over counter overwrites any increments that the new owner has already applied.
+//! Each counter is stored on the member that owns its key. When members join, counters are handed
+//! over to their new owners. The bug is that a handed-over counter overwrites any increments that
+//! the new owner has already applied.
 
 use ifrit_node::{
     client::{Builder, Bytes, Client, Context, Failure, Stopped},
@@ -51,7 +53,8 @@ impl Counters {
         while watch.next().await.is_some() {
             let keys: Vec<String> = self.lock().keys().cloned().collect();
             for key in keys {
-                let counter = if client.owns(&key).await? { None } else { self.lock().remove(&key) };
+                let counter =
+                    if client.owns(&key).await? { None } else { self.lock().remove(&key) };
                 if let Some(number) = counter {
                     request(&client, if has_bug { "set" } else { "add" }, &key, number).await;
                 }
@@ -80,14 +83,17 @@ async fn serve<R: Runtime>(
 ) -> Result<Client, Box<dyn Error + Send + Sync>> {
     let counters = Counters::default();
     let handler = counters.clone();
-    let client =
-        builder.on_request(move |context, body| handler.clone().handle(context, body)).start().await?;
+    let client = builder
+        .on_request(move |context, body| handler.clone().handle(context, body))
+        .start()
+        .await?;
     client.joined().await?;
     tokio::spawn(counters.hand_over(client.clone(), has_bug));
     Ok(client)
 }
 
-/// Increments counters from three members while more members join. Returns the number of lost increments.
+/// Increments counters from three members while more members join. Returns the number of lost
+/// increments.
 fn lost_increments(seed: u64, has_bug: bool) -> u64 {
     let mut net = Network::new(seed);
     net.set_loss(0.02);
@@ -98,8 +104,9 @@ fn lost_increments(seed: u64, has_bug: bool) -> u64 {
         }
     };
     let jobs = members.iter().flat_map(|client| KEYS.map(|key| (client.clone(), key)));
-    let tasks =
-        net.run(async { jobs.map(|(client, key)| tokio::spawn(count(client, key))).collect::<Vec<_>>() });
+    let tasks = net.run(async {
+        jobs.map(|(client, key)| tokio::spawn(count(client, key))).collect::<Vec<_>>()
+    });
     for _ in 0..3 {
         net.start(1, move |builder| serve(builder, has_bug));
     }

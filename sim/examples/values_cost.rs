@@ -1,4 +1,5 @@
-//! Measures published values: the time for a change to reach all members, the traffic per member, and the memory per set. UDP, IP and QUIC headers are included; idle traffic is not.
+//! Measures published values: the time for a change to reach all members, the traffic per member,
+//! and the memory per set. UDP, IP and QUIC headers are included; idle traffic is not.
 //!
 //! `cargo run --release -p ifrit-sim --example values_cost -- 1000`
 
@@ -34,9 +35,11 @@ fn resident() -> Option<u64> {
 }
 
 fn main() {
-    let members =
-        std::env::args().nth(1).map_or(100, |count| count.parse().expect("member count must be a number"));
-    // Measure memory first, before the allocator has freed pages from an earlier simulation to reuse.
+    let members = std::env::args()
+        .nth(1)
+        .map_or(100, |count| count.parse().expect("member count must be a number"));
+    // Measure memory first, before the allocator has freed pages from an earlier simulation to
+    // reuse.
     memory();
     let mut world = World::converged(Setup::new(members, 1));
     world.run_for(Duration::from_secs(10));
@@ -58,7 +61,8 @@ fn memory() {
         world.publish(member, "a", Some(&[7; 1024]));
     }
     let has_converged = |world: &World| (0..100).all(|member| world.all_have_values_of(member));
-    let took = world.run_until_condition(Duration::from_secs(60), has_converged).expect("values converge");
+    let took =
+        world.run_until_condition(Duration::from_secs(60), has_converged).expect("values converge");
     println!("100 members publish 1 KiB concurrently: converged after {took:?}");
     if let (Some(before), Some(after)) = (before, resident()) {
         println!("memory per 1 KiB set: {} bytes", after.saturating_sub(before) / (100 * 100));

@@ -1,4 +1,6 @@
-//! A simulator that runs Ifrit's real core in virtual time, with Byzantine members, packet loss, crashes and partitions. A run depends only on its scenario and seed, so every failure is reproducible.
+//! A simulator that runs Ifrit's real core in virtual time, with Byzantine members, packet loss,
+//! crashes and partitions. A run depends only on its scenario and seed, so every failure is
+//! reproducible.
 //!
 //! ```text
 //!   scenario file ──► run ──► Outcome (one JSON line), Trace ──► report, replay
@@ -9,7 +11,8 @@
 //!                      └── interceptor of a Byzantine member ◄─┘
 //! ```
 //!
-//! [`run`] executes a [`Scenario`] and returns its [`Outcome`]. A [`World`] can also be driven directly.
+//! [`run`] executes a [`Scenario`] and returns its [`Outcome`]. A [`World`] can also be driven
+//! directly.
 //!
 //! | module | contents |
 //! |---|---|
@@ -23,7 +26,8 @@
 //! | [`wire`] | frame encoding, for attackers and tests |
 //!
 //! # Write a scenario
-//! A scenario is a TOML file. [`scenario`] documents all keys, and `sim/scenarios/` contains examples. Here is a minimal scenario:
+//! A scenario is a TOML file. [`scenario`] documents all keys, and `sim/scenarios/` contains
+//! examples. Here is a minimal scenario:
 //!
 //! ```
 //! # use ifrit_sim::Scenario;
@@ -46,13 +50,21 @@
 //! # Ok::<(), ifrit_sim::scenario::Error>(())
 //! ```
 //!
-//! A run fails if an expectation is not met or an invariant is violated. `ifrit-sim shrink FILE --seed N` then writes a minimised scenario that fails in the same way. Add it to `tests/regressions/`.
+//! A run fails if an expectation is not met or an invariant is violated. `ifrit-sim shrink FILE
+//! --seed N` then writes a minimised scenario that fails in the same way. Add it to
+//! `tests/regressions/`.
 //!
 //! # Add a strategy
-//! Create a file in `sim/src/adversary/strategies/` that defines a `STRATEGY`, and add it to [`STRATEGIES`](adversary::STRATEGIES). A strategy creates an [`Interceptor`](world::Interceptor), which can inspect and modify the messages that its member sends and receives, and can inject messages signed with the member's key. Begin the file with the attacker's goal and the rule that defeats the attack. Test that the strategy actually attacks, because an inert strategy proves nothing.
+//! Create a file in `sim/src/adversary/strategies/` that defines a `STRATEGY`, and add it to
+//! [`STRATEGIES`](adversary::STRATEGIES). A strategy creates an
+//! [`Interceptor`](world::Interceptor), which can inspect and modify the messages that its member
+//! sends and receives, and can inject messages signed with the member's key. Begin the file with
+//! the attacker's goal and the rule that defeats the attack. Test that the strategy actually
+//! attacks, because an inert strategy proves nothing.
 //!
 //! # Search for attacks
-//! `ifrit-sim search` explores the messages that a few Byzantine members can send until a correct member is removed. Run it after every change to a rule about notes, accusations or their ages:
+//! `ifrit-sim search` explores the messages that a few Byzantine members can send until a correct
+//! member is removed. Run it after every change to a rule about notes, accusations or their ages:
 //!
 //! ```text
 //! cargo run --release --bin ifrit-sim -- search --for 1h --seed 7        # stops at the first counterexample
@@ -64,7 +76,8 @@
 //! Any new record type must be added to [`search`].
 //!
 //! # Use several machines
-//! `--shard I/N` runs one of N shards of a sweep. `--results` reads the shards' output, executes any missing runs, and prints the combined summary. With ssh:
+//! `--shard I/N` runs one of N shards of a sweep. `--results` reads the shards' output, executes
+//! any missing runs, and prints the combined summary. With ssh:
 //!
 //! ```text
 //! for i in 0 1 2 3; do
@@ -73,7 +86,8 @@
 //! ifrit-sim sweep --generated --seeds 10000 --results ?.jsonl
 //! ```
 //!
-//! The same sweep can run as a Kubernetes job, using an image that contains `ifrit-sim`. A shard exits with status 1 if a check fails, and the job must not retry it in that case.
+//! The same sweep can run as a Kubernetes job, using an image that contains `ifrit-sim`. A shard
+//! exits with status 1 if a check fails, and the job must not retry it in that case.
 //!
 //! ```yaml
 //! apiVersion: batch/v1
@@ -101,10 +115,15 @@
 //! ```
 //!
 //! # Add an invariant
-//! Create a file in `sim/src/invariant/` with a type that implements [`Invariant`](invariant::Invariant), and add it to [`all`](invariant::all). The invariant receives a [`Snapshot`](world::Snapshot) on every notification, every virtual second, and at the end of the run. Check incrementally, because runs have up to 10⁴ members. To show that the invariant can fail, plant a bug that it catches (`core/src/planted.rs`).
+//! Create a file in `sim/src/invariant/` with a type that implements
+//! [`Invariant`](invariant::Invariant), and add it to [`all`](invariant::all). The invariant
+//! receives a [`Snapshot`](world::Snapshot) on every notification, every virtual second, and at the
+//! end of the run. Check incrementally, because runs have up to 10⁴ members. To show that the
+//! invariant can fail, plant a bug that it catches (`core/src/planted.rs`).
 //!
 //! # Test your service
-//! [`app`] runs your service in virtual time. Handlers, requests, streams and events work as they do with `ifrit-tokio`. `examples/shards.rs` uses it to find a bug in a sharded service.
+//! [`app`] runs your service in virtual time. Handlers, requests, streams and events work as they
+//! do with `ifrit-tokio`. `examples/shards.rs` uses it to find a bug in a sharded service.
 //!
 //! # Test the protocol
 //! Use a [`World`] directly:
@@ -136,10 +155,12 @@ pub mod wire;
 pub mod world;
 
 pub use self::{
-    report::{excused_removals, is_member_trace, member_page, report_page, report_summary, run_command},
+    report::{
+        excused_removals, is_member_trace, member_page, report_page, report_summary, run_command,
+    },
     run::{
-        Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener, Options, Outcome, Rates, Traffic,
-        Transitions, Verdict, ViewSizes, Violation, run,
+        Detection, Expectation, Expected, FalseRemovals, HeldOut, Listener, Options, Outcome,
+        Rates, Traffic, Transitions, Verdict, ViewSizes, Violation, run,
     },
     scenario::Scenario,
     testing::{Transcript, letter},

@@ -76,14 +76,23 @@ mod tests {
     #[test]
     fn numbers_are_formatted_compactly() {
         assert_eq!([0, 999, 1000, 1_234_567].map(count), ["0", "999", "1,000", "1,234,567"]);
-        assert_eq!([0.0, 0.24, 8.0, 12.34, 120.0].map(seconds), ["0 s", "0.2 s", "8.0 s", "12.3 s", "120 s"]);
+        assert_eq!(
+            [0.0, 0.24, 8.0, 12.34, 120.0].map(seconds),
+            ["0 s", "0.2 s", "8.0 s", "12.3 s", "120 s"]
+        );
         assert_eq!([time_range(60.0, 180.0), time_range(60.0, 60.0)], ["60–180 s", "60 s"]);
         assert_eq!(
             [0.0, 812.0, 1240.0, 45_600.0, 3.1e6].map(bytes),
             ["0 B", "812 B", "1.24 kB", "45.6 kB", "3.10 MB"]
         );
-        assert_eq!([member_list(&[3], 1), member_list(&[3, 7], 2)], ["member 3", "members 3 and 7"]);
-        assert_eq!(member_list(&(0..64).collect::<Vec<_>>(), 500), "members 0, 1, 2, 3, 4, 5 and 494 more");
+        assert_eq!(
+            [member_list(&[3], 1), member_list(&[3, 7], 2)],
+            ["member 3", "members 3 and 7"]
+        );
+        assert_eq!(
+            member_list(&(0..64).collect::<Vec<_>>(), 500),
+            "members 0, 1, 2, 3, 4, 5 and 494 more"
+        );
         assert_eq!(member_list(&[], 1), "1 member");
     }
 }

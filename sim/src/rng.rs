@@ -1,4 +1,5 @@
-//! Counter-based randomness. Each random decision is a hash of its inputs, so removing one element from a run leaves all other decisions unchanged.
+//! Counter-based randomness. Each random decision is a hash of its inputs, so removing one element
+//! from a run leaves all other decisions unchanged.
 
 /// The kind of a random decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +37,8 @@ pub struct CounterRng {
     seed: u64,
 }
 
-/// Applies one round of the SplitMix64 finaliser, in which every input bit affects every output bit.
+/// Applies one round of the SplitMix64 finaliser, in which every input bit affects every output
+/// bit.
 pub(crate) fn mix(mut z: u64) -> u64 {
     z = z.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -58,7 +60,14 @@ impl CounterRng {
     }
 
     /// Returns `true` with probability `ppm` / 10⁶.
-    pub fn chance(&self, ppm: u32, class: Decision, source: usize, destination: usize, n: u64) -> bool {
+    pub fn chance(
+        &self,
+        ppm: u32,
+        class: Decision,
+        source: usize,
+        destination: usize,
+        n: u64,
+    ) -> bool {
         ppm > 0 && below(self.bits(class, source, destination, n), 1_000_000) < u64::from(ppm)
     }
 
@@ -77,9 +86,11 @@ pub(crate) fn below(bits: u64, bound: u64) -> u64 {
     ((u128::from(bits) * u128::from(bound)) >> 64) as u64
 }
 
-/// Maps 64 random bits to −ln(u) for a uniform u, in units of 2⁻³². Uses only integer arithmetic, so the result is the same on every machine.
+/// Maps 64 random bits to −ln(u) for a uniform u, in units of 2⁻³². Uses only integer arithmetic,
+/// so the result is the same on every machine.
 ///
-/// The logarithm is interpolated linearly between powers of two, so the result is too high by at most 0.06, and by 0.04 on average.
+/// The logarithm is interpolated linearly between powers of two, so the result is too high by at
+/// most 0.06, and by 0.04 on average.
 pub(crate) fn exponential(bits: u64) -> u64 {
     const LN2: u128 = 2_977_044_472; // ln 2 · 2³²
     let bits = bits | 1;
@@ -132,8 +143,9 @@ mod tests {
 
     #[test]
     fn decision_is_deterministic_and_depends_on_every_input() {
-        let bits =
-            |seed, class, source, destination, n| CounterRng::new(seed).bits(class, source, destination, n);
+        let bits = |seed, class, source, destination, n| {
+            CounterRng::new(seed).bits(class, source, destination, n)
+        };
         let one = bits(1, Decision::Loss, 2, 3, 4);
         assert_eq!(one, bits(1, Decision::Loss, 2, 3, 4));
         assert_ne!(one, bits(2, Decision::Loss, 2, 3, 4));
@@ -145,8 +157,9 @@ mod tests {
     #[test]
     fn exponential_mean_is_close_to_one() {
         let rng = CounterRng::new(3);
-        let sum: u128 =
-            (0..100_000).map(|n| u128::from(exponential(rng.bits(Decision::Latency, 0, 0, n)))).sum();
+        let sum: u128 = (0..100_000)
+            .map(|n| u128::from(exponential(rng.bits(Decision::Latency, 0, 0, n))))
+            .sum();
         let mean = (sum / 100_000 * 1000) >> 32;
         assert!((1020..1060).contains(&mean), "{mean}");
     }

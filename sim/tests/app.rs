@@ -1,4 +1,5 @@
-//! Application code in virtual time: behaviour under network faults, and determinism for a given seed.
+//! Application code in virtual time: behaviour under network faults, and determinism for a given
+//! seed.
 
 use ifrit_node::{
     client::{Broadcast, Builder, Client, Event, StartError, State},
@@ -72,7 +73,8 @@ fn crash_aborts_tasks_and_restart_rejoins() {
     members.extend(net.start(1, move |builder| {
         let ticks = counter.clone();
         async move {
-            // Deliberately bypasses the member's runtime, as a service that calls tokio directly would.
+            // Deliberately bypasses the member's runtime, as a service that calls tokio directly
+            // would.
             tokio::spawn(async move {
                 loop {
                     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -142,7 +144,11 @@ fn paused_member_resumes_with_advanced_clock() {
     net.pause(3, Duration::from_secs(5));
     net.run_for(Duration::from_secs(4));
     let early = net.run(async {
-        tokio::time::timeout(Duration::from_millis(500), members[0].request(members[3].id(), "hello")).await
+        tokio::time::timeout(
+            Duration::from_millis(500),
+            members[0].request(members[3].id(), "hello"),
+        )
+        .await
     });
     assert!(!matches!(early, Ok(Ok(_))), "paused member should not respond");
     net.run_for(SETTLE_TIME);

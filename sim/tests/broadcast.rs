@@ -52,7 +52,8 @@ impl Net {
         self.world.converge_within(SECOND * 20);
     }
 
-    /// Returns the bodies that `member` received from author `of`, keyed by the author's run. Panics if a broadcast is out of order, duplicated, or missing without a notification.
+    /// Returns the bodies that `member` received from author `of`, keyed by the author's run.
+    /// Panics if a broadcast is out of order, duplicated, or missing without a notification.
     fn received(&self, member: usize, of: usize) -> BTreeMap<u64, Vec<Vec<u8>>> {
         let wanted = self.world.id(of);
         let mut next: BTreeMap<(MemberId, u64), u64> = BTreeMap::new();
@@ -114,7 +115,9 @@ fn broadcasts_from_both_sides_arrive_after_partition_heals() {
     let mut net = Net::converged(Setup::new(8, 5).rings(5));
     net.world.partition(&[vec![0, 1, 2, 3]], false);
     net.world
-        .run_until_condition(SECOND * 60, |world| world.agree(&[0, 1, 2, 3]) && world.agree(&[4, 5, 6, 7]))
+        .run_until_condition(SECOND * 60, |world| {
+            world.agree(&[0, 1, 2, 3]) && world.agree(&[4, 5, 6, 7])
+        })
         .expect("each side converges separately");
     for n in 0..100u64 {
         net.broadcast(0, &n.to_be_bytes());
@@ -137,13 +140,18 @@ fn author_resumes_and_receiver_catches_up_after_restart() {
     let first = net.received(2, 0).into_keys().next().expect("at least one run was received");
     net.restart(0);
     net.restart(3);
-    // Peers must serve the broadcasts from before the author's restart, even to members that have lost their state for that author.
+    // Peers must serve the broadcasts from before the author's restart, even to members that have
+    // lost their state for that author.
     net.until("catch-up", SECOND * 20, |net| {
         net.last(3, 1) == payloads(20) && net.last(0, 0) == payloads(20)
     });
     assert_eq!(net.received(3, 0).get(&first), Some(&payloads(20)));
     for n in 0..5u64 {
-        assert_eq!(net.broadcast(0, &n.to_be_bytes()), n, "a new run should start at sequence number 0");
+        assert_eq!(
+            net.broadcast(0, &n.to_be_bytes()),
+            n,
+            "a new run should start at sequence number 0"
+        );
     }
     net.until("delivery of the new run", SECOND * 20, |net| net.all_have(0, 5));
     let runs: Vec<_> = net.received(2, 0).into_keys().collect();

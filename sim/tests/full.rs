@@ -1,4 +1,5 @@
-//! Full nodes (QUIC and TLS over virtual UDP), and a comparison of their traffic with the link model.
+//! Full nodes (QUIC and TLS over virtual UDP), and a comparison of their traffic with the link
+//! model.
 
 use ifrit_core::view::State;
 use ifrit_sim::{Setup, World};
@@ -31,7 +32,9 @@ fn full_nodes_handle_crash_restart_and_leave() {
     world.restart(3);
     world.converge_within(SECOND * 20);
     world.leave(5);
-    world.run_until_condition(SECOND * 5, |world| world.all_see(5, State::Left)).expect("leave is detected");
+    world
+        .run_until_condition(SECOND * 5, |world| world.all_see(5, State::Left))
+        .expect("leave is detected");
 }
 
 #[test]
@@ -42,7 +45,9 @@ fn full_nodes_tolerate_loss_and_partition() {
     assert_eq!(world.removals(since), [], "20 % loss should not remove any member");
     world.partition(&[vec![0, 1, 2]], false);
     world
-        .run_until_condition(SECOND * 60, |world| world.agree(&[0, 1, 2]) && world.agree(&[3, 4, 5]))
+        .run_until_condition(SECOND * 60, |world| {
+            world.agree(&[0, 1, 2]) && world.agree(&[3, 4, 5])
+        })
         .expect("each side converges separately");
     world.heal();
     world.converge_within(SECOND * 60);
@@ -55,7 +60,8 @@ fn digest() -> u64 {
     world.digest()
 }
 
-/// The digest covers every UDP packet, including TLS keys and signatures. The child process re-runs this test.
+/// The digest covers every UDP packet, including TLS keys and signatures. The child process re-runs
+/// this test.
 #[test]
 fn full_nodes_are_deterministic_across_processes() {
     let mine = digest();
@@ -66,9 +72,12 @@ fn full_nodes_are_deterministic_across_processes() {
     assert_eq!(digest(), mine, "digest differs within one process");
     let name = "full::full_nodes_are_deterministic_across_processes";
     let exe = std::env::current_exe().expect("path of the test binary is available");
-    let other =
-        Command::new(exe).args([name, "--exact", "--nocapture"]).env("IFRIT_SIM_DIGEST", "1").output();
-    let printed = String::from_utf8(other.expect("child process starts").stdout).expect("output is UTF-8");
+    let other = Command::new(exe)
+        .args([name, "--exact", "--nocapture"])
+        .env("IFRIT_SIM_DIGEST", "1")
+        .output();
+    let printed =
+        String::from_utf8(other.expect("child process starts").stdout).expect("output is UTF-8");
     assert!(printed.contains(&format!("digest={mine:016x}")), "{printed}");
 }
 
@@ -79,8 +88,12 @@ fn link_model_traffic_matches_full_nodes() {
         let (mut model, mut full) = (converged(setup()), converged(setup().quic()));
         let (modelled, real) = (idle(&mut model, SECOND * 60), idle(&mut full, SECOND * 60));
         println!("loss {loss_ppm} ppm: model {modelled} B/s, full nodes {real} B/s");
-        let within =
-            |share: u64| modelled * 100 > real * (100 - share) && modelled * 100 < real * (100 + share);
-        assert!(within(if loss_ppm == 0 { 10 } else { 40 }), "model {modelled}, full nodes {real} B/s");
+        let within = |share: u64| {
+            modelled * 100 > real * (100 - share) && modelled * 100 < real * (100 + share)
+        };
+        assert!(
+            within(if loss_ppm == 0 { 10 } else { 40 }),
+            "model {modelled}, full nodes {real} B/s"
+        );
     }
 }

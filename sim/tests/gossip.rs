@@ -1,4 +1,5 @@
-//! The gossip guarantees of `ifrit_node`, tested in virtual time under loss, a partition and a restart.
+//! The gossip guarantees of `ifrit_node`, tested in virtual time under loss, a partition and a
+//! restart.
 
 use ifrit_core::view::State;
 use ifrit_node::NodeEvent;
@@ -48,7 +49,8 @@ impl Net {
             NodeEvent::Gossip { token, from, content } => {
                 assert_eq!(from, self.world.id(0));
                 *self.received.entry((member, number(&content))).or_default() += 1;
-                self.world.with_node(member, |node, now| node.requests(now).respond(token, Ok(content)));
+                self.world
+                    .with_node(member, |node, now| node.requests(now).respond(token, Ok(content)));
             }
             NodeEvent::GossipReply { from, body } => {
                 assert_eq!(member, 0);
@@ -58,7 +60,8 @@ impl Net {
         }
     }
 
-    /// Returns member 0's neighbours, each with the number of adjacent ring positions that it occupies.
+    /// Returns member 0's neighbours, each with the number of adjacent ring positions that it
+    /// occupies.
     fn sides(&self) -> BTreeMap<usize, u32> {
         let (view, mut sides) = (self.world.member(0).view(), BTreeMap::new());
         let all = (0..view.params().rings).flat_map(|ring| view.ring_neighbours(ring));
@@ -95,7 +98,8 @@ fn number(content: &[u8]) -> u32 {
     u32::from_be_bytes(content.try_into().expect("content is 4 bytes long"))
 }
 
-/// Each turn covers the two neighbours on one ring. After k turns, every ring neighbour has received the content once per ring.
+/// Each turn covers the two neighbours on one ring. After k turns, every ring neighbour has
+/// received the content once per ring.
 #[test]
 fn gossip_reaches_ring_neighbours_once_per_turn() {
     let rings = 5;
@@ -116,7 +120,8 @@ fn gossip_reaches_ring_neighbours_once_per_turn() {
     let sum = |counts: &BTreeMap<usize, u32>| counts.values().sum::<u32>();
     assert!(got.keys().eq(neighbours.keys()), "received by {got:?}, neighbours are {neighbours:?}");
     assert!(
-        neighbours.iter().all(|(member, times)| got[member] >= *times) && sum(&got) <= sum(&neighbours) + 2
+        neighbours.iter().all(|(member, times)| got[member] >= *times)
+            && sum(&got) <= sum(&neighbours) + 2
     );
     assert_eq!(net.received, net.replies, "with no loss, every delivery should get a reply");
     let cleared = net.received.clone();
@@ -126,7 +131,8 @@ fn gossip_reaches_ring_neighbours_once_per_turn() {
     assert_eq!(net.received, cleared, "cleared gossip should not be sent");
 }
 
-/// Gossip is not retransmitted, so loss and partitions cause missed turns. Later turns always deliver the current content.
+/// Gossip is not retransmitted, so loss and partitions cause missed turns. Later turns always
+/// deliver the current content.
 #[test]
 fn gossip_continues_under_loss_partition_and_restart() {
     let mut net = Net::converged(Setup { loss_ppm: 200_000, ..Setup::new(6, 22).rings(5) });

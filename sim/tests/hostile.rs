@@ -9,10 +9,12 @@ use ifrit_sim::{
 use std::{any::Any, time::Duration};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Upper bound on the turns needed to drain any backlog at 64 signature checks per turn, given at most 1,024 records per link.
+/// Upper bound on the turns needed to drain any backlog at 64 signature checks per turn, given at
+/// most 1,024 records per link.
 const TURNS_MAX: u32 = 40;
 
-/// Wraps a member and asserts that it does not spin: when woken at its deadline, it must act or request a later wake-up.
+/// Wraps a member and asserts that it does not spin: when woken at its deadline, it must act or
+/// request a later wake-up.
 #[derive(Debug)]
 struct SpinDetector {
     member: Protocol,
@@ -25,7 +27,8 @@ struct SpinDetector {
 
 fn spawn_spin_detector(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
     let now = init.now.mono;
-    let member = Protocol::new(init.config, init.identity, init.stored, init.seed, init.now).unwrap();
+    let member =
+        Protocol::new(init.config, init.identity, init.stored, init.seed, init.now).unwrap();
     Some(Box::new(SpinDetector { member, now, until: None, woken: false, acted: false, idle: 0 }))
 }
 
@@ -41,7 +44,8 @@ impl StateMachine for SpinDetector {
         let action = self.member.poll_action();
         match &action {
             Action::Wait { until, reason: why } => {
-                let again = self.woken && !self.acted && until.is_some_and(|until| until <= self.now);
+                let again =
+                    self.woken && !self.acted && until.is_some_and(|until| until <= self.now);
                 self.idle = if again { self.idle + 1 } else { 0 };
                 assert!(self.idle < TURNS_MAX, "member is spinning: {why:?}");
                 self.until = *until;
@@ -73,7 +77,8 @@ fn lone_member_does_not_spin() {
     world.leave(0);
 }
 
-/// R6: a sole survivor accuses on all 51 rings at once, which exceeds the signing budget of one event. The remaining accusations stay pending only until three are valid.
+/// R6: a sole survivor accuses on all 51 rings at once, which exceeds the signing budget of one
+/// event. The remaining accusations stay pending only until three are valid.
 #[test]
 fn r6_exceeding_signing_budget_does_not_cause_spinning() {
     let mut world = World::converged(spin_checked(3, 2, 51));
@@ -111,7 +116,9 @@ fn members_do_not_spin_under_churn() {
     world.converge_within(SECOND * 60);
 }
 
-/// R16: a remembered contact without an address cannot respond, so joining does not wait for it. R5: a missing link counts as a failed ping, so that member is still declared down when it crashes.
+/// R16: a remembered contact without an address cannot respond, so joining does not wait for it.
+/// R5: a missing link counts as a failed ping, so that member is still declared down when it
+/// crashes.
 #[test]
 fn r16_contact_without_address_does_not_block_joining() {
     let mut world = World::converged(spin_checked(4, 5, 3));

@@ -1,4 +1,5 @@
-//! Tests of the simulator and of the simulated protocol. They form a single binary, so that they are linked once and run in parallel.
+//! Tests of the simulator and of the simulated protocol. They form a single binary, so that they
+//! are linked once and run in parallel.
 
 mod app;
 mod broadcast;

@@ -1,4 +1,5 @@
-//! Measures a real member's memory use per known member. This is a separate binary because the counting allocator is process-global.
+//! Measures a real member's memory use per known member. This is a separate binary because the
+//! counting allocator is process-global.
 
 #[path = "../../core/benches/counting/mod.rs"]
 mod counting;

@@ -1,4 +1,5 @@
-//! The request and message stream guarantees of `ifrit_node`, tested under loss, a partition and a restart.
+//! The request and message stream guarantees of `ifrit_node`, tested under loss, a partition and a
+//! restart.
 
 use ifrit_node::{NodeEvent, RequestError, RequestId, StreamError, StreamId};
 use ifrit_node::{Received, StreamEvent};
@@ -27,7 +28,9 @@ impl EchoRequests {
     fn send(&mut self, world: &mut World, body: &[u8]) {
         let to = world.id(3);
         let id = world
-            .with_node(0, |node, now| node.requests(now).send(to, body.to_vec().into(), SECOND * 30))
+            .with_node(0, |node, now| {
+                node.requests(now).send(to, body.to_vec().into(), SECOND * 30)
+            })
             .expect("member is running");
         self.sent.insert(id, body.to_vec());
     }
@@ -99,7 +102,8 @@ fn requests_are_unordered() {
         requests.step(&mut world);
     }
     assert!(
-        requests.handled == [small.to_vec(), large] && requests.results.iter().all(|(_, end)| end.is_ok())
+        requests.handled == [small.to_vec(), large]
+            && requests.results.iter().all(|(_, end)| end.is_ok())
     );
 }
 
@@ -132,7 +136,9 @@ impl StreamPair {
         for end in 0..2 {
             for event in world.take_node_events(self.ends[end].0) {
                 match event {
-                    NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => self.ends[end].1 = Some(id),
+                    NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => {
+                        self.ends[end].1 = Some(id)
+                    }
                     NodeEvent::Stream(StreamEvent::Connected { result: Err(why), .. }) => {
                         self.errors[end] = Some(why)
                     }
@@ -148,7 +154,9 @@ impl StreamPair {
         let [(from, out), (to, into)] = self.ends;
         for message in self.bytes[self.written..].chunks(30_000) {
             let send = |id| {
-                world.with_node(from, |node, now| node.stream(now, id).send(message.to_vec().into()).ok())?
+                world.with_node(from, |node, now| {
+                    node.stream(now, id).send(message.to_vec().into()).ok()
+                })?
             };
             if out.and_then(send).is_none() {
                 break;
@@ -179,7 +187,8 @@ impl StreamPair {
     }
 }
 
-/// Both ends see the stream fail when a partition outlasts the link or when one end restarts. A new stream works afterwards.
+/// Both ends see the stream fail when a partition outlasts the link or when one end restarts. A new
+/// stream works afterwards.
 #[test]
 fn stream_delivers_in_order_exactly_once_until_lost() {
     let mut world = converged(Setup { loss_ppm: 100_000, ..Setup::new(6, 9).rings(5).quic() });

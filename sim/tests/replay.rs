@@ -23,7 +23,12 @@ type Run = (Vec<(usize, Vec<u8>)>, Arc<dyn Verifier>);
 
 /// Records a run in which members join, one crashes and restarts, and one leaves.
 fn eventful<const WAITING_MAX: usize>(members: usize, crypto: Crypto) -> Run {
-    let setup = Setup { crypto, spawn: recorded::<WAITING_MAX>, loss_ppm: 50_000, ..Setup::new(members, 7) };
+    let setup = Setup {
+        crypto,
+        spawn: recorded::<WAITING_MAX>,
+        loss_ppm: 50_000,
+        ..Setup::new(members, 7)
+    };
     let mut world = World::bootstrapped(setup.rings(5));
     world.run_for(SECOND * 10);
     world.crash(1);
@@ -82,8 +87,8 @@ fn every_trace_replays_to_completion() {
             "expected an extra trace for the restarted member"
         );
         for (index, trace) in traces {
-            let replayed =
-                replay(&trace, Arc::clone(&verifier)).unwrap_or_else(|error| panic!("{index}: {error}"));
+            let replayed = replay(&trace, Arc::clone(&verifier))
+                .unwrap_or_else(|error| panic!("{index}: {error}"));
             assert_eq!(replayed.ended, Ended::Complete);
             assert_eq!(replayed.records, records(&trace).len() as u64);
             assert_eq!(
@@ -154,7 +159,8 @@ fn modified_event_produces_readable_diff() {
     let mut tried = 0;
     for number in pings.step_by(3) {
         let mut changed = trace.clone();
-        // Flip the last byte of the token, which the pong echoes, and the first byte of the digest. If the digests matched originally, no pong was sent.
+        // Flip the last byte of the token, which the pong echoes, and the first byte of the digest.
+        // If the digests matched originally, no pong was sent.
         let token = ping(trace, &all, number).unwrap() + 8;
         for byte in &mut changed[token..token + 2] {
             *byte ^= 0x10;
@@ -165,9 +171,11 @@ fn modified_event_produces_readable_diff() {
         assert_eq!((difference.record, difference.mismatch), (number as u64, Mismatch::Actions));
         let events = all[..number].iter().filter(|(_, kind)| *kind == EVENT).count();
         assert_eq!(difference.events, events as u64, "all earlier events should match");
-        for expected in
-            [format!("at record {number}"), "a ping (26 bytes".to_owned(), "send a pong (".to_owned()]
-        {
+        for expected in [
+            format!("at record {number}"),
+            "a ping (26 bytes".to_owned(),
+            "send a pong (".to_owned(),
+        ] {
             assert!(error.to_string().contains(&expected), "{expected} is missing: {error}");
         }
         tried += 1;
@@ -180,8 +188,11 @@ fn ping(trace: &[u8], all: &[(usize, u8)], number: usize) -> Option<usize> {
     let ((start, kind), (end, _)) = (all[number], *all.get(number + 1)?);
     // The datagram is preceded by two time varints, the event kind, the sender and the length.
     let begin = end.checked_sub(26).filter(|begin| *begin > start + PREFIX + 34)?;
-    (kind == EVENT && trace[begin - 34] == 0 && trace[begin - 1] == 26 && matches!(trace[begin], 1 | 3))
-        .then_some(begin)
+    (kind == EVENT
+        && trace[begin - 34] == 0
+        && trace[begin - 1] == 26
+        && matches!(trace[begin], 1 | 3))
+    .then_some(begin)
 }
 
 /// A verifier that accepts only the signatures of the CA and of the member itself.
@@ -196,7 +207,8 @@ impl Verifier for RestrictedVerifier {
 
 #[test]
 fn diverging_replay_fails_at_first_differing_record() {
-    let setup = Setup { spawn: recorded::<{ usize::MAX }>, crypto: Crypto::Real, ..Setup::new(3, 1) };
+    let setup =
+        Setup { spawn: recorded::<{ usize::MAX }>, crypto: Crypto::Real, ..Setup::new(3, 1) };
     let mut world = World::bootstrapped(setup.rings(3));
     world.run_for(SECOND);
     let ca = world.pki().root().key;
@@ -214,8 +226,10 @@ fn diverging_replay_fails_at_first_differing_record() {
     assert_eq!(difference.mismatch, Mismatch::Actions);
     assert!(difference.event.starts_with("records ("), "{difference}");
     assert!(difference.to_string().contains("BadSignature"), "{difference}");
-    // If the verifier accepts only the CA's signatures, even the member's own recorded signature is rejected.
-    let Err(ReplayError::Differs(difference)) = replay(trace, Arc::new(RestrictedVerifier(verifier, ca, ca)))
+    // If the verifier accepts only the CA's signatures, even the member's own recorded signature is
+    // rejected.
+    let Err(ReplayError::Differs(difference)) =
+        replay(trace, Arc::new(RestrictedVerifier(verifier, ca, ca)))
     else {
         panic!("replay should reject the member's signature")
     };
@@ -249,7 +263,8 @@ fn rejected_event_has_no_effect_and_is_not_recorded() {
     let me = LocalIdentity { certificate: world.certificate(0).to_vec(), signer };
     let now = world.clocks(0);
     let (mut member, mut recorder) =
-        Recorder::start(config, me, PersistedState::default(), RngSeed([1; 32]), now, usize::MAX).unwrap();
+        Recorder::start(config, me, PersistedState::default(), RngSeed([1; 32]), now, usize::MAX)
+            .unwrap();
     let mut trace = recorder.take();
     let tags = |len| Event::Command(Command::SetTags(vec![7; len]));
     for len in [TAGS_MAX, TAGS_MAX + 1, 3] {
@@ -278,7 +293,10 @@ fn replay_does_not_panic_on_malformed_input() {
     for format in [1, 99] {
         let mut other = trace.clone();
         other[8] = format;
-        assert_eq!(replay(&other, Arc::clone(&verifier)), Err(ReplayError::UnsupportedFormat(format)));
+        assert_eq!(
+            replay(&other, Arc::clone(&verifier)),
+            Err(ReplayError::UnsupportedFormat(format))
+        );
     }
     let all = records(trace);
     for (number, (at, _)) in all.iter().enumerate().take(40) {

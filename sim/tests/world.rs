@@ -1,8 +1,10 @@
-//! Tests of the simulator itself, using a toy state machine instead of the protocol: time, loss, partitions, and link setup and teardown.
+//! Tests of the simulator itself, using a toy state machine instead of the protocol: time, loss,
+//! partitions, and link setup and teardown.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 use ifrit_core::{
-    Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Now, Persist, Refused, WaitReason,
+    Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Now, Persist, Refused,
+    WaitReason,
     internals::{DATAGRAM_PING, DATAGRAM_PONG},
 };
 use ifrit_sim::{
@@ -123,7 +125,9 @@ impl StateMachine for Toy {
         match &self.current {
             ToyAction::Datagram(to, bytes) => Action::Datagram { to: *to, token: 7, bytes },
             ToyAction::Frame(to, lane, bytes) => Action::Frame { to: *to, lane: *lane, bytes },
-            ToyAction::Dial(member, addr) => Action::Dial { member: *member, addr: *addr, is_down: false },
+            ToyAction::Dial(member, addr) => {
+                Action::Dial { member: *member, addr: *addr, is_down: false }
+            }
             ToyAction::Seed => Action::DialSeed { seed: 0 },
             ToyAction::Disconnect(member) => {
                 Action::Disconnect { member: *member, reason: DisconnectReason::Idle }
@@ -171,7 +175,11 @@ fn dial_brings_link_up_at_both_ends() {
     let mut world = world(2);
     send_command(&mut world, 0, b'o', 1, &[1]);
     world.run_for(MS * 35);
-    assert_eq!(logged(&world, 1), [Logged::Up(world.id(0))], "link should come up at the acceptor first");
+    assert_eq!(
+        logged(&world, 1),
+        [Logged::Up(world.id(0))],
+        "link should come up at the acceptor first"
+    );
     assert_eq!(logged(&world, 0), []);
     world.run_for(MS * 10);
     assert_eq!(logged(&world, 0), [Logged::Up(world.id(1))]);
@@ -207,10 +215,18 @@ fn seed_is_identified_once_link_is_up() {
     send_command(&mut world, 0, b's', 0, &[]);
     world.run_for(Duration::from_secs(1));
     assert_eq!(logged(&world, 1), [Logged::Up(world.id(0)), Logged::SeedUp(world.id(0))]);
-    assert_eq!(logged(&world, 0), [Logged::Up(world.id(1)), Logged::SeedDown], "member 0 has no seed");
+    assert_eq!(
+        logged(&world, 0),
+        [Logged::Up(world.id(1)), Logged::SeedDown],
+        "member 0 has no seed"
+    );
     send_command(&mut world, 1, b's', 0, &[]);
     world.run_for(Duration::from_secs(1));
-    assert_eq!(logged(&world, 1)[2..], [Logged::SeedUp(world.id(0))], "existing link should be reused");
+    assert_eq!(
+        logged(&world, 1)[2..],
+        [Logged::SeedUp(world.id(0))],
+        "existing link should be reused"
+    );
 }
 
 #[test]
@@ -269,7 +285,9 @@ fn loss_drops_datagrams_but_only_delays_frames() {
     for entry in logged(&world, 1) {
         match entry {
             Logged::Datagram(..) => datagrams += 1,
-            Logged::Frame(_, _, bytes) => frames.push(u16::from_be_bytes(bytes.try_into().unwrap())),
+            Logged::Frame(_, _, bytes) => {
+                frames.push(u16::from_be_bytes(bytes.try_into().unwrap()))
+            }
             _ => {}
         }
     }
@@ -295,7 +313,10 @@ fn rejected_frame_is_redelivered_and_blocks_only_its_lane() {
     world.run_for(MS * 200);
     let frame = |lane, text: &str| Logged::Frame(world.id(0), lane, text.into());
     let log = logged(&world, 1);
-    assert_eq!(log[1..], [frame(Lane::Urgent, "a"), frame(Lane::Urgent, "b"), frame(Lane::Sync, "c")]);
+    assert_eq!(
+        log[1..],
+        [frame(Lane::Urgent, "a"), frame(Lane::Urgent, "b"), frame(Lane::Sync, "c")]
+    );
 }
 
 #[test]
@@ -356,7 +377,10 @@ fn partition_blocks_traffic_and_links_time_out() {
     assert_eq!(logged(&world, 1).len(), 1);
     world.heal();
     world.run_for(Duration::from_secs(20));
-    assert_eq!(logged(&world, 1)[1..], [Logged::Frame(world.id(0), Lane::Urgent, b"late".to_vec())]);
+    assert_eq!(
+        logged(&world, 1)[1..],
+        [Logged::Frame(world.id(0), Lane::Urgent, b"late".to_vec())]
+    );
     world.partition(&[vec![0]], false);
     world.run_for(Duration::from_secs(61));
     assert_eq!(logged(&world, 0).last(), Some(&Logged::Down(world.id(1))));
@@ -421,13 +445,17 @@ fn warm_world_idle_traffic_matches_bootstrapped_world() {
     let idle = |mut world: World| {
         world.run_for(Duration::from_secs(30));
         let sum = |world: &World| {
-            let pings = (0..world.len()).map(|node| world.member(node).counters().pings).sum::<u64>();
+            let pings =
+                (0..world.len()).map(|node| world.member(node).counters().pings).sum::<u64>();
             ((0..world.len()).map(|node| world.sent(node)).sum::<u64>(), pings)
         };
         let (before, since) = (sum(&world), world.now());
         world.run_for(Duration::from_secs(60));
         let after = sum(&world);
-        assert!(world.observations_since(since).is_empty(), "idle network should produce no notifications");
+        assert!(
+            world.observations_since(since).is_empty(),
+            "idle network should produce no notifications"
+        );
         (after.0 - before.0, after.1 - before.1)
     };
     let warm = idle(World::converged(Setup::new(30, 5)));

@@ -1,22 +1,27 @@
 //! Measures the CPU time and thread wake-ups of idle members that share a process. Requires Linux.
 //!
-//! `cargo bench -p ifrit-tests --bench idle [-- MEMBERS [SECONDS] [smol]]`. The preset is `local`: each member
-//! sends four pings a second.
+//! `cargo bench -p ifrit-tests --bench idle [-- MEMBERS [SECONDS] [smol]]`. The preset is `local`:
+//! each member sends four pings a second.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
 use ifrit_node::{driver::Runtime, testing::network};
 use std::{collections::BTreeMap, env, fs, path::PathBuf, time::Duration};
 
-/// Time allowed for startup work to finish: opening links, saving state, and each member's first CA check-in.
+/// Time allowed for startup work to finish: opening links, saving state, and each member's first CA
+/// check-in.
 const SETTLE: Duration = Duration::from_secs(50);
 
-/// Returns each thread's run time and wait time in nanoseconds, and the number of times it was scheduled.
+/// Returns each thread's run time and wait time in nanoseconds, and the number of times it was
+/// scheduled.
 fn threads() -> BTreeMap<PathBuf, Vec<f64>> {
     let read = |path: PathBuf| {
         let line = fs::read_to_string(path.join("schedstat")).ok()?;
         Some((path, line.split_whitespace().map(|word| word.parse().unwrap()).collect()))
     };
-    fs::read_dir("/proc/self/task").unwrap().filter_map(|thread| read(thread.ok()?.path())).collect()
+    fs::read_dir("/proc/self/task")
+        .unwrap()
+        .filter_map(|thread| read(thread.ok()?.path()))
+        .collect()
 }
 
 async fn measure(runtime: impl Runtime, members: u32, seconds: u32) {
@@ -26,8 +31,9 @@ async fn measure(runtime: impl Runtime, members: u32, seconds: u32) {
     runtime.sleep_until(runtime.now() + Duration::from_secs(seconds.into())).await;
     let after = threads();
     let rate = |column: usize| {
-        let deltas =
-            after.iter().map(|(id, now)| now[column] - before.get(id).map_or(0.0, |then| then[column]));
+        let deltas = after
+            .iter()
+            .map(|(id, now)| now[column] - before.get(id).map_or(0.0, |then| then[column]));
         deltas.sum::<f64>() / f64::from(members * seconds)
     };
     println!(
@@ -44,6 +50,10 @@ fn main() {
     if env::args().any(|arg| arg == "smol") {
         smol::block_on(measure(ifrit_smol::Smol, members, seconds));
     } else {
-        tokio::runtime::Runtime::new().unwrap().block_on(measure(ifrit_tokio::Tokio, members, seconds));
+        tokio::runtime::Runtime::new().unwrap().block_on(measure(
+            ifrit_tokio::Tokio,
+            members,
+            seconds,
+        ));
     }
 }

@@ -1,6 +1,9 @@
 //! Checks 1000 start/stop cycles for leaks of file descriptors, threads, tasks and resident memory.
 //!
-//! `cargo bench -p ifrit-tests --bench restarts [-- STARTS]`. One member keeps running while a second member repeatedly starts from its data directory, joins, sends a request and stops. Runs on both drivers. Compare the last line of output with the line printed after the first 10 % of the cycles.
+//! `cargo bench -p ifrit-tests --bench restarts [-- STARTS]`. One member keeps running while a
+//! second member repeatedly starts from its data directory, joins, sends a request and stops. Runs
+//! on both drivers. Compare the last line of output with the line printed after the first 10 % of
+//! the cycles.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
 use ifrit_core::{
@@ -33,7 +36,8 @@ fn resource_usage() -> (usize, String, String) {
 
 fn identities() -> [Identity; 2] {
     let begin = Wall(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64);
-    let spec = NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
+    let spec =
+        NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
     let network = NetworkId(generate_key().scalar());
     let ca = Authority::create(generate_key(), network, &spec, begin, begin + HOUR * 24).unwrap();
     [2, 3].map(|serial| {
@@ -54,7 +58,8 @@ async fn run_cycle<R: Runtime>(runtime: R, dir: &std::path::Path, server: &Clien
 
 async fn measure<R: Runtime>(name: &str, runtime: R, starts: usize, tasks: impl Fn() -> usize) {
     let [first, second] = identities();
-    let server = Builder::new(runtime.clone()).identity(first).on_request(|_, body| async { Ok(body) });
+    let server =
+        Builder::new(runtime.clone()).identity(first).on_request(|_, body| async { Ok(body) });
     let server = server.start().await.unwrap();
     let dir = tempfile::tempdir().unwrap();
     second.save(dir.path()).unwrap();
@@ -78,6 +83,7 @@ fn main() {
     let metrics = tokio.metrics();
     tokio.block_on(measure("tokio", ifrit_tokio::Tokio, starts, move || metrics.num_alive_tasks()));
     drop(tokio);
-    // smol does not expose a task count, but a leaked task would show up as a socket or memory leak.
+    // smol does not expose a task count, but a leaked task would show up as a socket or memory
+    // leak.
     smol::block_on(measure("smol", ifrit_smol::Smol, starts, || 0));
 }

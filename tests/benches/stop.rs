@@ -1,6 +1,7 @@
 //! Measures how long a busy member takes to stop.
 //!
-//! `cargo bench -p ifrit-tests --bench stop [-- ROUNDS]`. Two members exchange bulk stream data and requests, half of which never get a response. One member is then stopped. Runs on both drivers.
+//! `cargo bench -p ifrit-tests --bench stop [-- ROUNDS]`. Two members exchange bulk stream data and
+//! requests, half of which never get a response. One member is then stopped. Runs on both drivers.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
 use ifrit_core::{
@@ -24,13 +25,15 @@ const STREAMS: usize = 8;
 const REQUESTS: usize = 64;
 /// Size of a stream message in bytes.
 const MESSAGE: usize = 64 * 1024;
-/// Number of bytes that must be received before the member is stopped, to ensure that it is under full load.
+/// Number of bytes that must be received before the member is stopped, to ensure that it is under
+/// full load.
 const WARM_UP_BYTES: u64 = 32 * 1024 * 1024;
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn identities() -> [Identity; 2] {
     let begin = Wall(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64);
-    let spec = NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
+    let spec =
+        NetworkSpec { members: 8, rings: Some(3), preset: Preset::Local, ..NetworkSpec::default() };
     let network = NetworkId(generate_key().scalar());
     let ca = Authority::create(generate_key(), network, &spec, begin, begin + HOUR).unwrap();
     [2, 3].map(|serial| {
@@ -41,7 +44,8 @@ fn identities() -> [Identity; 2] {
 }
 
 async fn start<R: Runtime>(runtime: &R, identity: Identity, other: Option<&Client>) -> Client {
-    let builder = Builder::new(runtime.clone()).identity(identity).on_stream(|_, stream| discard(stream));
+    let builder =
+        Builder::new(runtime.clone()).identity(identity).on_stream(|_, stream| discard(stream));
     let builder = builder.on_request(|_, body| async move {
         // Empty requests never get a response.
         if body.is_empty() { pending().await } else { Ok(body) }
@@ -99,7 +103,11 @@ async fn measure<R: Runtime>(name: &str, runtime: R, rounds: usize) {
         durations.push(run_cycle(&runtime).await);
     }
     durations.sort();
-    println!("{name}: {rounds} stops, median {:?}, max {:?}", durations[rounds / 2], durations[rounds - 1]);
+    println!(
+        "{name}: {rounds} stops, median {:?}, max {:?}",
+        durations[rounds / 2],
+        durations[rounds - 1]
+    );
 }
 
 fn main() {

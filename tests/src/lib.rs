@@ -13,9 +13,14 @@
 //! └─────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! `nostd/` is a separate workspace that links ifrit-core without std, and verifies that this check can fail. `fuzz/` is a separate crate that feeds arbitrary bytes to all parsers and keeps previously failing inputs. `compare/` is another workspace that compares Ifrit with foca, chitchat and serf (including under attack) and with quinn and gRPC. See `BENCHMARKS.md` for the results.
+//! `nostd/` is a separate workspace that links ifrit-core without std, and verifies that this check
+//! can fail. `fuzz/` is a separate crate that feeds arbitrary bytes to all parsers and keeps
+//! previously failing inputs. `compare/` is another workspace that compares Ifrit with foca,
+//! chitchat and serf (including under attack) and with quinn and gRPC. See `BENCHMARKS.md` for the
+//! results.
 
-/// Runs the examples in the crate READMEs as doctests. They are tested here because all crates are available.
+/// Runs the examples in the crate READMEs as doctests. They are tested here because all crates are
+/// available.
 #[cfg(doctest)]
 #[doc = include_str!("../../core/README.md")]
 #[doc = include_str!("../../driver-tokio/README.md")]

@@ -1,4 +1,6 @@
-//! Checks the table of findings in `sim/src/invariant/checks.md`: every review finding is covered by a scenario, a golden file or a planted bug, and everything that the table references exists. `sim/tests/bugs` verifies that the planted bugs are caught.
+//! Checks the table of findings in `sim/src/invariant/checks.md`: every review finding is covered
+//! by a scenario, a golden file or a planted bug, and everything that the table references exists.
+//! `sim/tests/bugs` verifies that the planted bugs are caught.
 
 use ifrit_sim::adversary;
 use std::{fs, path::Path};
@@ -33,7 +35,8 @@ fn table() -> Vec<(String, Vec<(String, String)>)> {
     rows.map(|row| {
         let cells: Vec<_> = row.trim_matches('|').split('|').map(str::trim).collect();
         let coverage = cells[2].split(';').flat_map(|coverage| {
-            let kind = coverage.split_whitespace().next().expect("entry starts with a kind").to_owned();
+            let kind =
+                coverage.split_whitespace().next().expect("entry starts with a kind").to_owned();
             let names = coverage.split('`').skip(1).step_by(2);
             names
                 .map(move |name| (kind.trim_end_matches('s').to_owned(), name.to_owned()))
@@ -63,7 +66,8 @@ fn every_finding_has_scenario_golden_or_planted_bug() {
 #[test]
 fn items_referenced_by_findings_exist() {
     let planted = read("core/src/planted.rs");
-    let (bugs, marks) = planted.split_once("        Mark {").expect("planted.rs lists bugs before marks");
+    let (bugs, marks) =
+        planted.split_once("        Mark {").expect("planted.rs lists bugs before marks");
     let (core, rules, invariants) =
         (sources("core/src"), sources("sim/tests/rules"), sources("sim/src/invariant"));
     let is_listed = |list: &str, name: &str| list.contains(&format!("            {name}: \""));
@@ -73,7 +77,9 @@ fn items_referenced_by_findings_exist() {
             let exists = match kind.as_str() {
                 "bug" => is_listed(bugs, &name),
                 "mark" => is_listed(marks, &name),
-                "scenario" => root().join("sim/scenarios").join(&name).with_extension("toml").is_file(),
+                "scenario" => {
+                    root().join("sim/scenarios").join(&name).with_extension("toml").is_file()
+                }
                 "golden" => root().join("tests/golden").join(&name).with_extension("txt").is_file(),
                 "invariant" => invariants.contains(&format!("\"{name}\"")),
                 "strategy" => adversary::strategy(&name).is_some(),
@@ -91,6 +97,9 @@ fn every_invariant_is_documented() {
     let text = read("sim/src/invariant/checks.md");
     for invariant in ifrit_sim::invariant::all() {
         let name = invariant.name();
-        assert!(text.contains(&format!("| `{name}` |")), "{name} is not in sim/src/invariant/checks.md");
+        assert!(
+            text.contains(&format!("| `{name}` |")),
+            "{name} is not in sim/src/invariant/checks.md"
+        );
     }
 }

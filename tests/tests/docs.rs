@@ -37,7 +37,11 @@ fn rust_block(markdown: &str) -> &str {
 #[test]
 fn readme_example_matches_first_rs() {
     let first = read("driver-tokio/examples/first.rs");
-    assert_eq!(rust_block(&read("README.md")), first, "README must match driver-tokio/examples/first.rs");
+    assert_eq!(
+        rust_block(&read("README.md")),
+        first,
+        "README must match driver-tokio/examples/first.rs"
+    );
     assert!(first.lines().count() <= 30, "the first example must not exceed 30 lines");
 }
 
@@ -72,30 +76,42 @@ fn documentation_links_resolve() {
         let dir = Path::new(page).parent().expect("file has a parent directory");
         for target in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             // READMEs published on crates.io link to repository files by URL.
-            let (dir, target) =
-                match target.split_once("/ifrit-rs/ifrit/").and_then(|(_, at)| at.split_once("/main/")) {
-                    Some((_, file)) => (Path::new(""), file),
-                    None if target.contains("://") => continue,
-                    None => (dir, target),
-                };
+            let (dir, target) = match target
+                .split_once("/ifrit-rs/ifrit/")
+                .and_then(|(_, at)| at.split_once("/main/"))
+            {
+                Some((_, file)) => (Path::new(""), file),
+                None if target.contains("://") => continue,
+                None => (dir, target),
+            };
             seen += 1;
-            let (file, anchor) = target.split_once('#').map_or((target, None), |(file, at)| (file, Some(at)));
-            let file = if file.is_empty() { root().join(page) } else { root().join(dir).join(file) };
+            let (file, anchor) =
+                target.split_once('#').map_or((target, None), |(file, at)| (file, Some(at)));
+            let file =
+                if file.is_empty() { root().join(page) } else { root().join(dir).join(file) };
             assert!(file.exists(), "{page}: {target} does not exist");
             if let Some(anchor) = anchor {
-                assert!(read(&file).lines().any(|line| is_heading(line, anchor)), "{page}: #{anchor}");
+                assert!(
+                    read(&file).lines().any(|line| is_heading(line, anchor)),
+                    "{page}: #{anchor}"
+                );
             }
         }
     }
     assert!(seen > 10, "too few links found");
 }
 
-/// Parses the examples in core/WIRE.md or in the decoder's output into their names and whitespace-separated fields.
+/// Parses the examples in core/WIRE.md or in the decoder's output into their names and
+/// whitespace-separated fields.
 fn examples(page: &str) -> Vec<(&str, Vec<Vec<&str>>)> {
-    let blocks =
-        page.split("```vector ").skip(1).filter_map(|block| block.split("\n```").next()?.split_once('\n'));
+    let blocks = page
+        .split("```vector ")
+        .skip(1)
+        .filter_map(|block| block.split("\n```").next()?.split_once('\n'));
     blocks
-        .map(|(name, lines)| (name, lines.lines().map(|line| line.split_whitespace().collect()).collect()))
+        .map(|(name, lines)| {
+            (name, lines.lines().map(|line| line.split_whitespace().collect()).collect())
+        })
         .collect()
 }
 
@@ -105,7 +121,10 @@ fn every_wire_tag_has_tested_example() {
     let examples = examples(&page);
     let sources = sources(&root().join("core/src")) + &sources(&root().join("node/src"));
     for (name, _) in &examples {
-        assert!(sources.contains(&format!("\"{name}\"")), "no test compares {name} with the actual encoding");
+        assert!(
+            sources.contains(&format!("\"{name}\"")),
+            "no test compares {name} with the actual encoding"
+        );
     }
     // (source file, constant name prefix, example kind, index of the tag byte in the example)
     let tags = [
@@ -118,7 +137,8 @@ fn every_wire_tag_has_tested_example() {
     ];
     for (file, prefix, kind, at) in tags {
         let text = read(file);
-        let numbers = text.lines().filter_map(|line| line.split_once("const ")?.1.split_once(": u8 = "));
+        let numbers =
+            text.lines().filter_map(|line| line.split_once("const ")?.1.split_once(": u8 = "));
         let numbers: Vec<(&str, &str)> = numbers
             .filter(|(name, _)| {
                 name.starts_with(prefix) && (!prefix.is_empty() || !name.starts_with("REPLY_"))
@@ -136,11 +156,16 @@ fn every_wire_tag_has_tested_example() {
     }
 }
 
-/// The decoder shares no code with Ifrit, so anything that it cannot decode indicates a gap in core/WIRE.md.
+/// The decoder shares no code with Ifrit, so anything that it cannot decode indicates a gap in
+/// core/WIRE.md.
 #[test]
 fn independent_decoder_reads_wire_format() {
     let page = root().join("core/WIRE.md");
-    let output = match Command::new("python3").arg(root().join("tests/wire/decode.py")).arg(&page).output() {
+    let output = match Command::new("python3")
+        .arg(root().join("tests/wire/decode.py"))
+        .arg(&page)
+        .output()
+    {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             return eprintln!("skipped: python3 not found");
         }
@@ -164,8 +189,11 @@ fn rule_table_references_existing_modules_and_tests() {
     let tests = sources(&root().join("core/src"))
         + &sources(&root().join("sim/tests"))
         + &sources(&root().join("tests/tests"));
-    let rows: Vec<Vec<&str>> =
-        core.lines().filter(|line| line.starts_with("| R")).map(|line| line.split('|').collect()).collect();
+    let rows: Vec<Vec<&str>> = core
+        .lines()
+        .filter(|line| line.starts_with("| R"))
+        .map(|line| line.split('|').collect())
+        .collect();
     let rules: Vec<&str> = rows.iter().map(|row| row[1].trim()).collect();
     let all: Vec<String> = (1..=25).map(|rule| format!("R{rule}")).collect();
     assert_eq!(rules, all, "one row per rule");

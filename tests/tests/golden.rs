@@ -1,8 +1,11 @@
 //! Golden transcripts: a line-by-line log of one small network per rule.
 //!
-//! R11 and R17 have no transcript: fairness between links (R11) only matters under loads that would make a transcript unreadable, and the guarantee (R17) is probabilistic. `sim/tests/rules` and the scenarios cover them.
+//! R11 and R17 have no transcript: fairness between links (R11) only matters under loads that would
+//! make a transcript unreadable, and the guarantee (R17) is probabilistic. `sim/tests/rules` and
+//! the scenarios cover them.
 //!
-//! `UPDATE=1 cargo test -p ifrit-tests golden::` regenerates the transcripts. Review the diff before committing.
+//! `UPDATE=1 cargo test -p ifrit-tests golden::` regenerates the transcripts. Review the diff
+//! before committing.
 
 use ifrit_core::{Command, MemberId, Mono, internals::FRAME_ANNOUNCE, view::State};
 use ifrit_sim::{
@@ -18,12 +21,14 @@ fn s(seconds: u64) -> Duration {
 
 /// Compares `text` with the named transcript, or overwrites the transcript if `UPDATE` is set.
 fn golden(name: &str, text: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden").join(name).with_extension("txt");
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("golden").join(name).with_extension("txt");
     if std::env::var_os("UPDATE").is_some() {
         return fs::write(&path, text).expect("golden directory is writable");
     }
     let expected = fs::read_to_string(&path).unwrap_or_default();
-    let differs = expected.lines().zip(text.lines()).position(|(expected, actual)| expected != actual);
+    let differs =
+        expected.lines().zip(text.lines()).position(|(expected, actual)| expected != actual);
     let line = differs.unwrap_or_else(|| expected.lines().count().min(text.lines().count()));
     assert!(
         expected == text,
@@ -115,7 +120,8 @@ fn r3_false_accusation_disables_ring() {
     );
     for ring in [0, 1, 0] {
         let attacker = world.along(ring, victim, -1);
-        transcript.annotate(&world, &format!("{} falsely accuses A on ring {ring}", letter(attacker)));
+        transcript
+            .annotate(&world, &format!("{} falsely accuses A on ring {ring}", letter(attacker)));
         world.accuse_to_all(attacker, victim, ring);
         world.run_for(s(3));
     }
@@ -156,7 +162,10 @@ fn r2_parked_accusation() {
          becomes valid when they go down, and only then does its rebuttal timeout start. An accusation that skips a member that is not
          accused is rejected, so two accusations can never come to depend on each other.",
     );
-    transcript.annotate(&world, &format!("{l} accuses {y}, skipping {x}, which is not accused: rejected"));
+    transcript.annotate(
+        &world,
+        &format!("{l} accuses {y}, skipping {x}, which is not accused: rejected"),
+    );
     world.accuse_to_all(attacker, b, 0);
     world.run_for(s(1));
     transcript.add_accusations(&world, b);
@@ -164,7 +173,8 @@ fn r2_parked_accusation() {
     world.crash(a);
     world.crash(b);
     assert!(world.run_until_condition(s(10), |world| world.all_see(0, State::Accused)).is_some());
-    transcript.annotate(&world, &format!("{l} accuses {y}, skipping {x}, which is accused: parked"));
+    transcript
+        .annotate(&world, &format!("{l} accuses {y}, skipping {x}, which is accused: parked"));
     world.accuse_to_all(attacker, b, 0);
     world.run_for(s(1) / 10);
     transcript.add_accusations(&world, b);
@@ -184,7 +194,9 @@ fn r5_missed_pings_lead_to_accusation() {
          once there are more consecutive misses than normal packet loss can plausibly explain.",
     );
     transcript.annotate(&world, "steady state");
-    transcript.include_messages(&mut world, |message, words| message.to == 2 && words.starts_with("ping"));
+    transcript.include_messages(&mut world, |message, words| {
+        message.to == 2 && words.starts_with("ping")
+    });
     world.run_for(s(2));
     transcript.annotate(&world, "C crashes");
     world.crash(2);
@@ -235,7 +247,9 @@ fn r6_quarantine() {
     );
     transcript.annotate(&world, &format!("{y} pauses for 12 s; its successor {x} crashes"));
     world.pause(between, s(12));
-    assert!(world.run_until_condition(s(10), |world| world.all_see(between, State::Down)).is_some());
+    assert!(
+        world.run_until_condition(s(10), |world| world.all_see(between, State::Down)).is_some()
+    );
     world.crash(crashed);
     let others: Vec<usize> = (1..5).filter(|node| *node != between).collect();
     let is_down = |world: &World| {
@@ -245,7 +259,9 @@ fn r6_quarantine() {
     transcript.add_accusations(&world, crashed);
     let is_quarantined = |world: &World| {
         let case = |node| world.member(node).view().explain(&world.id(0));
-        others.iter().all(|node| case(*node).is_some_and(|case| case.suspicion.quarantined_until.is_some()))
+        others
+            .iter()
+            .all(|node| case(*node).is_some_and(|case| case.suspicion.quarantined_until.is_some()))
     };
     assert!(world.run_until_condition(s(12), is_quarantined).is_some());
     transcript.add_accusations(&world, crashed);
@@ -265,8 +281,9 @@ fn r7_order() {
         "An accusation is pushed in full, after the records it depends on unless all members have had time to receive them.
          Everything else is announced, and requested by the members that lack it.",
     );
-    transcript
-        .include_messages(&mut world, |_, words| words.contains("accuses") && !words.starts_with("requests"));
+    transcript.include_messages(&mut world, |_, words| {
+        words.contains("accuses") && !words.starts_with("requests")
+    });
     transcript.annotate(&world, &format!("{x} crashes"));
     world.crash(first);
     assert!(world.run_until_condition(s(10), |world| world.all_see(1, State::Down)).is_some());
@@ -276,7 +293,9 @@ fn r7_order() {
     assert!(world.run_until_condition(s(10), |world| world.all_see(second, State::Down)).is_some());
     world.run_for(s(5));
     transcript.annotate(&world, "A changes its tags");
-    transcript.include_messages(&mut world, |_, words| !words.contains("ping") && !words.contains("pong"));
+    transcript.include_messages(&mut world, |_, words| {
+        !words.contains("ping") && !words.contains("pong")
+    });
     world.command(0, Command::SetTags(b"new".to_vec())).expect("tags are within the size limit");
     world.run_for(s(1) / 4);
     golden("r7-order", &transcript.finish(&world));
@@ -312,8 +331,10 @@ fn r10_forged_rebuttal_does_not_block_genuine_one() {
         "An attacker accuses D and is the first to spread D's rebuttal, but with an invalid signature. The failure is cached only
          for this body and signature, so the genuine rebuttal is accepted as soon as it arrives. The sender of the garbage is reported.",
     );
-    transcript
-        .annotate(&world, &format!("{l} falsely accuses D on ring 1; D's outbound packets are dropped"));
+    transcript.annotate(
+        &world,
+        &format!("{l} falsely accuses D on ring 1; D's outbound packets are dropped"),
+    );
     let others: Vec<usize> = (0..5).filter(|node| *node != victim).collect();
     world.accuse_to_all(attacker, victim, 1);
     for node in &others {
@@ -321,8 +342,12 @@ fn r10_forged_rebuttal_does_not_block_genuine_one() {
     }
     world.run_for(s(1) / 20);
     transcript.annotate(&world, &format!("{l} spreads D's rebuttal with an invalid signature"));
-    let mut rebuttal =
-        world.member(victim).view().note(&world.id(victim)).expect("view contains the local note").to_vec();
+    let mut rebuttal = world
+        .member(victim)
+        .view()
+        .note(&world.id(victim))
+        .expect("view contains the local note")
+        .to_vec();
     let end = rebuttal.len() - 10;
     rebuttal[end] ^= 1;
     let garbage = Bundle { note: Some(rebuttal), ..Bundle::of(world.id(victim)) };

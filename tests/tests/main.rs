@@ -1,4 +1,5 @@
-//! Cross-crate tests and repository checks. They form a single binary, so that they are linked once and run in parallel.
+//! Cross-crate tests and repository checks. They form a single binary, so that they are linked once
+//! and run in parallel.
 
 mod attacks;
 mod checks;

@@ -1,8 +1,10 @@
-//! Checks which crates each package links. Licences, bans and sources are checked by cargo-deny (`deny.toml`).
+//! Checks which crates each package links. Licences, bans and sources are checked by cargo-deny
+//! (`deny.toml`).
 
 use std::process::Command;
 
-/// Returns the crates that a user of `package` links with `features`. Features enabled by other workspace members do not count.
+/// Returns the crates that a user of `package` links with `features`. Features enabled by other
+/// workspace members do not count.
 fn tree(package: &str, features: &str) -> Vec<String> {
     let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(["tree", "--locked", "--edges", "normal", "--prefix", "none"])
@@ -10,7 +12,11 @@ fn tree(package: &str, features: &str) -> Vec<String> {
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .expect("failed to run cargo");
-    assert!(output.status.success(), "cargo tree failed: {}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "cargo tree failed: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     let tree = String::from_utf8_lossy(&output.stdout);
     tree.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
 }
@@ -21,10 +27,14 @@ fn layers_depend_only_on_lower_layers() {
         // The core uses no clock, socket, OS randomness or higher layer.
         (
             "ifrit-core",
-            &["getrandom", "rand", "tokio", "smol", "rustls", "quinn-proto", "ring", "ifrit-node"][..],
+            &["getrandom", "rand", "tokio", "smol", "rustls", "quinn-proto", "ring", "ifrit-node"]
+                [..],
         ),
         // The node needs no runtime, and no futures without the `client` feature.
-        ("ifrit-node", &["tokio", "smol", "async-io", "futures-util", "futures-channel", "ifrit-tokio"]),
+        (
+            "ifrit-node",
+            &["tokio", "smol", "async-io", "futures-util", "futures-channel", "ifrit-tokio"],
+        ),
         // Simulated services may use tokio, but the simulator needs no driver.
         ("ifrit-sim", &["smol", "async-io", "ifrit-tokio", "ifrit-smol"]),
         ("ifrit-tokio", &["smol", "async-io", "clap", "ifrit-smol", "ifrit-sim"]),
@@ -32,7 +42,8 @@ fn layers_depend_only_on_lower_layers() {
     ] {
         let tree = tree(package, "");
         assert_eq!(tree.first().map(String::as_str), Some(package));
-        let found: Vec<_> = forbidden.iter().filter(|name| tree.iter().any(|line| line == *name)).collect();
+        let found: Vec<_> =
+            forbidden.iter().filter(|name| tree.iter().any(|line| line == *name)).collect();
         assert!(found.is_empty(), "{package} links {found:?}");
     }
 }

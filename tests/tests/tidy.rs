@@ -1,4 +1,5 @@
-//! Project conventions that no other tool checks. See CONTRIBUTING.md for the rationale. If a rule is wrong, change it here and explain why in the commit message. No file is exempt by name.
+//! Project conventions that no other tool checks. See CONTRIBUTING.md for the rationale. If a rule
+//! is wrong, change it here and explain why in the commit message. No file is exempt by name.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,10 +8,12 @@ use std::{
     process::Command,
 };
 
-/// Maximum number of lines per file: short enough to navigate, yet long enough to keep a type and its methods together.
+/// Maximum number of lines per file: short enough to navigate, yet long enough to keep a type and
+/// its methods together.
 const LINES_MAX: usize = 850;
 
-/// Allowed top-level entries: the directories listed in CONTRIBUTING.md and the files that tools expect there. Dotfiles are always allowed.
+/// Allowed top-level entries: the directories listed in CONTRIBUTING.md and the files that tools
+/// expect there. Dotfiles are always allowed.
 const TOP_LEVEL: [&str; 17] = [
     "CHANGELOG.md",
     "CONTRIBUTING.md",
@@ -46,8 +49,11 @@ fn files() -> Vec<(PathBuf, String)> {
     git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]).current_dir(root());
     let output = git.output().expect("git is required to list tracked files");
     assert!(output.status.success(), "git: {}", String::from_utf8_lossy(&output.stderr));
-    let paths: BTreeSet<_> =
-        String::from_utf8(output.stdout).expect("valid UTF-8").split('\0').map(PathBuf::from).collect();
+    let paths: BTreeSet<_> = String::from_utf8(output.stdout)
+        .expect("valid UTF-8")
+        .split('\0')
+        .map(PathBuf::from)
+        .collect();
     let text = |path: PathBuf| fs::read_to_string(root().join(&path)).ok().map(|text| (path, text));
     let files: Vec<_> = paths.into_iter().filter_map(text).collect();
     assert!(files.len() > 20, "git listed only {} files", files.len());
@@ -59,7 +65,10 @@ fn rust_files() -> impl Iterator<Item = (PathBuf, String)> {
 }
 
 /// Returns all lines that match `is_bad`, formatted as `path:line: text`.
-fn lines(files: impl IntoIterator<Item = (PathBuf, String)>, is_bad: impl Fn(&str) -> bool) -> Vec<String> {
+fn lines(
+    files: impl IntoIterator<Item = (PathBuf, String)>,
+    is_bad: impl Fn(&str) -> bool,
+) -> Vec<String> {
     let violations = |(path, text): (PathBuf, String)| -> Vec<String> {
         let bad = text.lines().enumerate().filter(|(_, line)| is_bad(line));
         bad.map(|(at, line)| format!("{}:{}: {}", path.display(), at + 1, line.trim())).collect()
@@ -90,7 +99,8 @@ fn rust_files_are_within_line_limit() {
 /// Returns the paths imported by the non-test code in `path`, relative to the crate root.
 fn imports(path: &Path, text: &str) -> BTreeSet<Vec<String>> {
     let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-    let code: String = code.lines().map(|line| line.split("//").next().unwrap_or_default()).collect();
+    let code: String =
+        code.lines().map(|line| line.split("//").next().unwrap_or_default()).collect();
     // Path of the module that `super` refers to.
     let mut parent: Vec<String> =
         path.with_extension("").iter().map(|part| part.to_string_lossy().into()).collect();
@@ -102,8 +112,11 @@ fn imports(path: &Path, text: &str) -> BTreeSet<Vec<String>> {
     for (start, base) in [("crate::", Vec::new()), ("super::", parent)] {
         for rest in code.split(start).skip(1) {
             let end = path_end(rest);
-            found
-                .extend(flatten_use_tree(&rest[..end]).into_iter().map(|path| [base.clone(), path].concat()));
+            found.extend(
+                flatten_use_tree(&rest[..end])
+                    .into_iter()
+                    .map(|path| [base.clone(), path].concat()),
+            );
         }
     }
     found
@@ -129,8 +142,12 @@ fn path_end(text: &str) -> usize {
 /// Expands `a::{b, c::d}` into the paths `a::b` and `a::c::d`.
 fn flatten_use_tree(tree: &str) -> Vec<Vec<String>> {
     let (head, rest) = tree.split_once('{').map_or((tree, None), |(head, rest)| (head, Some(rest)));
-    let head: Vec<String> =
-        head.split("::").map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect();
+    let head: Vec<String> = head
+        .split("::")
+        .map(str::trim)
+        .filter(|part| !part.is_empty())
+        .map(str::to_owned)
+        .collect();
     let Some(rest) = rest else { return vec![head] };
     let (mut depth, mut items) = (0_i32, vec![String::new()]);
     for c in rest.strip_suffix('}').unwrap_or(rest).chars() {
@@ -140,7 +157,8 @@ fn flatten_use_tree(tree: &str) -> Vec<Vec<String>> {
             c => items.last_mut().expect("items is never empty").push(c),
         }
     }
-    let paths = items.iter().filter(|item| !item.trim().is_empty()).flat_map(|item| flatten_use_tree(item));
+    let paths =
+        items.iter().filter(|item| !item.trim().is_empty()).flat_map(|item| flatten_use_tree(item));
     paths.map(|path| [head.clone(), path].concat()).collect()
 }
 
@@ -148,7 +166,9 @@ fn flatten_use_tree(tree: &str) -> Vec<Vec<String>> {
 fn find_cycle(edges: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> {
     let mut remaining = edges.clone();
     // A module that imports none of the remaining modules is not part of a cycle.
-    while let Some(done) = remaining.iter().find(|(_, to)| !to.iter().any(|to| remaining.contains_key(to))) {
+    while let Some(done) =
+        remaining.iter().find(|(_, to)| !to.iter().any(|to| remaining.contains_key(to)))
+    {
         let done = done.0.clone();
         remaining.remove(&done);
     }
@@ -174,8 +194,8 @@ fn module_of(file: &Path) -> Vec<String> {
     path
 }
 
-/// Returns the imports of each module of a crate, outside tests. An import of an item that a parent module
-/// re-exports counts as an import of the module that defines the item.
+/// Returns the imports of each module of a crate, outside tests. An import of an item that a parent
+/// module re-exports counts as an import of the module that defines the item.
 fn import_graph(source: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>> {
     let mut files = BTreeMap::new();
     for (path, text) in rust_files() {
@@ -187,7 +207,8 @@ fn import_graph(source: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>> {
     }
     let mut reexports = BTreeMap::new();
     for (module, (_, text)) in &files {
-        for tree in text.split("\npub use ").skip(1).chain(text.split("\npub(crate) use ").skip(1)) {
+        for tree in text.split("\npub use ").skip(1).chain(text.split("\npub(crate) use ").skip(1))
+        {
             for path in flatten_use_tree(&tree[..path_end(tree)]) {
                 let target = match path[0].as_str() {
                     "crate" => path[1..].to_vec(),
@@ -219,7 +240,8 @@ fn import_graph(source: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>> {
 fn no_crate_has_import_cycles() {
     let mut cycles = Vec::new();
     for source in SOURCES {
-        // Build one graph per set of sibling modules. Imports from a parent module do not count as edges.
+        // Build one graph per set of sibling modules. Imports from a parent module do not count as
+        // edges.
         let mut levels: BTreeMap<String, BTreeMap<String, BTreeSet<String>>> = BTreeMap::new();
         for (from, imports) in import_graph(source) {
             for to in imports {
@@ -256,8 +278,11 @@ const SANS_IO: [&str; 4] = ["proto", "pki", "types", "limits"];
 
 #[test]
 fn proto_performs_no_io() {
-    let is_sans_io = |module: &[String]| module.first().is_some_and(|top| SANS_IO.contains(&top.as_str()));
-    for (module, imports) in import_graph("node/src").into_iter().filter(|(module, _)| is_sans_io(module)) {
+    let is_sans_io =
+        |module: &[String]| module.first().is_some_and(|top| SANS_IO.contains(&top.as_str()));
+    for (module, imports) in
+        import_graph("node/src").into_iter().filter(|(module, _)| is_sans_io(module))
+    {
         let upward: Vec<_> = imports.iter().filter(|import| !is_sans_io(import)).collect();
         assert!(upward.is_empty(), "{module:?} imports {upward:?}");
     }
@@ -270,13 +295,17 @@ fn proto_performs_no_io() {
         [sockets, files, threads, clocks].into_iter().flat_map(|words| words.split(' ')).collect();
     let does_io = |line: &str| {
         // Skip comments and string literals.
-        let code = line.split("//").next().unwrap_or_default().split('"').step_by(2).collect::<String>();
+        let code =
+            line.split("//").next().unwrap_or_default().split('"').step_by(2).collect::<String>();
         let mut words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
         code.contains("Instant::now")
             || code.contains("SystemTime::now")
             || words.any(|word| forbidden.contains(&word))
     };
-    assert!(does_io("use std::{fs, io};") && does_io("Instant::now()"), "check must detect a violation");
+    assert!(
+        does_io("use std::{fs, io};") && does_io("Instant::now()"),
+        "check must detect a violation"
+    );
     let sources = rust_files().filter_map(|(path, text)| {
         let module = module_of(path.strip_prefix("node/src").ok()?);
         let code = text.split("#[cfg(test)]\nmod tests {").next()?.to_owned();
@@ -290,8 +319,9 @@ fn libraries_have_at_most_eight_public_modules() {
     for source in ["core/src", "node/src", "driver-tokio/src", "driver-smol/src", "sim/src"] {
         let files = rust_files().filter(|(path, _)| path.starts_with(source));
         // `planted` exists only with `--cfg ifrit_bug`.
-        let public =
-            lines(files, |line| line.trim_start().starts_with("pub mod ") && line != "pub mod planted;");
+        let public = lines(files, |line| {
+            line.trim_start().starts_with("pub mod ") && line != "pub mod planted;"
+        });
         assert!(public.len() <= 8, "{public:#?}");
     }
 }
@@ -315,9 +345,12 @@ fn import_cycle_is_detected() {
 
 #[test]
 fn top_level_has_only_known_entries() {
-    let is_known = |name: &str| name.starts_with('.') || name == "tests" || TOP_LEVEL.contains(&name);
-    let tops: BTreeSet<_> =
-        files().iter().filter_map(|(path, _)| path.iter().next()?.to_str().map(str::to_owned)).collect();
+    let is_known =
+        |name: &str| name.starts_with('.') || name == "tests" || TOP_LEVEL.contains(&name);
+    let tops: BTreeSet<_> = files()
+        .iter()
+        .filter_map(|(path, _)| path.iter().next()?.to_str().map(str::to_owned))
+        .collect();
     let unknown: Vec<_> = tops.into_iter().filter(|name| !is_known(name)).collect();
     assert_none(&unknown, "top-level entries not listed in `TOP_LEVEL`");
 }
@@ -328,7 +361,8 @@ fn no_machine_specific_paths() {
     let homes = ["work", "farm", "home", "root", "Users"].map(|home| format!("/{home}/"));
     let has_local_path = |line: &str| {
         homes.iter().any(|home| {
-            let mut before = line.match_indices(home.as_str()).map(|(at, _)| line[..at].chars().next_back());
+            let mut before =
+                line.match_indices(home.as_str()).map(|(at, _)| line[..at].chars().next_back());
             before.any(|c| c.is_none_or(|c| !(c.is_alphanumeric() || "_.-/$}".contains(c))))
         })
     };
@@ -338,8 +372,10 @@ fn no_machine_specific_paths() {
 
 #[test]
 fn no_unfinished_code_or_disabled_tests() {
-    // Clippy catches `todo!` and similar macros. The markers are split so that this file passes its own check.
-    let marks = [concat!("FIX", "ME"), concat!("XX", "X"), concat!("HA", "CK"), concat!("#[ign", "ore")];
+    // Clippy catches `todo!` and similar macros. The markers are split so that this file passes its
+    // own check.
+    let marks =
+        [concat!("FIX", "ME"), concat!("XX", "X"), concat!("HA", "CK"), concat!("#[ign", "ore")];
     // Tests that are too slow for contributors may be ignored, provided that CI runs them.
     let long = concat!("#[ign", "ore = \"slow; run by .ci/run\"]");
     let ci = fs::read_to_string(root().join(".ci/run")).expect(".ci/run exists");
@@ -347,14 +383,16 @@ fn no_unfinished_code_or_disabled_tests() {
         ci.contains("cargo test --workspace --lib --tests -- --ignored"),
         "CI does not run the long tests"
     );
-    let is_marked = |line: &str| marks.iter().any(|mark| line.contains(mark)) && line.trim() != long;
+    let is_marked =
+        |line: &str| marks.iter().any(|mark| line.contains(mark)) && line.trim() != long;
     assert_none(&lines(rust_files(), is_marked), "unfinished code or disabled tests");
 }
 
 #[test]
 fn public_core_limits_are_defined_in_limits_rs() {
     let is_bound = |line: &str| {
-        let name = line.trim_start().strip_prefix("pub const ").and_then(|rest| rest.split(':').next());
+        let name =
+            line.trim_start().strip_prefix("pub const ").and_then(|rest| rest.split(':').next());
         name.is_some_and(|name| {
             name.ends_with("_MAX") || name.starts_with("MAX_") || name.ends_with("_LIMIT")
         })
@@ -373,7 +411,10 @@ fn every_crate_has_crate_level_docs() {
     for member in members() {
         let [lib, main] = ["lib", "main"].map(|name| format!("{member}/src/{name}.rs"));
         let path = if root().join(&lib).exists() { lib } else { main };
-        assert!(read(&path).starts_with("//! "), "{path} does not begin with crate-level documentation");
+        assert!(
+            read(&path).starts_with("//! "),
+            "{path} does not begin with crate-level documentation"
+        );
     }
 }
 
@@ -389,18 +430,25 @@ fn core_and_node_forbid_unsafe_code_and_undocumented_items() {
 #[test]
 fn versions_edition_and_lints_are_inherited() {
     for member in members() {
-        let manifest: toml::Table = read(format!("{member}/Cargo.toml")).parse().expect("valid TOML");
-        let is_shared =
-            |value: &toml::Value| value.get("workspace").and_then(toml::Value::as_bool) == Some(true);
+        let manifest: toml::Table =
+            read(format!("{member}/Cargo.toml")).parse().expect("valid TOML");
+        let is_shared = |value: &toml::Value| {
+            value.get("workspace").and_then(toml::Value::as_bool) == Some(true)
+        };
         for key in ["version", "edition", "rust-version", "license"] {
             assert!(
                 is_shared(&manifest["package"][key]),
                 "{member}: {key} is not inherited from the workspace"
             );
         }
-        assert!(is_shared(&manifest["lints"]), "{member}: lints are not inherited from the workspace");
+        assert!(
+            is_shared(&manifest["lints"]),
+            "{member}: lints are not inherited from the workspace"
+        );
         for kind in ["dependencies", "dev-dependencies", "build-dependencies"] {
-            for (name, value) in manifest.get(kind).and_then(toml::Value::as_table).into_iter().flatten() {
+            for (name, value) in
+                manifest.get(kind).and_then(toml::Value::as_table).into_iter().flatten()
+            {
                 assert!(
                     is_shared(value),
                     "{member}: the version of {name} is not inherited from the workspace"

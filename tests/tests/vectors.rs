@@ -1,6 +1,9 @@
-//! Checks that the certificates and revocation list in `core/tests/vectors` match the CA's current output byte for byte. A difference means that the format has changed, which affects every member of a running network. Commit such a change only if it is intentional.
+//! Checks that the certificates and revocation list in `core/tests/vectors` match the CA's current
+//! output byte for byte. A difference means that the format has changed, which affects every member
+//! of a running network. Commit such a change only if it is intentional.
 //!
-//! `UPDATE=1 cargo test -p ifrit-tests vectors::` regenerates the vectors. The `no_std` check also uses them.
+//! `UPDATE=1 cargo test -p ifrit-tests vectors::` regenerates the vectors. The `no_std` check also
+//! uses them.
 
 use ifrit_core::{
     MemberId, NetworkId, Wall,
@@ -25,7 +28,10 @@ fn assert_matches_vector(name: &str, bytes: &[u8]) {
         fs::write(&path, bytes).expect("vector directory is writable");
     }
     let expected = fs::read(&path).expect("vector exists; set UPDATE=1 to generate it");
-    assert!(expected == bytes, "{name} no longer matches the CA's output: see the module documentation");
+    assert!(
+        expected == bytes,
+        "{name} no longer matches the CA's output: see the module documentation"
+    );
 }
 
 #[test]
@@ -33,10 +39,14 @@ fn issued_certificates_match_vectors() {
     let ca = Authority::create(signer(1), NetworkId([3; 32]), &NetworkSpec::default(), START, END)
         .expect("network parameters are valid");
     assert_matches_vector("root.der", ca.root().der());
-    let entries = [5, 1, 9].map(|id| RevocationEntry { id: MemberId([id; 32]), until: END }).to_vec();
+    let entries =
+        [5, 1, 9].map(|id| RevocationEntry { id: MemberId([id; 32]), until: END }).to_vec();
     let list = RevocationFields { sequence: 7, entries, succession: vec![] }
         .sign(&ca.root().params, &mut signer(1))
         .expect("list is within the size limit");
     assert_matches_vector("revocations.bin", list.signed().bytes());
-    assert_matches_vector("member.der", &ca.issue(&signer(7).public_key(), MemberId([1; 32]), START, END, 2));
+    assert_matches_vector(
+        "member.der",
+        &ca.issue(&signer(7).public_key(), MemberId([1; 32]), START, END, 2),
+    );
 }

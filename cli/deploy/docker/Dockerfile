@@ -1,4 +1,5 @@
-# A small, shell-less image of the `ifrit` command (agent, CA and tools). Build from the repository root:
+# A small, shell-less image of the `ifrit` command (agent, CA and tools). Build from the repository
+# root:
 #
 #   docker build -f cli/deploy/docker/Dockerfile -t ifrit .
 #
@@ -20,7 +21,8 @@ COPY --from=build --chown=root:root /image/usr/local/bin/ifrit /usr/local/bin/if
 COPY --from=build --chown=65532:65532 /image/var/lib/ifrit /var/lib/ifrit
 USER 65532:65532
 ENV IFRIT_DIR=/var/lib/ifrit IFRIT_CA_DIR=/var/lib/ifrit NO_COLOR=1
-# 8301/udp: members. 8300/tcp: the CA. 8390/tcp: metrics, /healthz and /readyz, if IFRIT_METRICS is set.
+# 8301/udp: members. 8300/tcp: the CA. 8390/tcp: metrics, /healthz and /readyz, if IFRIT_METRICS is
+# set.
 EXPOSE 8301/udp 8300/tcp 8390/tcp
 STOPSIGNAL SIGTERM
 # Queries the agent through its control socket. The CA container overrides this check.

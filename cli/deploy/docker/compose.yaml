@@ -1,10 +1,9 @@
-# A CA and five agents on one machine. Run from the repository root, with F=cli/deploy/docker/compose.yaml:
+# A CA and five agents on one machine. Run from the repository root, with
+# F=cli/deploy/docker/compose.yaml:
 #
-#   docker compose -f $F build
-#   docker compose -f $F run --rm ca ca init --dir /var/lib/ifrit --members 50
-#   docker compose -f $F up -d ca
-#   export IFRIT_JOIN=$(docker compose -f $F exec -T ca ifrit ca invite --dir /var/lib/ifrit --uses 5)
-#   docker compose -f $F up -d
+#   docker compose -f $F build docker compose -f $F run --rm ca ca init --dir /var/lib/ifrit
+#   --members 50 docker compose -f $F up -d ca export IFRIT_JOIN=$(docker compose -f $F exec -T ca
+#   ifrit ca invite --dir /var/lib/ifrit --uses 5) docker compose -f $F up -d
 #   docker compose -f $F exec node1 ifrit members --dir /var/lib/ifrit      # a moment later: 5 members, 5 live
 #
 # Afterwards, `docker compose -f $F up -d` restarts the same members without an invite.

@@ -1,8 +1,10 @@
-# Five agents as a StatefulSet. Each pod stores its identity on its volume. Run the CA elsewhere, for example under systemd on a separate host, because anyone who controls it controls the network. Members need it only for enrolment and renewal.
+# Five agents as a StatefulSet. Each pod stores its identity on its volume. Run the CA elsewhere,
+# for example under systemd on a separate host, because anyone who controls it controls the network.
+# Members need it only for enrolment and renewal.
 #
-#   ifrit ca invite --dir ca --uses 5 | kubectl create secret generic ifrit-invite --from-file=invite=/dev/stdin
-#   kubectl apply -f ifrit.yaml
-#   kubectl exec ifrit-0 -- ifrit members --dir /var/lib/ifrit/member
+#   ifrit ca invite --dir ca --uses 5 | kubectl create secret generic ifrit-invite
+#   --from-file=invite=/dev/stdin kubectl apply -f ifrit.yaml kubectl exec ifrit-0 -- ifrit members
+#   --dir /var/lib/ifrit/member
 #
 # Build the image with ../docker/Dockerfile and push it to your registry.
 apiVersion: v1
@@ -11,7 +13,8 @@ metadata:
   name: ifrit
   labels: { app.kubernetes.io/name: ifrit }
 spec:
-  # Headless, so that each pod has a DNS name that other pods can use as a seed even before it has joined.
+  # Headless, so that each pod has a DNS name that other pods can use as a seed even before it has
+  # joined.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: ifrit }

@@ -7,7 +7,8 @@ use tokio::{
     time::Instant,
 };
 
-/// Window in which a repeated signal is treated as a duplicate. Terminals and systemd signal both processes, and the [supervisor](super::supervisor) also forwards the signal it receives.
+/// Window in which a repeated signal is treated as a duplicate. Terminals and systemd signal both
+/// processes, and the [supervisor](super::supervisor) also forwards the signal it receives.
 const DEBOUNCE: Duration = Duration::from_millis(300);
 
 /// Listener for Ctrl-C and SIGTERM. While it exists, these signals do not terminate the process.

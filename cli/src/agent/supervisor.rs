@@ -1,6 +1,10 @@
-//! The supervisor: a small parent process of the agent. If the agent exits abnormally, the supervisor immediately notifies its peers of the cause (R25). It holds no key, only the wills that the agent signed in advance.
+//! The supervisor: a small parent process of the agent. If the agent exits abnormally, the
+//! supervisor immediately notifies its peers of the cause (R25). It holds no key, only the wills
+//! that the agent signed in advance.
 //!
-//! The supervisor forwards signals and systemd notifications and exits with the agent's exit code, so scripts and service managers see a single process. If the supervisor itself is killed, the agent reports this and exits, because it could no longer be stopped through its parent.
+//! The supervisor forwards signals and systemd notifications and exits with the agent's exit code,
+//! so scripts and service managers see a single process. If the supervisor itself is killed, the
+//! agent reports this and exits, because it could no longer be stopped through its parent.
 
 use crate::settings::{Settings, agent::AgentSettings};
 use anyhow::Context;
@@ -40,13 +44,16 @@ pub(crate) fn is_supervised() -> bool {
     env::var_os(SUPERVISOR_PID_VAR).is_some()
 }
 
-/// Re-executes the current command as a child process and waits for it to exit. Returns the exit code, or `None` if the child could not be started.
+/// Re-executes the current command as a child process and waits for it to exit. Returns the exit
+/// code, or `None` if the child could not be started.
 pub(crate) fn supervise(settings: &AgentSettings) -> Option<u8> {
     let oom_kills_before = oom_kills();
     let (pid, status) = match run_child() {
         Ok(ended) => ended,
         Err(error) => {
-            tracing::warn!("running without a supervisor, so crash detection will be slower: {error:#}");
+            tracing::warn!(
+                "running without a supervisor, so crash detection will be slower: {error:#}"
+            );
             return None;
         }
     };
@@ -66,7 +73,8 @@ pub(crate) fn supervise(settings: &AgentSettings) -> Option<u8> {
     Some(exit_code(status))
 }
 
-/// Maps an exit status to an exit code as a shell does. Re-raising the signal does not work for every signal, and never works as PID 1.
+/// Maps an exit status to an exit code as a shell does. Re-raising the signal does not work for
+/// every signal, and never works as PID 1.
 fn exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or_else(|| Some(128 + status.signal()?));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)
@@ -108,10 +116,11 @@ fn start(systemd: Option<&Relay>) -> io::Result<Child> {
 fn listen_for_signals() -> io::Result<mpsc::Receiver<Signal>> {
     let (sender, received) = mpsc::channel(FORWARDED_SIGNALS.len());
     for number in FORWARDED_SIGNALS {
-        let (mut signals, sender) = (signal(SignalKind::from_raw(number.as_raw()))?, sender.clone());
-        tokio::spawn(
-            async move { while signals.recv().await.is_some() && sender.send(number).await.is_ok() {} },
-        );
+        let (mut signals, sender) =
+            (signal(SignalKind::from_raw(number.as_raw()))?, sender.clone());
+        tokio::spawn(async move {
+            while signals.recv().await.is_some() && sender.send(number).await.is_ok() {}
+        });
     }
     Ok(received)
 }
@@ -123,7 +132,8 @@ fn forward_signal(pid: u32, signal: Signal) {
     }
 }
 
-/// Relays the agent's notifications to systemd, which accepts them only from the process that it started.
+/// Relays the agent's notifications to systemd, which accepts them only from the process that it
+/// started.
 struct Relay {
     socket: UnixDatagram,
     dir: TempDir,
@@ -184,8 +194,8 @@ pub(crate) struct Watch(Option<Signals>);
 impl Watch {
     pub(crate) fn new() -> anyhow::Result<Self> {
         let Some(supervisor_pid) = env::var(SUPERVISOR_PID_VAR).ok() else { return Ok(Self(None)) };
-        let signals =
-            signal(PARENT_DEATH_SIGNAL.1).context("failed to listen for the parent death signal")?;
+        let signals = signal(PARENT_DEATH_SIGNAL.1)
+            .context("failed to listen for the parent death signal")?;
         // On other platforms, the agent keeps running if its supervisor is killed.
         #[cfg(any(target_os = "linux", target_os = "freebsd"))]
         rustix::process::set_parent_process_death_signal(Some(PARENT_DEATH_SIGNAL.0))?;
@@ -202,7 +212,8 @@ impl Watch {
     }
 }
 
-/// Publishes the will on behalf of a killed supervisor. The member must already be stopped, or it would rebut its own will.
+/// Publishes the will on behalf of a killed supervisor. The member must already be stopped, or it
+/// would rebut its own will.
 pub(crate) fn report_supervisor_killed(dir: &Path) {
     if let Err(error) = publish_will(dir, std::process::id(), Cause::Signal(9)) {
         tracing::debug!(%error, "failed to notify peers");

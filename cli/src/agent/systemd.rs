@@ -1,4 +1,5 @@
-//! Reports readiness, status and liveness to systemd (sd_notify(3)) when running as a `Type=notify` service.
+//! Reports readiness, status and liveness to systemd (sd_notify(3)) when running as a `Type=notify`
+//! service.
 
 use ifrit_tokio::Client;
 use sd_notify::NotifyState;
@@ -10,10 +11,12 @@ use tokio::time::{Instant, sleep};
 
 /// Interval between status updates, unless the watchdog requires a shorter one.
 const STATUS_INTERVAL: Duration = Duration::from_secs(5);
-/// Time after which a member is reported ready even though its contacts have not responded. Without it, `systemctl restart` would hang while the peers are down.
+/// Time after which a member is reported ready even though its contacts have not responded. Without
+/// it, `systemctl restart` would hang while the peers are down.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Stage last reported to systemd. Locked while sending, so that the last notification matches the current stage.
+/// Stage last reported to systemd. Locked while sending, so that the last notification matches the
+/// current stage.
 static STAGE: Mutex<Stage> = Mutex::new(Stage::Starting);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,8 +81,8 @@ pub(crate) async fn report_status(client: Client) {
     if !is_listening() {
         return;
     }
-    let interval =
-        sd_notify::watchdog_enabled().map_or(STATUS_INTERVAL, |limit| STATUS_INTERVAL.min(limit / 3));
+    let interval = sd_notify::watchdog_enabled()
+        .map_or(STATUS_INTERVAL, |limit| STATUS_INTERVAL.min(limit / 3));
     let (started, mut last) = (Instant::now(), String::new());
     // The query runs on the member's event loop, so the watchdog detects a hung loop.
     while let Ok(snapshot) = client.query(|node| Snapshot::new(&node.view())).await {
@@ -113,7 +116,9 @@ fn notifications<'a>(
             *stage = Stage::Ready;
             vec![NotifyState::Ready, NotifyState::Status(status)]
         }
-        Stage::Starting | Stage::Ready if is_new => vec![NotifyState::Watchdog, NotifyState::Status(status)],
+        Stage::Starting | Stage::Ready if is_new => {
+            vec![NotifyState::Watchdog, NotifyState::Status(status)]
+        }
         Stage::Starting | Stage::Ready | Stage::Stopping => vec![NotifyState::Watchdog],
     }
 }
@@ -168,7 +173,10 @@ mod tests {
         let alone = Snapshot { joined: false, live: 1, known: 1 };
         let joined = Snapshot { joined: true, live: 4, known: 5 };
         assert!(joined.is_ready(Duration::ZERO));
-        assert!(!alone.is_ready(JOIN_TIMEOUT - Duration::from_millis(1)) && alone.is_ready(JOIN_TIMEOUT));
+        assert!(
+            !alone.is_ready(JOIN_TIMEOUT - Duration::from_millis(1))
+                && alone.is_ready(JOIN_TIMEOUT)
+        );
         assert_eq!(joined.status(), "4 of 5 members live");
         assert!(alone.status().starts_with("joining"), "{}", alone.status());
     }

@@ -1,5 +1,5 @@
-//! A small read-only HTTP server for Prometheus and browsers. Each connection has one request, and everything
-//! is limited.
+//! A small read-only HTTP server for Prometheus and browsers. Each connection has one request, and
+//! everything is limited.
 
 use anyhow::{Context, anyhow};
 use http_body_util::Full;
@@ -7,7 +7,8 @@ use hyper::{
     Method, StatusCode,
     body::{Bytes, Incoming},
     header::{
-        ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, COOKIE, HOST, HeaderValue, X_CONTENT_TYPE_OPTIONS,
+        ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, COOKIE, HOST, HeaderValue,
+        X_CONTENT_TYPE_OPTIONS,
     },
     server::conn::http1,
     service::service_fn,
@@ -56,7 +57,11 @@ pub(crate) struct Response {
 }
 
 impl Response {
-    pub(crate) fn new(status: StatusCode, content_type: &'static str, body: impl Into<String>) -> Self {
+    pub(crate) fn new(
+        status: StatusCode,
+        content_type: &'static str,
+        body: impl Into<String>,
+    ) -> Self {
         Self { status, content_type, body: body.into(), headers: Vec::new() }
     }
 
@@ -89,7 +94,8 @@ where
         let end = Arc::new(Notify::new());
         let ending = end.clone();
         let Some(place) = places.admit(from.ip(), move || ending.notify_one()) else { continue };
-        let talk = timeout(CONNECTION_LIMIT, converse(stream, place, hosts.clone(), answer.clone()));
+        let talk =
+            timeout(CONNECTION_LIMIT, converse(stream, place, hosts.clone(), answer.clone()));
         tokio::spawn(async move {
             let ended = tokio::select! {
                 ended = talk => ended.unwrap_or_else(|_| Err(anyhow!("it took too long"))),
@@ -120,7 +126,8 @@ where
                 "use localhost or an IP address; the setting `metrics_name` allows other names",
             )),
             (true, None) => {
-                let mut response = Response::text(StatusCode::METHOD_NOT_ALLOWED, "only GET is allowed");
+                let mut response =
+                    Response::text(StatusCode::METHOD_NOT_ALLOWED, "only GET is allowed");
                 response.headers.push((ALLOW, HeaderValue::from_static("GET, HEAD")));
                 Err(response)
             }
@@ -140,8 +147,8 @@ where
     Ok(http.serve_connection(TokioIo::new(stream), service).await?)
 }
 
-/// The host names that requests may use. Otherwise any web page could read the responses, through a name that
-/// leads here.
+/// The host names that requests may use. Otherwise any web page could read the responses, through a
+/// name that leads here.
 struct Hosts {
     /// Whether the server is on loopback.
     is_local: bool,
@@ -151,7 +158,10 @@ struct Hosts {
 impl Hosts {
     fn allow(&self, request: &hyper::Request<Incoming>) -> bool {
         // All browsers send it.
-        request.headers().get(HOST).is_none_or(|host| host.to_str().is_ok_and(|host| self.has(host)))
+        request
+            .headers()
+            .get(HOST)
+            .is_none_or(|host| host.to_str().is_ok_and(|host| self.has(host)))
     }
 
     fn has(&self, host: &str) -> bool {
@@ -199,8 +209,10 @@ mod tests {
     #[test]
     fn requests_must_name_a_known_host() {
         let names = vec!["node1.example".to_owned()];
-        let (local, open) = (Hosts { is_local: true, names: vec![] }, Hosts { is_local: false, names });
-        let own = ["localhost", "localhost:1", "127.0.0.1:8391", "127.0.0.2", "[::1]:8391", "[::1]"];
+        let (local, open) =
+            (Hosts { is_local: true, names: vec![] }, Hosts { is_local: false, names });
+        let own =
+            ["localhost", "localhost:1", "127.0.0.1:8391", "127.0.0.2", "[::1]:8391", "[::1]"];
         let known = ["10.0.0.1:8390", "[2001:db8::1]:8390", "Node1.Example:8390", "node1.example"];
         let foreign = ["evil.example", "evil.example:8391", "localhost.evil.example", "", "::evil"];
         assert!(own.iter().all(|host| local.has(host) && open.has(host)));

@@ -44,7 +44,8 @@ pub(crate) struct Ppm(pub(crate) u32);
 
 /// Parses a fraction such as `0.10` or `1e-3`.
 pub(crate) fn parse_fraction(text: &str) -> Result<Ppm, String> {
-    let fraction: f64 = text.parse().map_err(|_| "expected a number such as 0.10 or 1e-3".to_owned())?;
+    let fraction: f64 =
+        text.parse().map_err(|_| "expected a number such as 0.10 or 1e-3".to_owned())?;
     if !(0.0..=1.0).contains(&fraction) {
         return Err("expected a fraction between 0 and 1".to_owned());
     }

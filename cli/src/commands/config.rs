@@ -44,11 +44,13 @@ pub(crate) fn show(args: &ConfigShowArgs, out: Out) -> anyhow::Result<()> {
 fn network(settings: &AgentSettings) -> anyhow::Result<NetworkParams> {
     let dir = settings.dir.as_ref();
     let dir = dir.ok_or_else(|| {
-        bad_input("--effective requires a directory: pass --dir DIR or set `dir` in the config file")
+        bad_input(
+            "--effective requires a directory: pass --dir DIR or set `dir` in the config file",
+        )
     })?;
     let identity = Identity::load(dir);
-    let identity =
-        identity.map_err(|error| bad_input(format!("failed to read the network parameters: {error}")))?;
+    let identity = identity
+        .map_err(|error| bad_input(format!("failed to read the network parameters: {error}")))?;
     Ok(identity.root.params)
 }
 
@@ -72,7 +74,11 @@ fn text(loaded: &Loaded<AgentSettings>, network: Option<&NetworkParams>) -> Stri
     let row = |(key, origin): (&String, &String)| {
         let live = if AgentSettings::LIVE.contains(&key.as_str()) { " *" } else { "" };
         let value = values.get(key).map_or_else(|| "not set".to_owned(), ToString::to_string);
-        [format!("{key}{live}"), value, if origin == DEFAULT { String::new() } else { origin.clone() }]
+        [
+            format!("{key}{live}"),
+            value,
+            if origin == DEFAULT { String::new() } else { origin.clone() },
+        ]
     };
     let note = paint(DIM, "* reloaded on SIGHUP; other settings require a restart");
     let mut parts = vec![columns(loaded.origins.iter().map(row)), note];

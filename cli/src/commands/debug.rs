@@ -1,6 +1,7 @@
 //! `ifrit debug bundle`: collects diagnostics into a single archive that contains no secrets.
 //!
-//! Only the two public certificates are copied from the agent's directory, so no other file can leak a secret into the archive.
+//! Only the two public certificates are copied from the agent's directory, so no other file can
+//! leak a secret into the archive.
 
 use super::args::RunningAgent;
 use crate::{
@@ -67,14 +68,19 @@ const EXPLAINED_MAX: usize = 100;
 pub(crate) fn bundle(args: &BundleArgs, out: Out) -> anyhow::Result<()> {
     let (dir, to) = (args.agent.dir(), &args.out);
     // Query the agent first, so that no file is created if it is not running.
-    let Some(Response::About(about)) = ask(dir, &Request::About, Some(ANSWER_TIMEOUT))?.next()? else {
+    let Some(Response::About(about)) = ask(dir, &Request::About, Some(ANSWER_TIMEOUT))?.next()?
+    else {
         return unexpected();
     };
     let files = create(dir, &about, to)?;
     let path = to.display().to_string();
     out.print(
         &json!({ "bundle": path, "files": files }),
-        format!("{} contains {} files. Review them before sharing it", paint(BOLD, &path), files.len()),
+        format!(
+            "{} contains {} files. Review them before sharing it",
+            paint(BOLD, &path),
+            files.len()
+        ),
     )
 }
 
@@ -89,7 +95,8 @@ fn create(dir: &Path, about: &AboutRow, to: &Path) -> anyhow::Result<Vec<&'stati
     if to.symlink_metadata().is_ok() {
         return Err(failed(ErrorKind::AlreadyExists.into()));
     }
-    let parent = to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
+    let parent =
+        to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
     let temporary = |mode| {
         let mut builder = tempfile::Builder::new();
         builder.prefix(".ifrit-bundle-").permissions(fs::Permissions::from_mode(mode));
@@ -128,7 +135,8 @@ fn gather(dir: &Path, about: &AboutRow, to: &Path) -> anyhow::Result<Vec<&'stati
     // `dir` may be the path of the control socket.
     let home = if dir.is_dir() { dir } else { Path::new(&about.dir) };
     for name in public_certificates(home) {
-        fs::copy(home.join(name), to.join(name)).with_context(|| format!("failed to copy {name}"))?;
+        fs::copy(home.join(name), to.join(name))
+            .with_context(|| format!("failed to copy {name}"))?;
         files.push(name);
     }
     write_lines(&to.join("directory.jsonl"), listing(home)?)?;
@@ -136,7 +144,8 @@ fn gather(dir: &Path, about: &AboutRow, to: &Path) -> anyhow::Result<Vec<&'stati
     Ok(files)
 }
 
-/// Returns the certificate files that are safe to share. The root of an open network is excluded, because it allows anyone to add members.
+/// Returns the certificate files that are safe to share. The root of an open network is excluded,
+/// because it allows anyone to add members.
 fn public_certificates(dir: &Path) -> Vec<&'static str> {
     match ifrit_node::store::load_root(&dir.join(ROOT_FILE)) {
         Ok(root) if !root.is_open() => vec![ROOT_FILE, CERTIFICATE_FILE],

@@ -73,7 +73,10 @@ fn describe(row: &ExplainRow) -> String {
         field("timer", format!("goes down in {} unless it sends a rebuttal", format_ms(ms)));
     }
     if let Some(ms) = row.stays_down_ms {
-        field("timer", format!("stays down for another {} while a new monitor pings it", format_ms(ms)));
+        field(
+            "timer",
+            format!("stays down for another {} while a new monitor pings it", format_ms(ms)),
+        );
     }
     section(
         &mut lines,
@@ -81,8 +84,18 @@ fn describe(row: &ExplainRow) -> String {
         watchers(&row.watchers),
         "none: the member is not live or has no peers",
     );
-    section(&mut lines, "accusations in this epoch", row.accusations.iter().map(accusation), "none");
-    section(&mut lines, "recent events", row.history.iter().map(past_event), "none since this agent started");
+    section(
+        &mut lines,
+        "accusations in this epoch",
+        row.accusations.iter().map(accusation),
+        "none",
+    );
+    section(
+        &mut lines,
+        "recent events",
+        row.history.iter().map(past_event),
+        "none since this agent started",
+    );
     lines.join("\n")
 }
 
@@ -91,7 +104,12 @@ fn addrs(addrs: &[SocketAddr]) -> String {
     addrs.join(" ")
 }
 
-fn section(lines: &mut Vec<String>, title: &str, items: impl IntoIterator<Item = String>, placeholder: &str) {
+fn section(
+    lines: &mut Vec<String>,
+    title: &str,
+    items: impl IntoIterator<Item = String>,
+    placeholder: &str,
+) {
     lines.push(String::new());
     lines.push(format!("  {}", paint(BOLD, title)));
     let before = lines.len();
@@ -136,7 +154,11 @@ fn accusation(row: &AccusationRow) -> String {
 }
 
 fn past_event(row: &PastRow) -> String {
-    format!("{} {}", paint(DIM, format!("{:>12} ago", format_ms(row.ago_ms))), event_summary(&row.event))
+    format!(
+        "{} {}",
+        paint(DIM, format!("{:>12} ago", format_ms(row.ago_ms))),
+        event_summary(&row.event)
+    )
 }
 
 #[cfg(test)]
@@ -148,7 +170,11 @@ mod tests {
     fn explanation_includes_monitors_rings_and_timers() {
         let watcher = |ring| MonitorRow { ring, id: "m-abcdefghij".to_owned() };
         let row = ExplainRow {
-            member: MemberRow { state: "live".to_owned(), disabled_rings: vec![3], ..MemberRow::default() },
+            member: MemberRow {
+                state: "live".to_owned(),
+                disabled_rings: vec![3],
+                ..MemberRow::default()
+            },
             rings: 5,
             down_in_ms: Some(400),
             watchers: vec![watcher(0), watcher(2)],
@@ -156,8 +182,12 @@ mod tests {
             ..ExplainRow::default()
         };
         let text = anstream::adapter::strip_str(&describe(&row)).to_string();
-        let expected =
-            ["4 of 5 enabled; disabled: 3", "goes down in 400 ms", "m-abcdefgh on rings 0, 2", "version 7"];
+        let expected = [
+            "4 of 5 enabled; disabled: 3",
+            "goes down in 400 ms",
+            "m-abcdefgh on rings 0, 2",
+            "version 7",
+        ];
         for part in expected {
             assert!(text.contains(part), "{part} not found in:\n{text}");
         }

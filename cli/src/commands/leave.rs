@@ -35,6 +35,10 @@ pub(crate) fn run(args: &LeaveArgs, out: Out) -> anyhow::Result<()> {
     let elapsed = started.elapsed();
     out.print(
         &json!({ "left": true, "ms": elapsed.as_millis() as u64 }),
-        format!("{} the network in {}; the agent has stopped", paint(GOOD, "left"), format_duration(elapsed)),
+        format!(
+            "{} the network in {}; the agent has stopped",
+            paint(GOOD, "left"),
+            format_duration(elapsed)
+        ),
     )
 }

@@ -23,11 +23,15 @@ pub(crate) fn run(args: &ManArgs, command: clap::Command, out: Out) -> anyhow::R
     let mut files = Vec::new();
     pages(&command, "", &mut |name, page| {
         let file = dir.join(format!("{name}.1"));
-        std::fs::write(&file, page).with_context(|| format!("failed to write {}", file.display()))?;
+        std::fs::write(&file, page)
+            .with_context(|| format!("failed to write {}", file.display()))?;
         files.push(file.display().to_string());
         Ok(())
     })?;
-    out.print(&json!({ "files": files }), format!("wrote {} man pages to {}", files.len(), dir.display()))
+    out.print(
+        &json!({ "files": files }),
+        format!("wrote {} man pages to {}", files.len(), dir.display()),
+    )
 }
 
 /// Writes the man pages for `command` and all of its subcommands.

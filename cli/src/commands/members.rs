@@ -108,7 +108,10 @@ mod tests {
             ..MemberRow::default()
         };
         let text = anstream::adapter::strip_str(&describe(&[row], false)).to_string();
-        assert!(text.contains("m-kkkkkkkk (this agent)") && text.contains("127.0.0.1:8301"), "{text}");
+        assert!(
+            text.contains("m-kkkkkkkk (this agent)") && text.contains("127.0.0.1:8301"),
+            "{text}"
+        );
         assert!(text.ends_with("1 member: 1 live"), "{text}");
     }
 }

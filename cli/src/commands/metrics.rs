@@ -42,8 +42,7 @@ pub(crate) fn run(args: &MetricsArgs, out: Out) -> anyhow::Result<()> {
 fn list(out: Out) -> anyhow::Result<()> {
     for metric in METRICS {
         let (name, kind, unit) = (metric.name(), metric.kind.as_str(), metric.unit);
-        let line =
-            json!({ "name": name, "type": kind, "unit": unit, "labels": metric.labels, "help": metric.help });
+        let line = json!({ "name": name, "type": kind, "unit": unit, "labels": metric.labels, "help": metric.help });
         out.print(&line, describe(metric))?;
     }
     Ok(())
@@ -55,7 +54,8 @@ fn format_value(row: &MetricValue) -> String {
 }
 
 fn describe(metric: &Metric) -> String {
-    let labels = if metric.labels.is_empty() { String::new() } else { format!(" by {}", metric.labels) };
+    let labels =
+        if metric.labels.is_empty() { String::new() } else { format!(" by {}", metric.labels) };
     let unit = if metric.unit.is_empty() { String::new() } else { format!(" in {}", metric.unit) };
     let name = paint(BOLD, metric.name());
     format!("{name}\n  {}{unit}{labels}: {}", metric.kind.as_str(), metric.help)
@@ -85,8 +85,12 @@ A test checks this page against a running agent. Regenerate it with `UPDATE=1 ca
             let (name, kind, unit) = (metric.name(), metric.kind.as_str(), metric.unit);
             let labels = metric.labels.split(',').filter(|label| !label.is_empty());
             let labels: Vec<_> = labels.map(|label| format!("`{label}`")).collect();
-            let _ =
-                writeln!(page, "| `{name}` | {kind} | {unit} | {} | {} |", labels.join(", "), metric.help);
+            let _ = writeln!(
+                page,
+                "| `{name}` | {kind} | {unit} | {} | {} |",
+                labels.join(", "),
+                metric.help
+            );
         }
         page
     }

@@ -28,7 +28,8 @@ use clap::{
 
 /// Ifrit: Byzantine fault-tolerant cluster membership.
 ///
-/// Exit codes: 0 success; 1 possibly transient failure, such as an unreachable CA; 2 invalid input, such as an unknown member or an expired invite.
+/// Exit codes: 0 success; 1 possibly transient failure, such as an unreachable CA; 2 invalid input,
+/// such as an unknown member or an expired invite.
 ///
 /// RUST_LOG sets the log level. NO_COLOR disables coloured output.
 #[derive(Debug, Parser)]
@@ -46,14 +47,18 @@ impl Cli {
     pub(crate) fn read() -> Self {
         Self::try_parse().unwrap_or_else(|mut error| {
             if let Some(name) = offending_variable(&error) {
-                error.insert(ContextKind::InvalidArg, ContextValue::String(format!("variable {name}")));
+                error.insert(
+                    ContextKind::InvalidArg,
+                    ContextValue::String(format!("variable {name}")),
+                );
             }
             error.exit()
         })
     }
 }
 
-/// Returns the environment variable that supplied the invalid value, if any. This is needed because clap's error names the flag even if it was not passed.
+/// Returns the environment variable that supplied the invalid value, if any. This is needed because
+/// clap's error names the flag even if it was not passed.
 fn offending_variable(error: &clap::Error) -> Option<String> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text),
@@ -65,9 +70,10 @@ fn offending_variable(error: &clap::Error) -> Option<String> {
         return None;
     }
     let suffix = flag.trim_start_matches('-').replace('-', "_").to_uppercase();
-    let variables = std::env::vars_os().filter_map(|(name, found)| Some((name.into_string().ok()?, found)));
-    let mut offending =
-        variables.filter(|(name, found)| name.ends_with(&suffix) && found.to_string_lossy().contains(value));
+    let variables =
+        std::env::vars_os().filter_map(|(name, found)| Some((name.into_string().ok()?, found)));
+    let mut offending = variables
+        .filter(|(name, found)| name.ends_with(&suffix) && found.to_string_lossy().contains(value));
     offending.next().map(|(name, _)| name)
 }
 
@@ -166,7 +172,11 @@ mod tests {
     fn every_command_is_well_formed_and_has_examples() {
         fn check(command: &clap::Command) {
             let leaf = command.get_subcommands().next().is_none();
-            assert!(!leaf || command.get_after_help().is_some(), "{} has no examples", command.get_name());
+            assert!(
+                !leaf || command.get_after_help().is_some(),
+                "{} has no examples",
+                command.get_name()
+            );
             for subcommand in command.get_subcommands() {
                 check(subcommand);
             }

@@ -34,7 +34,9 @@ pub(crate) fn run(args: &MonitorArgs, out: Out) -> anyhow::Result<()> {
     // Always print the initial event and any event that reports dropped events.
     let always = ["watching", "lagged"];
     let is_wanted = |row: &EventRow| {
-        args.event.is_empty() || always.contains(&row.event.as_str()) || args.event.contains(&row.event)
+        args.event.is_empty()
+            || always.contains(&row.event.as_str())
+            || args.event.contains(&row.event)
     };
     loop {
         match responses.next()? {

@@ -95,7 +95,9 @@ fn ping_member(args: &PingArgs, member: &str, out: Out) -> anyhow::Result<()> {
     let mut rtts = Vec::new();
     for sequence in 0..args.count {
         let started = Instant::now();
-        match ask(args.agent.dir(), &request, Some(args.timeout.saturating_add(ANSWER_TIMEOUT)))?.next()? {
+        match ask(args.agent.dir(), &request, Some(args.timeout.saturating_add(ANSWER_TIMEOUT)))?
+            .next()?
+        {
             Some(Response::Pong(row)) => {
                 let row = PongRow { sequence, ..row };
                 out.print(&row, pong(&row))?;
@@ -118,7 +120,8 @@ fn ping_member(args: &PingArgs, member: &str, out: Out) -> anyhow::Result<()> {
 
 /// Blocks until `at`. Ctrl-C still terminates the process.
 fn wait_until(at: Instant) {
-    while let Some(left) = at.checked_duration_since(Instant::now()).filter(|left| !left.is_zero()) {
+    while let Some(left) = at.checked_duration_since(Instant::now()).filter(|left| !left.is_zero())
+    {
         park_timeout(left);
     }
 }
@@ -132,8 +135,11 @@ fn pong(row: &PongRow) -> String {
 
 fn summary(rtts: &[f64], sent: u32) -> String {
     let lost = f64::from(sent) - rtts.len() as f64;
-    let head =
-        format!("{} of {sent} replies received, {:.0} % lost", rtts.len(), lost / f64::from(sent) * 100.0);
+    let head = format!(
+        "{} of {sent} replies received, {:.0} % lost",
+        rtts.len(),
+        lost / f64::from(sent) * 100.0
+    );
     let (mut min, mut max) = (f64::INFINITY, 0f64);
     for ms in rtts {
         min = min.min(*ms);

@@ -3,7 +3,9 @@
 //! Most values come from [`ifrit_core::params`]; the constants below are based on measurements.
 
 use super::args::{Ppm, Preset, parse_fraction};
-use crate::output::{BOLD, DIM, Out, columns, error::bad_input, format_duration, paint, parameters};
+use crate::output::{
+    BOLD, DIM, Out, columns, error::bad_input, format_duration, paint, parameters,
+};
 use clap::Args;
 use ifrit_core::{
     NetworkId,
@@ -36,18 +38,23 @@ pub(crate) struct PlanArgs {
     /// Deployment environment.
     #[arg(long, value_enum, default_value_t = Preset::Lan)]
     pub(crate) preset: Preset,
-    /// Maximum time a healthy member can pause without being reported down [default: depends on the preset, 2s for lan]
+    /// Maximum time a healthy member can pause without being reported down [default: depends on the
+    /// preset, 2s for lan]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(crate) patience: Option<Duration>,
 }
 
-/// Combined size of a ping and its acknowledgement, including IPv4 and UDP headers. Measured with `cargo run --release -p ifrit-sim --example broadcast_cost`: 345 B/s at 2.3 pings per second (preset lan).
+/// Combined size of a ping and its acknowledgement, including IPv4 and UDP headers. Measured with
+/// `cargo run --release -p ifrit-sim --example broadcast_cost`: 345 B/s at 2.3 pings per second
+/// (preset lan).
 const PING_BYTES: f64 = 150.0;
-/// Memory per known member, excluding the per-ring cost. Measured with `cargo bench -p ifrit-sim --bench member 10000 memory rings=K`: 1019, 1184, 1431 and 1844 B for 3, 23, 51 and 101 rings.
+/// Memory per known member, excluding the per-ring cost. Measured with `cargo bench -p ifrit-sim
+/// --bench member 10000 memory rings=K`: 1019, 1184, 1431 and 1844 B for 3, 23, 51 and 101 rings.
 const MEMBER_BYTES: f64 = 990.0;
 /// Additional memory per known member and ring, measured like [`MEMBER_BYTES`].
 const RING_BYTES: f64 = 8.4;
-/// Baseline memory of an agent without peers. Measured with `cargo bench -p ifrit-tests --bench restarts` (9.5 MB on tokio).
+/// Baseline memory of an agent without peers. Measured with `cargo bench -p ifrit-tests --bench
+/// restarts` (9.5 MB on tokio).
 const PROCESS_BYTES: u64 = 10_000_000;
 /// Memory per link, as assumed by [`LINKS_MAX`](ifrit_node::limits::LINKS_MAX).
 const LINK_BYTES: u64 = 20_000;
@@ -57,7 +64,8 @@ fn member_bytes(rings: u8) -> u64 {
     (MEMBER_BYTES + RING_BYTES * f64::from(rings)).round() as u64
 }
 
-/// Returns the expected number of distinct members among `samples` random samples from `peers` members.
+/// Returns the expected number of distinct members among `samples` random samples from `peers`
+/// members.
 fn expected_distinct(peers: u32, samples: u32) -> f64 {
     let peers = f64::from(peers);
     peers * (1.0 - (1.0 - 1.0 / peers).powf(f64::from(samples)))
@@ -86,8 +94,8 @@ impl Plan {
             patience: args.patience,
             ..NetworkSpec::default()
         };
-        let network =
-            NetworkParams::new(NetworkId([0; 32]), &spec).map_err(|error| bad_input(error.to_string()))?;
+        let network = NetworkParams::new(NetworkId([0; 32]), &spec)
+            .map_err(|error| bad_input(error.to_string()))?;
         let params = Params::derive(&network);
         let loss_ppm = args.loss.map_or(params.loss_ppm, |loss| loss.0);
         if loss_ppm >= 1_000_000 {
@@ -101,12 +109,14 @@ impl Plan {
         expected_distinct(self.members - 1, self.params.rings.into())
     }
 
-    /// Returns the expected number of links per member: one to each distinct predecessor or successor.
+    /// Returns the expected number of links per member: one to each distinct predecessor or
+    /// successor.
     fn links(&self) -> f64 {
         expected_distinct(self.members - 1, 2 * u32::from(self.params.rings))
     }
 
-    /// Returns the bytes per second sent by an idle member. On average, a member sends one ping and one acknowledgement per period.
+    /// Returns the bytes per second sent by an idle member. On average, a member sends one ping and
+    /// one acknowledgement per period.
     fn idle_bytes(&self) -> f64 {
         1.0 / self.params.ping_period.as_secs_f64() * PING_BYTES
     }
@@ -116,9 +126,11 @@ impl Plan {
         PROCESS_BYTES + view + self.links().round() as u64 * LINK_BYTES
     }
 
-    /// Returns `(size, tolerated Byzantine members)` for smaller networks with the same number of rings.
+    /// Returns `(size, tolerated Byzantine members)` for smaller networks with the same number of
+    /// rings.
     fn tolerance_at_smaller_sizes(&self) -> Vec<(u32, u32)> {
-        let mut sizes: Vec<u32> = [2, 5, 10, 20, 50, 100].iter().map(|part| self.members / part).collect();
+        let mut sizes: Vec<u32> =
+            [2, 5, 10, 20, 50, 100].iter().map(|part| self.members / part).collect();
         sizes.extend([10, 5, 4, 3]);
         sizes.retain(|size| (3..self.members).contains(size));
         sizes.sort_unstable_by(|a, b| b.cmp(a));
@@ -136,7 +148,8 @@ impl Plan {
         [500, 1_000, 2_000, 5_000, 10_000, 20_000].into_iter().filter_map(with).collect()
     }
 
-    /// Returns the probability that a ping starts a run of missed pings long enough to trigger a false accusation.
+    /// Returns the probability that a ping starts a run of missed pings long enough to trigger a
+    /// false accusation.
     fn false_positive_rate(&self) -> f64 {
         (f64::from(self.loss_ppm) / 1e6).powf(f64::from(self.misses()))
     }
@@ -181,7 +194,8 @@ impl Plan {
 
     fn text(&self) -> String {
         let (network, params) = (&self.network, &self.params);
-        let row = |name: &str, value: String, description: String| [name.to_owned(), value, description];
+        let row =
+            |name: &str, value: String, description: String| [name.to_owned(), value, description];
         let heading = paint(
             BOLD,
             format!(
@@ -194,7 +208,10 @@ impl Plan {
         );
         let false_positives = match self.false_positive_rate() {
             never if never <= 0.0 => "no false positives".to_owned(),
-            mistake => format!("one false positive per {:.0e} pings, which the member rebuts", 1.0 / mistake),
+            mistake => format!(
+                "one false positive per {:.0e} pings, which the member rebuts",
+                1.0 / mistake
+            ),
         };
         let rows = [
             row("rings", params.rings.to_string(), parameters::describe_tolerance(network)),
@@ -208,7 +225,11 @@ impl Plan {
                 parameters::odds(network.risk(self.members)),
                 "over a full turnover of the membership; --epsilon lowers both".to_owned(),
             ),
-            row("monitors", format!("{:.1}", self.monitors()), "distinct monitors per member".to_owned()),
+            row(
+                "monitors",
+                format!("{:.1}", self.monitors()),
+                "distinct monitors per member".to_owned(),
+            ),
             row(
                 "patience",
                 format_duration(params.patience),
@@ -259,24 +280,35 @@ impl Plan {
             ]
         });
         let patience = self.with_other_patience().into_iter().map(|other| {
-            let detection =
-                format!("a crash is detected after {}", format_duration(other.expected_detection()));
-            [format_duration(other.params.patience), detection, format!("{:.0} B/s idle", other.idle_bytes())]
+            let detection = format!(
+                "a crash is detected after {}",
+                format_duration(other.expected_detection())
+            );
+            [
+                format_duration(other.params.patience),
+                detection,
+                format!("{:.0} B/s idle", other.idle_bytes()),
+            ]
         });
         let accuracy = "Byzantine members cannot remove a correct member (accuracy) at any network size. The \
                         limits above apply only to hiding a crash (completeness).";
         let table = columns(fewer);
         let fewer = (!self.tolerance_at_smaller_sizes().is_empty())
             .then(|| [paint(BOLD, "With fewer live members"), table]);
-        [heading, columns(rows.into_iter()), paint(BOLD, "With a different --patience"), columns(patience)]
-            .into_iter()
-            .chain(fewer.into_iter().flatten())
-            .chain([
-                accuracy.to_owned(),
-                paint(DIM, "Traffic and memory are estimates from measurements on Linux, x86-64."),
-            ])
-            .collect::<Vec<_>>()
-            .join("\n\n")
+        [
+            heading,
+            columns(rows.into_iter()),
+            paint(BOLD, "With a different --patience"),
+            columns(patience),
+        ]
+        .into_iter()
+        .chain(fewer.into_iter().flatten())
+        .chain([
+            accuracy.to_owned(),
+            paint(DIM, "Traffic and memory are estimates from measurements on Linux, x86-64."),
+        ])
+        .collect::<Vec<_>>()
+        .join("\n\n")
     }
 }
 
@@ -292,7 +324,12 @@ fn megabytes(bytes: u64) -> String {
 mod tests {
     use super::*;
 
-    fn plan(members: u32, byzantine: u32, loss: Option<u32>, preset: Preset) -> anyhow::Result<Plan> {
+    fn plan(
+        members: u32,
+        byzantine: u32,
+        loss: Option<u32>,
+        preset: Preset,
+    ) -> anyhow::Result<Plan> {
         let loss = loss.map(Ppm);
         Plan::new(&PlanArgs {
             members,
@@ -333,11 +370,13 @@ mod tests {
 
     #[test]
     fn small_networks_have_fewer_monitors_than_rings() {
-        let monitors = |members| plan(members, 100_000, None, Preset::Lan).expect("valid plan").monitors();
+        let monitors =
+            |members| plan(members, 100_000, None, Preset::Lan).expect("valid plan").monitors();
         assert!(monitors(5) > 3.0 && monitors(5) <= 4.0);
         assert!(monitors(100_000) > 30.9 && monitors(100_000) <= 31.0);
         // A member has links to both its predecessors and its successors.
-        let links = |members| plan(members, 100_000, None, Preset::Lan).expect("valid plan").links();
+        let links =
+            |members| plan(members, 100_000, None, Preset::Lan).expect("valid plan").links();
         assert!(links(5) > monitors(5) && links(5) <= 4.0);
         assert!(links(100_000) > 61.9 && links(100_000) <= 62.0);
     }

@@ -34,7 +34,8 @@ pub(crate) fn format_error(error: &anyhow::Error) -> String {
     text
 }
 
-/// Returns `true` if the reader closed the output pipe, as in `ifrit members | head`. This is not a failure.
+/// Returns `true` if the reader closed the output pipe, as in `ifrit members | head`. This is not a
+/// failure.
 pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error
         .chain()
@@ -60,8 +61,8 @@ mod tests {
     #[test]
     fn error_message_includes_each_cause_once() {
         let source = std::io::Error::other("connection refused");
-        let error =
-            anyhow::Error::new(EnrolError::Unreachable { ca: "a:1".into(), source }).context("enrolment");
+        let error = anyhow::Error::new(EnrolError::Unreachable { ca: "a:1".into(), source })
+            .context("enrolment");
         let text = format_error(&error);
         assert!(text.starts_with("enrolment: cannot reach the CA at a:1"), "{text}");
         assert_eq!(text.matches("connection refused").count(), 1, "{text}");

@@ -43,7 +43,11 @@ impl Out {
     }
 
     /// Prints `value` in JSON mode and `text` otherwise, then flushes stdout.
-    pub(crate) fn print(self, value: &impl Serialize, text: impl fmt::Display) -> anyhow::Result<()> {
+    pub(crate) fn print(
+        self,
+        value: &impl Serialize,
+        text: impl fmt::Display,
+    ) -> anyhow::Result<()> {
         if self.json { self.json_line(value) } else { self.text(text) }
     }
 
@@ -63,7 +67,8 @@ impl Out {
         Ok(stdout.flush()?)
     }
 
-    /// Prints an error to stderr, escaping any text supplied by peers. Write errors are ignored, as there is nowhere left to report them.
+    /// Prints an error to stderr, escaping any text supplied by peers. Write errors are ignored, as
+    /// there is nowhere left to report them.
     pub(crate) fn error(self, error: &anyhow::Error, exit: u8) {
         let _ = if self.json {
             writeln!(
@@ -72,7 +77,12 @@ impl Out {
                 serde_json::json!({ "error": format_error(error), "exit": exit })
             )
         } else {
-            writeln!(anstream::stderr(), "{}: {}", paint(BAD.bold(), "error"), sanitise(&format_error(error)))
+            writeln!(
+                anstream::stderr(),
+                "{}: {}",
+                paint(BAD.bold(), "error"),
+                sanitise(&format_error(error))
+            )
         };
     }
 }
@@ -118,7 +128,8 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     HEXLOWER.encode(bytes)
 }
 
-/// Renders a table with one style per row. Rows are styled after layout, because escape codes would count towards cell width.
+/// Renders a table with one style per row. Rows are styled after layout, because escape codes would
+/// count towards cell width.
 pub(crate) fn table<const N: usize>(
     header: [&str; N],
     rows: impl IntoIterator<Item = ([String; N], Style)>,
@@ -172,7 +183,10 @@ mod tests {
     #[test]
     fn terminal_escapes_from_peers_are_sanitised() {
         let failure = anyhow::anyhow!("the member's handler failed: \u{1b}]0;owned\u{7}");
-        assert_eq!(sanitise(&format_error(&failure)), "the member's handler failed: \\u{1b}]0;owned\\u{7}");
+        assert_eq!(
+            sanitise(&format_error(&failure)),
+            "the member's handler failed: \\u{1b}]0;owned\\u{7}"
+        );
         assert_eq!(sanitise("hi\n\u{1b}[2Jthere\u{9b}"), "hi\n\\u{1b}[2Jthere\\u{9b}");
         assert_eq!(sanitise("live\u{202e}\u{2800}é"), "live\\u{202e}\\u{2800}é");
     }

@@ -1,4 +1,5 @@
-//! Network parameters and derived values, as printed by `ifrit config show --effective` and `ifrit plan`.
+//! Network parameters and derived values, as printed by `ifrit config show --effective` and `ifrit
+//! plan`.
 
 use super::format_duration;
 use ifrit_core::{
@@ -54,7 +55,11 @@ pub(crate) fn describe_tolerance(network: &NetworkParams) -> String {
 pub(crate) fn odds(probability: f64) -> String {
     let cases = 1.0 / probability;
     let unit = 10f64.powf((cases.log10().floor() - 1.0).max(0.0));
-    if probability > 0.0 { format!("1 in {:.0}", (cases / unit).round() * unit) } else { "none".to_owned() }
+    if probability > 0.0 {
+        format!("1 in {:.0}", (cases / unit).round() * unit)
+    } else {
+        "none".to_owned()
+    }
 }
 
 /// Returns the parameters set by `ifrit ca init`.
@@ -92,7 +97,11 @@ pub(crate) fn fixed(network: &NetworkParams) -> Vec<Derived> {
             Duration::from_secs(network.lease_s.into()),
             "time after which a silent member is removed",
         ),
-        time("max_clock_skew_ms", Duration::from_secs(network.max_clock_skew_s.into()), "maximum clock skew"),
+        time(
+            "max_clock_skew_ms",
+            Duration::from_secs(network.max_clock_skew_s.into()),
+            "maximum clock skew",
+        ),
     ]
 }
 
@@ -107,7 +116,11 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
         ),
         time("ping_period_ms", params.ping_period, "interval between pings to a member"),
         time("ping_interval_ms", params.ping_interval(), "interval between pings on the same ring"),
-        time("ping_timeout_ms", params.ping_timeout_min, "ping timeout; later replies count as missed"),
+        time(
+            "ping_timeout_ms",
+            params.ping_timeout_min,
+            "ping timeout; later replies count as missed",
+        ),
         time("ping_timeout_max_ms", params.ping_timeout, "ping timeout on high-latency links"),
         number(
             "misses",
@@ -115,8 +128,16 @@ pub(crate) fn all(network: &NetworkParams) -> Vec<Derived> {
             "consecutive missed pings that trigger an accusation",
         ),
         number("misses_max", MISSES_MAX, "miss threshold at the highest measured loss"),
-        time("rebuttal_timeout_ms", params.rebuttal_timeout, "rebuttal timeout for an accused member"),
-        time("delta_ms", params.delta, "Delta: time within which a message must reach every correct member"),
+        time(
+            "rebuttal_timeout_ms",
+            params.rebuttal_timeout,
+            "rebuttal timeout for an accused member",
+        ),
+        time(
+            "delta_ms",
+            params.delta,
+            "Delta: time within which a message must reach every correct member",
+        ),
         time(
             "expected_detection_ms",
             params.expected_detection(params.loss_ppm),

@@ -26,17 +26,21 @@ pub(crate) struct AgentSettings {
     pub(crate) dir: Option<PathBuf>,
     /// Invite from `ifrit ca invite`, or @FILE to read it from a file
     ///
-    /// Not needed once the agent has enrolled. Keep it secret: anyone who has it can join the network. Command lines are visible to all local users, so prefer a file or the environment variable.
+    /// Not needed once the agent has enrolled. Keep it secret: anyone who has it can join the
+    /// network. Command lines are visible to all local users, so prefer a file or the environment
+    /// variable.
     #[arg(long, value_name = "@FILE", help_heading = "Identity")]
     pub(crate) join: Option<Secret>,
     /// Address of the CA, if it has changed since the invite was created
     ///
-    /// Also required on first start if the identity was created with `ifrit ca issue` before `ifrit ca serve` had ever run. The agent saves the address.
+    /// Also required on first start if the identity was created with `ifrit ca issue` before `ifrit
+    /// ca serve` had ever run. The agent saves the address.
     #[arg(long, value_name = "HOST:PORT", help_heading = "Identity")]
     pub(crate) ca: Option<HostPort>,
     /// Root certificate of a network without a CA, used instead of an invite
     ///
-    /// Created by `ifrit ca init --open`. Anyone who has it can add any number of members, so such a network has no Byzantine fault tolerance.
+    /// Created by `ifrit ca init --open`. Anyone who has it can add any number of members, so such
+    /// a network has no Byzantine fault tolerance.
     #[arg(long, value_name = "FILE", help_heading = "Identity")]
     pub(crate) open: Option<PathBuf>,
 
@@ -46,11 +50,13 @@ pub(crate) struct AgentSettings {
     pub(crate) listen: SocketAddr,
     /// Address at which peers reach this agent, if different from the listen address; up to 4
     ///
-    /// Port 0 stands for the listen port. By default, an agent that listens on all interfaces advertises the local address that it uses to reach the CA or a seed.
+    /// Port 0 stands for the listen port. By default, an agent that listens on all interfaces
+    /// advertises the local address that it uses to reach the CA or a seed.
     #[arg(long, value_name = "ADDR:PORT", value_delimiter = ',', help_heading = "Network",
         value_parser = ip_port)]
     pub(crate) advertise: Vec<SocketAddr>,
-    /// Address of a seed member to contact, in addition to those provided by the CA; can be repeated
+    /// Address of a seed member to contact, in addition to those provided by the CA; can be
+    /// repeated
     ///
     /// Host names are resolved again on every attempt until one of the seeds is a live member.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', help_heading = "Network")]
@@ -72,15 +78,18 @@ pub(crate) struct AgentSettings {
     /// There is no authentication. The metrics contain member ids, but no secrets.
     #[arg(long, value_name = "[ADDR:]PORT", help_heading = "Monitoring")]
     pub(crate) metrics: Option<Endpoint>,
-    /// Host name to accept in metrics requests, in addition to addresses and `localhost`; can be repeated
+    /// Host name to accept in metrics requests, in addition to addresses and `localhost`; can be
+    /// repeated
     ///
-    /// Other names are rejected, because any web page could use a name that resolves to this agent (DNS rebinding).
+    /// Other names are rejected, because any web page could use a name that resolves to this agent
+    /// (DNS rebinding).
     #[arg(long, value_name = "HOST", value_delimiter = ',', help_heading = "Monitoring")]
     pub(crate) metrics_name: Vec<HostName>,
     /// Serve a read-only web page on this loopback port; `ifrit web` prints its URL
     #[arg(long, value_name = "PORT", help_heading = "Monitoring")]
     pub(crate) web: Option<Endpoint>,
-    /// Log level: error, warn, info, debug or trace, optionally per module, as in `warn,ifrit=debug`
+    /// Log level: error, warn, info, debug or trace, optionally per module, as in
+    /// `warn,ifrit=debug`
     #[arg(long, value_name = "LEVEL", default_value = "info", help_heading = "Monitoring")]
     pub(crate) log: LogFilter,
     /// Log format
@@ -88,7 +97,8 @@ pub(crate) struct AgentSettings {
     pub(crate) log_format: LogFormat,
     /// Record all input to a new file, for `ifrit-sim replay`
     ///
-    /// The recording does not contain the private key. If the disk is full or too slow, recording stops and the agent keeps running.
+    /// The recording does not contain the private key. If the disk is full or too slow, recording
+    /// stops and the agent keeps running.
     #[arg(long, value_name = "FILE", help_heading = "Monitoring")]
     pub(crate) record: Option<PathBuf>,
 
@@ -101,12 +111,15 @@ pub(crate) struct AgentSettings {
     pub(crate) leave_on_stop: bool,
     /// Notify peers immediately, with the cause, if the agent crashes or is killed
     ///
-    /// The agent then runs as the child of a supervisor process, which holds no key, forwards signals and returns the agent's exit code. Set to false if a tool requires the process that it started to be the agent itself.
+    /// The agent then runs as the child of a supervisor process, which holds no key, forwards
+    /// signals and returns the agent's exit code. Set to false if a tool requires the process that
+    /// it started to be the agent itself.
     #[arg(long, value_name = "true|false", help_heading = "Behaviour", default_value_t = true,
         action = ArgAction::Set, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", hide_possible_values = true, alias = "keeper")]
     pub(crate) supervisor: bool,
-    /// Path of the control socket for `ifrit members` and other tools, instead of control.sock in the directory
+    /// Path of the control socket for `ifrit members` and other tools, instead of control.sock in
+    /// the directory
     ///
     /// Limited to about 90 bytes. Pass this path to the tools as --dir.
     #[arg(long, value_name = "PATH", help_heading = "Behaviour")]
@@ -117,7 +130,8 @@ pub(crate) struct AgentSettings {
     #[arg(long, value_name = "TIME", help_heading = "Behaviour",
         default_value_t = Span(RecoveryPolicy::default().first))]
     pub(crate) degraded_min: Span,
-    /// Maximum time to stay degraded; the backoff resets to --degraded-min after this long without a recurrence
+    /// Maximum time to stay degraded; the backoff resets to --degraded-min after this long without
+    /// a recurrence
     #[arg(long, value_name = "TIME", help_heading = "Behaviour",
         default_value_t = Span(RecoveryPolicy::default().longest))]
     pub(crate) degraded_max: Span,
@@ -153,7 +167,8 @@ impl Default for AgentSettings {
 
 impl Settings for AgentSettings {
     const PREFIX: &'static str = "IFRIT_";
-    const LIVE: &'static [&'static str] = &["advertise", "seed_addr", "name", "tags", "log", "leave_on_stop"];
+    const LIVE: &'static [&'static str] =
+        &["advertise", "seed_addr", "name", "tags", "log", "leave_on_stop"];
 
     fn directory(&self) -> Option<&Path> {
         self.dir.as_deref()
@@ -176,7 +191,9 @@ impl AgentSettings {
             Ok(invite) => Some(Secret(invite)),
             // An enrolled agent does not need the invite, so the user may have deleted the file.
             Err(_) if is_enrolled => None,
-            Err(error) => return Err(bad_input(format!("failed to read the invite from {file}: {error}"))),
+            Err(error) => {
+                return Err(bad_input(format!("failed to read the invite from {file}: {error}")));
+            }
         };
         Ok(())
     }

@@ -34,7 +34,8 @@ pub(crate) struct CaSettings {
     /// Lifetime of new certificates; the CA saves this value
     #[arg(long, value_name = "TIME")]
     pub(crate) cert_lifetime: Option<Span>,
-    /// Log level: error, warn, info, debug or trace, optionally per module, as in `warn,ifrit=debug`
+    /// Log level: error, warn, info, debug or trace, optionally per module, as in
+    /// `warn,ifrit=debug`
     #[arg(long, value_name = "LEVEL", default_value = "info")]
     pub(crate) log: LogFilter,
     /// Log format

@@ -1,4 +1,5 @@
-//! Helpers for agent and CA directories: checking the directory type and binding private Unix sockets.
+//! Helpers for agent and CA directories: checking the directory type and binding private Unix
+//! sockets.
 
 use crate::output::error::bad_input;
 use anyhow::Context;
@@ -52,10 +53,15 @@ pub(crate) fn remove_stale_temp_dirs(dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Binds a socket at `path` in `dir`. The caller must hold the directory lock, so any existing file is stale.
+/// Binds a socket at `path` in `dir`. The caller must hold the directory lock, so any existing file
+/// is stale.
 ///
-/// The socket is created in a directory with mode 0700 and then moved, so other users can never connect.
-pub(crate) fn bind_socket(dir: &Path, path: PathBuf) -> anyhow::Result<(UnixListener, PrivateSocket)> {
+/// The socket is created in a directory with mode 0700 and then moved, so other users can never
+/// connect.
+pub(crate) fn bind_socket(
+    dir: &Path,
+    path: PathBuf,
+) -> anyhow::Result<(UnixListener, PrivateSocket)> {
     let private = tempfile::Builder::new().prefix(TEMPORARY.0).rand_bytes(4).tempdir_in(dir)?;
     let temporary = private.path().join("s");
     let listener = UnixListener::bind(&temporary).with_context(|| {
@@ -66,6 +72,7 @@ pub(crate) fn bind_socket(dir: &Path, path: PathBuf) -> anyhow::Result<(UnixList
     })?;
     std::fs::set_permissions(&temporary, Permissions::from_mode(0o600))?;
     let inode = std::fs::metadata(&temporary)?.ino();
-    std::fs::rename(&temporary, &path).with_context(|| format!("failed to create {}", path.display()))?;
+    std::fs::rename(&temporary, &path)
+        .with_context(|| format!("failed to create {}", path.display()))?;
     Ok((listener, PrivateSocket { path, inode }))
 }

@@ -51,11 +51,12 @@ impl<S: Settings> File<S> {
     }
 
     fn read(path: PathBuf, text: &str) -> anyhow::Result<Self> {
-        let location = |at: usize| format!("{}:{}", path.display(), text[..at].matches('\n').count() + 1);
+        let location =
+            |at: usize| format!("{}:{}", path.display(), text[..at].matches('\n').count() + 1);
         let fail = |at, message: String| bad_input(format!("{}: {message}", location(at)));
         let start = |error: &Error| error.span().map_or(0, |span| span.start);
-        let table =
-            DeTable::parse(text).map_err(|error| fail(start(&error), error.message().replace('\n', ", ")))?;
+        let table = DeTable::parse(text)
+            .map_err(|error| fail(start(&error), error.message().replace('\n', ", ")))?;
         let keys: BTreeMap<usize, &str> =
             table.get_ref().keys().map(|key| (key.span().start, &**key.get_ref())).collect();
         for (at, key) in &keys {
@@ -89,6 +90,7 @@ fn unknown_key_message<S: Settings>(key: &str) -> Option<String> {
 
 /// Returns the known word closest to `word`, if it is close enough to suggest a typo.
 pub(super) fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let (distance, nearest) = known.map(|known| (strsim::osa_distance(word, known), known)).min()?;
+    let (distance, nearest) =
+        known.map(|known| (strsim::osa_distance(word, known), known)).min()?;
     (distance <= 1 + word.len() / 4).then_some(nearest)
 }

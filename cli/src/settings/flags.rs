@@ -9,7 +9,9 @@ use std::{
 };
 
 /// All settings of one command.
-pub(crate) trait Settings: clap::Args + Default + Clone + Serialize + DeserializeOwned {
+pub(crate) trait Settings:
+    clap::Args + Default + Clone + Serialize + DeserializeOwned
+{
     /// Prefix of the command's environment variables.
     const PREFIX: &'static str;
     /// Settings that are reloaded on SIGHUP. All other settings require a restart.
@@ -39,7 +41,8 @@ pub(super) fn variable<S: Settings>(key: &str) -> String {
 /// Returns the default settings, ignoring flags, environment and config file.
 pub(super) fn defaults<S: clap::Args>() -> S {
     let command = S::augment_args(Command::new("defaults").no_binary_name(true));
-    let settings = command.try_get_matches_from([""; 0]).and_then(|matches| S::from_arg_matches(&matches));
+    let settings =
+        command.try_get_matches_from([""; 0]).and_then(|matches| S::from_arg_matches(&matches));
     settings.expect("every setting has a default or is optional")
 }
 
@@ -71,7 +74,8 @@ impl<S: Settings> clap::Args for Flags<S> {
             .help("Read settings from this file instead of ifrit.toml in the directory");
         let with_variable = |arg: Arg| {
             let name = variable::<S>(arg.get_id().as_str());
-            // Treat empty variables as unset: Docker Compose passes unset variables as empty strings.
+            // Treat empty variables as unset: Docker Compose passes unset variables as empty
+            // strings.
             let is_empty = std::env::var_os(&name).is_some_and(|value| value.is_empty());
             let arg = arg.display_order(None::<usize>).hide_env_values(true);
             if is_empty { arg } else { arg.env(name) }

@@ -17,7 +17,8 @@ pub(crate) struct Loaded<S> {
     pub(crate) settings: S,
     /// Path of the config file, if one was read.
     pub(crate) file: Option<PathBuf>,
-    /// Origin of each key: a flag, an environment variable, a line of the config file, or [`DEFAULT`].
+    /// Origin of each key: a flag, an environment variable, a line of the config file, or
+    /// [`DEFAULT`].
     pub(crate) origins: BTreeMap<String, String>,
     /// Config file lines that are overridden by a flag or an environment variable.
     pub(super) overridden: BTreeMap<String, String>,
@@ -50,24 +51,26 @@ impl<S: Settings> Loaded<S> {
         self.warn();
         match self.settings.directory() {
             Some(_) => Ok(self.settings),
-            None => {
-                Err(bad_input("no directory specified: pass --dir DIR or set `dir` in the --config file"))
-            }
+            None => Err(bad_input(
+                "no directory specified: pass --dir DIR or set `dir` in the --config file",
+            )),
         }
     }
 
     /// Warns about environment variables that look like misspelt settings.
     pub(crate) fn warn(&self) {
         let prefix = S::PREFIX;
-        let names: Vec<_> = arguments::<S>().iter().map(|arg| variable::<S>(arg.get_id().as_str())).collect();
+        let names: Vec<_> =
+            arguments::<S>().iter().map(|arg| variable::<S>(arg.get_id().as_str())).collect();
         let known = || names.iter().filter_map(|name| name.strip_prefix(prefix)).chain(["CONFIG"]);
         if std::env::var_os(format!("{prefix}LOG")).is_some() {
             eprintln!("warning: unknown setting {prefix}LOG; use RUST_LOG");
         }
         for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
             // Skip the CA's variables, which also start with the agent's prefix.
-            let key =
-                name.strip_prefix(prefix).filter(|key| prefix.ends_with("CA_") || !key.starts_with("CA_"));
+            let key = name
+                .strip_prefix(prefix)
+                .filter(|key| prefix.ends_with("CA_") || !key.starts_with("CA_"));
             let suggestion =
                 key.and_then(|key| nearest(key, known()).filter(|suggestion| *suggestion != key));
             if let Some(suggestion) = suggestion {

@@ -1,6 +1,10 @@
-//! Settings for `ifrit agent` and `ifrit ca serve`. In order of precedence: flags, environment variables, the config file, defaults.
+//! Settings for `ifrit agent` and `ifrit ca serve`. In order of precedence: flags, environment
+//! variables, the config file, defaults.
 //!
-//! Each command defines its settings in a single struct. Every field is a flag and an environment variable (parsed by clap) as well as a config file key (parsed by serde). **To add a setting, add a field.** Its doc comment becomes the help text. If the setting can change at runtime, add it to [`Settings::LIVE`] and handle it in the agent's `reload`.
+//! Each command defines its settings in a single struct. Every field is a flag and an environment
+//! variable (parsed by clap) as well as a config file key (parsed by serde). **To add a setting,
+//! add a field.** Its doc comment becomes the help text. If the setting can change at runtime, add
+//! it to [`Settings::LIVE`] and handle it in the agent's `reload`.
 
 pub(crate) mod agent;
 pub(crate) mod ca;

@@ -19,7 +19,8 @@ impl<S: Settings> Reload<S> {
         Self { flags, running: as_toml(settings) }
     }
 
-    /// Returns the new settings and the changed keys that take effect immediately. Logs every changed key, including those that require a restart.
+    /// Returns the new settings and the changed keys that take effect immediately. Logs every
+    /// changed key, including those that require a restart.
     ///
     /// If the new settings are invalid, logs the error and returns `None`.
     pub(crate) fn read(&mut self) -> Option<(S, Vec<&'static str>)> {
@@ -31,7 +32,10 @@ impl<S: Settings> Reload<S> {
             }
         };
         for (key, line) in &loaded.overridden {
-            tracing::warn!("setting {key} ({line}) has no effect: overridden by {}", loaded.origins[key]);
+            tracing::warn!(
+                "setting {key} ({line}) has no effect: overridden by {}",
+                loaded.origins[key]
+            );
         }
         let mut new = as_toml(&loaded.settings);
         let is_changed = |key: &&String| new.get(*key) != self.running.get(*key);

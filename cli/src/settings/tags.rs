@@ -56,8 +56,14 @@ mod tests {
         let tags = ["role=db", "zone=eu=west"].map(|tag| Tag::new(tag).expect("valid tag"));
         let Tags { name, tags, .. } = combine(Name::new("web-1").as_ref(), &tags);
         assert_eq!(name.as_deref(), Some("web-1"));
-        assert!(matches(&tags, "role=db") && matches(&tags, "zone") && matches(&tags, "zone=eu=west"));
+        assert!(
+            matches(&tags, "role=db") && matches(&tags, "zone") && matches(&tags, "zone=eu=west")
+        );
         assert!(!matches(&tags, "role=web") && !matches(&tags, "rack"));
-        assert!(Tag::new("role").is_none() && Tag::new("name=x").is_none() && Name::new("m-abc").is_none());
+        assert!(
+            Tag::new("role").is_none()
+                && Tag::new("name=x").is_none()
+                && Name::new("m-abc").is_none()
+        );
     }
 }

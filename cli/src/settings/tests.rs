@@ -5,7 +5,8 @@ use std::fs;
 fn flags<S: Settings>(args: &[&str]) -> Flags<S> {
     let command = Flags::<S>::augment_args(Command::new("test").no_binary_name(true))
         .mut_args(|arg| arg.env(None::<&'static str>));
-    Flags::from_arg_matches(&command.try_get_matches_from(args).expect("valid flags")).expect("valid matches")
+    Flags::from_arg_matches(&command.try_get_matches_from(args).expect("valid flags"))
+        .expect("valid matches")
 }
 
 fn load(args: &[&str]) -> anyhow::Result<Loaded<AgentSettings>> {
@@ -22,8 +23,10 @@ fn with_file(text: &str) -> (tempfile::TempDir, String) {
 
 #[test]
 fn flags_override_file_and_file_overrides_defaults() {
-    let (_dir, path) = with_file("# mine\nhistory = 7\nevents = 8\nweb = 8391\nseed_addr = [\"a:1\"]\n");
-    let loaded = load(&["--dir", &path, "--events=9", "--leave-on-stop", "--tags=a=b,c=d", "--tags", "e=f"]);
+    let (_dir, path) =
+        with_file("# mine\nhistory = 7\nevents = 8\nweb = 8391\nseed_addr = [\"a:1\"]\n");
+    let loaded =
+        load(&["--dir", &path, "--events=9", "--leave-on-stop", "--tags=a=b,c=d", "--tags", "e=f"]);
     let loaded = loaded.expect("valid settings");
     let settings = &loaded.settings;
     assert_eq!((settings.history, settings.events, settings.seed_addr.len()), (7, 9, 1));
@@ -40,7 +43,10 @@ fn flags_override_file_and_file_overrides_defaults() {
 fn errors_include_file_line_key_and_suggestion() {
     for (text, parts) in [
         ("\nlistne = \"a\"", &["ifrit.toml:2: listne: unknown key; did you mean `listen`?"][..]),
-        ("[something_else]", &["ifrit.toml:1: something_else: unknown key; expected one of: dir, join"]),
+        (
+            "[something_else]",
+            &["ifrit.toml:1: something_else: unknown key; expected one of: dir, join"],
+        ),
         ("history = 1\nlisten = \"here\"", &["ifrit.toml:2: listen: ", "socket address"]),
         ("seed_addr = [\"here\"]", &["ifrit.toml:1: seed_addr: expected HOST:PORT"]),
         ("log_format = \"jsom\"", &["log_format: ", "`json`"]),
@@ -57,18 +63,23 @@ fn errors_include_file_line_key_and_suggestion() {
     }
 }
 
-/// Asserts that the output of `--write-config` parses, both as is and with every default uncommented.
+/// Asserts that the output of `--write-config` parses, both as is and with every default
+/// uncommented.
 fn assert_round_trips<S: Settings>() {
     let text = write(&Loaded::<S>::load(&flags(&[])).expect("defaults are valid"));
     let defaults = as_toml(&S::default());
-    let is_default = |line: &str| defaults.keys().any(|key| line.starts_with(&format!("#{key} = ")));
+    let is_default =
+        |line: &str| defaults.keys().any(|key| line.starts_with(&format!("#{key} = ")));
     let set: String =
         text.lines().map(|line| line[usize::from(is_default(line))..].to_owned() + "\n").collect();
     for text in [text, set] {
         let (_dir, path) = with_file(&text);
         let file = format!("{path}/ifrit.toml");
         let read = Loaded::<S>::load(&flags(&["--config", &file]));
-        assert_eq!(as_toml(&read.unwrap_or_else(|error| panic!("{error}\n{text}")).settings), defaults);
+        assert_eq!(
+            as_toml(&read.unwrap_or_else(|error| panic!("{error}\n{text}")).settings),
+            defaults
+        );
     }
 }
 
@@ -84,8 +95,12 @@ fn generated_config_round_trips() {
 fn secrets_are_redacted() {
     let loaded = load(&["--join", "ifrit1/0123"]).expect("valid settings");
     assert!(
-        !format!("{loaded:?}{:?}{}", flags::<AgentSettings>(&["--join=ifrit1/0123"]), write(&loaded))
-            .contains("0123")
+        !format!(
+            "{loaded:?}{:?}{}",
+            flags::<AgentSettings>(&["--join=ifrit1/0123"]),
+            write(&loaded)
+        )
+        .contains("0123")
     );
 }
 
@@ -93,7 +108,8 @@ fn secrets_are_redacted() {
 fn reload_applies_each_live_setting_change_once() {
     let (_dir, path) = with_file("");
     let flags = flags::<AgentSettings>(&["--dir", &path]);
-    let mut reload = Reload::new(flags.clone(), &Loaded::load(&flags).expect("valid settings").settings);
+    let mut reload =
+        Reload::new(flags.clone(), &Loaded::load(&flags).expect("valid settings").settings);
     let mut changed = |text: &str| {
         fs::write(format!("{path}/ifrit.toml"), text).expect("failed to write config");
         reload.read().map(|(_, keys)| keys)
@@ -102,20 +118,30 @@ fn reload_applies_each_live_setting_change_once() {
     let text = "name = \"one\"\nhandlers = 7\nleave_on_stop = true\n";
     assert_eq!(changed(text), Some(vec!["leave_on_stop", "name"]));
     assert_eq!(changed(text), Some(vec![]));
-    assert_eq!(changed("leave_on_stop = true\n"), Some(vec!["name"]), "removing a key counts as a change");
+    assert_eq!(
+        changed("leave_on_stop = true\n"),
+        Some(vec!["name"]),
+        "removing a key counts as a change"
+    );
     assert_eq!(changed("nmae = \"one\"\n"), None);
 }
 
 #[test]
 fn settings_determine_limits() {
-    let args =
-        ["--handlers=11", "--events=15", "--event-size=16KiB", "--broadcast-size=17MiB", "--history=18"];
+    let args = [
+        "--handlers=11",
+        "--events=15",
+        "--event-size=16KiB",
+        "--broadcast-size=17MiB",
+        "--history=18",
+    ];
     let settings = load(&args).expect("valid settings").settings;
     let limits = settings.limits();
     assert_eq!((limits.handlers, limits.events, limits.history), (11, 15, 18));
     assert_eq!((limits.event_bytes, limits.broadcast_bytes), (16 << 10, 17 << 20));
     assert_eq!(AgentSettings::default().limits(), ifrit_node::limits::Limits::default());
-    let settings = load(&["--degraded-min=19s", "--degraded-max=20s"]).expect("valid settings").settings;
+    let settings =
+        load(&["--degraded-min=19s", "--degraded-max=20s"]).expect("valid settings").settings;
     let recovery = settings.recovery();
     assert_eq!([recovery.first, recovery.longest].map(|time| time.as_secs()), [19, 20]);
 }

@@ -12,7 +12,8 @@ use std::{
 };
 use tracing_subscriber::EnvFilter;
 
-/// Implements the traits that clap and serde need, given a parser, an error message and a formatter.
+/// Implements the traits that clap and serde need, given a parser, an error message and a
+/// formatter.
 macro_rules! text_value {
     ($kind:ty, $read:expr, $expected:literal, $write:expr) => {
         impl FromStr for $kind {
@@ -70,7 +71,8 @@ text_value!(
     |size| ByteSize(size.0 as u64).to_string()
 );
 
-/// Parses a socket address. Unlike the standard library's error, the message states the expected format.
+/// Parses a socket address. Unlike the standard library's error, the message states the expected
+/// format.
 pub(super) fn ip_port(text: &str) -> Result<SocketAddr, &'static str> {
     text.parse().map_err(|_| "expected an IP address and a port, such as 192.0.2.7:8301")
 }
@@ -84,7 +86,8 @@ text_value!(
         let text = text.trim();
         let (host, port) = text.rsplit_once(':')?;
         let is_host = !host.contains(':') || (host.starts_with('[') && host.ends_with(']'));
-        (is_host && !host.is_empty() && port.parse::<u16>().ok()? > 0).then(|| HostPort(text.to_owned()))
+        (is_host && !host.is_empty() && port.parse::<u16>().ok()? > 0)
+            .then(|| HostPort(text.to_owned()))
     },
     "expected HOST:PORT, with an IPv6 address in brackets",
     |addr| addr.0.clone()
@@ -128,7 +131,8 @@ text_value!(
 );
 
 impl LogFilter {
-    /// Builds the filter. `quinn_proto` defaults to errors only: it warns about every malformed packet, which would let any unknown peer flood the log.
+    /// Builds the filter. `quinn_proto` defaults to errors only: it warns about every malformed
+    /// packet, which would let any unknown peer flood the log.
     pub(crate) fn filter(&self) -> EnvFilter {
         EnvFilter::new(format!("quinn_proto=error,{}", self.0))
     }

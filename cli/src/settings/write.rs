@@ -26,7 +26,11 @@ pub(crate) fn write<S: Settings>(loaded: &Loaded<S>) -> String {
         let value = values.get(key).map_or_else(|| form.clone(), ToString::to_string);
         let form = if value == "[]" { format!(", e.g. [{form}]") } else { String::new() };
         let is_set = loaded.origins[key] != DEFAULT && !value.contains(Secret::REDACTED);
-        let _ = writeln!(text, "\n# {help}{form}{live}\n{}{key} = {value}", if is_set { "" } else { "#" });
+        let _ = writeln!(
+            text,
+            "\n# {help}{form}{live}\n{}{key} = {value}",
+            if is_set { "" } else { "#" }
+        );
     }
     text
 }

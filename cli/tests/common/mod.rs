@@ -71,7 +71,8 @@ impl World {
         self.agent_with(ifrit(), name, args)
     }
 
-    /// Starts an agent using a custom command that wraps [`ifrit`], for example to enter a namespace.
+    /// Starts an agent using a custom command that wraps [`ifrit`], for example to enter a
+    /// namespace.
     pub(crate) fn agent_with(&self, mut command: Command, name: &str, args: &[&str]) -> Agent {
         let dir = self.path(name);
         // Use a port reserved for this test, so that the agent can rebind it.
@@ -180,7 +181,8 @@ impl Process {
     /// Spawns an arbitrary command.
     pub(crate) fn spawn(world: &World, name: &str, mut command: Command) -> Self {
         let (out, err) = output_paths(world, name);
-        // Disable the supervisor, so that tests kill and measure the agent itself. Supervisor tests pass --supervisor.
+        // Disable the supervisor, so that tests kill and measure the agent itself. Supervisor tests
+        // pass --supervisor.
         command.env_remove("RUST_LOG").env("TMPDIR", world.tmp()).env("IFRIT_SUPERVISOR", "false");
         let (stdout, stderr) = (File::create(&out).unwrap(), File::create(&err).unwrap());
         let child = command.stdin(Stdio::piped()).stdout(stdout).stderr(stderr).spawn().unwrap();
@@ -192,7 +194,8 @@ impl Process {
         [read(&self.out), read(&self.err)]
     }
 
-    /// Waits for the process to exit, and asserts its exit code and that stderr contains all of `expected`.
+    /// Waits for the process to exit, and asserts its exit code and that stderr contains all of
+    /// `expected`.
     pub(crate) fn expect_failure(&mut self, code: i32, expected: &[&str]) {
         let ended = self.wait();
         let [stdout, stderr] = self.output();
@@ -200,7 +203,8 @@ impl Process {
         done.expect_code(code).expect_stderr(expected);
     }
 
-    /// Waits until the CA prints that it is listening. The port opens earlier, but until then invites may not contain the CA's address.
+    /// Waits until the CA prints that it is listening. The port opens earlier, but until then
+    /// invites may not contain the CA's address.
     pub(crate) fn serving(self) -> Self {
         let is_listening = || self.output()[0].contains("answers on").then_some(());
         wait_with_context("the CA is listening", is_listening, || self.output().concat());
@@ -226,8 +230,12 @@ impl Process {
 
     pub(crate) fn wait(&mut self) -> Option<i32> {
         let [out, err] = [self.out.clone(), self.err.clone()];
-        wait_with_context("the process exits", || self.child.try_wait().unwrap(), || read(&out) + &read(&err))
-            .code()
+        wait_with_context(
+            "the process exits",
+            || self.child.try_wait().unwrap(),
+            || read(&out) + &read(&err),
+        )
+        .code()
     }
 }
 
@@ -303,17 +311,30 @@ impl Agent {
 
     pub(crate) fn epoch_of(&self, world: &World, id: &str) -> u64 {
         let members = self.query(world, "members", &[]);
-        members.iter().find(|member| member["id"] == id).map_or(0, |member| member["epoch"].as_u64().unwrap())
+        members
+            .iter()
+            .find(|member| member["id"] == id)
+            .map_or(0, |member| member["epoch"].as_u64().unwrap())
     }
 
     /// Waits until this agent sees `count` live members.
     pub(crate) fn wait_for_live(&self, world: &World, count: usize) {
-        let live =
-            || self.query(world, "members", &[]).iter().filter(|member| member["state"] == "live").count();
+        let live = || {
+            self.query(world, "members", &[])
+                .iter()
+                .filter(|member| member["state"] == "live")
+                .count()
+        };
         wait_with_context(
             &format!("{} sees {count} live members", self.id),
             || (live() == count).then_some(()),
-            || format!("{:#?}{}", self.query(world, "members", &[]), self.process.output().concat()),
+            || {
+                format!(
+                    "{:#?}{}",
+                    self.query(world, "members", &[]),
+                    self.process.output().concat()
+                )
+            },
         );
     }
 
@@ -380,11 +401,15 @@ pub(crate) fn free_port() -> u16 {
         TcpListener::bind(addr).is_ok() && UdpSocket::bind(addr).is_ok()
     };
     // Cycle through the block, because a test may use hundreds of ports in sequence.
-    let mut ports = (1..BLOCK).map(|_| first + 1 + NEXT.fetch_add(1, Ordering::Relaxed) % (BLOCK - 1));
+    let mut ports =
+        (1..BLOCK).map(|_| first + 1 + NEXT.fetch_add(1, Ordering::Relaxed) % (BLOCK - 1));
     ports.find(is_free).expect("all ports in the block are in use")
 }
 
-#[expect(clippy::disallowed_methods, reason = "used to poll processes and to wait for invites to expire")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "used to poll processes and to wait for invites to expire"
+)]
 pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);
 }

@@ -88,7 +88,11 @@ fn shared_container_address_triggers_advertise_hint() {
     }
     for (host, container) in containers.iter().enumerate() {
         site.stop(host);
-        site.start_with(container.on(&ifrit()), host, &["--advertise", &format!("{}:8301", ip(host))]);
+        site.start_with(
+            container.on(&ifrit()),
+            host,
+            &["--advertise", &format!("{}:8301", ip(host))],
+        );
     }
     site.wait_all_live();
 }

@@ -1,4 +1,5 @@
-//! Tests with incorrect wall clocks, using libfaketime (Debian package `libfaketime`). The monotonic clock is unaffected, as on a real machine.
+//! Tests with incorrect wall clocks, using libfaketime (Debian package `libfaketime`). The
+//! monotonic clock is unaffected, as on a real machine.
 
 use super::site::{Site, skipped};
 use crate::common::ifrit;
@@ -6,11 +7,15 @@ use std::{fs, path::PathBuf, process::Command};
 
 /// Looks for libfaketime in the usual library directories.
 fn library() -> Option<PathBuf> {
-    let mut dirs = fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
-    dirs.find_map(|dir| Some(dir.join("faketime/libfaketimeMT.so.1")).filter(|library| library.exists()))
+    let mut dirs =
+        fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
+    dirs.find_map(|dir| {
+        Some(dir.join("faketime/libfaketimeMT.so.1")).filter(|library| library.exists())
+    })
 }
 
-/// Creates a site whose agents have all joined, or reports the test as skipped and returns `None` if libfaketime is missing.
+/// Creates a site whose agents have all joined, or reports the test as skipped and returns `None`
+/// if libfaketime is missing.
 fn site(hosts: usize) -> Option<Site> {
     if library().is_none() {
         skipped("libfaketime is not installed");
@@ -33,7 +38,9 @@ fn clock_of(site: &Site, host: usize) -> PathBuf {
 /// Returns a command that runs an agent on `host` with that host's fake clock.
 fn agent(site: &Site, host: usize) -> Command {
     let mut agent = ifrit();
-    agent.env("LD_PRELOAD", library().unwrap()).env("FAKETIME_TIMESTAMP_FILE", clock_of(site, host));
+    agent
+        .env("LD_PRELOAD", library().unwrap())
+        .env("FAKETIME_TIMESTAMP_FILE", clock_of(site, host));
     for switch in ["FAKETIME_NO_CACHE", "FAKETIME_DONT_FAKE_MONOTONIC", "DONT_FAKE_MONOTONIC"] {
         agent.env(switch, "1");
     }
@@ -59,7 +66,8 @@ fn only_agents_with_skewed_clocks_report_skew() {
         set(&site, host, clock);
         site.start_with(agent(&site, host), host, &[]);
     }
-    for (host, (_, wrong)) in CLOCKS.iter().enumerate().filter(|(_, (_, wrong))| !wrong.is_empty()) {
+    for (host, (_, wrong)) in CLOCKS.iter().enumerate().filter(|(_, (_, wrong))| !wrong.is_empty())
+    {
         site.agents[host].wait_for_log(&format!("s {wrong} according to most"));
     }
     site.wait_all_live();

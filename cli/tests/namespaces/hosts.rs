@@ -1,4 +1,5 @@
-//! Simulated hosts on one machine. Each host is a network namespace, connected by a veth pair to a bridge in a separate hub namespace.
+//! Simulated hosts on one machine. Each host is a network namespace, connected by a veth pair to a
+//! bridge in a separate hub namespace.
 //!
 //! ```text
 //!   host 0  10.77.0.1 ──┐
@@ -25,7 +26,8 @@ pub(crate) const HUB: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
 /// Port of a containerised agent, both inside the container and on its host.
 const PUBLISHED: u16 = 8301;
 
-/// A set of network namespaces, removed on drop. Labs are isolated from each other, so tests can run concurrently.
+/// A set of network namespaces, removed on drop. Labs are isolated from each other, so tests can
+/// run concurrently.
 pub(crate) struct Lab {
     /// Name prefix of this lab's namespaces.
     prefix: String,
@@ -53,7 +55,8 @@ pub(crate) fn unavailable_reason() -> Option<&'static str> {
         remove_leftovers();
         let probe = format!("ifrit-{}-probe", std::process::id());
         let faults = Faults { drop_from: vec![0], loss: 1, firewall: true };
-        let result = run("ip", &["netns", "add", &probe]).and_then(|_| nft(&probe, &rules(&faults)));
+        let result =
+            run("ip", &["netns", "add", &probe]).and_then(|_| nft(&probe, &rules(&faults)));
         let _ = run("ip", &["netns", "del", &probe]);
         result.err()
     });
@@ -89,7 +92,9 @@ fn remove(namespace: &str) {
 fn remove_leftovers() {
     for name in &namespaces() {
         let pid = name.strip_prefix("ifrit-").and_then(|rest| rest.split('-').next());
-        if pid.is_some_and(|pid| pid.parse::<u32>().is_ok() && !Path::new("/proc").join(pid).exists()) {
+        if pid
+            .is_some_and(|pid| pid.parse::<u32>().is_ok() && !Path::new("/proc").join(pid).exists())
+        {
             for pid in run("ip", &["netns", "pids", name]).unwrap_or_default().lines() {
                 let _ = run("kill", &["-9", pid]);
             }
@@ -112,7 +117,8 @@ impl Lab {
             let (name, port) = (lab.host(host), format!("port{host}"));
             run_ip(&["netns", "add", &name]);
             run_ip(&[
-                "link", "add", "eth0", "netns", &name, "type", "veth", "peer", "name", &port, "netns", &hub,
+                "link", "add", "eth0", "netns", &name, "type", "veth", "peer", "name", &port,
+                "netns", &hub,
             ]);
             run_ip(&["-n", &hub, "link", "set", &port, "master", "switch", "up"]);
             for link in ["lo", "eth0"] {
@@ -141,7 +147,8 @@ impl Lab {
         inside(&self.hub(), command)
     }
 
-    /// Adds an address to a host. The host's default route points to the hub, which does not forward packets.
+    /// Adds an address to a host. The host's default route points to the hub, which does not
+    /// forward packets.
     pub(crate) fn add_addr(&self, host: usize, ip: Ipv4Addr) {
         run_ip(&["-n", &self.host(host), "addr", "add", &format!("{ip}/24"), "dev", "eth0"]);
         run_ip(&["-n", &self.host(host), "route", "replace", "default", "via", &HUB.to_string()]);
@@ -152,7 +159,8 @@ impl Lab {
         run_ip(&["-n", &self.host(host), "addr", "del", &format!("{ip}/24"), "dev", "eth0"]);
     }
 
-    /// Makes the DNS server unreachable, so that every lookup hangs for longer than the test timeout.
+    /// Makes the DNS server unreachable, so that every lookup hangs for longer than the test
+    /// timeout.
     pub(crate) fn break_dns(&self, host: usize) {
         let lost = "table inet names {
                       chain incoming {
@@ -163,12 +171,15 @@ impl Lab {
         nft(&self.hub(), lost).unwrap_or_else(|error| panic!("{error}"));
         let dir = etc(&self.host(host));
         fs::create_dir_all(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
-        let written =
-            fs::write(dir.join("resolv.conf"), format!("nameserver {HUB}\noptions timeout:30 attempts:5\n"));
+        let written = fs::write(
+            dir.join("resolv.conf"),
+            format!("nameserver {HUB}\noptions timeout:30 attempts:5\n"),
+        );
         written.unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
     }
 
-    /// Starts a container on a host and publishes its agent's port, as Docker does. New connections are routed to this container.
+    /// Starts a container on a host and publishes its agent's port, as Docker does. New connections
+    /// are routed to this container.
     pub(crate) fn container(&self, host: usize, ip: Ipv4Addr) -> Container {
         let (outside, namespace) = (self.host(host), format!("{}{host}-{ip}", self.prefix));
         let gateway = Ipv4Addr::new(172, 17, 0, 1);
@@ -183,7 +194,8 @@ impl Lab {
         run_ip(&["netns", "add", name]);
         let port = format!("veth{last}");
         run_ip(&[
-            "link", "add", "eth0", "netns", name, "type", "veth", "peer", "name", &port, "netns", &outside,
+            "link", "add", "eth0", "netns", name, "type", "veth", "peer", "name", &port, "netns",
+            &outside,
         ]);
         run_ip(&["-n", &outside, "link", "set", &port, "master", "docker0", "up"]);
         run_ip(&["-n", name, "addr", "add", &format!("{ip}/16"), "dev", "eth0"]);
@@ -210,12 +222,14 @@ impl Lab {
     }
 
     pub(crate) fn set(&self, host: usize, faults: &Faults) {
-        nft(&self.host(host), &rules(faults)).unwrap_or_else(|error| panic!("host {host}: {error}"));
+        nft(&self.host(host), &rules(faults))
+            .unwrap_or_else(|error| panic!("host {host}: {error}"));
     }
 
     /// Returns the number of packets dropped at `host` since its faults were last set.
     pub(crate) fn dropped(&self, host: usize) -> u64 {
-        let listed = run("ip", &["netns", "exec", &self.host(host), "nft", "-j", "list", "counters"]);
+        let listed =
+            run("ip", &["netns", "exec", &self.host(host), "nft", "-j", "list", "counters"]);
         let listed: serde_json::Value =
             serde_json::from_str(&listed.expect("failed to list counters")).expect("valid JSON");
         let counters = listed["nftables"].as_array().expect("`nftables` is an array");
@@ -245,7 +259,8 @@ impl Drop for Lab {
 }
 
 fn rules(faults: &Faults) -> String {
-    let sources = faults.drop_from.iter().map(|host| ip(*host).to_string()).collect::<Vec<_>>().join(", ");
+    let sources =
+        faults.drop_from.iter().map(|host| ip(*host).to_string()).collect::<Vec<_>>().join(", ");
     let cut = if sources.is_empty() {
         String::new()
     } else {
@@ -275,7 +290,10 @@ fn rules(faults: &Faults) -> String {
 
 fn nft(namespace: &str, rules: &str) -> Result<(), String> {
     let mut command = Command::new("ip");
-    command.args(["netns", "exec", namespace, "nft", "-f", "-"]).stdin(Stdio::piped()).stderr(Stdio::piped());
+    command
+        .args(["netns", "exec", namespace, "nft", "-f", "-"])
+        .stdin(Stdio::piped())
+        .stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|error| format!("ip: {error}"))?;
     let stdin = child.stdin.take();
     let written = stdin.map_or(Ok(()), |mut stdin| stdin.write_all(rules.as_bytes()));
@@ -299,11 +317,16 @@ fn inside(namespace: &str, command: &Command) -> Command {
 }
 
 fn run(program: &str, args: &[&str]) -> Result<String, String> {
-    let output = Command::new(program).args(args).output().map_err(|error| format!("{program}: {error}"))?;
+    let output =
+        Command::new(program).args(args).output().map_err(|error| format!("{program}: {error}"))?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {
-        Err(format!("{program} {}: {}", args.join(" "), String::from_utf8_lossy(&output.stderr).trim()))
+        Err(format!(
+            "{program} {}: {}",
+            args.join(" "),
+            String::from_utf8_lossy(&output.stderr).trim()
+        ))
     }
 }
 

@@ -51,12 +51,15 @@ fn agent_survives_file_descriptor_exhaustion() {
     const FILES: usize = 40;
     let Some(mut site) = Site::joined(3) else { return };
     let mut limited = Command::new("sh");
-    limited.args(["-c", &format!("ulimit -n {FILES}; exec \"$0\" \"$@\"")]).arg(ifrit().get_program());
+    limited
+        .args(["-c", &format!("ulimit -n {FILES}; exec \"$0\" \"$@\"")])
+        .arg(ifrit().get_program());
     site.stop(2);
     site.start_with(site.lab.on(2, &limited), 2, &[]);
     site.wait_all_live();
     let socket = site.agents[2].dir.join("control.sock");
-    let connections: Vec<_> = (0..FILES * 2).map(|_| UnixStream::connect(&socket).unwrap()).collect();
+    let connections: Vec<_> =
+        (0..FILES * 2).map(|_| UnixStream::connect(&socket).unwrap()).collect();
     // The agent must still accept new links while it is out of file descriptors.
     site.stop(0);
     site.start(0, 0, &[]);

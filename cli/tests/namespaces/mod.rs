@@ -1,4 +1,6 @@
-//! Production failure scenarios, run against real processes in network namespaces. Requires root, `ip` and `nft`. Without them the tests report that they were skipped, or fail if `IFRIT_REQUIRE_NAMESPACES` is set.
+//! Production failure scenarios, run against real processes in network namespaces. Requires root,
+//! `ip` and `nft`. Without them the tests report that they were skipped, or fail if
+//! `IFRIT_REQUIRE_NAMESPACES` is set.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 mod addresses;

@@ -1,6 +1,8 @@
-//! A UDP relay in front of each agent, similar to a NAT port forward. Agents advertise the relay's address, and the relay can delay packets.
+//! A UDP relay in front of each agent, similar to a NAT port forward. Agents advertise the relay's
+//! address, and the relay can delay packets.
 //!
-//! The relay is this test executable, re-executed inside the namespace. It exits when its stdin is closed.
+//! The relay is this test executable, re-executed inside the namespace. It exits when its stdin is
+//! closed.
 
 use super::hosts::{Lab, addr};
 use std::{
@@ -17,7 +19,8 @@ use std::{
 };
 use tokio::{net::UdpSocket, time::sleep};
 
-/// Environment variable that turns the executable into a relay. Contains the relay's and the agent's addresses.
+/// Environment variable that turns the executable into a relay. Contains the relay's and the
+/// agent's addresses.
 const ROLE: &str = "IFRIT_TEST_RELAY";
 /// The name of the test that runs the relay.
 pub(crate) const TEST: &str = "namespaces::relay_entry_point";
@@ -34,14 +37,16 @@ pub(crate) struct Relay {
 
 impl Relay {
     pub(crate) fn start(lab: &Lab, host: usize) -> Self {
-        let mut command = Command::new(env::current_exe().expect("failed to locate the test executable"));
+        let mut command =
+            Command::new(env::current_exe().expect("failed to locate the test executable"));
         command.args(["--exact", TEST, "--nocapture"]);
         command.env(ROLE, format!("{} {}", addr(host, OUTSIDE), addr(host, INSIDE)));
         let mut command = lab.on(host, &command);
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("failed to spawn `ip`");
-        let output =
-            BufReader::new(child.stderr.take().expect("stderr is piped")).lines().map_while(Result::ok);
+        let output = BufReader::new(child.stderr.take().expect("stderr is piped"))
+            .lines()
+            .map_while(Result::ok);
         let output: Vec<_> = output.take_while(|line| line != READY).collect();
         assert!(
             child.try_wait().expect("failed to poll the relay").is_none(),
@@ -67,7 +72,8 @@ impl Drop for Relay {
 /// Relays packets until stdin is closed. Does nothing unless this process was started as a relay.
 pub(crate) fn run() {
     let Ok(role) = env::var(ROLE) else { return };
-    let addrs: Vec<SocketAddr> = role.split(' ').map(|addr| addr.parse().expect("valid address")).collect();
+    let addrs: Vec<SocketAddr> =
+        role.split(' ').map(|addr| addr.parse().expect("valid address")).collect();
     let delay = Arc::new(AtomicU64::new(0));
     let shared_delay = Arc::clone(&delay);
     std::thread::spawn(move || {
@@ -98,7 +104,12 @@ async fn relay(outside: SocketAddr, agent: SocketAddr, delay: &Arc<AtomicU64>) {
                 let socket = UdpSocket::bind((agent.ip(), 0)).await.expect("failed to bind");
                 socket.connect(agent).await.expect("failed to connect to the agent");
                 let socket = Arc::new(socket);
-                tokio::spawn(relay_replies(Arc::clone(&socket), Arc::clone(&outer), peer, Arc::clone(delay)));
+                tokio::spawn(relay_replies(
+                    Arc::clone(&socket),
+                    Arc::clone(&outer),
+                    peer,
+                    Arc::clone(delay),
+                ));
                 inner.insert(peer, Arc::clone(&socket));
                 socket
             }

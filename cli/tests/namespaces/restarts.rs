@@ -1,4 +1,5 @@
-//! Tests of agent restarts: alone, all together, without DNS, with a duplicate identity, and under mass churn.
+//! Tests of agent restarts: alone, all together, without DNS, with a duplicate identity, and under
+//! mass churn.
 
 use super::{hosts::ip, site::Site};
 use crate::common::{Agent, ifrit};
@@ -52,7 +53,8 @@ fn all_members_can_leave_and_rejoin_together() {
 fn duplicate_identity_is_reported_without_removals() {
     let Some(mut site) = Site::joined(4) else { return };
     site.watch(0);
-    let copied = Command::new("cp").args(["-a", site.agents[2].dir()]).arg(site.world.path("copy")).status();
+    let copied =
+        Command::new("cp").args(["-a", site.agents[2].dir()]).arg(site.world.path("copy")).status();
     assert!(copied.unwrap().success());
     site.stop(3);
     let copy = site.launch(site.lab.on(3, &ifrit()), "copy", &[]).started();
@@ -95,12 +97,17 @@ fn agent_waiting_for_ca_handles_sigterm() {
     let first = |site: &Site| {
         let mut first = Command::new("unshare");
         first.args(["--pid", "--fork", "--kill-child", "--mount-proc"]).arg(ifrit().get_program());
-        site.launch(site.lab.on(0, &first), "newcomer", &["--join", &invite, "--listen", "0.0.0.0:8302"])
+        site.launch(
+            site.lab.on(0, &first),
+            "newcomer",
+            &["--join", &invite, "--listen", "0.0.0.0:8302"],
+        )
     };
     let mut newcomer = first(&site);
     newcomer.wait_for_log("The agent will keep retrying");
     let parent = newcomer.process.child.id();
-    let children = std::fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).unwrap();
+    let children =
+        std::fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).unwrap();
     assert!(Command::new("kill").args(["-TERM", children.trim()]).status().unwrap().success());
     newcomer.process.wait();
 

@@ -8,7 +8,8 @@ use std::{env, io::Write, process::Command};
 /// A test network. The field order determines the drop order.
 pub(crate) struct Site {
     pub(crate) agents: Vec<Agent>,
-    /// `ifrit monitor` processes by agent index, kept after an agent exits so that no events are lost.
+    /// `ifrit monitor` processes by agent index, kept after an agent exits so that no events are
+    /// lost.
     monitors: Vec<(usize, Process)>,
     pub(crate) ca: Ca,
     pub(crate) lab: Lab,
@@ -16,7 +17,8 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Creates a site with a running CA and no agents. Reports the test as skipped and returns `None` if namespaces are unavailable.
+    /// Creates a site with a running CA and no agents. Reports the test as skipped and returns
+    /// `None` if namespaces are unavailable.
     pub(crate) fn new(hosts: usize) -> Option<Self> {
         // Use few rings for fast crash detection, and a long patience to tolerate a busy machine.
         Self::with_params(hosts, &["--members", "8", "--preset", "local", "--patience", "4s"])
@@ -126,14 +128,21 @@ impl Site {
         wait_with_context(
             description,
             || self.events().iter().any(|(agent, event)| wanted(*agent, event)).then_some(()),
-            || format!("{:#?}", self.agents.iter().map(|agent| agent.process.output()).collect::<Vec<_>>()),
+            || {
+                format!(
+                    "{:#?}",
+                    self.agents.iter().map(|agent| agent.process.output()).collect::<Vec<_>>()
+                )
+            },
         );
     }
 
     /// Returns all recorded events that report a member as down or degraded.
     pub(crate) fn failure_events(&self) -> Vec<(usize, Value)> {
         let events = self.events().into_iter();
-        events.filter(|(_, event)| event["event"] == "down" || event["event"] == "degraded").collect()
+        events
+            .filter(|(_, event)| event["event"] == "down" || event["event"] == "degraded")
+            .collect()
     }
 }
 

@@ -1,4 +1,5 @@
-//! Takes a five-host network through partitions, loss, delay, restarts and an upgrade. This is a single test because each phase builds on the previous one.
+//! Takes a five-host network through partitions, loss, delay, restarts and an upgrade. This is a
+//! single test because each phase builds on the previous one.
 
 use super::{
     hosts::{Faults, addr},
@@ -31,7 +32,8 @@ fn five_hosts_survive_network_faults() {
     step("20 % loss", || story.loss());
     step("50 ms round trips", || story.delay());
     step("one-way cut and heal", || story.one_way_cut());
-    // The one-way cut must run before the partition, because it relies on accusations, and members no longer accept those from monitors that accused them during the partition.
+    // The one-way cut must run before the partition, because it relies on accusations, and members
+    // no longer accept those from monitors that accused them during the partition.
     step("partition 2|3 and heal", || story.partition());
     step("rolling restart", || story.rolling_restart(None));
     step("rolling upgrade", || story.upgrade());
@@ -82,7 +84,8 @@ impl Story {
         assert_eq!(out.len(), before, "reported down or degraded: {:#?}", out.last());
     }
 
-    /// Partitions the network. Each side reports the other down, and the sides merge automatically once the partition heals.
+    /// Partitions the network. Each side reports the other down, and the sides merge automatically
+    /// once the partition heals.
     fn partition(&self) {
         let sides = [&[0, 1][..], &[2, 3, 4]];
         for (side, other) in [(sides[0], sides[1]), (sides[1], sides[0])] {
@@ -111,12 +114,17 @@ impl Story {
         eprintln!("  healed after {:.1} s", heal.elapsed().as_secs_f32());
     }
 
-    /// Drops all packets from a member to one of its monitors. The monitor accuses the member, whose rebuttal travels via other peers.
+    /// Drops all packets from a member to one of its monitors. The monitor accuses the member,
+    /// whose rebuttal travels via other peers.
     fn one_way_cut(&mut self) {
         let (monitor, monitored) = self.pair();
         self.assert_no_failures(|story| {
-            story.site.lab.set(monitor, &Faults { drop_from: vec![monitored], ..Faults::default() });
-            let [accuser, accused] = [monitor, monitored].map(|host| story.site.agents[host].id.clone());
+            story
+                .site
+                .lab
+                .set(monitor, &Faults { drop_from: vec![monitored], ..Faults::default() });
+            let [accuser, accused] =
+                [monitor, monitored].map(|host| story.site.agents[host].id.clone());
             // Earlier accusations have lower epochs.
             let epoch = story.site.agents[monitored].epoch_of(&story.site.world, &accused);
             let of_epoch = |event: &Value| event["epoch"].as_u64();
@@ -124,7 +132,10 @@ impl Story {
                 story.site.wait_for_event("the accusation is seen", |by, event| {
                     let evidence = &event["evidence"];
                     let is_match = evidence["accuser"] == accuser && evidence["accused"] == accused;
-                    by == witness && event["event"] == "accused" && is_match && of_epoch(event) >= Some(epoch)
+                    by == witness
+                        && event["event"] == "accused"
+                        && is_match
+                        && of_epoch(event) >= Some(epoch)
                 });
                 story.site.wait_for_event("the rebuttal is seen", |by, event| {
                     let is_match = event["event"] == "rebutted" && event["member"] == accused;
@@ -137,17 +148,23 @@ impl Story {
         });
     }
 
-    /// Returns two hosts such that the first monitors the second. Picks the pair that monitor each other on the fewest rings, because a host that loses contact with all monitored members would correctly report itself degraded.
+    /// Returns two hosts such that the first monitors the second. Picks the pair that monitor each
+    /// other on the fewest rings, because a host that loses contact with all monitored members
+    /// would correctly report itself degraded.
     fn pair(&self) -> (usize, usize) {
         let watched = |by: usize, of: usize| {
-            let why =
-                &self.site.agents[by].query(&self.site.world, "explain", &[&self.site.agents[of].id])[0];
+            let why = &self.site.agents[by].query(
+                &self.site.world,
+                "explain",
+                &[&self.site.agents[of].id],
+            )[0];
             let watchers = why["watchers"].as_array().unwrap().iter();
             watchers.filter(|watcher| watcher["id"] == self.site.agents[by].id).count()
         };
         let rings: Vec<Vec<usize>> =
             (0..HOSTS).map(|by| (0..HOSTS).map(|of| watched(by, of)).collect()).collect();
-        let percent = |by: usize, of: usize| 100 * rings[by][of] / rings[by].iter().sum::<usize>().max(1);
+        let percent =
+            |by: usize, of: usize| 100 * rings[by][of] / rings[by].iter().sum::<usize>().max(1);
         let pairs = (0..HOSTS).flat_map(|a| (0..HOSTS).map(move |b| (a, b)));
         let candidates = pairs.filter(|&(a, b)| a != b && rings[a][b] > 0);
         candidates
@@ -197,14 +214,17 @@ impl Story {
         });
     }
 
-    /// Returns the number of pings, across all agents, that took at least 50 ms (a histogram bucket boundary).
+    /// Returns the number of pings, across all agents, that took at least 50 ms (a histogram bucket
+    /// boundary).
     fn slow_pings(&self) -> u64 {
         let of = |agent: &Agent| {
             let metrics = agent.query(&self.site.world, "metrics", &[]);
             let metric = |name: &str, le: Option<&str>| {
                 let mut rows = metrics.iter().filter(|row| row["name"] == name);
                 let row = rows.find(|row| row["labels"]["le"].as_str() == le);
-                row.unwrap_or_else(|| panic!("no {name} in {metrics:#?}"))["value"].as_f64().unwrap() as u64
+                row.unwrap_or_else(|| panic!("no {name} in {metrics:#?}"))["value"]
+                    .as_f64()
+                    .unwrap() as u64
             };
             let all = metric("ifrit_round_trip_seconds_count", None);
             all - metric("ifrit_round_trip_seconds_bucket", Some("0.05"))
@@ -224,7 +244,8 @@ impl Story {
     fn restart(&mut self, host: usize, minor: Option<u16>) {
         let id = self.site.agents[host].id.clone();
         let others = || (0..HOSTS).filter(|other| *other != host);
-        let epoch = |story: &Self, by: usize| story.site.agents[by].epoch_of(&story.site.world, &id);
+        let epoch =
+            |story: &Self, by: usize| story.site.agents[by].epoch_of(&story.site.world, &id);
         let before = others().map(|by| epoch(self, by)).max();
         self.site.stop(host);
         self.site.agents[host] = self.start(host, &[], minor);
@@ -234,18 +255,25 @@ impl Story {
             wait_with_context(
                 "the restarted agent has rejoined",
                 || (Some(epoch(self, by)) > before).then_some(()),
-                || format!("{:#?}", self.site.agents[by].query(&self.site.world, "explain", &[&id])),
+                || {
+                    format!(
+                        "{:#?}",
+                        self.site.agents[by].query(&self.site.world, "explain", &[&id])
+                    )
+                },
             );
         }
         self.site.wait_all_live();
     }
 
-    /// Performs a rolling upgrade to the next minor wire version. Old and new members must interoperate throughout.
+    /// Performs a rolling upgrade to the next minor wire version. Old and new members must
+    /// interoperate throughout.
     fn upgrade(&mut self) {
         self.assert_no_failures(|story| {
             for host in 0..HOSTS {
                 story.restart(host, Some(1));
-                // Use the last host, which is not upgraded yet, as the peer. In the final round, use the first host.
+                // Use the last host, which is not upgraded yet, as the peer. In the final round,
+                // use the first host.
                 let other = if host == HOSTS - 1 { 0 } else { HOSTS - 1 };
                 for (from, to) in [(host, other), (other, host)] {
                     let reply = story.site.agents[from].query(
@@ -257,8 +285,11 @@ impl Story {
                 }
                 // The request established a link, so each side knows the other's version.
                 let minor = |by: usize, of: usize| {
-                    story.site.agents[by].query(&story.site.world, "explain", &[&story.site.agents[of].id])[0]
-                        ["protocol_minor"]
+                    story.site.agents[by].query(
+                        &story.site.world,
+                        "explain",
+                        &[&story.site.agents[of].id],
+                    )[0]["protocol_minor"]
                         .as_u64()
                 };
                 assert_eq!(minor(other, host), Some(1));

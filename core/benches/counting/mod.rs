@@ -16,7 +16,8 @@ struct Counting;
 static LIVE: AtomicUsize = AtomicUsize::new(0);
 static TOTAL: AtomicUsize = AtomicUsize::new(0);
 
-/// Returns the size that glibc actually allocates: the requested size plus one word, rounded up to 16 bytes.
+/// Returns the size that glibc actually allocates: the requested size plus one word, rounded up to
+/// 16 bytes.
 fn allocated_size(layout: Layout) -> usize {
     (layout.size() + 8).next_multiple_of(16).max(32)
 }

@@ -9,7 +9,8 @@ use crate::{
 use alloc::{boxed::Box, sync::Arc};
 use core::net::SocketAddr;
 
-/// An action for the driver to perform. Exhaustive, so that an unhandled new variant is a compile error.
+/// An action for the driver to perform. Exhaustive, so that an unhandled new variant is a compile
+/// error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Action<'a> {
@@ -31,13 +32,15 @@ pub enum Action<'a> {
         /// The frame.
         bytes: &'a [u8],
     },
-    /// Open a link. Respond with `Dialing` when the dial starts, and then with `LinkUp` or `LinkDown`.
+    /// Open a link. Respond with `Dialing` when the dial starts, and then with `LinkUp` or
+    /// `LinkDown`.
     Dial {
         /// The member to dial. The peer's certificate must have this id.
         member: MemberId,
         /// The address to dial.
         addr: SocketAddr,
-        /// Whether the member is down in the local view. If so, the dial will probably fail, so send a cheap probe first.
+        /// Whether the member is down in the local view. If so, the dial will probably fail, so
+        /// send a cheap probe first.
         is_down: bool,
     },
     /// Resolve a seed again and open a link to it. Respond with `SeedUp` or `SeedDown`.
@@ -63,7 +66,8 @@ pub enum Action<'a> {
     Notify(Notification),
     /// There is nothing to do until `until` or the next event.
     Wait {
-        /// Time at which to send [`Event::Wake`](crate::Event::Wake), or `None` if no timer is pending.
+        /// Time at which to send [`Event::Wake`](crate::Event::Wake), or `None` if no timer is
+        /// pending.
         until: Option<Mono>,
         /// The reason for the wait.
         reason: WaitReason,
@@ -137,7 +141,8 @@ pub enum Misbehaviour {
 pub enum Notification {
     /// This member has joined (R16).
     Joined {
-        /// Whether fewer contacts responded than the guarantees require. If so, the member keeps trying other contacts.
+        /// Whether fewer contacts responded than the guarantees require. If so, the member keeps
+        /// trying other contacts.
         unconfirmed: bool,
     },
     /// A member is live.
@@ -159,7 +164,8 @@ pub enum Notification {
         /// The epoch of the new note.
         epoch: u64,
     },
-    /// The accusations against a live member became invalid without a rebuttal, because a member between it and its accuser is live again or the accuser is no longer a member.
+    /// The accusations against a live member became invalid without a rebuttal, because a member
+    /// between it and its accuser is live again or the accuser is no longer a member.
     Cleared {
         /// The member.
         member: MemberId,
@@ -174,7 +180,8 @@ pub enum Notification {
         /// The member.
         member: MemberId,
     },
-    /// A member is down: its host reports that the process terminated without leaving gracefully (R25).
+    /// A member is down: its host reports that the process terminated without leaving gracefully
+    /// (R25).
     Died {
         /// The member.
         member: MemberId,
@@ -191,12 +198,15 @@ pub enum Notification {
         /// The member.
         member: MemberId,
     },
-    /// The CA has revoked a member. If that is the local member, it stops sending and should be shut down.
+    /// The CA has revoked a member. If that is the local member, it stops sending and should be
+    /// shut down.
     Revoked {
         /// The member.
         member: MemberId,
     },
-    /// The network's root has been rotated ([`View::root`](crate::protocol::view::View::root)). Renew this member's certificate before `until`, when certificates issued under the old root become invalid.
+    /// The network's root has been rotated ([`View::root`](crate::protocol::view::View::root)).
+    /// Renew this member's certificate before `until`, when certificates issued under the old root
+    /// become invalid.
     RootRotated {
         /// Time at which trust in the old root expires.
         until: Wall,
@@ -213,7 +223,8 @@ pub enum Notification {
         /// The signed accusation.
         accusation: Arc<Accusation>,
     },
-    /// A member signed two different notes with the same epoch; the note with the lower hash wins. Restoring a backup can cause this.
+    /// A member signed two different notes with the same epoch; the note with the lower hash wins.
+    /// Restoring a backup can cause this.
     Equivocation {
         /// The member.
         member: MemberId,
@@ -237,18 +248,22 @@ pub enum Notification {
         /// Median offset of the peers' clocks from the local clock, in milliseconds.
         ahead_ms: i64,
     },
-    /// A round trip took longer than Δ/2, so the network's Δ is too short for this peer (R4). Also reported once per run if all round trips to a member exceed the preset's ping timeout (R5).
+    /// A round trip took longer than Δ/2, so the network's Δ is too short for this peer (R4). Also
+    /// reported once per run if all round trips to a member exceed the preset's ping timeout (R5).
     Slow {
         /// The peer.
         peer: MemberId,
         /// Round-trip time in milliseconds.
         rtt_ms: u32,
     },
-    /// A member is signing notes at a high rate, which generates traffic for all members (R12). Reported at most once per [`FLOOD_REPORT_EVERY`](crate::limits::FLOOD_REPORT_EVERY) for each member.
+    /// A member is signing notes at a high rate, which generates traffic for all members (R12).
+    /// Reported at most once per [`FLOOD_REPORT_EVERY`](crate::limits::FLOOD_REPORT_EVERY) for each
+    /// member.
     NoteFlood {
         /// The signer, which is the local member if accusations are forcing it to sign notes.
         member: MemberId,
-        /// The accusers, if the notes are rebuttals, in which case the member may be a victim. The list is empty if the accusations were sent only to that member.
+        /// The accusers, if the notes are rebuttals, in which case the member may be a victim. The
+        /// list is empty if the accusations were sent only to that member.
         accusers: Option<Box<[MemberId]>>,
     },
     /// The reserved epochs ran out before the next block was persisted (R15).
@@ -258,12 +273,14 @@ pub enum Notification {
     },
     /// No seed is reachable. The member keeps retrying.
     SeedsUnreachable,
-    /// The values of a member, possibly the local one, have changed. See [`View::values`](crate::protocol::view::View::values).
+    /// The values of a member, possibly the local one, have changed. See
+    /// [`View::values`](crate::protocol::view::View::values).
     ValuesChanged {
         /// The member.
         member: MemberId,
     },
-    /// A member signed two different value sets with the same sequence number; the set with the lower hash wins (R19). Only members that stored the losing set detect this.
+    /// A member signed two different value sets with the same sequence number; the set with the
+    /// lower hash wins (R19). Only members that stored the losing set detect this.
     ValuesEquivocation {
         /// The member.
         member: MemberId,
@@ -278,14 +295,16 @@ impl Notification {
         if let Self::Accused { accusation } | Self::Down { accusation } = self {
             return Some(accusation.epoch);
         }
-        let (Self::Up { epoch, .. } | Self::Rebutted { epoch, .. } | Self::Updated { epoch, .. }) = self
+        let (Self::Up { epoch, .. } | Self::Rebutted { epoch, .. } | Self::Updated { epoch, .. }) =
+            self
         else {
             return None;
         };
         Some(*epoch)
     }
 
-    /// Returns the member that this notification refers to, or `None` if it concerns the local member or the network.
+    /// Returns the member that this notification refers to, or `None` if it concerns the local
+    /// member or the network.
     pub fn subject(&self) -> Option<MemberId> {
         match self {
             Self::Up { member, .. }

@@ -33,9 +33,11 @@ pub struct Config {
 /// Bootstrap information that the driver obtained from the CA or the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seeds {
-    /// Number of seeds that the driver can dial by index; at most [`SEEDS_MAX`](crate::limits::SEEDS_MAX).
+    /// Number of seeds that the driver can dial by index; at most
+    /// [`SEEDS_MAX`](crate::limits::SEEDS_MAX).
     pub count: u16,
-    /// Number of other members, if provided by the CA or the operator. With 0, this member joins alone; with `None`, it can only join through other members.
+    /// Number of other members, if provided by the CA or the operator. With 0, this member joins
+    /// alone; with `None`, it can only join through other members.
     pub others: Option<u32>,
 }
 
@@ -47,7 +49,8 @@ impl Seeds {
 }
 
 impl Config {
-    /// Validates the configuration. Returns the member's certificate and, if valid, the revocation list saved by a previous run. If that list carries a newer root, `root` is updated.
+    /// Validates the configuration. Returns the member's certificate and, if valid, the revocation
+    /// list saved by a previous run. If that list carries a newer root, `root` is updated.
     pub(crate) fn check(
         &mut self,
         me: &LocalIdentity,
@@ -80,7 +83,9 @@ impl Config {
             return Err(ConfigError::NoEpochLeft(certificate.id));
         }
         match list {
-            Some(list) if list.contains(&certificate.id) => Err(ConfigError::Revoked(certificate.id)),
+            Some(list) if list.contains(&certificate.id) => {
+                Err(ConfigError::Revoked(certificate.id))
+            }
             list => Ok((certificate, list)),
         }
     }
@@ -90,7 +95,8 @@ impl Config {
         let list = Revocations::parse(saved.list?, &self.root.params).ok()?;
         match list.root_after(&self.root, &*self.verifier) {
             Some(root) => self.root = root,
-            // The list was signed by the previous root and the new root has not issued one yet, so its entries still apply.
+            // The list was signed by the previous root and the new root has not issued one yet, so
+            // its entries still apply.
             None if list.is_signed_by_former(&self.root, &*self.verifier) => {}
             None => return None,
         }
@@ -98,7 +104,10 @@ impl Config {
     }
 }
 
-/// Policy for the *probation* period, during which a degraded member's links must be healthy before it becomes live again (R8). This is configurable per member because it does not affect other members. The conditions for becoming degraded are fixed by [`Params`](crate::params::Params), because other members rely on them.
+/// Policy for the *probation* period, during which a degraded member's links must be healthy before
+/// it becomes live again (R8). This is configurable per member because it does not affect other
+/// members. The conditions for becoming degraded are fixed by [`Params`](crate::params::Params),
+/// because other members rely on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryPolicy {
     /// Initial probation period, doubled on each relapse.
@@ -150,7 +159,9 @@ pub enum ConfigError {
         until: Wall,
     },
     /// The certificate is not yet valid, which means that the clock is behind.
-    #[error("certificate is not valid until {from:?} (current time is {now:?}); check the system clock")]
+    #[error(
+        "certificate is not valid until {from:?} (current time is {now:?}); check the system clock"
+    )]
     NotYetValid {
         /// The current wall-clock time.
         now: Wall,

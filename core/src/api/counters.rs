@@ -119,14 +119,16 @@ impl AccusationCounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RoundTrips {
-    /// Sample counts per bucket. `counts[i]` covers times above the previous bound, up to and including `BOUNDS[i]`; the last bucket covers times above all bounds.
+    /// Sample counts per bucket. `counts[i]` covers times above the previous bound, up to and
+    /// including `BOUNDS[i]`; the last bucket covers times above all bounds.
     pub counts: [u64; Self::BOUNDS.len() + 1],
     /// Sum of all round-trip times.
     pub total: Duration,
 }
 
 impl RoundTrips {
-    /// Upper bucket bounds, ranging from a fast LAN to the slowest link that the `wan` preset tolerates.
+    /// Upper bucket bounds, ranging from a fast LAN to the slowest link that the `wan` preset
+    /// tolerates.
     pub const BOUNDS: [Duration; 12] = [
         Duration::from_micros(100),
         Duration::from_micros(250),
@@ -202,9 +204,10 @@ impl Traffic {
             codes::FRAME_RECORDS | codes::FRAME_PACKED => &mut self.records,
             codes::FRAME_ANNOUNCE => &mut self.announce,
             codes::FRAME_WANT | codes::FRAME_NO_NEWS => &mut self.want,
-            codes::FRAME_DOWN_ASK | codes::FRAME_DOWN | codes::FRAME_WALK_ASK | codes::FRAME_WALK_TELL => {
-                &mut self.sync
-            }
+            codes::FRAME_DOWN_ASK
+            | codes::FRAME_DOWN
+            | codes::FRAME_WALK_ASK
+            | codes::FRAME_WALK_TELL => &mut self.sync,
             codes::FRAME_REDIRECT => &mut self.redirect,
             codes::FRAME_CLOCK | codes::FRAME_CLOCK_ASK => &mut self.clock,
             codes::FRAME_HOLDS | codes::FRAME_REVOCATIONS => &mut self.revocations,
@@ -352,7 +355,8 @@ mod tests {
     #[test]
     fn round_trip_bucket_bounds_are_inclusive() {
         let mut trips = RoundTrips::default();
-        for (us, bucket) in [(0, 0), (100, 0), (101, 1), (250, 1), (1_000_000, 11), (1_000_001, 12)] {
+        for (us, bucket) in [(0, 0), (100, 0), (101, 1), (250, 1), (1_000_000, 11), (1_000_001, 12)]
+        {
             let before = trips.counts[bucket];
             trips.add(Duration::from_micros(us));
             assert_eq!(trips.counts[bucket], before + 1, "{us} us");

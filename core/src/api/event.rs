@@ -21,7 +21,8 @@ impl Lane {
     pub const ALL: [Self; 3] = [Self::Urgent, Self::Records, Self::Sync];
 }
 
-/// An input to a member, and the only way to change its state. Events are serialisable so that a run can be recorded and replayed.
+/// An input to a member, and the only way to change its state. Events are serialisable so that a
+/// run can be recorded and replayed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event<'a> {
     /// A ping or pong from an authenticated member.
@@ -44,20 +45,24 @@ pub enum Event<'a> {
     LinkUp {
         /// The peer.
         member: MemberId,
-        /// The peer's DER-encoded certificate. TLS has verified it against the root, and the core verifies it again.
+        /// The peer's DER-encoded certificate. TLS has verified it against the root, and the core
+        /// verifies it again.
         certificate: &'a [u8],
     },
-    /// A requested dial has started or is already in progress. Its timeout runs from this event, which excludes time spent queued behind other dials (R5). Never rejected.
+    /// A requested dial has started or is already in progress. Its timeout runs from this event,
+    /// which excludes time spent queued behind other dials (R5). Never rejected.
     Dialing {
         /// The member being dialled.
         member: MemberId,
     },
-    /// A link went down or a dial failed. A failure without a preceding [`Event::Dialing`] is not held against the member. Never rejected.
+    /// A link went down or a dial failed. A failure without a preceding [`Event::Dialing`] is not
+    /// held against the member. Never rejected.
     LinkDown {
         /// The peer.
         member: MemberId,
     },
-    /// A seed was reached and identified as `member`. Send [`Event::LinkUp`] first, unless the link was already up.
+    /// A seed was reached and identified as `member`. Send [`Event::LinkUp`] first, unless the link
+    /// was already up.
     SeedUp {
         /// Index of the seed.
         seed: u16,
@@ -74,7 +79,10 @@ pub enum Event<'a> {
         /// The token from [`Action::Datagram`](crate::Action::Datagram).
         token: u64,
     },
-    /// The peer acknowledged the last ping or a later packet, which counts as a response to the ping. Report either all acknowledgements or none; without them, every ping requires a pong. Acknowledgements must come from the process that runs the peer's [`Protocol`](crate::Protocol), not from its operating system.
+    /// The peer acknowledged the last ping or a later packet, which counts as a response to the
+    /// ping. Report either all acknowledgements or none; without them, every ping requires a pong.
+    /// Acknowledgements must come from the process that runs the peer's
+    /// [`Protocol`](crate::Protocol), not from its operating system.
     PeerAlive {
         /// The peer.
         member: MemberId,
@@ -99,7 +107,8 @@ pub enum Event<'a> {
     Wake,
     /// A command from the application or operator.
     Command(Command),
-    /// A will (R25) from any sender. Use [`Note::has_header`](crate::records::Note::has_header) to distinguish wills from other packets.
+    /// A will (R25) from any sender. Use [`Note::has_header`](crate::records::Note::has_header) to
+    /// distinguish wills from other packets.
     Will {
         /// The signed note.
         bytes: &'a [u8],
@@ -119,16 +128,25 @@ pub enum Command {
     SetCertificate(Vec<u8>),
     /// Replaces the seeds.
     SetSeeds(Seeds),
-    /// Applies a [revocation list](crate::records) signed by the network's CA (R14). Ignored unless it is newer than the stored list.
+    /// Applies a [revocation list](crate::records) signed by the network's CA (R14). Ignored unless
+    /// it is newer than the stored list.
     SetRevocations(Vec<u8>),
-    /// Sets the minor version advertised in the next hello, for mixed-version tests. If it is higher than this build's version, the member also sends frames and fields that no current build recognises.
+    /// Sets the minor version advertised in the next hello, for mixed-version tests. If it is
+    /// higher than this build's version, the member also sends frames and fields that no current
+    /// build recognises.
     #[doc(hidden)]
     SetProtocolMinor(u16),
-    /// Trusts the new root in a [bundle](crate::certificate::Root::bundle) that a peer presented during a handshake. Rejected with [`Refused::WrongCertificate`] unless the current root has cross-signed it.
+    /// Trusts the new root in a [bundle](crate::certificate::Root::bundle) that a peer presented
+    /// during a handshake. Rejected with [`Refused::WrongCertificate`] unless the current root has
+    /// cross-signed it.
     SetRoot(Vec<u8>),
-    /// Updates the values that this member publishes (R18). The changes are applied atomically, so peers never see a partial update. The resulting set may be at most [`VALUES_MAX`](crate::limits::VALUES_MAX) bytes, including the keys and 11 bytes of overhead per key.
+    /// Updates the values that this member publishes (R18). The changes are applied atomically, so
+    /// peers never see a partial update. The resulting set may be at most
+    /// [`VALUES_MAX`](crate::limits::VALUES_MAX) bytes, including the keys and 11 bytes of overhead
+    /// per key.
     ///
-    /// Peers receive the values once this member has joined. Frequent updates are delayed and coalesced, so peers may not see every intermediate state (R21).
+    /// Peers receive the values once this member has joined. Frequent updates are delayed and
+    /// coalesced, so peers may not see every intermediate state (R21).
     SetValues(Vec<SetValue>),
 }
 
@@ -139,14 +157,16 @@ pub struct SetValue {
     pub key: String,
     /// The new value; `None` removes the key.
     pub value: Option<Vec<u8>>,
-    /// Time after which the value is removed unless it is set again. Setting the same value again causes no traffic.
+    /// Time after which the value is removed unless it is set again. Setting the same value again
+    /// causes no traffic.
     pub lifetime: Option<Duration>,
 }
 
 /// The reason an event was rejected. The member's state is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// The input queue is full (R11). Keep the bytes, drain the actions, and pause reading from this lane.
+    /// The input queue is full (R11). Keep the bytes, drain the actions, and pause reading from
+    /// this lane.
     #[error("input queue is full; try again later")]
     Backpressure,
     /// The command's data exceeds a limit.

@@ -1,8 +1,17 @@
 //! Down reports, in which a newcomer's contacts list the members that they consider down (R16).
 //!
-//! Accusations against members that crashed long ago skip other crashed members, so a newcomer would need one rebuttal timeout per level of dependency. Instead, it queries its contacts. At least one contact is correct, and a member that is down in a correct view is either faulty or disconnected (R17). A member is therefore declared down without a rebuttal timeout if **all** contacts that responded to a dial report it as down. The correct contact may be the slowest one or may send no report, so the decision is made only when no dial to a contact is pending, and never while a report is missing. A report from a single contact must be confirmed by any other peer.
+//! Accusations against members that crashed long ago skip other crashed members, so a newcomer
+//! would need one rebuttal timeout per level of dependency. Instead, it queries its contacts. At
+//! least one contact is correct, and a member that is down in a correct view is either faulty or
+//! disconnected (R17). A member is therefore declared down without a rebuttal timeout if **all**
+//! contacts that responded to a dial report it as down. The correct contact may be the slowest one
+//! or may send no report, so the decision is made only when no dial to a contact is pending, and
+//! never while a report is missing. A report from a single contact must be confirmed by any other
+//! peer.
 //!
-//! If only some contacts report a member as not live, it is merely in doubt, and is not reported as up for the time being. Reports from referred contacts can only put a member in doubt, and only if no direct contact has reported.
+//! If only some contacts report a member as not live, it is merely in doubt, and is not reported as
+//! up for the time being. Reports from referred contacts can only put a member in doubt, and only
+//! if no direct contact has reported.
 
 use super::remembered::{Doubt, Remembered};
 use crate::{
@@ -31,7 +40,8 @@ pub(crate) enum DownReports {
     Unconfirmed {
         contact: MemberId,
         entries: Report,
-        /// Entries confirmed by a second peer. They are applied in batches, because a batch costs no more than a single entry.
+        /// Entries confirmed by a second peer. They are applied in batches, because a batch costs
+        /// no more than a single entry.
         confirmed: Vec<(IdPrefix, u64)>,
     },
     Closed,
@@ -82,8 +92,11 @@ impl DownReports {
         match self {
             Self::Collecting { answered, reports } if is_contact || answered.contains(&from) => {
                 let report = reports.entry(from).or_default();
-                report
-                    .extend(page.iter().take(DOWN_REPORT_MAX - report.len()).map(|entry| (entry.id, *entry)));
+                report.extend(
+                    page.iter()
+                        .take(DOWN_REPORT_MAX - report.len())
+                        .map(|entry| (entry.id, *entry)),
+                );
             }
             Self::Unconfirmed { contact, entries, confirmed } if *contact != from => {
                 for entry in page.iter().filter(|entry| entry.is_down) {
@@ -104,7 +117,8 @@ impl DownReports {
         planted!(DownReportsIgnored => return doubts);
         let params = members.params();
         let has_direct = reports.keys().any(|contact| answered.contains(contact));
-        let counted = reports.iter().filter(|(contact, _)| !has_direct || answered.contains(contact));
+        let counted =
+            reports.iter().filter(|(contact, _)| !has_direct || answered.contains(contact));
         let counted: Vec<&Report> = counted.map(|(_, report)| report).collect();
         let mut votes: BTreeMap<Ix, Vec<u64>> = BTreeMap::new();
         for entry in counted.iter().flat_map(|report| report.values()) {
@@ -113,17 +127,28 @@ impl DownReports {
             }
         }
         for (ix, epochs) in votes {
-            // A minority may be Byzantine, so its reports only last long enough for missing accusations to be signed again (R6).
-            let duration =
-                if epochs.len() * 2 > counted.len() { params.detection } else { params.rebuttal_timeout };
-            // A Byzantine contact must not be able to lower the epoch or make it unreachably high, because this member forwards it in its own reports.
+            // A minority may be Byzantine, so its reports only last long enough for missing
+            // accusations to be signed again (R6).
+            let duration = if epochs.len() * 2 > counted.len() {
+                params.detection
+            } else {
+                params.rebuttal_timeout
+            };
+            // A Byzantine contact must not be able to lower the epoch or make it unreachably high,
+            // because this member forwards it in its own reports.
             let limit = members.peer(ix).note.epoch().max(join.now.0);
-            doubts.insert(ix, Doubt { epoch: epochs.into_iter().fold(0, u64::max).min(limit), duration });
+            doubts.insert(
+                ix,
+                Doubt { epoch: epochs.into_iter().fold(0, u64::max).min(limit), duration },
+            );
         }
-        // Contacts that sent no report have not joined, so they may all have restarted together from the same stale state. A Byzantine minority must not be able to sway this decision by sending or withholding a report.
+        // Contacts that sent no report have not joined, so they may all have restarted together
+        // from the same stale state. A Byzantine minority must not be able to sway this decision by
+        // sending or withholding a report.
         let silent = join.synced.iter().filter(|contact| !reports.contains_key(contact)).count();
         if reports.is_empty() || join.is_restart && silent * 2 > join.synced.len() {
-            // If a member was down in every view, its last note is older than the rebuttal timeout, but may be newer than the note on disk.
+            // If a member was down in every view, its last note is older than the rebuttal timeout,
+            // but may be newer than the note on disk.
             let epoch = join.now.0.saturating_sub(params.rebuttal_timeout.as_millis() as u64);
             let is_old = |ix: &Ix| members.is_live(*ix) && members.peer(*ix).note.epoch() <= epoch;
             for ix in members.iter().map(|(_, ix)| ix).filter(is_old) {
@@ -134,7 +159,9 @@ impl DownReports {
         doubts
     }
 
-    /// Ends the collection if every contact that responded has reported, and returns the members that all of them consider down. Call this once no dial to a contact is pending. Confirmations may still be [needed](Self::wants) afterwards.
+    /// Ends the collection if every contact that responded has reported, and returns the members
+    /// that all of them consider down. Call this once no dial to a contact is pending.
+    /// Confirmations may still be [needed](Self::wants) afterwards.
     pub(crate) fn decide(&mut self, members: &Membership) -> Option<Vec<Ix>> {
         let Self::Collecting { answered, reports } = self else { return None };
         planted!(DownReportsIgnored => return None);
@@ -151,7 +178,8 @@ impl DownReports {
             entry.is_down && reports.values().all(|report| report.get(&entry.id) == Some(entry))
         };
         let down = entries.values().filter(is_unanimous);
-        let down = down.filter_map(|entry| resolve_exactly(&entry.id, entry.epoch, members)).collect();
+        let down =
+            down.filter_map(|entry| resolve_exactly(&entry.id, entry.epoch, members)).collect();
         *self = Self::Closed;
         Some(down)
     }
@@ -175,10 +203,13 @@ fn resolve_exactly(id: &IdPrefix, epoch: u64, members: &Membership) -> Option<Ix
 
 /// Looks up the member with this id, if it is live and its note is no newer than `epoch`.
 fn resolve(id: &IdPrefix, epoch: u64, members: &Membership) -> Option<Ix> {
-    members.ix_by_prefix(id).filter(|ix| members.is_live(*ix) && members.peer(*ix).note.epoch() <= epoch)
+    members
+        .ix_by_prefix(id)
+        .filter(|ix| members.is_live(*ix) && members.peer(*ix).note.epoch() <= epoch)
 }
 
-/// Sends a peer the list of members that are either not live or only remembered. The caller must check the peer's quota first (R13).
+/// Sends a peer the list of members that are either not live or only remembered. The caller must
+/// check the peer's quota first (R13).
 pub(crate) fn send_down_report(
     to: MemberId,
     members: &Membership,
@@ -191,10 +222,16 @@ pub(crate) fn send_down_report(
         let epoch = members.peer(ix).note.epoch().max(presumed.unwrap_or(0));
         DownEntry { id: id.prefix(), epoch, is_down: members.is_down(id) }
     };
-    let listed = members.iter().filter(|(id, ix)| !members.is_live(*ix) || remembered.is_unannounced(id));
+    let listed =
+        members.iter().filter(|(id, ix)| !members.is_live(*ix) || remembered.is_unannounced(id));
     let mut entries = listed.take(DOWN_REPORT_MAX).map(entry).peekable();
     loop {
-        out.upload(to, Lane::Sync, Frame::Down(entries.by_ref().take(DOWN_PAGE_MAX).collect()).encode(), now);
+        out.upload(
+            to,
+            Lane::Sync,
+            Frame::Down(entries.by_ref().take(DOWN_PAGE_MAX).collect()).encode(),
+            now,
+        );
         if entries.peek().is_none() {
             return;
         }
@@ -207,10 +244,13 @@ mod tests {
     use crate::membership::fixture::{RINGS, id, ix, network, world};
 
     fn page(down: &[u8]) -> Vec<DownEntry> {
-        down.iter().map(|member| DownEntry { id: id(*member).prefix(), epoch: 1, is_down: true }).collect()
+        down.iter()
+            .map(|member| DownEntry { id: id(*member).prefix(), epoch: 1, is_down: true })
+            .collect()
     }
 
-    /// Creates a state in which the direct contacts in `answered` have responded, and `answered[i]` has sent `pages[i]`.
+    /// Creates a state in which the direct contacts in `answered` have responded, and `answered[i]`
+    /// has sent `pages[i]`.
     fn collected(answered: &[u8], pages: &[&[DownEntry]]) -> DownReports {
         let mut reports = DownReports::new();
         for contact in answered {
@@ -222,8 +262,15 @@ mod tests {
         reports
     }
 
-    fn doubts(reports: &DownReports, members: &Membership, is_restart: bool) -> BTreeMap<Ix, Doubt> {
-        reports.doubts(members, Join { synced: &[1, 2, 3].map(id).into(), is_restart, now: Wall(50_000) })
+    fn doubts(
+        reports: &DownReports,
+        members: &Membership,
+        is_restart: bool,
+    ) -> BTreeMap<Ix, Doubt> {
+        reports.doubts(
+            members,
+            Join { synced: &[1, 2, 3].map(id).into(), is_restart, now: Wall(50_000) },
+        )
     }
 
     #[test]
@@ -268,9 +315,14 @@ mod tests {
     #[test]
     fn r16_minority_of_contacts_cannot_sway_restart_detection() {
         let members = world(&network(RINGS));
-        for (reporters, is_restart, is_doubted) in [(1, true, true), (2, true, false), (1, false, false)] {
+        for (reporters, is_restart, is_doubted) in
+            [(1, true, true), (2, true, false), (1, false, false)]
+        {
             let reports = collected(&[1, 2, 3], &[&[][..]; 2][..reporters]);
-            assert_eq!(doubts(&reports, &members, is_restart).contains_key(&ix(&members, 4)), is_doubted);
+            assert_eq!(
+                doubts(&reports, &members, is_restart).contains_key(&ix(&members, 4)),
+                is_doubted
+            );
         }
     }
 

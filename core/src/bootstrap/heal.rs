@@ -1,4 +1,5 @@
-//! Partition healing: periodically contacts members that are down, so that the two sides of a partition reconnect.
+//! Partition healing: periodically contacts members that are down, so that the two sides of a
+//! partition reconnect.
 
 use crate::{
     id::MemberId,
@@ -18,7 +19,8 @@ pub(crate) struct Heal {
     backoff: Duration,
     /// Time of the next ping to a down member that still has a link.
     next_ping: Mono,
-    /// R4: the peer whose sync is in progress while accusation ageing is paused, and the deadline for that pause.
+    /// R4: the peer whose sync is in progress while accusation ageing is paused, and the deadline
+    /// for that pause.
     comparing: Option<(MemberId, Mono)>,
     paused_since: Mono,
     /// Earliest time at which ageing may be paused again.
@@ -63,7 +65,10 @@ impl Heal {
         self.backoff = period;
     }
 
-    /// Selects down members to retry, one at a time. Members that still have a link are pinged, one per Δ, because pings are cheap and links survive a short partition. Other members are dialled, with increasing backoff while none responds. Also returns the time at which to poll again.
+    /// Selects down members to retry, one at a time. Members that still have a link are pinged, one
+    /// per Δ, because pings are cheap and links survive a short partition. Other members are
+    /// dialled, with increasing backoff while none responds. Also returns the time at which to poll
+    /// again.
     pub(crate) fn poll(
         &mut self,
         members: &Membership,
@@ -79,14 +84,19 @@ impl Heal {
         }
         planted!(NoHeal => return (attempts, None));
         if self.next_dial <= now {
-            // Once the network has recovered, members that are still down in this view may have no other way to learn that they are considered down.
+            // Once the network has recovered, members that are still down in this view may have no
+            // other way to learn that they are considered down.
             let is_back = members.has_reconnected(params.delta * HEAL_DELTAS, now);
             self.next_dial = now + if is_back { params.delta / 2 } else { self.backoff };
             self.backoff = (self.backoff * 2).min(HEAL_WAIT_MAX);
-            // An unanswered dial is expensive, so only a few members dial in each round, regardless of the network size.
+            // An unanswered dial is expensive, so only a few members dial in each round, regardless
+            // of the network size.
             let is_dialer = is_back || rng.below(members.live() as u64) < HEAL_DIALERS;
-            let down: Vec<MemberId> =
-                members.down().map(|ix| members.id(ix)).filter(|id| !out.is_connected(id)).collect();
+            let down: Vec<MemberId> = members
+                .down()
+                .map(|ix| members.id(ix))
+                .filter(|id| !out.is_connected(id))
+                .collect();
             let at = rng.below(down.len() as u64) as usize;
             attempts.dial = if is_dialer { down.get(at).copied() } else { None };
             if attempts.dial.is_some() {
@@ -102,7 +112,9 @@ impl Heal {
         (attempts, Some(self.next_dial.min(self.next_ping)))
     }
 
-    /// Handles a response from a down member over an existing link. Returns the other members that may also have recovered and should be pinged immediately, or none if a member reconnected recently.
+    /// Handles a response from a down member over an existing link. Returns the other members that
+    /// may also have recovered and should be pinged immediately, or none if a member reconnected
+    /// recently.
     pub(crate) fn on_response(
         &self,
         from: &MemberId,
@@ -119,7 +131,9 @@ impl Heal {
         others
     }
 
-    /// R4: pauses the ageing of all accusations while syncing with `member`, which was down. Returns `false` and does nothing if another pause is in progress or ended recently. Each pause lasts at most 4Δ, and the total fraction of time spent paused is bounded.
+    /// R4: pauses the ageing of all accusations while syncing with `member`, which was down.
+    /// Returns `false` and does nothing if another pause is in progress or ended recently. Each
+    /// pause lasts at most 4Δ, and the total fraction of time spent paused is bounded.
     pub(crate) fn pause(&mut self, member: MemberId, delta: Duration, now: Mono) -> bool {
         if self.comparing.is_some() || self.no_pause_before > now {
             return false;

@@ -1,8 +1,13 @@
 //! Decides when a member has joined, and when it can rely on its view (R16).
 //!
-//! A member has joined once it has synced its view with enough contacts, or with all contacts that respond. It joins alone only if the CA or the operator has stated that there are no other members. With too few contacts, the join is *unconfirmed* and the member keeps trying.
+//! A member has joined once it has synced its view with enough contacts, or with all contacts that
+//! respond. It joins alone only if the CA or the operator has stated that there are no other
+//! members. With too few contacts, the join is *unconfirmed* and the member keeps trying.
 //!
-//! **Substitutes.** If none of its contacts responds, a member falls back on peers that dialled it and on a sample of the other members that it knows. This helps if all members in its saved view have since left, or if its seed crashes during the first exchange. Substitutes are treated like referred members, so the join stays unconfirmed.
+//! **Substitutes.** If none of its contacts responds, a member falls back on peers that dialled it
+//! and on a sample of the other members that it knows. This helps if all members in its saved view
+//! have since left, or if its seed crashes during the first exchange. Substitutes are treated like
+//! referred members, so the join stays unconfirmed.
 
 use super::{Bootstrap, DIAL_DELTAS, Known};
 use crate::{
@@ -29,18 +34,25 @@ pub(crate) struct Exchange<'a> {
 }
 
 impl Exchange<'_> {
-    /// Returns `true` if a sync with `contact` is in progress, or the records that it found have not all arrived.
+    /// Returns `true` if a sync with `contact` is in progress, or the records that it found have
+    /// not all arrived.
     fn is_running(&self, contact: &MemberId) -> bool {
         self.sync.is_running(contact) || !self.requests.is_idle(contact)
     }
 
-    /// Returns `true` if the sync with the contact is complete, all missing records have arrived, and the contact itself is known. An unknown contact means that all of its records were rejected (for example because of their timestamps), so the sync is meaningless.
+    /// Returns `true` if the sync with the contact is complete, all missing records have arrived,
+    /// and the contact itself is known. An unknown contact means that all of its records were
+    /// rejected (for example because of their timestamps), so the sync is meaningless.
     fn is_done(&self, contact: &MemberId) -> bool {
-        self.is_idle(contact) && self.sync.is_complete(contact) && self.members.ix(contact).is_some()
+        self.is_idle(contact)
+            && self.sync.is_complete(contact)
+            && self.members.ix(contact).is_some()
     }
 
     fn is_idle(&self, contact: &MemberId) -> bool {
-        !self.is_running(contact) && self.inboxes.is_empty_for(contact) && !self.requests.is_fallback(contact)
+        !self.is_running(contact)
+            && self.inboxes.is_empty_for(contact)
+            && !self.requests.is_fallback(contact)
     }
 }
 
@@ -70,7 +82,8 @@ impl Bootstrap {
         if !(is_confirmed || is_settled && !self.is_alone()) {
             return None;
         }
-        // The view is incomplete during a burst of new members. Bound the delay, because a peer can announce bursts indefinitely.
+        // The view is incomplete during a burst of new members. Bound the delay, because a peer can
+        // announce bursts indefinitely.
         let delta = exchange.members.delta();
         let limit = *self.ready.get_or_insert(now) + delta * BURST_DELTAS_MAX;
         if now < self.burst.ends(delta).min(limit) {
@@ -89,7 +102,8 @@ impl Bootstrap {
         Some(Joined { is_confirmed })
     }
 
-    /// Confirms the join once the view has been synced with enough contacts. Returns `true` if the join is confirmed.
+    /// Confirms the join once the view has been synced with enough contacts. Returns `true` if the
+    /// join is confirmed.
     pub(crate) fn poll_confirmation(&mut self) -> bool {
         let is_enough = self.has_enough_contacts();
         if is_enough {
@@ -99,23 +113,32 @@ impl Bootstrap {
         is_enough
     }
 
-    /// Returns `true` if the view has been synced with enough contacts to be trusted: c, or a majority of the other members if that is fewer. Only direct contacts (from the CA, the operator or a previous run) count; referred contacts do not.
+    /// Returns `true` if the view has been synced with enough contacts to be trusted: c, or a
+    /// majority of the other members if that is fewer. Only direct contacts (from the CA, the
+    /// operator or a previous run) count; referred contacts do not.
     fn has_enough_contacts(&self) -> bool {
         planted!(OneContact => return !self.synced.is_empty());
         let synced = self.synced.len();
-        // Ignore the member count if it is below the number of synced contacts, since it must be stale.
+        // Ignore the member count if it is below the number of synced contacts, since it must be
+        // stale.
         let others = self.others.map(|others| others as usize).filter(|others| synced <= *others);
         synced >= others.map_or(self.contacts, |others| self.contacts.min(others / 2 + 1))
     }
 
-    /// Returns `true` if every contact has been tried, and the view has been synced with all that responded.
+    /// Returns `true` if every contact has been tried, and the view has been synced with all that
+    /// responded.
     ///
-    /// A contact may trickle records just to keep its link open, so it is only given the grace period of a new link. An unresponsive contact is given 4Δ (Δ for each message of a dial) rather than the full dial timeout, because peers already consider this member live and no other member is monitoring its successors.
+    /// A contact may trickle records just to keep its link open, so it is only given the grace
+    /// period of a new link. An unresponsive contact is given 4Δ (Δ for each message of a dial)
+    /// rather than the full dial timeout, because peers already consider this member live and no
+    /// other member is monitoring its successors.
     fn is_settled(&self, exchange: &Exchange<'_>, now: Mono) -> bool {
         let has_substitute =
             |member: &MemberId| exchange.sync.is_busy(member) && self.referred.is_any_synced();
         let waits_for = |member: &MemberId| {
-            exchange.links.is_new(member, now) && !has_substitute(member) && !self.synced.contains(member)
+            exchange.links.is_new(member, now)
+                && !has_substitute(member)
+                && !self.synced.contains(member)
         };
         let delta = exchange.members.delta();
         let was_tried = |member: &MemberId, known: &Known| {
@@ -124,10 +147,14 @@ impl Bootstrap {
                 || self.synced.contains(member)
         };
         self.seeds.is_settled(waits_for, delta, now)
-            && self.known.iter().all(|(member, known)| was_tried(member, known) && !waits_for(member))
+            && self
+                .known
+                .iter()
+                .all(|(member, known)| was_tried(member, known) && !waits_for(member))
     }
 
-    /// Returns `true` if this member has joined, and every direct contact has responded to its dial or has had time to do so.
+    /// Returns `true` if this member has joined, and every direct contact has responded to its dial
+    /// or has had time to do so.
     pub(crate) fn has_tried_all(&self, links: &LinkTable, delta: Duration, now: Mono) -> bool {
         let Some(joined) = self.joined else { return false };
         let was_tried = |(member, known): (&MemberId, &Known)| {
@@ -151,7 +178,8 @@ impl Bootstrap {
 
     /// Advances the exchange with a contact, and returns the next step.
     ///
-    /// Contacts are synced one at a time, because concurrent syncs would yield mostly the same records. A slow contact does not block the others.
+    /// Contacts are synced one at a time, because concurrent syncs would yield mostly the same
+    /// records. A slow contact does not block the others.
     pub(crate) fn poll_contact(
         &mut self,
         contact: &MemberId,
@@ -186,8 +214,15 @@ impl Bootstrap {
         Some(ContactStep::Compare)
     }
 
-    /// Finds more contacts when none responds. Samples further members from the previous view, since most may have left. Once all of them have been tried, falls back on substitutes and returns them.
-    pub(crate) fn find_more(&mut self, exchange: &Exchange<'_>, rng: &mut Rng, now: Mono) -> Vec<MemberId> {
+    /// Finds more contacts when none responds. Samples further members from the previous view,
+    /// since most may have left. Once all of them have been tried, falls back on substitutes and
+    /// returns them.
+    pub(crate) fn find_more(
+        &mut self,
+        exchange: &Exchange<'_>,
+        rng: &mut Rng,
+        now: Mono,
+    ) -> Vec<MemberId> {
         let mut found = Vec::new();
         if !self.synced.is_empty() || self.next_sample > now {
             return found;
@@ -211,7 +246,8 @@ impl Bootstrap {
         let live = members.iter().filter(|(_, ix)| members.is_live(*ix)).map(|(id, _)| id);
         let mut sampled: Vec<MemberId> = live.filter(is_candidate).copied().collect();
         rng.sample(&mut sampled, self.contacts);
-        let mut others: Vec<MemberId> = links.inbound_peers().filter(is_candidate).copied().collect();
+        let mut others: Vec<MemberId> =
+            links.inbound_peers().filter(is_candidate).copied().collect();
         others.extend(sampled);
         for id in &others {
             self.referred.add(*id, id.prefix());
@@ -219,8 +255,14 @@ impl Bootstrap {
         others
     }
 
-    /// Samples more contacts from the previous view while the join is unconfirmed. Returns `true` if any candidates remain.
-    pub(crate) fn sample_more(&mut self, exchange: &Exchange<'_>, rng: &mut Rng, now: Mono) -> bool {
+    /// Samples more contacts from the previous view while the join is unconfirmed. Returns `true`
+    /// if any candidates remain.
+    pub(crate) fn sample_more(
+        &mut self,
+        exchange: &Exchange<'_>,
+        rng: &mut Rng,
+        now: Mono,
+    ) -> bool {
         if self.pool.is_none() {
             return false;
         }

@@ -1,6 +1,9 @@
 //! Joining the network and healing partitions (R16).
 //!
-//! A newcomer syncs its view with several *contacts*. Its *direct* contacts are supplied by the CA or the operator (seeds), or are known from a previous run. [`join`] decides when the member has joined, and [`heal`] retries members that are down. [`remembered`] tracks members that are known but may not be alive, and [`down_reports`] tracks which of them the contacts consider down.
+//! A newcomer syncs its view with several *contacts*. Its *direct* contacts are supplied by the CA
+//! or the operator (seeds), or are known from a previous run. [`join`] decides when the member has
+//! joined, and [`heal`] retries members that are down. [`remembered`] tracks members that are known
+//! but may not be alive, and [`down_reports`] tracks which of them the contacts consider down.
 
 mod down_reports;
 mod heal;
@@ -38,7 +41,8 @@ pub(crate) struct Bootstrap {
     seeds: Seeds,
     /// Contacts from the view of a previous run.
     known: BTreeMap<MemberId, Known>,
-    /// The remaining members of that view, used as contacts if the first ones do not respond. `None` once exhausted.
+    /// The remaining members of that view, used as contacts if the first ones do not respond.
+    /// `None` once exhausted.
     pool: Option<Pool>,
     next_sample: Mono,
     referred: Referred,
@@ -48,7 +52,8 @@ pub(crate) struct Bootstrap {
     burst: JoinBurst,
     /// Time at which the last sync with a contact started.
     sync_started: Mono,
-    /// Time at which this member first became ready to join. Bursts can only delay the join for a bounded time after this.
+    /// Time at which this member first became ready to join. Bursts can only delay the join for a
+    /// bounded time after this.
     ready: Option<Mono>,
     /// Whether a previous run knew other members.
     is_restart: bool,
@@ -71,7 +76,9 @@ struct Known {
     first_dialed: Option<Mono>,
 }
 
-/// The view from a previous run, and the members already sampled from it. The remaining members are not stored as a list, which would cost each member in the process memory proportional to the view size.
+/// The view from a previous run, and the members already sampled from it. The remaining members are
+/// not stored as a list, which would cost each member in the process memory proportional to the
+/// view size.
 #[derive(Debug)]
 struct Pool {
     view: Snapshot,
@@ -87,7 +94,8 @@ impl Pool {
         // Nearly every slot holds a live member that has not been sampled, so the search is short.
         let (from, slots) = (rng.below(u64::from(view.index_bound())) as Ix, view.index_bound());
         let at = |ix: Ix| Some((ix, *view.live(ix).filter(|id| *id != me)?));
-        let (ix, id) = (from..slots).chain(0..from).filter(|ix| !drawn.contains(ix)).find_map(at)?;
+        let (ix, id) =
+            (from..slots).chain(0..from).filter(|ix| !drawn.contains(ix)).find_map(at)?;
         drawn.insert(ix);
         Some(id)
     }
@@ -115,11 +123,14 @@ impl Bootstrap {
         }
     }
 
-    /// Restores the view from a previous run. If that run's join was confirmed, the members of its view become contacts. Otherwise the view may contain only Byzantine members, so they are treated like referred members.
+    /// Restores the view from a previous run. If that run's join was confirmed, the members of its
+    /// view become contacts. Otherwise the view may contain only Byzantine members, so they are
+    /// treated like referred members.
     pub(crate) fn remember(&mut self, members: &Membership, is_confirmed: bool, rng: &mut Rng) {
         let others = members.live().saturating_sub(1); // excluding this member
         if others > 0 {
-            // The previous run had peers, so this is not the first member even if no seeds were given. If that run knew all other members, its count is as reliable as the CA's.
+            // The previous run had peers, so this is not the first member even if no seeds were
+            // given. If that run knew all other members, its count is as reliable as the CA's.
             self.others = is_confirmed.then_some(others as u32);
         }
         self.is_confirmed = is_confirmed;
@@ -127,7 +138,8 @@ impl Bootstrap {
 
         self.next_sample = self.next_sample + members.delta() * 2;
         if is_confirmed {
-            // R13: try the suppliers first. They are as random as any other members, and attackers cannot exhaust this member's quota with them.
+            // R13: try the suppliers first. They are as random as any other members, and attackers
+            // cannot exhaust this member's quota with them.
             let drawn = BTreeSet::from_iter(members.suppliers(&self.me));
             self.known.extend(drawn.iter().map(|ix| (members.id(*ix), Known::default())));
             let view = Snapshot::of(members, is_confirmed);
@@ -157,12 +169,14 @@ impl Bootstrap {
         self.joined
     }
 
-    /// Returns `true` if this member has joined, but with fewer contacts than the guarantees require.
+    /// Returns `true` if this member has joined, but with fewer contacts than the guarantees
+    /// require.
     pub(crate) fn is_unconfirmed(&self) -> bool {
         self.has_joined() && !self.is_confirmed
     }
 
-    /// Returns `true` if the view was synced with enough contacts. Until this member has joined, this refers to the previous run.
+    /// Returns `true` if the view was synced with enough contacts. Until this member has joined,
+    /// this refers to the previous run.
     pub(crate) fn is_confirmed(&self) -> bool {
         self.is_confirmed
     }
@@ -193,7 +207,9 @@ impl Bootstrap {
 
     // ---- contacts ----
 
-    /// Returns `true` if `member` is a direct contact, even if it was also referred. If a referral overrode this status, one contact could prevent a newcomer from joining by referring it to all of its other contacts.
+    /// Returns `true` if `member` is a direct contact, even if it was also referred. If a referral
+    /// overrode this status, one contact could prevent a newcomer from joining by referring it to
+    /// all of its other contacts.
     fn is_direct_contact(&self, member: &MemberId) -> bool {
         self.known.contains_key(member) || self.seeds.contains(member)
     }
@@ -232,7 +248,8 @@ impl Bootstrap {
         self.wake(now);
     }
 
-    /// Handles a seed that was reached and identified as `member`. Returns `true` if `member` becomes a contact, or `false` if it is the local member or the seed has been replaced.
+    /// Handles a seed that was reached and identified as `member`. Returns `true` if `member`
+    /// becomes a contact, or `false` if it is the local member or the seed has been replaced.
     pub(crate) fn on_seed_up(&mut self, seed: u16, member: MemberId, now: Mono) -> bool {
         if !self.seeds.exists(seed) {
             return false;
@@ -248,7 +265,8 @@ impl Bootstrap {
         self.sync_started = now;
     }
 
-    /// Handles a failed dial to a seed. Returns `true` if the application should be notified that no seed is reachable.
+    /// Handles a failed dial to a seed. Returns `true` if the application should be notified that
+    /// no seed is reachable.
     pub(crate) fn on_seed_down(
         &mut self,
         seed: u16,
@@ -268,7 +286,8 @@ impl Bootstrap {
         is_last
     }
 
-    /// Dials the seeds that are due, and returns the time at which the next seed is due. Keeps retrying until a seed is a live member and the join is confirmed.
+    /// Dials the seeds that are due, and returns the time at which the next seed is due. Keeps
+    /// retrying until a seed is a live member and the join is confirmed.
     pub(crate) fn dial_seeds(
         &mut self,
         members: &Membership,
@@ -303,7 +322,8 @@ impl Bootstrap {
             if out.is_connected(member) || self.synced.contains(member) {
                 continue;
             }
-            // Do not wait for a contact that has no address or whose lease has expired: it cannot respond.
+            // Do not wait for a contact that has no address or whose lease has expired: it cannot
+            // respond.
             known.was_tried = members.by_id(member).is_none_or(|peer| peer.note.addrs().is_empty());
             known.first_dialed.get_or_insert(now);
             dialer.dial(*member, members, out, now);
@@ -324,12 +344,19 @@ impl Bootstrap {
     }
 
     /// Handles a closed link or a failed dial.
-    pub(crate) fn on_link_down(&mut self, member: &MemberId, members: &Membership, rng: &mut Rng, now: Mono) {
+    pub(crate) fn on_link_down(
+        &mut self,
+        member: &MemberId,
+        members: &Membership,
+        rng: &mut Rng,
+        now: Mono,
+    ) {
         if let Some(known) = self.known.get_mut(member) {
             known.was_tried = true;
         }
         self.referred.on_tried(member);
-        // A seed that is a live member counts as found without a link, unless its view is still needed for the join.
+        // A seed that is a live member counts as found without a link, unless its view is still
+        // needed for the join.
         let is_live = members.ix(member).is_some_and(|ix| members.is_live(ix));
         if !(self.has_joined() && is_live && (self.is_confirmed || self.synced.contains(member))) {
             self.seeds.on_lost(member, members.params(), rng, now);

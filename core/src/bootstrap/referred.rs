@@ -1,8 +1,13 @@
 //! Members referred by contacts (R16).
 //!
-//! A busy contact refers a newcomer to other members. Referred members never count towards the c contacts, so a newcomer that obtained its records from them joins as `unconfirmed` and keeps querying its contacts. By then its view matches theirs, and a sync is never refused if the digests are equal.
+//! A busy contact refers a newcomer to other members. Referred members never count towards the c
+//! contacts, so a newcomer that obtained its records from them joins as `unconfirmed` and keeps
+//! querying its contacts. By then its view matches theirs, and a sync is never refused if the
+//! digests are equal.
 //!
-//! Attackers can keep a member busy only until their quotas run out (R13), but they can exhaust its reserve for longer. This affects a member that has lost its disk: it does not count as a newcomer, so it has to obtain the view from its suppliers.
+//! Attackers can keep a member busy only until their quotas run out (R13), but they can exhaust its
+//! reserve for longer. This affects a member that has lost its disk: it does not count as a
+//! newcomer, so it has to obtain the view from its suppliers.
 
 use crate::{
     id::{IdPrefix, MemberId},
@@ -65,7 +70,8 @@ impl Referred {
 
     /// Returns the referred members whose records are known and that have yet to be dialled.
     pub(super) fn waiting(&self, members: &Membership) -> Vec<MemberId> {
-        let waiting = self.members.iter().filter(|(_, status)| !status.is_synced && !status.was_tried);
+        let waiting =
+            self.members.iter().filter(|(_, status)| !status.is_synced && !status.was_tried);
         waiting.filter_map(|(id, _)| members.ix_by_prefix(id)).map(|ix| members.id(ix)).collect()
     }
 }

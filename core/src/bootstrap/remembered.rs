@@ -1,8 +1,15 @@
 //! Members that are known, but may not be alive.
 //!
-//! Before joining, a member knows other members only from its disk and from incomplete exchanges with its contacts. Most members that are accused at that point crashed earlier, but this is only certain once they have had time to rebut. The same applies to members that contacts report as not live ([`down_reports`](super::down_reports)), and to members whose parked accusations would then become valid. Until then, these members are not counted as live and are not reported to the application.
+//! Before joining, a member knows other members only from its disk and from incomplete exchanges
+//! with its contacts. Most members that are accused at that point crashed earlier, but this is only
+//! certain once they have had time to rebut. The same applies to members that contacts report as
+//! not live ([`down_reports`](super::down_reports)), and to members whose parked accusations would
+//! then become valid. Until then, these members are not counted as live and are not reported to the
+//! application.
 //!
-//! Members that restart together may all have stale disks, and join without knowing of a member that crashed in the meantime. A member discovered later is therefore also presumed dead if its note is one rebuttal timeout older than the notes of all members that were live at the join.
+//! Members that restart together may all have stale disks, and join without knowing of a member
+//! that crashed in the meantime. A member discovered later is therefore also presumed dead if its
+//! note is one rebuttal timeout older than the notes of all members that were live at the join.
 
 use crate::{
     api::action::Notification,
@@ -19,12 +26,17 @@ use core::time::Duration;
 
 #[derive(Debug, Default)]
 pub(crate) struct Remembered {
-    /// The members in doubt, or `None` before the join, when all other members are only remembered. After the join, this contains the members that were accused or reported as down at that time. If this member joined alone, it contains all members that have no link and are not down, until the first sync with a peer.
+    /// The members in doubt, or `None` before the join, when all other members are only remembered.
+    /// After the join, this contains the members that were accused or reported as down at that
+    /// time. If this member joined alone, it contains all members that have no link and are not
+    /// down, until the first sync with a peer.
     doubtful: Option<BTreeSet<MemberId>>,
     /// Members that are presumed dead, although they may not be suspected yet.
     presumed: BTreeMap<MemberId, Presumption>,
     next_review: Mono,
-    /// Timestamp of the oldest note among the members that were live at the join. The contacts may be unaware of earlier crashes. Capped at the time of the join, because Byzantine members can future-date their notes.
+    /// Timestamp of the oldest note among the members that were live at the join. The contacts may
+    /// be unaware of earlier crashes. Capped at the time of the join, because Byzantine members can
+    /// future-date their notes.
     horizon: Wall,
     /// Doubtful members that have changed during the current turn.
     changed: BTreeSet<MemberId>,
@@ -50,7 +62,8 @@ struct Presumption {
 }
 
 impl Remembered {
-    /// Creates an empty set, for a member that starts from a shared view in which all members are alive.
+    /// Creates an empty set, for a member that starts from a shared view in which all members are
+    /// alive.
     pub(crate) fn empty() -> Self {
         Self { doubtful: Some(BTreeSet::new()), ..Self::default() }
     }
@@ -80,14 +93,16 @@ impl Remembered {
         self.presumed.get(id).map(|presumption| presumption.epoch)
     }
 
-    /// Schedules a member for a recheck at the end of this turn, because its note, link or state changed without a notification.
+    /// Schedules a member for a recheck at the end of this turn, because its note, link or state
+    /// changed without a notification.
     pub(crate) fn on_change(&mut self, member: MemberId) {
         if self.doubtful.as_ref().is_some_and(|doubtful| doubtful.contains(&member)) {
             self.changed.insert(member);
         }
     }
 
-    /// Marks accused members, and members that contacts `reported` as not live, as presumed dead. Called on joining.
+    /// Marks accused members, and members that contacts `reported` as not live, as presumed dead.
+    /// Called on joining.
     pub(crate) fn presume(
         &mut self,
         reported: &BTreeMap<Ix, Doubt>,
@@ -104,7 +119,8 @@ impl Remembered {
         let reported = reported.iter().map(|(ix, doubt)| (*ix, doubt.epoch, now + doubt.duration));
         let presumption =
             |(ix, epoch, reported_until)| (members.id(ix), Presumption { epoch, reported_until });
-        self.presumed = accused.chain(reported).filter(|(ix, ..)| *ix != me).map(presumption).collect();
+        self.presumed =
+            accused.chain(reported).filter(|(ix, ..)| *ix != me).map(presumption).collect();
         self.review(me, members, now);
     }
 
@@ -112,12 +128,14 @@ impl Remembered {
         !self.presumed.is_empty() && self.next_review <= now
     }
 
-    /// Drops the presumptions that are settled or no longer supported. This requires a pass over all presumptions.
+    /// Drops the presumptions that are settled or no longer supported. This requires a pass over
+    /// all presumptions.
     pub(crate) fn review(&mut self, me: Ix, members: &mut Membership, now: Mono) {
         self.next_review = now + members.delta() / 2;
         let (mut candidates, mut reported) = (BTreeSet::new(), BTreeSet::new());
         for (id, presumption) in self.presumed.iter().filter(|(id, _)| self.is_unannounced(id)) {
-            let set = if now < presumption.reported_until { &mut reported } else { &mut candidates };
+            let set =
+                if now < presumption.reported_until { &mut reported } else { &mut candidates };
             set.extend(members.ix(id).filter(|ix| members.is_live(*ix)));
         }
         self.changed.extend(self.presumed.keys());
@@ -132,7 +150,8 @@ impl Remembered {
         });
     }
 
-    /// Notifies the application of changes since the last turn. `is_alone` returns `true` if no sync with a peer has completed, and is `None` until this member has joined.
+    /// Notifies the application of changes since the last turn. `is_alone` returns `true` if no
+    /// sync with a peer has completed, and is `None` until this member has joined.
     pub(crate) fn report(
         &mut self,
         notifications: Vec<Notification>,
@@ -143,15 +162,19 @@ impl Remembered {
         now: Mono,
     ) {
         let Some(doubtful) = &mut self.doubtful else {
-            let others = notifications.into_iter().filter(|notification| !is_state_change(notification));
+            let others =
+                notifications.into_iter().filter(|notification| !is_state_change(notification));
             for notification in others {
                 out.notify(notification);
             }
             if let Some(is_alone) = is_alone {
-                self.changed = members.iter().filter(|(_, ix)| *ix != me).map(|(id, _)| *id).collect();
+                self.changed =
+                    members.iter().filter(|(_, ix)| *ix != me).map(|(id, _)| *id).collect();
                 self.doubtful = Some(self.changed.clone());
                 self.find_alive(is_alone(), members, out);
-                let live = members.iter().filter(|(id, ix)| members.is_live(*ix) && !self.is_unannounced(id));
+                let live = members
+                    .iter()
+                    .filter(|(id, ix)| members.is_live(*ix) && !self.is_unannounced(id));
                 let oldest = live.map(|(_, ix)| members.peer(ix).note.epoch()).min().unwrap_or(0);
                 self.horizon = self.horizon.min(Wall(oldest));
             }
@@ -163,13 +186,15 @@ impl Remembered {
                 && let Some(ix) = members.ix(&member).filter(|ix| members.is_live(*ix))
             {
                 let params = members.params();
-                let last_old = self.horizon.0.saturating_sub(params.rebuttal_timeout.as_millis() as u64);
+                let last_old =
+                    self.horizon.0.saturating_sub(params.rebuttal_timeout.as_millis() as u64);
                 let is_old = epoch < last_old;
                 if is_old {
                     let reported_until = now + params.detection;
                     self.presumed.insert(member, Presumption { epoch: last_old, reported_until });
                 }
-                // A member discovered together with an accusation against it may also have crashed long ago.
+                // A member discovered together with an accusation against it may also have crashed
+                // long ago.
                 if is_old || members.is_suspected(ix) {
                     doubtful.insert(member);
                     continue;
@@ -208,7 +233,8 @@ impl Remembered {
         let live = |member: &MemberId| members.ix(member).filter(|ix| members.is_live(*ix));
         let is_in_doubt = |member: &MemberId, ix: Ix, out: &Outbox| {
             let epoch = members.peer(ix).note.epoch();
-            let needs_link = is_alone || presumed.get(member).is_some_and(|presumed| epoch <= presumed.epoch);
+            let needs_link =
+                is_alone || presumed.get(member).is_some_and(|presumed| epoch <= presumed.epoch);
             members.is_suspected(ix) || needs_link && !out.is_connected(member)
         };
         for member in core::mem::take(changed) {
@@ -221,7 +247,9 @@ impl Remembered {
             }
         }
         debug_assert!(
-            doubtful.iter().all(|member| live(member).is_some_and(|ix| is_in_doubt(member, ix, out))),
+            doubtful
+                .iter()
+                .all(|member| live(member).is_some_and(|ix| is_in_doubt(member, ix, out))),
             "untracked change to a doubtful member"
         );
     }
@@ -249,7 +277,9 @@ mod tests {
     use super::*;
     use crate::{
         api::action::{Action, WaitReason},
-        membership::fixture::{RINGS, accuse, before, certificate, id, ix, network, note, now, world},
+        membership::fixture::{
+            RINGS, accuse, before, certificate, id, ix, network, note, now, world,
+        },
     };
 
     /// Returns the notifications delivered to the application.

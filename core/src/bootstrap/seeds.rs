@@ -45,12 +45,18 @@ impl Seeds {
     }
 
     pub(super) fn replace(&mut self, seeds: config::Seeds, now: Mono) {
-        let fresh =
-            Seed { state: State::Idle, next: now, backoff: Duration::ZERO, was_tried: false, dialed: now };
+        let fresh = Seed {
+            state: State::Idle,
+            next: now,
+            backoff: Duration::ZERO,
+            was_tried: false,
+            dialed: now,
+        };
         self.seeds = alloc::vec![fresh; usize::from(seeds.count).min(SEEDS_MAX)];
     }
 
-    /// Returns `true` if the seed index is valid. A driver may still report on a seed that has been replaced.
+    /// Returns `true` if the seed index is valid. A driver may still report on a seed that has been
+    /// replaced.
     pub(super) fn exists(&self, seed: u16) -> bool {
         usize::from(seed) < self.seeds.len()
     }
@@ -63,7 +69,8 @@ impl Seeds {
         self.seeds.iter().position(|seed| seed.state == State::Up(*member))
     }
 
-    /// Handles a seed that was reached and identified as `member`. The backoff is only reset once the seed has been useful, because a seed may accept links and close them immediately.
+    /// Handles a seed that was reached and identified as `member`. The backoff is only reset once
+    /// the seed has been useful, because a seed may accept links and close them immediately.
     pub(super) fn on_up(&mut self, seed: u16, member: MemberId, is_me: bool, now: Mono) {
         let seed = &mut self.seeds[usize::from(seed)];
         seed.state = State::Up(member);
@@ -74,7 +81,8 @@ impl Seeds {
         }
     }
 
-    /// Handles a failed dial to a seed. Returns `true` if no seed is reachable and this has not been reported yet.
+    /// Handles a failed dial to a seed. Returns `true` if no seed is reachable and this has not
+    /// been reported yet.
     pub(super) fn on_down(&mut self, seed: u16, params: &Params, rng: &mut Rng, now: Mono) -> bool {
         self.schedule_retry(usize::from(seed), params, rng, now);
         self.seeds.iter().all(|seed| seed.was_tried && !matches!(seed.state, State::Up(_)))
@@ -99,7 +107,8 @@ impl Seeds {
         }
     }
 
-    /// Schedules a retry with exponential backoff and jitter, so that the newcomers refused by a busy seed do not all retry at once.
+    /// Schedules a retry with exponential backoff and jitter, so that the newcomers refused by a
+    /// busy seed do not all retry at once.
     fn schedule_retry(&mut self, at: usize, params: &Params, rng: &mut Rng, now: Mono) {
         let first = params.seed_backoff.min(DIAL_BACKOFF_MAX);
         let seed = &mut self.seeds[at];
@@ -127,7 +136,8 @@ impl Seeds {
         let (mut due, mut next) = (Vec::new(), None);
         for at in 0..self.seeds.len() {
             if matches!(&self.seeds[at].state, State::Up(member) if !is_found(member)) {
-                // The link was refused locally (for example because of the certificate's validity period), or the seed went down.
+                // The link was refused locally (for example because of the certificate's validity
+                // period), or the seed went down.
                 self.schedule_retry(at, params, rng, now);
             }
             let seed = &mut self.seeds[at];
@@ -149,7 +159,9 @@ impl Seeds {
         (due, next)
     }
 
-    /// Returns `true` if every seed has been tried and the join is not waiting for any seed that responded. An unresponsive seed is given 4Δ (Δ for each message of a dial) rather than the full dial timeout.
+    /// Returns `true` if every seed has been tried and the join is not waiting for any seed that
+    /// responded. An unresponsive seed is given 4Δ (Δ for each message of a dial) rather than the
+    /// full dial timeout.
     pub(super) fn is_settled(
         &self,
         waits_for: impl Fn(&MemberId) -> bool,

@@ -1,6 +1,9 @@
 //! The exact X.509 profile that the CA issues (PROTOCOL.md, "Identity").
 //!
-//! `x509-cert` does the parsing, and this module enforces the profile. The signed part (TBS) is verified and hashed as received, without re-encoding. The rest is not malleable either: the algorithm is fixed, the signature must be strict DER with a low s, and trailing bytes are rejected.
+//! `x509-cert` does the parsing, and this module enforces the profile. The signed part (TBS) is
+//! verified and hashed as received, without re-encoding. The rest is not malleable either: the
+//! algorithm is fixed, the signature must be strict DER with a low s, and trailing bytes are
+//! rejected.
 //!
 //! | field | root | member |
 //! |---|---|---|
@@ -85,7 +88,8 @@ pub struct Certificate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CertificateError {
-    /// The input is not a DER certificate, or exceeds [`CERTIFICATE_MAX`](crate::limits::CERTIFICATE_MAX).
+    /// The input is not a DER certificate, or exceeds
+    /// [`CERTIFICATE_MAX`](crate::limits::CERTIFICATE_MAX).
     #[error("not an X.509 certificate")]
     Malformed,
     /// The certificate violates the profile.
@@ -97,7 +101,8 @@ pub enum CertificateError {
     /// The certificate belongs to another network.
     #[error("certificate belongs to another network")]
     OtherNetwork,
-    /// The certificate belongs to this network but has an unknown issuer: either a successor of the trusted root or a forgery.
+    /// The certificate belongs to this network but has an unknown issuer: either a successor of the
+    /// trusted root or a forgery.
     #[error("certificate was issued by an unknown root of this network")]
     UnknownRoot,
     /// The certificate was not signed by the root.
@@ -106,13 +111,18 @@ pub enum CertificateError {
 }
 
 impl Root {
-    /// Parses a root certificate and checks its profile, parameters and signature, but not its validity period.
+    /// Parses a root certificate and checks its profile, parameters and signature, but not its
+    /// validity period.
     ///
     /// # Errors
     /// Returns a [`CertificateError`] if any check fails. Never panics.
     pub fn parse(der: &[u8], verifier: &dyn Verifier) -> Result<Self, CertificateError> {
         let (root, envelope) = Self::unverified(der)?;
-        if root.is_signed(&envelope, verifier) { Ok(root) } else { Err(CertificateError::BadSignature) }
+        if root.is_signed(&envelope, verifier) {
+            Ok(root)
+        } else {
+            Err(CertificateError::BadSignature)
+        }
     }
 
     /// Like [`Root::parse`], but does not verify the signature.
@@ -150,7 +160,9 @@ impl Root {
 }
 
 impl Certificate {
-    /// Parses a member certificate and checks its profile and network, but not its signature or validity period. A certificate issued by the former root expires no later than trust in that root.
+    /// Parses a member certificate and checks its profile and network, but not its signature or
+    /// validity period. A certificate issued by the former root expires no later than trust in that
+    /// root.
     ///
     /// # Errors
     /// Returns a [`CertificateError`] if any check fails. Never panics.
@@ -232,14 +244,19 @@ impl Certificate {
         self.envelope.signature(&self.der)
     }
 
-    /// Returns `true` if the certificate is valid at `now`, allowing for `max_clock_skew`. Both bounds are inclusive.
+    /// Returns `true` if the certificate is valid at `now`, allowing for `max_clock_skew`. Both
+    /// bounds are inclusive.
     pub fn is_current(&self, now: Wall, max_clock_skew: Duration) -> bool {
         is_valid_at(self.not_before, self.not_after, now, max_clock_skew)
     }
 
-    /// Returns `true` if `self` supersedes `other`, a certificate for the same member (R14). Precedence goes to the current root, then the later `not_before`, then the lower hash. A stolen former root key therefore cannot displace a newer certificate, even if the CA's clock went backwards.
+    /// Returns `true` if `self` supersedes `other`, a certificate for the same member (R14).
+    /// Precedence goes to the current root, then the later `not_before`, then the lower hash. A
+    /// stolen former root key therefore cannot displace a newer certificate, even if the CA's clock
+    /// went backwards.
     pub fn supersedes(&self, other: &Self) -> bool {
-        (!self.by_former, self.not_before, other.hash) > (!other.by_former, other.not_before, self.hash)
+        (!self.by_former, self.not_before, other.hash)
+            > (!other.by_former, other.not_before, self.hash)
     }
 }
 
@@ -249,9 +266,13 @@ fn key_at(der: &[u8], key: &PublicKey) -> Result<u16, CertificateError> {
     at.and_then(|at| u16::try_from(at).ok()).ok_or(CertificateError::Malformed)
 }
 
-/// Returns `true` if `now` is within the validity period, allowing for `max_clock_skew`. An inverted period is always invalid: such a certificate starts after trust in its root has expired, and the skew could otherwise let it pass.
+/// Returns `true` if `now` is within the validity period, allowing for `max_clock_skew`. An
+/// inverted period is always invalid: such a certificate starts after trust in its root has
+/// expired, and the skew could otherwise let it pass.
 fn is_valid_at(not_before: Wall, not_after: Wall, now: Wall, max_clock_skew: Duration) -> bool {
-    not_before <= not_after && not_before <= now + max_clock_skew && now <= not_after + max_clock_skew
+    not_before <= not_after
+        && not_before <= now + max_clock_skew
+        && now <= not_after + max_clock_skew
 }
 
 /// Returns the expiry time of a certificate, regardless of its issuer.
@@ -262,7 +283,8 @@ pub fn expiry_of(der: &[u8]) -> Result<Wall, CertificateError> {
     profile::not_after(Envelope::open(der)?.tbs(der))
 }
 
-/// Returns the URI used in a member certificate: `ifrit://NETWORK/ID`, with 16 hex digits and 52 base32 characters.
+/// Returns the URI used in a member certificate: `ifrit://NETWORK/ID`, with 16 hex digits and 52
+/// base32 characters.
 pub fn member_uri(network: &NetworkId, id: &MemberId) -> String {
     format!("{}{network}/{}", profile::SCHEME, id.base32())
 }

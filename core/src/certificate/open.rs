@@ -1,8 +1,14 @@
 //! Open networks, which anyone can join and which provide no guarantees.
 //!
-//! The root's private key is not secret: it is derived from the network id in the root certificate. Anyone who has the root can therefore issue certificates and detect that the network is open. A single machine can run any number of members, and can grind keys to choose its ring positions.
+//! The root's private key is not secret: it is derived from the network id in the root certificate.
+//! Anyone who has the root can therefore issue certificates and detect that the network is open. A
+//! single machine can run any number of members, and can grind keys to choose its ring positions.
 //!
-//! The contents of a certificate must be fully determined by its key. Otherwise an attacker could issue a certificate for another member's key that expires tomorrow and takes precedence under R14. Each key thus has exactly one TBS: the id is the hash of the key, the validity period is that of the root, and all other fields are fixed. An open network expires with its root and does not support revocation.
+//! The contents of a certificate must be fully determined by its key. Otherwise an attacker could
+//! issue a certificate for another member's key that expires tomorrow and takes precedence under
+//! R14. Each key thus has exactly one TBS: the id is the hash of the key, the validity period is
+//! that of the root, and all other fields are fixed. An open network expires with its root and does
+//! not support revocation.
 
 use super::{CertificateError, Root};
 use crate::{
@@ -28,7 +34,8 @@ pub fn open_id(key: &PublicKey) -> MemberId {
 }
 
 impl Root {
-    /// Returns `true` if the network is open, meaning that anyone can create members and no guarantees apply.
+    /// Returns `true` if the network is open, meaning that anyone can create members and no
+    /// guarantees apply.
     pub fn is_open(&self) -> bool {
         self.open.is_some()
     }

@@ -9,7 +9,8 @@ use crate::{
 /// OID of the extension: 2.25.N, where N is `Ifrt` in ASCII.
 pub const PARAMS_OID: [u32; 3] = [2, 25, 0x4966_7274];
 
-/// Size of the encoded parameters: version (1), network id (32), k (1), N (4), p (4), ε (4), preset (1), patience (4), lease (4), max clock skew (4). Integers are big-endian. t is derived from k.
+/// Size of the encoded parameters: version (1), network id (32), k (1), N (4), p (4), ε (4), preset
+/// (1), patience (4), lease (4), max clock skew (4). Integers are big-endian. t is derived from k.
 pub const NETWORK_PARAMS_LEN: usize = 59;
 
 const VERSION: u8 = 2;
@@ -37,7 +38,8 @@ impl NetworkParams {
         bytes
     }
 
-    /// Decodes the output of [`NetworkParams::encode`]. Returns `None` if the input is malformed or [`NetworkParams::check`] fails.
+    /// Decodes the output of [`NetworkParams::encode`]. Returns `None` if the input is malformed or
+    /// [`NetworkParams::check`] fails.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         if reader.u8()? != VERSION {
@@ -72,5 +74,7 @@ fn preset_number(preset: Preset) -> u8 {
 }
 
 fn preset(number: u8) -> Option<Preset> {
-    [Preset::Lan, Preset::Wan, Preset::Local].into_iter().find(|preset| preset_number(*preset) == number)
+    [Preset::Lan, Preset::Wan, Preset::Local]
+        .into_iter()
+        .find(|preset| preset_number(*preset) == number)
 }

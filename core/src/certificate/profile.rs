@@ -23,8 +23,8 @@ pub(super) const SCHEME: &str = "ifrit://";
 const ALGORITHM: &[u8] = &[0x30, 0x0a, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03, 0x02];
 /// A P-256 `SubjectPublicKeyInfo` without the trailing 65-byte key.
 const KEY_PREFIX: &[u8] = &[
-    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86,
-    0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
+    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a,
+    0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 
 const BASIC_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.19");
@@ -32,7 +32,8 @@ const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
 const EXTENDED_KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37");
 const ALTERNATIVE_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
 
-/// `BasicConstraints` of a CA. There is no path length limit, because a root cross-signs its successor.
+/// `BasicConstraints` of a CA. There is no path length limit, because a root cross-signs its
+/// successor.
 const IS_CA: &[u8] = &[0x30, 0x03, 0x01, 0x01, 0xff];
 /// `BasicConstraints` of a member, if present.
 const NOT_CA: &[u8] = &[0x30, 0x00];
@@ -40,13 +41,14 @@ const NOT_CA: &[u8] = &[0x30, 0x00];
 const SIGNS_CERTIFICATES: &[u8] = &[0x03, 0x02, 0x01, 0x06];
 /// `ExtKeyUsage`: serverAuth, clientAuth.
 const SERVER_AND_CLIENT_AUTH: &[u8] = &[
-    0x30, 0x14, 0x06, 0x08, 0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01, 0x06, 0x08, 0x2b, 0x06, 0x01,
-    0x05, 0x05, 0x07, 0x03, 0x02,
+    0x30, 0x14, 0x06, 0x08, 0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01, 0x06, 0x08, 0x2b, 0x06,
+    0x01, 0x05, 0x05, 0x07, 0x03, 0x02,
 ];
 
 const EMPTY_NAME: &[u8] = &[0x30, 0x00];
 
-/// Byte offsets of the signed part of a certificate. They take 4 bytes, versus 64 for a copy of the signature, which matters in a view with 10⁵ certificates.
+/// Byte offsets of the signed part of a certificate. They take 4 bytes, versus 64 for a copy of the
+/// signature, which matters in a view with 10⁵ certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Envelope {
     tbs_start: u16,
@@ -237,12 +239,14 @@ fn member_id(value: &[u8], root: &Root) -> Result<MemberId, CertificateError> {
         return Err(INVALID_SAN);
     }
     let uri = core::str::from_utf8(uri).map_err(|_| INVALID_SAN)?;
-    let (network, id) = uri.strip_prefix(SCHEME).and_then(|path| path.split_once('/')).ok_or(INVALID_SAN)?;
+    let (network, id) =
+        uri.strip_prefix(SCHEME).and_then(|path| path.split_once('/')).ok_or(INVALID_SAN)?;
     let id = MemberId::from_base32(id).map_err(|_| INVALID_SAN)?;
     if uri == super::member_uri(&root.params.id, &id) {
         return Ok(id);
     }
-    let is_network = network.len() == 16 && network.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
+    let is_network =
+        network.len() == 16 && network.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
     Err(if is_network && uri.ends_with(&id.base32()) { OtherNetwork } else { INVALID_SAN })
 }
 
@@ -256,7 +260,8 @@ fn is_params(oid: ObjectIdentifier) -> bool {
     oid.arcs().eq(PARAMS_OID)
 }
 
-/// Rejects an unknown extension if it is critical. Later versions mark an extension as critical if older members must not ignore it.
+/// Rejects an unknown extension if it is critical. Later versions mark an extension as critical if
+/// older members must not ignore it.
 fn reject_if_critical(extension: &Extension) -> Result<(), CertificateError> {
     if extension.critical { Err(NewerVersion) } else { Ok(()) }
 }
@@ -284,8 +289,9 @@ impl Tbs {
             return Err(Profile("unique identifiers are not allowed"));
         }
         let tbs = Self(tbs);
-        let is_duplicate =
-            |(i, a): (usize, &Extension)| tbs.extensions()[..i].iter().any(|b| a.extn_id == b.extn_id);
+        let is_duplicate = |(i, a): (usize, &Extension)| {
+            tbs.extensions()[..i].iter().any(|b| a.extn_id == b.extn_id)
+        };
         if tbs.extensions().iter().enumerate().any(is_duplicate) {
             return Err(Profile("duplicate extension"));
         }
@@ -305,14 +311,19 @@ impl Tbs {
     /// Returns the serial number, or 0 if it does not fit in a `u64`.
     fn serial(&self) -> u64 {
         let bytes = self.0.serial_number().as_bytes();
-        if bytes.len() > 8 { 0 } else { bytes.iter().fold(0, |serial, byte| serial << 8 | u64::from(*byte)) }
+        if bytes.len() > 8 {
+            0
+        } else {
+            bytes.iter().fold(0, |serial, byte| serial << 8 | u64::from(*byte))
+        }
     }
 
     pub(super) fn validity(&self) -> Result<alloc::vec::Vec<u8>, CertificateError> {
         encode(self.0.validity())
     }
 
-    /// Returns `true` if the certificate has the given serial number, an empty subject, and only the two standard member extensions.
+    /// Returns `true` if the certificate has the given serial number, an empty subject, and only
+    /// the two standard member extensions.
     pub(super) fn is_plain(&self, serial: u8) -> Result<bool, CertificateError> {
         let [name, usage] = self.extensions() else { return Ok(false) };
         let ids = (name.extn_id, name.critical, usage.extn_id, usage.critical);
@@ -325,6 +336,10 @@ impl Tbs {
         let validity = self.0.validity();
         let wall = |time: x509_cert::time::Time| Wall::default() + time.to_unix_duration();
         let (from, until) = (wall(validity.not_before), wall(validity.not_after));
-        if from > until { Err(Profile("validity period ends before it starts")) } else { Ok((from, until)) }
+        if from > until {
+            Err(Profile("validity period ends before it starts"))
+        } else {
+            Ok((from, until))
+        }
     }
 }

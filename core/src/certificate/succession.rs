@@ -1,8 +1,15 @@
 //! Root rotation (PROTOCOL.md, "Identity").
 //!
-//! The network id and all parameters except the patience stay the same. Like every root, the new root is self-signed. The old root issues a *cross certificate* for the new root's name and key. Until the cross certificate expires, certificates from both roots are valid, and members renew theirs. After that, plus the max clock skew, certificates from the old root are invalid regardless of their own validity period.
+//! The network id and all parameters except the patience stay the same. Like every root, the new
+//! root is self-signed. The old root issues a *cross certificate* for the new root's name and key.
+//! Until the cross certificate expires, certificates from both roots are valid, and members renew
+//! theirs. After that, plus the max clock skew, certificates from the old root are invalid
+//! regardless of their own validity period.
 //!
-//! The new root, the old root and the cross certificate form a *bundle*. A bundle authenticates the new root to members that trust the old one. It proves nothing to members that trust the new root, because anyone can create an "old" root and sign with it. Those members accept a bundle only in a revocation list signed by the new root, or from the CA during enrolment.
+//! The new root, the old root and the cross certificate form a *bundle*. A bundle authenticates the
+//! new root to members that trust the old one. It proves nothing to members that trust the new
+//! root, because anyone can create an "old" root and sign with it. Those members accept a bundle
+//! only in a revocation list signed by the new root, or from the CA during enrolment.
 
 use super::{
     CertificateError, Root,
@@ -34,12 +41,14 @@ impl FormerRoot {
 }
 
 impl Root {
-    /// Returns the previous root, if known. Certificates issued by it remain valid for a transition period.
+    /// Returns the previous root, if known. Certificates issued by it remain valid for a transition
+    /// period.
     pub fn former(&self) -> Option<&FormerRoot> {
         self.former.as_deref()
     }
 
-    /// Parses the output of [`Root::bundle`]. Checks the encoding, the signatures and that all parts are consistent, but not the validity periods or whether the root is trusted.
+    /// Parses the output of [`Root::bundle`]. Checks the encoding, the signatures and that all
+    /// parts are consistent, but not the validity periods or whether the root is trusted.
     ///
     /// # Errors
     /// Returns a [`CertificateError`] if any check fails. Never panics.
@@ -55,7 +64,8 @@ impl Root {
         Self::parse(root, verifier)?.with_former(Self::parse(former, verifier)?, cross, verifier)
     }
 
-    /// Returns the DER encoding of this root, followed by the former root and the cross certificate, if any.
+    /// Returns the DER encoding of this root, followed by the former root and the cross
+    /// certificate, if any.
     pub fn bundle(&self) -> Vec<u8> {
         self.parts().concat()
     }
@@ -68,16 +78,19 @@ impl Root {
         }
     }
 
-    /// Returns `true` if this root or the former root has the given fingerprint. Trusting either is sufficient, because the former root cross-signed this one.
+    /// Returns `true` if this root or the former root has the given fingerprint. Trusting either is
+    /// sufficient, because the former root cross-signed this one.
     pub fn matches_fingerprint(&self, fingerprint: &Hash) -> bool {
         let former = self.former().map(|former| former.root.fingerprint);
         self.fingerprint == *fingerprint || former == Some(*fingerprint)
     }
 
-    /// Returns this root as the successor of `former`, given the DER-encoded cross certificate `cross`.
+    /// Returns this root as the successor of `former`, given the DER-encoded cross certificate
+    /// `cross`.
     ///
     /// # Errors
-    /// Returns a [`CertificateError`] unless `former` issued `cross` for this root and both belong to the same network, which must not be open.
+    /// Returns a [`CertificateError`] unless `former` issued `cross` for this root and both belong
+    /// to the same network, which must not be open.
     pub fn with_former(
         self,
         former: Self,
@@ -98,7 +111,10 @@ impl Root {
         }
         let envelope = Envelope::open(cross)?;
         let fields = profile::cross(envelope.tbs(cross))?;
-        if fields.issuer != *former.subject || fields.subject != *self.subject || fields.key != self.key {
+        if fields.issuer != *former.subject
+            || fields.subject != *self.subject
+            || fields.key != self.key
+        {
             return Err(Profile("cross certificate does not link the former root to this root"));
         }
         if !verifier.verify(&former.key, envelope.tbs(cross), &envelope.signature(cross)) {
@@ -110,7 +126,9 @@ impl Root {
         Ok(Self { former: Some(Arc::new(former)), ..self })
     }
 
-    /// Returns the root in `bundle` if this root cross-signed it. Unknown peers present bundles during handshakes, so cheap checks come first, and the trusted root's signature is verified before any that an attacker could produce.
+    /// Returns the root in `bundle` if this root cross-signed it. Unknown peers present bundles
+    /// during handshakes, so cheap checks come first, and the trusted root's signature is verified
+    /// before any that an attacker could produce.
     pub fn successor(&self, bundle: &[u8], verifier: &dyn Verifier) -> Option<Self> {
         let (root, rest) = Envelope::split(bundle)?;
         let (former, cross) = Envelope::split(rest)?;
@@ -123,7 +141,8 @@ impl Root {
         root.is_signed(&envelope, verifier).then_some(root)
     }
 
-    /// Returns `true` if this root cross-signed a successor that requires a later version. Peers that present such a bundle are not misbehaving.
+    /// Returns `true` if this root cross-signed a successor that requires a later version. Peers
+    /// that present such a bundle are not misbehaving.
     pub(crate) fn has_later_successor(&self, bundle: &[u8], verifier: &dyn Verifier) -> bool {
         let signed = || {
             let (root, rest) = Envelope::split(bundle)?;
@@ -138,7 +157,9 @@ impl Root {
         signed() == Some(true)
     }
 
-    /// Returns the root to trust after receiving `bundle`: either a successor, or this root with updated information about its former root. The caller must check that the returned root signed the enclosing message; otherwise the former key alone could forge a later expiry.
+    /// Returns the root to trust after receiving `bundle`: either a successor, or this root with
+    /// updated information about its former root. The caller must check that the returned root
+    /// signed the enclosing message; otherwise the former key alone could forge a later expiry.
     pub(crate) fn apply_bundle(&self, bundle: &[u8], verifier: &dyn Verifier) -> Option<Self> {
         if bundle == self.bundle() {
             return Some(self.clone());

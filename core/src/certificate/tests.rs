@@ -30,8 +30,8 @@ fn sequence(parts: &[Vec<u8>]) -> Vec<u8> {
 
 const ECDSA: &[u8] = &[0x30, 0x0a, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03, 0x02];
 const SPKI: &[u8] = &[
-    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86,
-    0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
+    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a,
+    0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 const BC: &[u8] = &[0x55, 0x1d, 0x13];
 const USAGE: &[u8] = &[0x55, 0x1d, 0x0f];
@@ -197,17 +197,21 @@ fn nonconforming_member_certificate_is_rejected() {
         ("no name", |f| drop(f.extensions.remove(0))),
         ("duplicate name extension", |f| f.extensions.push(f.extensions[0].clone())),
         ("client only", |f| {
-            f.extensions[1] = extension(EKU, false, &[&[0x30, 10], &SERVER_AND_CLIENT_AUTH[12..]].concat())
+            f.extensions[1] =
+                extension(EKU, false, &[&[0x30, 10], &SERVER_AND_CLIENT_AUTH[12..]].concat())
         }),
         ("two names", |f| {
             let one = tlv(0x86, member_uri(&NetworkId([1; 32]), &ID).as_bytes());
             f.extensions[0] = extension(SAN, true, &sequence(&[one.clone(), one]));
         }),
-        ("DNS name", |f| f.extensions[0] = extension(SAN, true, &sequence(&[tlv(0x82, b"ca.ifrit")]))),
+        ("DNS name", |f| {
+            f.extensions[0] = extension(SAN, true, &sequence(&[tlv(0x82, b"ca.ifrit")]))
+        }),
         ("inverted validity period", |f| core::mem::swap(&mut f.from, &mut f.until)),
         ("generalized time before 2050", |f| f.until = tlv(0x18, b"20270101000000Z")),
         ("explicit default", |f| {
-            f.extensions[1] = sequence(&[tlv(6, EKU), vec![1, 1, 0], tlv(4, &SERVER_AND_CLIENT_AUTH)]);
+            f.extensions[1] =
+                sequence(&[tlv(6, EKU), vec![1, 1, 0], tlv(4, &SERVER_AND_CLIENT_AUTH)]);
         }),
     ];
     for (case, change) in changes {
@@ -217,7 +221,9 @@ fn nonconforming_member_certificate_is_rejected() {
         assert!(
             matches!(
                 error,
-                CertificateError::Profile(_) | CertificateError::Malformed | CertificateError::NewerVersion
+                CertificateError::Profile(_)
+                    | CertificateError::Malformed
+                    | CertificateError::NewerVersion
             ),
             "{case}: {error:?}"
         );
@@ -236,7 +242,10 @@ fn nonconforming_member_certificate_is_rejected() {
         assert!(matches!(uri_is(&text), Err(CertificateError::Profile(_))), "{text}");
     }
     assert_eq!(uri_is(&member_uri(&NetworkId([2; 32]), &ID)), Err(CertificateError::OtherNetwork));
-    assert_eq!(parse(&Fields { issuer: "ifrit 2", ..member() }), Err(CertificateError::UnknownRoot));
+    assert_eq!(
+        parse(&Fields { issuer: "ifrit 2", ..member() }),
+        Err(CertificateError::UnknownRoot)
+    );
 }
 
 #[test]
@@ -244,11 +253,15 @@ fn nonconforming_root_is_rejected() {
     type Change = fn(&mut Fields);
     let changes: &[(&str, Change)] = &[
         ("not a CA", |f| f.extensions[0] = extension(BC, true, &[0x30, 0])),
-        ("CA, but not critical", |f| f.extensions[0] = extension(BC, false, &[0x30, 3, 1, 1, 0xff])),
+        ("CA, but not critical", |f| {
+            f.extensions[0] = extension(BC, false, &[0x30, 3, 1, 1, 0xff])
+        }),
         ("no basic constraints", |f| drop(f.extensions.remove(0))),
         ("no keyCertSign", |f| f.extensions[1] = extension(USAGE, true, &[3, 2, 7, 0x80])),
         ("no parameters", |f| drop(f.extensions.remove(2))),
-        ("no octet string", |f| f.extensions[2] = extension(PARAMS, false, &network_params().encode())),
+        ("no octet string", |f| {
+            f.extensions[2] = extension(PARAMS, false, &network_params().encode())
+        }),
         ("not self-issued", |f| f.issuer = "ifrit 2"),
         ("member URI", |f| f.extensions.push(member().extensions[0].clone())),
         ("unknown critical", |f| f.extensions.push(extension(&[0x2a, 3], true, b""))),
@@ -264,7 +277,9 @@ fn nonconforming_root_is_rejected() {
         assert!(
             matches!(
                 error,
-                CertificateError::Profile(_) | CertificateError::Malformed | CertificateError::NewerVersion
+                CertificateError::Profile(_)
+                    | CertificateError::Malformed
+                    | CertificateError::NewerVersion
             ),
             "{case}: {error:?}"
         );
@@ -295,9 +310,11 @@ fn unsigned_envelope_is_not_malleable() {
         assert!(parsed.is_err(), "{signature:02x?}");
     }
     let whole = fields.wrap(tbs.clone(), &der);
-    for other in
-        [[&whole[..], &[0]].concat(), tlv(0x31, &whole[4..]), tlv(0x30, &[&whole[4..], &[5, 0]].concat())]
-    {
+    for other in [
+        [&whole[..], &[0]].concat(),
+        tlv(0x31, &whole[4..]),
+        tlv(0x30, &[&whole[4..], &[5, 0]].concat()),
+    ] {
         assert!(Certificate::parse(&other, &root()).is_err());
     }
     // The same length in a non-minimal BER encoding.
@@ -350,7 +367,9 @@ fn r14_root_requiring_newer_version_is_not_misbehaviour() {
     let mut trust = Trust::new(root(), Arc::new(P256Verifier), Arc::new(NoInterning));
     let mut receive = |succession: Vec<u8>| {
         let fields = revocation::RevocationFields { sequence: 1, entries: vec![], succession };
-        trust.verify_list(&fields.sign(&network_params(), &mut signer(4)).expect("list is within limits"))
+        trust.verify_list(
+            &fields.sign(&network_params(), &mut signer(4)).expect("list is within limits"),
+        )
     };
     assert!(
         receive(bundle(false, 1)).is_ok_and(|root| root.is_some()),
@@ -377,7 +396,9 @@ fn r14_former_root_is_trusted_until_cross_certificate_expires() {
         Ok(&alone),
         "bundle without a former root"
     );
-    assert!(root.matches_fingerprint(&root.fingerprint) && root.matches_fingerprint(&alone.fingerprint));
+    assert!(
+        root.matches_fingerprint(&root.fingerprint) && root.matches_fingerprint(&alone.fingerprint)
+    );
     assert!(!alone.matches_fingerprint(&root.fingerprint));
 
     let old = Certificate::parse(&member().signed(1), &root).expect("issued by the former root");
@@ -399,7 +420,8 @@ fn r14_former_root_is_trusted_until_cross_certificate_expires() {
     assert_eq!(new.not_after, Wall(1_798_761_600_000));
     // Each key is only valid for its own issuer name.
     for (fields, key) in [(member(), 4), (renewed.clone(), 1)] {
-        let forged = Certificate::parse(&fields.signed(key), &root).expect("well-formed certificate");
+        let forged =
+            Certificate::parse(&fields.signed(key), &root).expect("well-formed certificate");
         assert!(!forged.verify(&root, &P256Verifier));
     }
     assert_eq!(Certificate::parse(&renewed.signed(4), &alone), Err(CertificateError::UnknownRoot));
@@ -439,8 +461,8 @@ fn r14_successor_requires_matching_cross_certificate() {
     assert!(bundle(&root, &former, &member().signed(1)).is_err());
 
     let mut other = successor_fields();
-    let params =
-        NetworkParams::new(NetworkId([2; 32]), &NetworkSpec::default()).expect("default spec is valid");
+    let params = NetworkParams::new(NetworkId([2; 32]), &NetworkSpec::default())
+        .expect("default spec is valid");
     other.extensions[2] = extension(PARAMS, false, &tlv(4, &params.encode()));
     assert_eq!(bundle(&other.signed(4), &former, &cross), Err(CertificateError::OtherNetwork));
     assert!(
@@ -449,7 +471,10 @@ fn r14_successor_requires_matching_cross_certificate() {
     );
     assert_eq!(bundle(&root, &former, b""), Err(CertificateError::Malformed));
     assert!(bundle(&root, &former, &[&cross[..], &cross].concat()).is_err(), "trailing data");
-    assert_eq!(bundle(&[0x30; crate::limits::BUNDLE_MAX], &former, &cross), Err(CertificateError::Malformed));
+    assert_eq!(
+        bundle(&[0x30; crate::limits::BUNDLE_MAX], &former, &cross),
+        Err(CertificateError::Malformed)
+    );
 }
 
 #[test]
@@ -468,15 +493,24 @@ fn r14_trust_extends_only_to_cross_signed_successor() {
     assert_eq!(new.apply_bundle(&bundle, &P256Verifier).as_ref(), Some(&new));
     // A genuine root bundled with a former root forged by an attacker.
     let attacker = Fields { key: spki(&signer(6).public_key()), ..root_fields() };
-    let forged = [&successor_fields().signed(4)[..], &attacker.signed(6), &cross_fields().signed(6)].concat();
-    assert!(Root::from_bundle(&forged, &P256Verifier).is_ok(), "the forged bundle is self-consistent");
+    let forged =
+        [&successor_fields().signed(4)[..], &attacker.signed(6), &cross_fields().signed(6)]
+            .concat();
+    assert!(
+        Root::from_bundle(&forged, &P256Verifier).is_ok(),
+        "the forged bundle is self-consistent"
+    );
     assert_eq!(new.apply_bundle(&forged, &P256Verifier), None);
     assert_eq!(old.apply_bundle(&forged, &P256Verifier), None);
     assert_eq!(new.apply_bundle(&old.bundle(), &P256Verifier), None, "rollback is rejected");
-    // The old key can sign a different expiry, but the bundle signed by the new root takes precedence.
+    // The old key can sign a different expiry, but the bundle signed by the new root takes
+    // precedence.
     let other = Fields { until: tlv(0x17, b"261201000000Z"), ..cross_fields() }.signed(1);
     let misled = self::bundle(&successor_fields().signed(4), &root_fields().signed(1), &other);
-    assert_eq!(misled.expect("valid bundle").apply_bundle(&bundle, &P256Verifier).as_ref(), Some(&new));
+    assert_eq!(
+        misled.expect("valid bundle").apply_bundle(&bundle, &P256Verifier).as_ref(),
+        Some(&new)
+    );
     assert_eq!(old.apply_bundle(&old.bundle(), &P256Verifier).as_ref(), Some(&old));
 }
 
@@ -494,8 +528,12 @@ impl Verifier for CountingVerifier {
 fn r14_forged_succession_costs_one_signature_check() {
     let count = |root: u8, cross: u8| {
         let counting = CountingVerifier::default();
-        let bundle =
-            [successor_fields().signed(root), root_fields().signed(1), cross_fields().signed(cross)].concat();
+        let bundle = [
+            successor_fields().signed(root),
+            root_fields().signed(1),
+            cross_fields().signed(cross),
+        ]
+        .concat();
         (self::root().successor(&bundle, &counting).is_some(), counting.0.into_inner())
     };
     assert_eq!(count(4, 5), (false, 1), "the cross signature is checked first");
@@ -508,7 +546,8 @@ fn r14_current_root_takes_precedence_over_former_root() {
     let root = successor_root();
     let new = Fields { issuer: SUCCESSOR_NAME, ..member() }.signed(4);
     let new = Certificate::parse(&new, &root).expect("issued by the current root");
-    // Issued with the stolen former key. If it took precedence, the member would expire with the former root.
+    // Issued with the stolen former key. If it took precedence, the member would expire with the
+    // former root.
     let forged = Fields { from: tlv(0x17, b"260501000000Z"), ..member() }.signed(1);
     let forged = Certificate::parse(&forged, &root).expect("issued by the former root");
     assert!(forged.not_before > new.not_before);
@@ -553,8 +592,8 @@ fn parameter_encoding_is_stable() {
     assert_eq!(
         bytes[33..],
         [
-            23, 0, 0, 3, 0xe8, 0, 1, 0x86, 0xa0, 0, 0, 3, 0xe8, 1, 0, 0, 3, 0x73, 0, 1, 0x51, 0x80, 0, 0, 2,
-            0x58
+            23, 0, 0, 3, 0xe8, 0, 1, 0x86, 0xa0, 0, 0, 3, 0xe8, 1, 0, 0, 3, 0x73, 0, 1, 0x51, 0x80,
+            0, 0, 2, 0x58
         ]
     );
     assert_eq!(NetworkParams::decode(&bytes), Some(params));

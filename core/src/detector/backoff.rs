@@ -1,6 +1,10 @@
-//! Delays accusations while the cluster appears overloaded (R5). Based on Lifeguard (Dadgar, Phillips, Currey, 2018).
+//! Delays accusations while the cluster appears overloaded (R5). Based on Lifeguard (Dadgar,
+//! Phillips, Currey, 2018).
 //!
-//! Both a false accusation and its rebuttal are flooded. Under overload, this extra work causes more late pings and hence more accusations. Each sign of overload therefore adds to a delay that decays over time. Attackers can fake all of these signs, so the delay is capped at the patience and included in [`Params::detection`].
+//! Both a false accusation and its rebuttal are flooded. Under overload, this extra work causes
+//! more late pings and hence more accusations. Each sign of overload therefore adds to a delay that
+//! decays over time. Attackers can fake all of these signs, so the delay is capped at the patience
+//! and included in [`Params::detection`].
 
 use crate::{limits::BACKOFF_DECAY, params::Params, time::Mono};
 use core::time::Duration;
@@ -15,8 +19,8 @@ pub(super) struct Backoff {
 impl Backoff {
     /// Returns the current delay, which decays by one patience per [`BACKOFF_DECAY`].
     pub(super) fn delay(&self, params: &Params, now: Mono) -> Duration {
-        let decayed =
-            now.since(self.raised).as_millis() * params.patience.as_millis() / BACKOFF_DECAY.as_millis();
+        let decayed = now.since(self.raised).as_millis() * params.patience.as_millis()
+            / BACKOFF_DECAY.as_millis();
         let decayed = Duration::from_millis(u64::try_from(decayed).unwrap_or(u64::MAX));
         self.delay.saturating_sub(decayed).min(params.patience)
     }

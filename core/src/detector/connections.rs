@@ -58,13 +58,16 @@ impl Detector {
         self.schedule.is_missing.then_some(self.schedule.next)
     }
 
-    /// Returns the members to dial: the successors without a link or, if this member cannot be dialled, all neighbours without a link.
+    /// Returns the members to dial: the successors without a link or, if this member cannot be
+    /// dialled, all neighbours without a link.
     fn missing_links(&self, out: &Outbox) -> impl Iterator<Item = &MemberId> {
         let wanted = if self.schedule.is_reachable { &self.successors } else { &self.neighbours };
         wanted.iter().filter(move |id| !out.is_connected(id))
     }
 
-    /// R5: dials the successors that have no link. During a burst of new members, dialling is deferred for up to 4Δ (R16): few successors in a partial view remain successors in the full view, and a handshake costs as much as the records of eight members.
+    /// R5: dials the successors that have no link. During a burst of new members, dialling is
+    /// deferred for up to 4Δ (R16): few successors in a partial view remain successors in the full
+    /// view, and a handshake costs as much as the records of eight members.
     pub(crate) fn connect(
         &mut self,
         dialer: &mut Dialer,
@@ -86,7 +89,8 @@ impl Detector {
             return;
         }
         self.schedule.next = now + members.delta();
-        // Start with the ids above the local id. Otherwise, members that start together would all dial the lowest ids first.
+        // Start with the ids above the local id. Otherwise, members that start together would all
+        // dial the lowest ids first.
         let (mut missing, before): (Vec<MemberId>, Vec<MemberId>) =
             self.missing_links(out).partition(|id| **id > self.me);
         missing.extend(before);
@@ -98,17 +102,23 @@ impl Detector {
         }
     }
 
-    /// Pings the linked members whose round-trip time is unknown. Until it is measured, their pings use the maximum timeout.
+    /// Pings the linked members whose round-trip time is unknown. Until it is measured, their pings
+    /// use the maximum timeout.
     fn ping_unmeasured(&mut self, out: &Outbox, now: Mono) {
-        let unmeasured =
-            self.targets.iter().filter(|(_, target)| target.round_trip.count == 0 && target.misses == 0);
-        let linked: Vec<MemberId> = unmeasured.map(|(id, _)| *id).filter(|id| out.is_connected(id)).collect();
+        let unmeasured = self
+            .targets
+            .iter()
+            .filter(|(_, target)| target.round_trip.count == 0 && target.misses == 0);
+        let linked: Vec<MemberId> =
+            unmeasured.map(|(id, _)| *id).filter(|id| out.is_connected(id)).collect();
         for id in &linked {
             self.update_target(id, |target| target.next = target.next.min(now));
         }
     }
 
-    /// R5: dials a neighbour. If two members are each other's successors on different rings, both need the link. The member with the lower id dials first, and the other dials after Δ if there is still no link.
+    /// R5: dials a neighbour. If two members are each other's successors on different rings, both
+    /// need the link. The member with the lower id dials first, and the other dials after Δ if
+    /// there is still no link.
     fn dial_neighbour(
         &self,
         member: MemberId,
@@ -121,7 +131,11 @@ impl Detector {
             return false;
         }
         let is_new = dialer.next(&member).is_none();
-        if is_new && member < self.me && self.schedule.is_reachable && self.follows(&member, members) {
+        if is_new
+            && member < self.me
+            && self.schedule.is_reachable
+            && self.follows(&member, members)
+        {
             dialer.let_peer_dial(member, now + members.delta());
         }
         dialer.dial(member, members, out, now)
@@ -132,7 +146,10 @@ impl Detector {
         members.ix(member).is_some_and(|ix| self.predecessors.contains(&ix))
     }
 
-    /// R5: dials a member that is due for a ping but has no link. A dial that fails or times out counts as a miss. A rate-limited (R12) or queued dial does not, unless the previous dial has just failed; otherwise a crashed member would stay live for longer if another process responded at its address. Dials started before the member's latest note do not count.
+    /// R5: dials a member that is due for a ping but has no link. A dial that fails or times out
+    /// counts as a miss. A rate-limited (R12) or queued dial does not, unless the previous dial has
+    /// just failed; otherwise a crashed member would stay live for longer if another process
+    /// responded at its address. Dials started before the member's latest note do not count.
     pub(crate) fn dial_in_place_of_ping(
         &mut self,
         member: MemberId,
@@ -150,21 +167,26 @@ impl Detector {
             self.on_sent(&member, true, now, remaining.max(timeout));
         } else if dialer.has_just_failed(&member, now) {
             self.on_sent(&member, true, now, timeout);
-        } else if dialer.is_queued(&member) || self.dial_neighbour(member, dialer, members, out, now) {
+        } else if dialer.is_queued(&member)
+            || self.dial_neighbour(member, dialer, members, out, now)
+        {
             // The timeout starts when the dial does.
             self.on_withheld(&member, now + members.delta());
         } else if members.by_id(&member).is_some_and(|peer| peer.note.addrs().is_empty()) {
-            // A member without an address has to dial in, and would otherwise never miss a ping. Allow it as much time as any other dial.
+            // A member without an address has to dial in, and would otherwise never miss a ping.
+            // Allow it as much time as any other dial.
             let pings = if self.is_silent(&member) { 1 } else { DIAL_PINGS };
             self.on_sent(&member, true, now, timeout * pings);
         } else {
             mark!(R12Withheld);
-            let retry_at = dialer.next(&member).unwrap_or_else(|| now + members.delta()).max(now + timeout);
+            let retry_at =
+                dialer.next(&member).unwrap_or_else(|| now + members.delta()).max(now + timeout);
             self.on_withheld(&member, retry_at);
         }
     }
 
-    /// R5: handles the start of a requested dial. Time spent in the dial queue is not held against the member.
+    /// R5: handles the start of a requested dial. Time spent in the dial queue is not held against
+    /// the member.
     pub(crate) fn on_dialing(
         &mut self,
         member: &MemberId,

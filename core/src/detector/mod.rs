@@ -1,14 +1,33 @@
-//! The failure detector: decides which members to monitor and when to accuse an unresponsive member (R5, R6).
+//! The failure detector: decides which members to monitor and when to accuse an unresponsive member
+//! (R5, R6).
 //!
-//! [`survey`] selects the members to monitor, and [`turns`] schedules each monitor's pings. A ping that times out is a miss and triggers fast retries. After enough consecutive misses, the member is accused. The threshold is derived from the loss rate that this monitor measures to all *other* members, so that a member cannot train its monitors to be more tolerant by deliberately dropping pings.
+//! [`survey`] selects the members to monitor, and [`turns`] schedules each monitor's pings. A ping
+//! that times out is a miss and triggers fast retries. After enough consecutive misses, the member
+//! is accused. The threshold is derived from the loss rate that this monitor measures to all
+//! *other* members, so that a member cannot train its monitors to be more tolerant by deliberately
+//! dropping pings.
 //!
-//! **Acknowledgements.** The transport acknowledges each ping, and the acknowledgement counts as a response, like a pong. It is authenticated, and comes from the peer's process rather than its operating system. If a member's transport responds but its core does not, the core is overloaded: slow, but alive. A pong is only sent if it carries new information, which saves a third of all idle traffic. If the transport does not report acknowledgements, pings request pongs.
+//! **Acknowledgements.** The transport acknowledges each ping, and the acknowledgement counts as a
+//! response, like a pong. It is authenticated, and comes from the peer's process rather than its
+//! operating system. If a member's transport responds but its core does not, the core is
+//! overloaded: slow, but alive. A pong is only sent if it carries new information, which saves a
+//! third of all idle traffic. If the transport does not report acknowledgements, pings request
+//! pongs.
 //!
-//! **Late responses.** A pong may arrive after its ping has been counted as a miss. It proves liveness and resets the consecutive misses, but the ping still counts as lost. Thus, if round trips take longer than the ping timeout, the miss threshold soon rises above the number of misses that occur before a late pong arrives. The round-trip time is recorded as usual; otherwise links that are too slow for the network's Δ would go undetected.
+//! **Late responses.** A pong may arrive after its ping has been counted as a miss. It proves
+//! liveness and resets the consecutive misses, but the ping still counts as lost. Thus, if round
+//! trips take longer than the ping timeout, the miss threshold soon rises above the number of
+//! misses that occur before a late pong arrives. The round-trip time is recorded as usual;
+//! otherwise links that are too slow for the network's Δ would go undetected.
 //!
-//! **Timeouts.** The ping timeout is likewise derived from the round-trip times to all *other* members. Monitors wait longer when all members are slow, for example on a busy machine, or when their own links are poor. A distant member gets a timeout that covers its own round-trip time, up to Δ/2, so a member that delays its responses only slows the detection of its own crash.
+//! **Timeouts.** The ping timeout is likewise derived from the round-trip times to all *other*
+//! members. Monitors wait longer when all members are slow, for example on a busy machine, or when
+//! their own links are poor. A distant member gets a timeout that covers its own round-trip time,
+//! up to Δ/2, so a member that delays its responses only slows the detection of its own crash.
 //!
-//! **Overload.** An accusation is delayed by up to one patience after signs of overload ([`backoff`]), and while many members are unresponsive or suspected at the same time. To detect this, a monitor pings a few *witnesses* before accusing.
+//! **Overload.** An accusation is delayed by up to one patience after signs of overload
+//! ([`backoff`]), and while many members are unresponsive or suspected at the same time. To detect
+//! this, a monitor pings a few *witnesses* before accusing.
 
 mod backoff;
 mod connections;
@@ -24,8 +43,8 @@ use crate::{
     id::MemberId,
     id_map::{IdMap, IdSet},
     limits::{
-        LATE_PONGS_MAX, MEDIAN_OTHERS_MIN, MISSES_MAX, REACHED_ANSWERS, SUSPECTS_SHARE, WITNESS_MISSES_MAX,
-        WITNESSES, WITNESSES_SILENT,
+        LATE_PONGS_MAX, MEDIAN_OTHERS_MIN, MISSES_MAX, REACHED_ANSWERS, SUSPECTS_SHARE,
+        WITNESS_MISSES_MAX, WITNESSES, WITNESSES_SILENT,
     },
     membership::{Ix, Membership, Touched},
     params::Params,
@@ -69,12 +88,14 @@ pub(crate) struct Detector {
     successors: IdSet,
     predecessors: Vec<Ix>,
     has_new_successors: bool,
-    /// All members visited by the last survey, sorted. The survey stays valid until one of them changes.
+    /// All members visited by the last survey, sorted. The survey stays valid until one of them
+    /// changes.
     visited: Vec<Ix>,
     schedule: Schedule,
     /// Accusations that this member has yet to sign (R6).
     pending_accusations: Vec<(Ix, u8)>,
-    /// Whether so many members are down that this member makes no further accusations against them (R6).
+    /// Whether so many members are down that this member makes no further accusations against them
+    /// (R6).
     is_outage: bool,
     missed: u64,
     /// Whether the transport reports acknowledgements.
@@ -115,11 +136,13 @@ struct Target {
     is_live: bool,
     /// Estimated ping loss in ppm, or `None` before the first sample.
     loss: Option<u32>,
-    /// Whether the member has declared itself degraded (R8), in which case missed pings do not lead to an accusation.
+    /// Whether the member has declared itself degraded (R8), in which case missed pings do not lead
+    /// to an accusation.
     is_degraded: bool,
     /// Whether a ping has been missed with no pong received since.
     is_escalated: bool,
-    /// Whether the last response was timely. `None` if unknown, or if a member that always responded in time has gone silent and may have crashed (R8).
+    /// Whether the last response was timely. `None` if unknown, or if a member that always
+    /// responded in time has gone silent and may have crashed (R8).
     in_time: Option<bool>,
     round_trip: RoundTrip,
 }
@@ -164,7 +187,8 @@ impl Detector {
 
     // ---- monitored members ----
 
-    /// Returns the gossip peers: the closest live predecessor and successor on each ring, and any accused or degraded members in between.
+    /// Returns the gossip peers: the closest live predecessor and successor on each ring, and any
+    /// accused or degraded members in between.
     pub(crate) fn neighbours(&self) -> &IdSet {
         &self.neighbours
     }
@@ -175,10 +199,12 @@ impl Detector {
 
     /// Handles membership changes, recomputing the monitored members if any change affects them.
     ///
-    /// R6: while many members are down, this member is probably partitioned itself, so it drops its pending accusations. They are all recomputed when the outage ends.
+    /// R6: while many members are down, this member is probably partitioned itself, so it drops its
+    /// pending accusations. They are all recomputed when the outage ends.
     pub(crate) fn on_changes(&mut self, changes: &Touched, members: &Membership, now: Now) {
         let suspects = members.suspects().len();
-        self.has_many_suspects = suspects > WITNESSES_SILENT && suspects * SUSPECTS_SHARE >= members.live();
+        self.has_many_suspects =
+            suspects > WITNESSES_SILENT && suspects * SUSPECTS_SHARE >= members.live();
         let is_outage = members.is_outage();
         let is_over = core::mem::replace(&mut self.is_outage, is_outage) && !is_outage;
         if is_over || changes.any_of(&self.visited) {
@@ -218,9 +244,15 @@ impl Detector {
             && survey.monitored.iter().all(is_monitored)
     }
 
-    fn update_targets(&mut self, members: &Membership, monitored: &BTreeMap<Ix, (Mask, bool)>, now: Now) {
+    fn update_targets(
+        &mut self,
+        members: &Membership,
+        monitored: &BTreeMap<Ix, (Mask, bool)>,
+        now: Now,
+    ) {
         let ids: BTreeSet<MemberId> = monitored.keys().map(|ix| members.id(*ix)).collect();
-        let gone: Vec<MemberId> = self.targets.keys().filter(|id| !ids.contains(id)).copied().collect();
+        let gone: Vec<MemberId> =
+            self.targets.keys().filter(|id| !ids.contains(id)).copied().collect();
         for id in gone {
             let target = self.targets.remove(&id).expect("id was collected from `targets` above");
             self.queue.remove(&(target.deadline(), id));
@@ -234,7 +266,8 @@ impl Detector {
                 epoch: note.epoch(),
                 rings,
                 enabled,
-                // If the preceding member is accused, this target may be unmonitored, so ping it immediately.
+                // If the preceding member is accused, this target may be unmonitored, so ping it
+                // immediately.
                 next: if *behind { now.mono } else { turn() },
                 pending: None,
                 missed: VecDeque::new(),
@@ -280,7 +313,8 @@ impl Detector {
         self.queue.first().map(|(at, _)| *at)
     }
 
-    /// Returns the next step that is due. After [`Step::Ping`], call [`Detector::on_ping`] or [`Detector::dial_in_place_of_ping`].
+    /// Returns the next step that is due. After [`Step::Ping`], call [`Detector::on_ping`] or
+    /// [`Detector::dial_in_place_of_ping`].
     pub(crate) fn poll(&mut self, params: &Params, now: Now) -> Option<Step> {
         loop {
             let (at, id) = self.queue.first().copied().filter(|(at, _)| *at <= now.mono)?;
@@ -334,12 +368,15 @@ impl Detector {
     /// R5: handles a miss by retrying the ping, delaying, or accusing the member.
     fn on_miss(&mut self, id: &MemberId, params: &Params, now: Mono) -> Option<Step> {
         let timeout = self.ping_timeout(id, params);
-        // Cap the retries so that, in total, they take no longer for a distant member than for a nearby one.
+        // Cap the retries so that, in total, they take no longer for a distant member than for a
+        // nearby one.
         let max_misses = (params.ping_timeout * MISSES_MAX).as_nanos() / timeout.as_nanos().max(1);
-        let needed = self.misses_needed(id, params).min(u32::try_from(max_misses).unwrap_or(u32::MAX));
+        let needed =
+            self.misses_needed(id, params).min(u32::try_from(max_misses).unwrap_or(u32::MAX));
         self.add_sample(id, true, params);
         let target = self.targets.get(id)?;
-        if target.is_live && target.misses == needed.saturating_sub(2).clamp(1, WITNESS_MISSES_MAX) {
+        if target.is_live && target.misses == needed.saturating_sub(2).clamp(1, WITNESS_MISSES_MAX)
+        {
             self.ping_witnesses(params, now);
         }
         let delay = self.accusation_delay(id, params, now);
@@ -348,7 +385,8 @@ impl Detector {
             target.next = now + params.ping_timeout;
             return Some(Step::Ping(*id));
         }
-        // Ping the member again later, whether or not it is accused now. One more miss then reaches the threshold again.
+        // Ping the member again later, whether or not it is accused now. One more miss then reaches
+        // the threshold again.
         target.misses = needed.saturating_sub(1).max(1);
         target.next = now + params.ping_timeout * 4;
         let due = target.first_miss + delay;
@@ -360,23 +398,30 @@ impl Detector {
         Some(Step::Accuse(*id))
     }
 
-    /// Immediately pings a few other members, least recently pinged first. Limited to once per Δ, unless none of them responds.
+    /// Immediately pings a few other members, least recently pinged first. Limited to once per Δ,
+    /// unless none of them responds.
     fn ping_witnesses(&mut self, params: &Params, now: Mono) {
-        if self.last_witness_ping.is_some_and(|at| now < at + params.delta && self.last_response > at) {
+        if self
+            .last_witness_ping
+            .is_some_and(|at| now < at + params.delta && self.last_response > at)
+        {
             return;
         }
         self.last_witness_ping = Some(now);
-        let is_idle =
-            |target: &Target| target.pending.is_none() && target.misses == 0 && target.round_trip.count > 0;
+        let is_idle = |target: &Target| {
+            target.pending.is_none() && target.misses == 0 && target.round_trip.count > 0
+        };
         let idle = self.targets.iter().filter(|(_, target)| target.is_live && is_idle(target));
-        let mut idle: Vec<(Mono, MemberId)> = idle.map(|(id, target)| (target.pinged, *id)).collect();
+        let mut idle: Vec<(Mono, MemberId)> =
+            idle.map(|(id, target)| (target.pinged, *id)).collect();
         idle.sort_unstable();
         for (_, id) in idle.into_iter().take(WITNESSES) {
             self.update_target(&id, |target| target.next = now);
         }
     }
 
-    /// R5: returns the delay between the first miss and an accusation, which is at most the patience.
+    /// R5: returns the delay between the first miss and an accusation, which is at most the
+    /// patience.
     fn accusation_delay(&self, accused: &MemberId, params: &Params, now: Mono) -> Duration {
         planted!(NoBackoff => return Duration::ZERO);
         let others = self.targets.iter().filter(|(id, target)| *id != accused && target.is_live);
@@ -392,12 +437,14 @@ impl Detector {
         self.backoff.raise(params.patience / 2, params, now);
     }
 
-    /// R5: raises the backoff, because this member has fallen behind by `lag` and its peers may have too.
+    /// R5: raises the backoff, because this member has fallen behind by `lag` and its peers may
+    /// have too.
     pub(crate) fn on_lag(&mut self, lag: Duration, params: &Params, now: Mono) {
         self.backoff.raise(lag, params, now);
     }
 
-    /// R5: returns the number of consecutive misses required for an accusation. It is derived from the median loss to all *other* monitored members, never from the loss to the accused.
+    /// R5: returns the number of consecutive misses required for an accusation. It is derived from
+    /// the median loss to all *other* monitored members, never from the loss to the accused.
     fn misses_needed(&self, accused: &MemberId, params: &Params) -> u32 {
         planted!(OwnLoss => return params.misses(self.loss_of(accused).unwrap_or(params.loss_ppm)));
         let others = self.targets.iter().filter(|(id, _)| *id != accused);
@@ -409,18 +456,25 @@ impl Detector {
         params.misses(median(others).unwrap_or_default().max(params.loss_ppm))
     }
 
-    /// R5: returns the ping timeout for a member, derived from the median of the latest round-trip times to all *other* monitored members. If most of them respond late or not at all, the problem is probably local and the maximum timeout applies. The bounds are fixed, so a few attackers have little influence even if few other members are monitored. The timeout is extended, up to Δ/2, if the member's own latest round-trip time requires it.
+    /// R5: returns the ping timeout for a member, derived from the median of the latest round-trip
+    /// times to all *other* monitored members. If most of them respond late or not at all, the
+    /// problem is probably local and the maximum timeout applies. The bounds are fixed, so a few
+    /// attackers have little influence even if few other members are monitored. The timeout is
+    /// extended, up to Δ/2, if the member's own latest round-trip time requires it.
     fn ping_timeout(&self, pinged: &MemberId, params: &Params) -> Duration {
-        let is_other = |(id, target): &(&MemberId, &Target)| *id != pinged && target.round_trip.count > 0;
+        let is_other =
+            |(id, target): &(&MemberId, &Target)| *id != pinged && target.round_trip.count > 0;
         let rtt = |target: &Target| match target.in_time {
             Some(true) => target.round_trip.last,
             _ => params.ping_timeout,
         };
         let others = self.targets.iter().filter(is_other).map(|(_, target)| rtt(target));
         let usual = median(others.collect()).map(|usual| usual * RTT_MULTIPLIER);
-        let usual = usual
-            .map_or(params.ping_timeout, |usual| usual.clamp(params.ping_timeout_min, params.ping_timeout));
-        let own = self.targets.get(pinged).map(|target| target.round_trip).filter(|own| own.count > 0);
+        let usual = usual.map_or(params.ping_timeout, |usual| {
+            usual.clamp(params.ping_timeout_min, params.ping_timeout)
+        });
+        let own =
+            self.targets.get(pinged).map(|target| target.round_trip).filter(|own| own.count > 0);
         usual.max(own.map_or(params.ping_timeout, |own| (own.last * 3 / 2).min(params.slow_rtt())))
     }
 
@@ -436,11 +490,17 @@ impl Detector {
         self.on_sent(id, false, now, self.ping_timeout(id, params))
     }
 
-    /// Records a ping, or a dial in place of a ping, that counts as a miss after `timeout`. Returns its token.
+    /// Records a ping, or a dial in place of a ping, that counts as a miss after `timeout`. Returns
+    /// its token.
     fn on_sent(&mut self, id: &MemberId, is_dial: bool, now: Mono, timeout: Duration) -> u64 {
         self.token += 1;
-        let pending =
-            Pending { token: self.token, sent: now, missed_at: now + timeout, is_dial, is_alive: false };
+        let pending = Pending {
+            token: self.token,
+            sent: now,
+            missed_at: now + timeout,
+            is_dial,
+            is_alive: false,
+        };
         self.update_target(id, |target| {
             target.pending = Some(pending);
             target.pinged = now;
@@ -454,7 +514,8 @@ impl Detector {
         self.update_target(id, |target| target.pending = target.pending.map(missed));
     }
 
-    /// Schedules a retry without counting a miss, because nothing was sent: the dial was rate-limited or has not started, or the ping could not be sent.
+    /// Schedules a retry without counting a miss, because nothing was sent: the dial was
+    /// rate-limited or has not started, or the ping could not be sent.
     fn on_withheld(&mut self, id: &MemberId, retry_at: Mono) {
         self.update_target(id, |target| {
             target.pending = None;
@@ -464,14 +525,16 @@ impl Detector {
 
     /// Handles a failure to send the ping identified by `token`.
     pub(crate) fn on_unsent(&mut self, token: u64, now: Mono, params: &Params) {
-        let has_token = |target: &Target| target.pending.is_some_and(|pending| pending.token == token);
+        let has_token =
+            |target: &Target| target.pending.is_some_and(|pending| pending.token == token);
         let hit = self.targets.iter().find(|(_, target)| has_token(target)).map(|(id, _)| *id);
         if let Some(id) = hit {
             self.on_withheld(&id, now + params.ping_timeout);
         }
     }
 
-    /// Handles a timely or late pong. Returns whether it matches a ping sent by this member, and the round-trip time unless that has already been measured.
+    /// Handles a timely or late pong. Returns whether it matches a ping sent by this member, and
+    /// the round-trip time unless that has already been measured.
     pub(crate) fn on_pong(
         &mut self,
         id: &MemberId,
@@ -485,7 +548,8 @@ impl Detector {
             if let Some(rtt) = rtt {
                 target.round_trip.add(rtt);
             }
-            // An on-path attacker may have withheld an old pong in order to release it after a crash.
+            // An on-path attacker may have withheld an old pong in order to release it after a
+            // crash.
             if rtt.is_some_and(|rtt| rtt <= params.rebuttal_timeout) {
                 self.on_late_response(id);
             }
@@ -502,10 +566,18 @@ impl Detector {
         (true, Some(rtt))
     }
 
-    /// Handles an acknowledgement of the last ping or a later packet. Returns `true` if it is the first response to that ping.
-    pub(crate) fn on_acked(&mut self, id: &MemberId, rtt: Duration, now: Now, params: &Params) -> bool {
+    /// Handles an acknowledgement of the last ping or a later packet. Returns `true` if it is the
+    /// first response to that ping.
+    pub(crate) fn on_acked(
+        &mut self,
+        id: &MemberId,
+        rtt: Duration,
+        now: Now,
+        params: &Params,
+    ) -> bool {
         self.has_acks = true;
-        // R8: on a busy link, some later packet is acknowledged in time even at 80 % loss, so only pongs end an isolation.
+        // R8: on a busy link, some later packet is acknowledged in time even at 80 % loss, so only
+        // pongs end an isolation.
         let is_isolated = self.is_isolated();
         let Some(target) = self.targets.get_mut(id) else { return false };
         let pending = if is_isolated { None } else { target.pending };
@@ -519,7 +591,8 @@ impl Detector {
         true
     }
 
-    /// Returns `true` if an acknowledgement is a sufficient response to the next ping. After a miss, and during an isolation, a pong is also required.
+    /// Returns `true` if an acknowledgement is a sufficient response to the next ping. After a
+    /// miss, and during an isolation, a pong is also required.
     pub(crate) fn is_acked(&self, id: &MemberId) -> bool {
         self.has_acks
             && !self.is_isolated()
@@ -553,7 +626,9 @@ impl Detector {
         }
     }
 
-    /// R5: pings the successors of `accused`, which may have crashed and missed its turn to ping them. Only the monitor whose turn is next does so. If all of their monitors did, too many would accuse them at the same time, and no accusation would reach every member.
+    /// R5: pings the successors of `accused`, which may have crashed and missed its turn to ping
+    /// them. Only the monitor whose turn is next does so. If all of their monitors did, too many
+    /// would accuse them at the same time, and no accusation would reach every member.
     pub(crate) fn on_accused(&mut self, accused: &MemberId, members: &Membership, now: Now) {
         let params = members.params();
         let next_turns = now.mono + params.ping_timeout + params.ping_period;
@@ -602,9 +677,11 @@ impl Detector {
 
     // ---- accusations ----
 
-    /// R5: returns the rings on which to accuse an unresponsive member: those on which this member is its closest live predecessor.
+    /// R5: returns the rings on which to accuse an unresponsive member: those on which this member
+    /// is its closest live predecessor.
     ///
-    /// R6: quarantined members are also accused. Otherwise a crashed member would become live again when its quarantine ends.
+    /// R6: quarantined members are also accused. Otherwise a crashed member would become live again
+    /// when its quarantine ends.
     pub(crate) fn rings_to_accuse(&self, silent: &MemberId, members: &Membership) -> Vec<(Ix, u8)> {
         let Some(ix) = members.ix(silent) else { return Vec::new() };
         if !members.is_live(ix) && !members.is_quarantined(ix) {
@@ -637,7 +714,8 @@ fn median<T: Copy + Ord>(mut all: Vec<T>) -> Option<T> {
 }
 
 impl Target {
-    /// Returns the target's next deadline: the timeout of the outstanding ping, or the time of the next ping.
+    /// Returns the target's next deadline: the timeout of the outstanding ping, or the time of the
+    /// next ping.
     fn deadline(&self) -> Mono {
         self.pending.map_or(self.next, |pending| pending.missed_at)
     }

@@ -39,13 +39,15 @@ impl RoundTrip {
 pub struct Monitored {
     /// The member.
     pub id: MemberId,
-    /// Rings on which the member is monitored. Empty if it has disabled all of them, in which case it is pinged but never accused.
+    /// Rings on which the member is monitored. Empty if it has disabled all of them, in which case
+    /// it is pinged but never accused.
     pub rings: Mask,
     /// Ping round-trip times.
     pub round_trip: RoundTrip,
     /// Pings missed since the last pong.
     pub misses: u32,
-    /// Recent ping loss rate in parts per million. Before the first ping, this is the rate assumed by the network parameters.
+    /// Recent ping loss rate in parts per million. Before the first ping, this is the rate assumed
+    /// by the network parameters.
     pub loss_ppm: u32,
 }
 
@@ -60,14 +62,18 @@ impl Detector {
         self.targets.get(id).is_some_and(|target| target.misses > 0)
     }
 
-    /// Returns `true` if this round trip should be reported: it exceeds Δ/2, or this is the first member whose round trips are all too slow for the preset.
+    /// Returns `true` if this round trip should be reported: it exceeds Δ/2, or this is the first
+    /// member whose round trips are all too slow for the preset.
     pub(crate) fn is_slow(&mut self, id: &MemberId, rtt: Duration, params: &Params) -> bool {
         let all = self.targets.get(id).map(|target| target.round_trip).unwrap_or_default();
         let is_distant = all.count >= DISTANT_SAMPLES && all.min > params.ping_timeout;
-        rtt > params.slow_rtt() || is_distant && !core::mem::replace(&mut self.has_distant_member, true)
+        rtt > params.slow_rtt()
+            || is_distant && !core::mem::replace(&mut self.has_distant_member, true)
     }
 
-    /// R8: returns the percentage of monitored members, other than `peer`, that respond late, or `None` if none has responded. Members that are degraded, or have gone silent and may have crashed, are excluded.
+    /// R8: returns the percentage of monitored members, other than `peer`, that respond late, or
+    /// `None` if none has responded. Members that are degraded, or have gone silent and may have
+    /// crashed, are excluded.
     pub(crate) fn late_percent(&self, peer: &MemberId) -> Option<u8> {
         let others = self.targets.iter().filter(|(id, target)| *id != peer && !target.is_degraded);
         let responses = others.filter_map(|(_, target)| target.in_time);

@@ -11,11 +11,13 @@ use alloc::{collections::BTreeMap, vec::Vec};
 /// The result of scanning all rings.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
-    /// The members to monitor, each with its rings and a flag that is set if it follows an accused or non-live member.
+    /// The members to monitor, each with its rings and a flag that is set if it follows an accused
+    /// or non-live member.
     pub(super) monitored: BTreeMap<Ix, (Mask, bool)>,
     /// R6: accusations that this member must sign, as (accused, ring) pairs.
     pub(super) pending_accusations: Vec<(Ix, u8)>,
-    /// The closest live predecessors and successors, and any accused or degraded members in between, sorted.
+    /// The closest live predecessors and successors, and any accused or degraded members in
+    /// between, sorted.
     pub(super) neighbours: Vec<Ix>,
     /// The neighbours that follow this member on some ring.
     pub(super) successors: Vec<Ix>,
@@ -42,7 +44,8 @@ impl Survey {
     }
 
     fn scan_successors(&mut self, members: &Membership, me: &MemberId, ring: u8) {
-        // Whether an accused or non-live member has been passed, and whether the local member is still the closest live predecessor.
+        // Whether an accused or non-live member has been passed, and whether the local member is
+        // still the closest live predecessor.
         let (mut behind, mut closest) = (false, true);
         for ix in members.successors(ring, me) {
             self.visited.push(ix);
@@ -51,7 +54,8 @@ impl Survey {
                 if members.peer(ix).note.mask().enabled(ring) {
                     self.monitor(ix, ring, behind);
                 } else {
-                    // R8: a member with poor links ends up disabling its rings, but still needs peers to measure those links.
+                    // R8: a member with poor links ends up disabling its rings, but still needs
+                    // peers to measure those links.
                     self.monitored.entry(ix).or_default();
                 }
                 // R5: if a member is accused, also ping the next member immediately.
@@ -68,8 +72,10 @@ impl Survey {
             }
             let is_degraded = is_degraded(members, ix);
             if is_degraded || members.is_quarantined(ix) {
-                // A member that has been down for a long time is accused without a ping. Regularly scheduled pings are the fallback.
-                let may_be_back = members.suspicion(ix).is_some_and(|suspicion| suspicion.may_have_returned);
+                // A member that has been down for a long time is accused without a ping. Regularly
+                // scheduled pings are the fallback.
+                let may_be_back =
+                    members.suspicion(ix).is_some_and(|suspicion| suspicion.may_have_returned);
                 self.monitor(ix, ring, behind && (is_degraded || may_be_back));
             }
             if is_degraded {
@@ -103,7 +109,11 @@ impl Survey {
     }
 }
 
-/// R6: returns `true` if a member must be accused on `ring` by its closest live predecessor. If a member is down, is not quarantined and has fewer than [`SUPPORTS`] valid accusations, the missing ones are made on the first enabled rings that have none. A quarantined member is accused on its first enabled rings regardless of how many accusations it has, unless it may have returned.
+/// R6: returns `true` if a member must be accused on `ring` by its closest live predecessor. If a
+/// member is down, is not quarantined and has fewer than [`SUPPORTS`] valid accusations, the
+/// missing ones are made on the first enabled rings that have none. A quarantined member is accused
+/// on its first enabled rings regardless of how many accusations it has, unless it may have
+/// returned.
 fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
     planted!(NoDuty => return false);
     let Some(suspicion) = members.suspicion(ix) else { return false };
@@ -118,7 +128,8 @@ fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
             && mask.rings().take(SUPPORTS).any(|first| first == ring);
     }
     let valid = suspicion.slots.iter().filter(|slot| slot.valid).count();
-    let before = mask.rings().take_while(|other| *other < ring).filter(|other| !is_valid(*other)).count();
+    let before =
+        mask.rings().take_while(|other| *other < ring).filter(|other| !is_valid(*other)).count();
     !is_valid(ring) && valid + before < SUPPORTS
 }
 
@@ -138,7 +149,9 @@ mod tests {
         let after: Vec<Ix> = members.successors(0, &me).take(2).collect();
         let monitored = |members: &Membership| {
             let survey = Survey::new(members, &me);
-            [0, 1].map(|at| survey.monitored.get(&after[at]).is_some_and(|(rings, _)| rings.enabled(0)))
+            [0, 1].map(|at| {
+                survey.monitored.get(&after[at]).is_some_and(|(rings, _)| rings.enabled(0))
+            })
         };
         assert_eq!(monitored(&members), [true, false]);
         let next = members.id(after[0]).0[0];

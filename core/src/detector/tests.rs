@@ -11,8 +11,14 @@ fn r5_acknowledged_ping_is_not_missed() {
     detector.on_changes(&Touched::all(), &members, now(0));
     for at in (0..60_000).step_by(50).map(now) {
         while let Some(step) = detector.poll(params, at) {
-            let Step::Ping(member) = step else { panic!("unexpected {step:?} for a responsive member") };
-            assert_eq!(detector.is_acked(&member), pings > 0, "only the first ping should request a pong");
+            let Step::Ping(member) = step else {
+                panic!("unexpected {step:?} for a responsive member")
+            };
+            assert_eq!(
+                detector.is_acked(&member),
+                pings > 0,
+                "only the first ping should request a pong"
+            );
             detector.on_ping(&member, at.mono, params);
             assert!(detector.on_acked(&member, Duration::ZERO, at, params));
             pings += 1;
@@ -21,7 +27,8 @@ fn r5_acknowledged_ping_is_not_missed() {
     assert!(pings > 0 && detector.missed() == 0);
 }
 
-/// Returns the ping timeout for one member when another responds after `late` ms and the rest after `usual` ms.
+/// Returns the ping timeout for one member when another responds after `late` ms and the rest after
+/// `usual` ms.
 fn timeout(usual: u64, late: u64) -> Duration {
     let members = world(&network(15));
     let mut detector = Detector::new(id(0), true, Mono(0));
@@ -53,7 +60,8 @@ fn r5_withheld_pong_does_not_prove_liveness() {
     for (delay, is_alive) in [(1_000, true), (5_000, false)] {
         let mut detector = Detector::new(id(0), true, Mono(0));
         detector.on_changes(&Touched::all(), &members, now(0));
-        let member = *detector.targets.keys().next().expect("at least one member should be monitored");
+        let member =
+            *detector.targets.keys().next().expect("at least one member should be monitored");
         let token = detector.on_ping(&member, Mono(0), params);
         while detector.poll(params, now(200)).is_some() {}
         assert!(detector.is_silent(&member));

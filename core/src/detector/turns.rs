@@ -1,6 +1,11 @@
 //! Ping scheduling across the monitors of a member (R5).
 //!
-//! The monitors of a member take turns based on the wall clock. A cycle has one turn, lasting one ping period, for each of the member's enabled rings, and the monitor on that ring pings during its turn. Each member is thus pinged once per period, rather than by all k monitors at once and then not at all for most of a cycle. Clock skew only makes the pings less evenly spaced: regardless of the clock, a monitor never waits longer than one cycle plus a ping timeout, and nothing else depends on the turns.
+//! The monitors of a member take turns based on the wall clock. A cycle has one turn, lasting one
+//! ping period, for each of the member's enabled rings, and the monitor on that ring pings during
+//! its turn. Each member is thus pinged once per period, rather than by all k monitors at once and
+//! then not at all for most of a cycle. Clock skew only makes the pings less evenly spaced:
+//! regardless of the clock, a monitor never waits longer than one cycle plus a ping timeout, and
+//! nothing else depends on the turns.
 
 use crate::{
     id::MemberId,
@@ -10,15 +15,23 @@ use crate::{
 };
 use core::time::Duration;
 
-/// Number of points within a period at which turns can start. Members in the same process then ping together, which saves a third of the CPU time, because CPU caches are cold after every sleep.
+/// Number of points within a period at which turns can start. Members in the same process then ping
+/// together, which saves a third of the CPU time, because CPU caches are cold after every sleep.
 const PHASES: u64 = 4;
 
 /// Returns the time of this member's next turn to ping `id`, which it monitors on `rings`.
-pub(super) fn next_turn(params: &Params, id: &MemberId, rings: Mask, enabled: Mask, now: Now) -> Mono {
+pub(super) fn next_turn(
+    params: &Params,
+    id: &MemberId,
+    rings: Mask,
+    enabled: Mask,
+    now: Now,
+) -> Mono {
     let period = params.ping_period.as_millis() as u64;
     let cycle = period * u64::from(enabled.count().max(1));
     // Ids are random, so the cycles of different members start at different times.
-    let begin = u64::from_le_bytes([id.0[0], id.0[1], id.0[2], id.0[3], 0, 0, 0, 0]) * period / PHASES;
+    let begin =
+        u64::from_le_bytes([id.0[0], id.0[1], id.0[2], id.0[3], 0, 0, 0, 0]) * period / PHASES;
     // Leave enough time for each ping to complete or time out before the next turn.
     let pause = params.ping_timeout.as_millis() as u64;
     let from = now.wall.0.wrapping_add(pause);

@@ -1,4 +1,5 @@
-//! Announces changed records to a subset of the neighbours, which request the records that they lack (R7).
+//! Announces changed records to a subset of the neighbours, which request the records that they
+//! lack (R7).
 
 use super::frames::{announced_len, summary};
 use crate::{
@@ -25,13 +26,15 @@ pub(crate) struct Announcements {
     /// Earliest time for the next announcement if no change is urgent.
     next_batch: Mono,
     is_urgent: bool,
-    /// Deferred announcements for members accused on additional rings, so that all accusations against a member are announced together.
+    /// Deferred announcements for members accused on additional rings, so that all accusations
+    /// against a member are announced together.
     later: BTreeSet<(Mono, MemberId)>,
     scheduled: BTreeSet<MemberId>,
 }
 
 impl Announcements {
-    /// Schedules a prompt announcement of a member's changed records, excluding the peer `from` that sent them.
+    /// Schedules a prompt announcement of a member's changed records, excluding the peer `from`
+    /// that sent them.
     pub(crate) fn add(&mut self, id: MemberId, from: Option<MemberId>) {
         self.changed.insert(id, from);
         self.is_urgent = true;
@@ -42,7 +45,9 @@ impl Announcements {
         self.changed.insert(id, None);
     }
 
-    /// Announces a member's records after Δ, batched with all others that are due in the same Δ/2 interval. Otherwise, when many members crash together, each would need separate announcements.
+    /// Announces a member's records after Δ, batched with all others that are due in the same Δ/2
+    /// interval. Otherwise, when many members crash together, each would need separate
+    /// announcements.
     pub(crate) fn add_later(&mut self, id: MemberId, delta: Duration, now: Mono) {
         if self.scheduled.insert(id) {
             let step = (delta / 2).as_nanos().max(1) as u64;
@@ -53,7 +58,9 @@ impl Announcements {
 
     /// Schedules the announcement of a received accusation, before it is stored.
     ///
-    /// R7: the first accusation is pushed. Later ones were already delayed by their accusers. Delaying them by Δ at every hop would leave views inconsistent for seconds, and syncs would deliver them at several times the cost.
+    /// R7: the first accusation is pushed. Later ones were already delayed by their accusers.
+    /// Delaying them by Δ at every hop would leave views inconsistent for seconds, and syncs would
+    /// deliver them at several times the cost.
     pub(crate) fn on_accusation(&mut self, accused: MemberId, members: &Membership, now: Mono) {
         if members.ix(&accused).is_some_and(|ix| members.is_suspected(ix)) {
             self.add_to_batch(accused);
@@ -62,7 +69,8 @@ impl Announcements {
         }
     }
 
-    /// Queues the deferred announcements that are due, unless a newer note has invalidated the accusations.
+    /// Queues the deferred announcements that are due, unless a newer note has invalidated the
+    /// accusations.
     pub(crate) fn poll(&mut self, members: &Membership, now: Mono) {
         while let Some((at, id)) = self.later.first().copied().filter(|(at, _)| *at <= now) {
             self.later.remove(&(at, id));
@@ -79,11 +87,24 @@ impl Announcements {
     }
 
     fn due(&self) -> Option<Mono> {
-        (!self.changed.is_empty()).then_some(if self.is_urgent { self.next } else { self.next_batch })
+        (!self.changed.is_empty()).then_some(if self.is_urgent {
+            self.next
+        } else {
+            self.next_batch
+        })
     }
 
-    /// Sends the announcements and starts a pause during which further changes are collected: one hop time after a single change, Δ/16 after several, and Δ/8 after many. An isolated change is thus announced immediately, while changes during network startup are announced in batches of hundreds.
-    pub(crate) fn send(&mut self, to: Vec<MemberId>, members: &Membership, out: &mut Outbox, now: Mono) {
+    /// Sends the announcements and starts a pause during which further changes are collected: one
+    /// hop time after a single change, Δ/16 after several, and Δ/8 after many. An isolated change
+    /// is thus announced immediately, while changes during network startup are announced in batches
+    /// of hundreds.
+    pub(crate) fn send(
+        &mut self,
+        to: Vec<MemberId>,
+        members: &Membership,
+        out: &mut Outbox,
+        now: Mono,
+    ) {
         let changed = core::mem::take(&mut self.changed);
         let params = members.params();
         let pause = match changed.len() {
@@ -95,8 +116,9 @@ impl Announcements {
         self.next_batch = now + params.delta / 8;
         self.is_urgent = false;
         let known = changed.into_iter().filter_map(|(id, from)| Some((from, members.ix(&id)?)));
-        let changed: Vec<_> =
-            known.map(|(from, ix)| (from, summary(members, ix), announced_len(members, ix, now))).collect();
+        let changed: Vec<_> = known
+            .map(|(from, ix)| (from, summary(members, ix), announced_len(members, ix, now)))
+            .collect();
         for peer in to {
             let updates = changed.iter().filter(|(from, ..)| *from != Some(peer));
             out.quota().offer(peer, updates.clone().map(|(.., len)| len).sum(), now);
@@ -126,7 +148,9 @@ mod tests {
         assert!(announcements.is_due(at), "a single change should be announced immediately");
         announcements.send(Vec::new(), &members, &mut Outbox::default(), at);
         announcements.add(id(2), None);
-        assert!(!announcements.is_due(at) && announcements.is_due(at + members.params().batch_window));
+        assert!(
+            !announcements.is_due(at) && announcements.is_due(at + members.params().batch_window)
+        );
     }
 
     #[test]
@@ -135,7 +159,8 @@ mod tests {
         let mut members = world(&network);
         let near = before(&members, 0, 0)[0];
         members.accuse(accuse(&network, near, 0, 0, 1), now(1).mono);
-        let (mut announcements, at, delta) = (Announcements::default(), now(1).mono, members.delta());
+        let (mut announcements, at, delta) =
+            (Announcements::default(), now(1).mono, members.delta());
         for accused in [0, 1] {
             announcements.add_later(id(accused), delta, at);
         }

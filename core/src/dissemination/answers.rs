@@ -12,7 +12,8 @@ use crate::{
 };
 use alloc::vec::Vec;
 
-/// Sends the requested records to `to` until its quota is exhausted. Returns `true` if all requests were served.
+/// Sends the requested records to `to` until its quota is exhausted. Returns `true` if all requests
+/// were served.
 pub(crate) fn respond(
     to: MemberId,
     wants: &[Want],
@@ -37,7 +38,10 @@ pub(crate) fn respond(
     wants.len() == 0
 }
 
-/// R7: returns `true` if a peer requests a note from `me` that is newer than the current `epoch`, which implies that the peer has an accusation against this member.
+/// R7: returns `true` if a peer requests a note from `me` that is newer than the current `epoch`,
+/// which implies that the peer has an accusation against this member.
 pub(crate) fn requests_newer_note(wants: &[Want], me: &MemberId, epoch: u64) -> bool {
-    wants.iter().any(|want| want.id == me.prefix() && want.epoch == epoch && want.accusations.is_none())
+    wants
+        .iter()
+        .any(|want| want.id == me.prefix() && want.epoch == epoch && want.accusations.is_none())
 }

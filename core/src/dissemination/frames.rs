@@ -45,7 +45,8 @@ fn len(bundle: &Bundle<'_>) -> usize {
         + bundle.accusations.iter().map(|bytes| bytes.len() + 2).sum::<usize>()
 }
 
-/// Estimates the number of bytes that a peer will request after a member's records are announced to it.
+/// Estimates the number of bytes that a peer will request after a member's records are announced to
+/// it.
 pub(crate) fn announced_len(members: &Membership, ix: Ix, now: Mono) -> usize {
     let accusations: Vec<&Accusation> = members.valid_accusations(ix).collect();
     len(&bundle(members, ix, has_new_certificate(members, ix, now), true, &accusations))
@@ -57,7 +58,9 @@ pub(crate) fn note(members: &Membership, ix: Ix, now: Mono) -> Vec<u8> {
     Frame::Records(alloc::vec![bundle(members, ix, certificate, true, &[])]).encode()
 }
 
-/// R7: encodes a frame with an accusation, preceded by the records that it depends on. Records older than the rebuttal timeout are omitted: all members already have them, and when many members are down they would make up nearly all of the records.
+/// R7: encodes a frame with an accusation, preceded by the records that it depends on. Records
+/// older than the rebuttal timeout are omitted: all members already have them, and when many
+/// members are down they would make up nearly all of the records.
 pub(crate) fn accusation(
     members: &Membership,
     accusation: &Accusation,
@@ -72,7 +75,8 @@ pub(crate) fn accusation(
     let mut bundles = Vec::new();
     for ix in members.between(accusation).filter(|ix| !members.is_accusation_propagated(*ix, now)) {
         let suspicion = members.suspicion(ix);
-        let stored = suspicion.and_then(|suspicion| suspicion.oldest().or_else(|| suspicion.slots.first()));
+        let stored =
+            suspicion.and_then(|suspicion| suspicion.oldest().or_else(|| suspicion.slots.first()));
         let stored: Vec<&Accusation> = stored.map(|slot| &*slot.accusation).into_iter().collect();
         let certificate = certificates || has_new_certificate(members, ix, now);
         bundles.push(bundle(members, ix, certificate, true, &stored));
@@ -110,13 +114,17 @@ pub(crate) fn summaries<'a>(
     ids.into_iter().filter_map(|id| members.ix(id)).map(|ix| summary(members, ix)).collect()
 }
 
-/// Creates a request for all records of a member that are newer than the stored ones. Queued notes (R12) are ignored because they are unverified, and a forged note could otherwise suppress the request.
+/// Creates a request for all records of a member that are newer than the stored ones. Queued notes
+/// (R12) are ignored because they are unverified, and a forged note could otherwise suppress the
+/// request.
 pub(crate) fn want_newer(members: &Membership, ix: Ix) -> Want {
     let peer = members.peer(ix);
     let (id, epoch) = (&peer.certificate.id, peer.note.epoch());
     let [a, b, c, d, e, f, g, h, ..] = *peer.note.hash();
-    let accusations =
-        members.valid_accusations(ix).map(|accusation| accusation_hash(accusation.hash())).collect();
+    let accusations = members
+        .valid_accusations(ix)
+        .map(|accusation| accusation_hash(accusation.hash()))
+        .collect();
     Want {
         id: id.prefix(),
         epoch,
@@ -132,7 +140,8 @@ pub(crate) struct Page<'a> {
     pub(crate) bytes: usize,
 }
 
-/// Collects the requested records until they fill `capacity`. Members without newer records are added to `unchanged`.
+/// Collects the requested records until they fill `capacity`. Members without newer records are
+/// added to `unchanged`.
 pub(crate) fn next_page<'a>(
     members: &'a Membership,
     wants: &mut Iter<'_, Want>,
@@ -163,18 +172,22 @@ fn requested_bundle<'a>(members: &'a Membership, want: &Want, now: Mono) -> Opti
     let accusations: Vec<&Accusation> = match &want.accusations {
         Some(known) if note.epoch() >= want.epoch => {
             let is_same = note.epoch() == want.epoch;
-            let lacks =
-                |accusation: &&Accusation| !is_same || !known.contains(&accusation_hash(accusation.hash()));
+            let lacks = |accusation: &&Accusation| {
+                !is_same || !known.contains(&accusation_hash(accusation.hash()))
+            };
             members.valid_accusations(ix).filter(lacks).collect()
         }
         Some(_) | None => Vec::new(),
     };
-    // An empty bundle still informs a peer that is waiting for a response that there are no updates.
+    // An empty bundle still informs a peer that is waiting for a response that there are no
+    // updates.
     if accusations.is_empty() && !is_newer && !want.certificate && want.accusations.is_none() {
         return None;
     }
-    // R14: if the peer already has the note and accusations, it may be missing a renewed certificate.
+    // R14: if the peer already has the note and accusations, it may be missing a renewed
+    // certificate.
     let is_renewed = accusations.is_empty() && !is_newer && members.peer(ix).renewed;
-    let certificate = want.certificate || is_renewed || is_newer && has_new_certificate(members, ix, now);
+    let certificate =
+        want.certificate || is_renewed || is_newer && has_new_certificate(members, ix, now);
     Some(bundle(members, ix, certificate, is_newer || want.certificate, &accusations))
 }

@@ -1,6 +1,9 @@
 //! Polls for newer notes from accused members (R13).
 //!
-//! Every quarter of the rebuttal timeout, independently of synchronisation, newer notes are requested from each accused member and from a rotating third of the ring neighbours. All neighbours are thus queried before the accused goes down. Querying all of them in every round would dominate the traffic caused by a crash.
+//! Every quarter of the rebuttal timeout, independently of synchronisation, newer notes are
+//! requested from each accused member and from a rotating third of the ring neighbours. All
+//! neighbours are thus queried before the accused goes down. Querying all of them in every round
+//! would dominate the traffic caused by a crash.
 
 use super::frames::want_newer;
 use super::requests::Requester;
@@ -16,7 +19,8 @@ use crate::{
 };
 use alloc::{collections::BTreeSet, vec::Vec};
 
-/// Number of rounds needed to query all ring neighbours. Must be fewer than the four rounds in a rebuttal timeout.
+/// Number of rounds needed to query all ring neighbours. Must be fewer than the four rounds in a
+/// rebuttal timeout.
 const TURNS: usize = 3;
 
 #[derive(Debug, Default)]
@@ -48,9 +52,14 @@ impl Inquiries {
         let accused: Vec<Ix> = members.suspects().skip(skip * WANT_MAX).take(WANT_MAX).collect();
         let newer = |ix: &Ix| Want { accusations: None, ..want_newer(members, *ix) };
         let wants: Vec<Want> = accused.iter().map(newer).collect();
-        // Query each accused member only for its own note: when many members crash at once, most of them will not respond.
+        // Query each accused member only for its own note: when many members crash at once, most of
+        // them will not respond.
         for (ix, want) in accused.iter().zip(&wants) {
-            out.send(members.id(*ix), Lane::Urgent, Frame::Want(alloc::vec![want.clone()]).encode());
+            out.send(
+                members.id(*ix),
+                Lane::Urgent,
+                Frame::Want(alloc::vec![want.clone()]).encode(),
+            );
         }
         let frame = Frame::Want(wants).encode();
         for peer in self.next_neighbours(detector.neighbours()) {
@@ -60,7 +69,8 @@ impl Inquiries {
         }
     }
 
-    /// Returns the neighbours to query in this round. All neighbours are covered within [`TURNS`] rounds.
+    /// Returns the neighbours to query in this round. All neighbours are covered within [`TURNS`]
+    /// rounds.
     fn next_neighbours(&mut self, all: &IdSet) -> BTreeSet<MemberId> {
         let after = all.iter().skip_while(|id| Some(**id) <= self.last);
         let turn = after.chain(all.iter()).take(all.len().div_ceil(TURNS));

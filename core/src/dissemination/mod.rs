@@ -1,6 +1,9 @@
 //! Record dissemination (R7, R13).
 //!
-//! Three mechanisms complement each other. Urgent records are pushed in full to a few members, which forward them ([`push`]). All other changes are announced, and members that lack the records request them ([`announcements`], [`requests`]). Finally, every ping carries a digest of the whole view: if two digests differ, [`sync`] finds the missing records.
+//! Three mechanisms complement each other. Urgent records are pushed in full to a few members,
+//! which forward them ([`push`]). All other changes are announced, and members that lack the
+//! records request them ([`announcements`], [`requests`]). Finally, every ping carries a digest of
+//! the whole view: if two digests differ, [`sync`] finds the missing records.
 
 mod announcements;
 pub(crate) mod answers;

@@ -1,6 +1,12 @@
 //! Selects the peers to which a full record is pushed (R7).
 //!
-//! **How the accused learns of an accusation (R7, R13).** A correct accuser sends its accusation to the accused, but a Byzantine accuser may not. Members that push the accusation reach the accused only by chance, and only once, and the accused's own syncs may take longer than the rebuttal timeout. During that timeout, however, each of its ring neighbours requests a newer note from it three times ([`inquiries`](super::inquiries)). When a peer requests a note above the current epoch, the accused requests the accusations from that peer. It does so every time and for every peer, because the first requesters may be Byzantine.
+//! **How the accused learns of an accusation (R7, R13).** A correct accuser sends its accusation to
+//! the accused, but a Byzantine accuser may not. Members that push the accusation reach the accused
+//! only by chance, and only once, and the accused's own syncs may take longer than the rebuttal
+//! timeout. During that timeout, however, each of its ring neighbours requests a newer note from it
+//! three times ([`inquiries`](super::inquiries)). When a peer requests a note above the current
+//! epoch, the accused requests the accusations from that peer. It does so every time and for every
+//! peer, because the first requesters may be Byzantine.
 
 use super::{announcements::Announcements, frames};
 use crate::{
@@ -29,7 +35,8 @@ pub(crate) struct Push<'a> {
 }
 
 impl Push<'_> {
-    /// Disseminates a member's stored note. Urgent notes are pushed in full. Other notes are announced, except old notes received while joining.
+    /// Disseminates a member's stored note. Urgent notes are pushed in full. Other notes are
+    /// announced, except old notes received while joining.
     pub(crate) fn spread_note(
         &mut self,
         ix: Ix,
@@ -46,8 +53,15 @@ impl Push<'_> {
         }
     }
 
-    /// Disseminates an accusation. If the accused signs notes frequently, the accusation is announced rather than pushed; otherwise a few Byzantine members that constantly sign notes could make every member push.
-    pub(crate) fn spread_accusation(&mut self, accusation: &Accusation, is_frequent: bool, now: Mono) {
+    /// Disseminates an accusation. If the accused signs notes frequently, the accusation is
+    /// announced rather than pushed; otherwise a few Byzantine members that constantly sign notes
+    /// could make every member push.
+    pub(crate) fn spread_accusation(
+        &mut self,
+        accusation: &Accusation,
+        is_frequent: bool,
+        now: Mono,
+    ) {
         if is_frequent {
             self.announcements.add(accusation.accused, None);
         } else {
@@ -56,7 +70,8 @@ impl Push<'_> {
         self.announcements.add_later(accusation.accused, self.members.delta(), now);
     }
 
-    /// Pushes a note. The local member's final note goes to all connected peers, because no later note will follow.
+    /// Pushes a note. The local member's final note goes to all connected peers, because no later
+    /// note will follow.
     fn note(&mut self, ix: Ix, from: Option<MemberId>, now: Mono) {
         let frame = frames::note(self.members, ix, now);
         let note = &self.members.peer(ix).note;
@@ -74,7 +89,8 @@ impl Push<'_> {
     fn accusation(&mut self, accusation: &Accusation, now: Mono) {
         let frame = frames::accusation(self.members, accusation, false, now);
         let to = self.targets(accusation.hash(), None);
-        // R3: the accuser may not be connected to the accused, so some connected members also send it to the accused.
+        // R3: the accuser may not be connected to the accused, so some connected members also send
+        // it to the accused.
         let accused = accusation.accused;
         if self.out.is_connected(&accused) && !to.contains(&accused) {
             let chance = self.rng.below(self.detector.neighbours().len().max(1) as u64);
@@ -88,7 +104,9 @@ impl Push<'_> {
         }
     }
 
-    /// Sends an accusation to the accused. Certificates that the accused may lack make up most of the frame and count against its quota (R13). The accusation itself is never withheld, since R12 limits it to one per note of the accused.
+    /// Sends an accusation to the accused. Certificates that the accused may lack make up most of
+    /// the frame and count against its quota (R13). The accusation itself is never withheld, since
+    /// R12 limits it to one per note of the accused.
     pub(crate) fn send_to_accused(&mut self, accusation: &Accusation, now: Mono) {
         let to = accusation.accused;
         let has_quota = self.out.quota().remaining(&to, Purpose::NewSync, now) > PAGE as u64;
@@ -99,16 +117,21 @@ impl Push<'_> {
         self.out.send(to, Lane::Urgent, frame);
     }
 
-    /// Returns the `FAN_OUT` push targets for a record (R7): the nearest predecessor and successor on one ring, plus random neighbours, excluding the sender `from`. The record's hash selects the ring, so all members use the same one.
+    /// Returns the `FAN_OUT` push targets for a record (R7): the nearest predecessor and successor
+    /// on one ring, plus random neighbours, excluding the sender `from`. The record's hash selects
+    /// the ring, so all members use the same one.
     ///
-    /// With random targets alone, one member in fifty would be missed and would receive the record only after the next pings. Pushing along a ring reaches every member, except where the ring is broken by a crashed or Byzantine member, and an attacker cannot predict the ring.
+    /// With random targets alone, one member in fifty would be missed and would receive the record
+    /// only after the next pings. Pushing along a ring reaches every member, except where the ring
+    /// is broken by a crashed or Byzantine member, and an attacker cannot predict the ring.
     pub(crate) fn targets(&mut self, record: &Hash, from: Option<MemberId>) -> Vec<MemberId> {
         let members = self.members;
         let ring = record[0] % members.params().rings;
         let is_healthy = |ix: &Ix| self.is_healthy(&members.id(*ix)) && members.is_live(*ix);
         let after = members.successors(ring, &self.me).take(RING_SEARCH_MAX).find(is_healthy);
         let before = members.predecessors(ring, &self.me).take(RING_SEARCH_MAX).find(is_healthy);
-        let mut targets: Vec<MemberId> = after.into_iter().chain(before).map(|ix| members.id(ix)).collect();
+        let mut targets: Vec<MemberId> =
+            after.into_iter().chain(before).map(|ix| members.id(ix)).collect();
         targets.dedup();
         targets.retain(|id| Some(*id) != from);
         for peer in self.random_neighbours(from) {
@@ -119,7 +142,8 @@ impl Push<'_> {
         targets
     }
 
-    /// Returns `FAN_OUT` random connected neighbours, excluding `from` and preferring those that appear healthy.
+    /// Returns `FAN_OUT` random connected neighbours, excluding `from` and preferring those that
+    /// appear healthy.
     pub(crate) fn random_neighbours(&mut self, from: Option<MemberId>) -> Vec<MemberId> {
         let fan_out = self.members.params().fan_out;
         let mut candidates: Vec<MemberId> = self.detector.neighbours().iter().copied().collect();
@@ -140,7 +164,8 @@ impl Push<'_> {
         chosen
     }
 
-    /// Returns `true` if the peer appears healthy: it is connected, responded to the last ping, and is not suspected.
+    /// Returns `true` if the peer appears healthy: it is connected, responded to the last ping, and
+    /// is not suspected.
     fn is_healthy(&self, id: &MemberId) -> bool {
         let is_suspected = || {
             self.members.has_accusations()

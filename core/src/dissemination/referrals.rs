@@ -1,6 +1,10 @@
 //! Refers peers to other members (R13, R16).
 //!
-//! A peer that is not a ring neighbour is referred to its actual ring neighbours. A peer that requests a sync when this member has exhausted its upload budget for the current Δ receives a "busy" response, along with the records and ids of a few of its suppliers. The peer syncs with those suppliers and retries when only a few records are missing. This lets a thousand members that start concurrently from one seed supply each other.
+//! A peer that is not a ring neighbour is referred to its actual ring neighbours. A peer that
+//! requests a sync when this member has exhausted its upload budget for the current Δ receives a
+//! "busy" response, along with the records and ids of a few of its suppliers. The peer syncs with
+//! those suppliers and retries when only a few records are missing. This lets a thousand members
+//! that start concurrently from one seed supply each other.
 
 use super::frames::{bundle, summaries};
 use crate::{
@@ -31,9 +35,11 @@ impl Referrals {
         self.peers.get(peer).is_some_and(|at| *at <= since)
     }
 
-    /// Records a referral and returns `true` if one is allowed: once per Δ, or once per link if the peer's quota is exhausted.
+    /// Records a referral and returns `true` if one is allowed: once per Δ, or once per link if the
+    /// peer's quota is exhausted.
     fn may_refer(&mut self, peer: MemberId, members: &Membership, out: &Outbox, now: Mono) -> bool {
-        let is_throttled = |at: &Mono| now.since(*at) < members.delta() || out.is_quota_exhausted(&peer, now);
+        let is_throttled =
+            |at: &Mono| now.since(*at) < members.delta() || out.is_quota_exhausted(&peer, now);
         if self.peers.get(&peer).is_some_and(is_throttled) || !out.is_connected(&peer) {
             return false;
         }
@@ -42,7 +48,13 @@ impl Referrals {
     }
 
     /// Refers a peer that is not a ring neighbour to its actual ring neighbours (R13).
-    pub(crate) fn refer(&mut self, peer: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
+    pub(crate) fn refer(
+        &mut self,
+        peer: MemberId,
+        members: &Membership,
+        out: &mut Outbox,
+        now: Mono,
+    ) {
         if self.may_refer(peer, members, out, now) {
             mark!(R13Redirect);
             let neighbours = members.all_predecessors(&peer);

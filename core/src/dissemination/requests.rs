@@ -23,11 +23,13 @@ pub(crate) struct Requests {
     /// Peers with queued or in-flight requests.
     peers: BTreeMap<MemberId, Queue>,
     pending: BTreeMap<IdPrefix, Pending>,
-    /// Pending requests whose peer will not respond. Listed separately so that a peer cannot trigger a full scan.
+    /// Pending requests whose peer will not respond. Listed separately so that a peer cannot
+    /// trigger a full scan.
     abandoned: Vec<(MemberId, IdPrefix)>,
     /// Time of the next scan of pending requests.
     next: Option<Mono>,
-    /// Whether requests may be ready to send, because a request was added or a peer has spare capacity.
+    /// Whether requests may be ready to send, because a request was added or a peer has spare
+    /// capacity.
     needs_flush: bool,
     /// Whether any peer's queue may be non-empty.
     is_waiting: bool,
@@ -61,7 +63,8 @@ fn retry_delay(members: &Membership) -> Duration {
     members.delta() / 8
 }
 
-/// Returns `true` if the records arrived from another source: the hashes now match, or an unknown member is now known.
+/// Returns `true` if the records arrived from another source: the hashes now match, or an unknown
+/// member is now known.
 fn has_arrived(want: &Want, advertised: Option<IdPrefix>, members: &Membership) -> bool {
     let stored = members.ix_by_prefix(&want.id);
     stored.is_some_and(|ix| {
@@ -72,7 +75,10 @@ fn has_arrived(want: &Want, advertised: Option<IdPrefix>, members: &Membership) 
 impl Requests {
     /// Queues a request to `from`, which advertised records with the hash `advertised`.
     ///
-    /// If the records were already requested from another peer, `from` is kept as a fallback, provided that it is a ring neighbour. All fallbacks are kept and the next one is chosen at random, so a few Byzantine members that announce records but never send them cannot block correct peers.
+    /// If the records were already requested from another peer, `from` is kept as a fallback,
+    /// provided that it is a ring neighbour. All fallbacks are kept and the next one is chosen at
+    /// random, so a few Byzantine members that announce records but never send them cannot block
+    /// correct peers.
     pub(crate) fn add(
         &mut self,
         from: MemberId,
@@ -102,7 +108,9 @@ impl Requests {
 
     /// Returns `true` if there are no queued or in-flight requests for this peer.
     pub(crate) fn is_idle(&self, peer: &MemberId) -> bool {
-        self.peers.get(peer).is_none_or(|queue| queue.in_flight.is_empty() && queue.waiting.is_empty())
+        self.peers
+            .get(peer)
+            .is_none_or(|queue| queue.in_flight.is_empty() && queue.waiting.is_empty())
     }
 
     /// Returns `true` if a request to this peer is awaiting a response.
@@ -110,9 +118,12 @@ impl Requests {
         self.peers.get(peer).is_some_and(|queue| !queue.in_flight.is_empty())
     }
 
-    /// Returns `true` if this peer is a fallback for a pending request for an unknown member's records.
+    /// Returns `true` if this peer is a fallback for a pending request for an unknown member's
+    /// records.
     pub(crate) fn is_fallback(&self, peer: &MemberId) -> bool {
-        self.pending.values().any(|pending| pending.want.certificate && pending.fallbacks.contains_key(peer))
+        self.pending
+            .values()
+            .any(|pending| pending.want.certificate && pending.fallbacks.contains_key(peer))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -156,7 +167,8 @@ impl Requests {
             && let Some((want, advertised)) = queue.waiting.pop_front()
         {
             if let Some(pending) = self.pending.get_mut(&want.id) {
-                // R16: a sync is not complete until the records of the unknown members it found have arrived.
+                // R16: a sync is not complete until the records of the unknown members it found
+                // have arrived.
                 if want.certificate && advertised.is_none() && pending.from != peer {
                     pending.fallbacks.insert(peer, None);
                 }
@@ -167,7 +179,8 @@ impl Requests {
             }
             queue.in_flight.insert(want.id);
             let until = now + request_timeout(members);
-            let pending = Pending { from: peer, want: want.clone(), until, fallbacks: BTreeMap::new() };
+            let pending =
+                Pending { from: peer, want: want.clone(), until, fallbacks: BTreeMap::new() };
             self.pending.insert(want.id, pending);
             wants.push(want);
         }
@@ -178,7 +191,8 @@ impl Requests {
         wants
     }
 
-    /// Frees the slot of a request that was answered or abandoned. If the peer is still connected, it can take the next request.
+    /// Frees the slot of a request that was answered or abandoned. If the peer is still connected,
+    /// it can take the next request.
     fn settle(&mut self, peer: &MemberId, id: &IdPrefix, out: &Outbox) {
         self.needs_flush |= out.is_connected(peer);
         let Some(queue) = self.peers.get_mut(peer) else { return };
@@ -188,7 +202,9 @@ impl Requests {
         }
     }
 
-    /// Handles a member's records received from `from`, and returns `true` if they were the response to a request. If they contain nothing new, the request is retried with another peer: an empty response must not hide what other peers announced.
+    /// Handles a member's records received from `from`, and returns `true` if they were the
+    /// response to a request. If they contain nothing new, the request is retried with another
+    /// peer: an empty response must not hide what other peers announced.
     pub(crate) fn on_response(
         &mut self,
         id: &IdPrefix,
@@ -209,7 +225,8 @@ impl Requests {
         true
     }
 
-    /// Retries a request with another peer that has the records (R7). The remaining fallbacks are kept, so that two stalling peers cannot hide the records of a third.
+    /// Retries a request with another peer that has the records (R7). The remaining fallbacks are
+    /// kept, so that two stalling peers cannot hide the records of a third.
     fn retry_with_fallback(&mut self, pending: Pending, requester: Requester<'_>, now: Mono) {
         planted!(StallHides => return);
         let Requester { members, out, rng } = requester;
@@ -250,8 +267,9 @@ impl Requests {
         let (request_timeout, retry_delay) =
             (request_timeout(requester.members), retry_delay(requester.members));
         let is_slow = |pending: &Pending| pending.until - request_timeout + retry_delay <= now;
-        let is_over =
-            |pending: &Pending| pending.until <= now || !pending.fallbacks.is_empty() && is_slow(pending);
+        let is_over = |pending: &Pending| {
+            pending.until <= now || !pending.fallbacks.is_empty() && is_slow(pending)
+        };
         let over = self.pending.iter().filter(|(_, pending)| is_over(pending));
         for (id, peer, until) in
             over.map(|(id, pending)| (*id, pending.from, pending.until)).collect::<Vec<_>>()
@@ -301,11 +319,18 @@ mod tests {
 
     #[test]
     fn r11_giving_up_on_peer_does_not_trigger_full_scan() {
-        let (members, mut out, mut rng) = (world(&network(RINGS)), Outbox::default(), RngSeed([0; 32]).rng());
+        let (members, mut out, mut rng) =
+            (world(&network(RINGS)), Outbox::default(), RngSeed([0; 32]).rng());
         let mut requests = Requests::default();
         for peer in [1, 2] {
             out.link_up(id(peer));
-            requests.add(id(peer), || true, Want::unknown_member([100 + peer; 8], true), None, &members);
+            requests.add(
+                id(peer),
+                || true,
+                Want::unknown_member([100 + peer; 8], true),
+                None,
+                &members,
+            );
         }
         requests.flush(&members, &mut out, Mono(0));
         let scan = requests.next;

@@ -1,6 +1,12 @@
 //! Dissemination of the CA's revocation list (R14).
 //!
-//! A member that receives a newer list pushes it in full, with the same fan-out as a note, and advertises its version to all other peers in 26 bytes. A peer with an older list replies with its own version and receives the newer list. Versions are also exchanged on every new link and in every sync, since the view digest covers the list. A member that was offline or partitioned therefore receives the list from the first peer that has it. A member without a list advertises nothing. Lists are self-authenticating and are accepted from any peer. The signature is verified last, only once, and only if the list is newer.
+//! A member that receives a newer list pushes it in full, with the same fan-out as a note, and
+//! advertises its version to all other peers in 26 bytes. A peer with an older list replies with
+//! its own version and receives the newer list. Versions are also exchanged on every new link and
+//! in every sync, since the view digest covers the list. A member that was offline or partitioned
+//! therefore receives the list from the first peer that has it. A member without a list advertises
+//! nothing. Lists are self-authenticating and are accepted from any peer. The signature is verified
+//! last, only once, and only if the list is newer.
 
 use crate::{
     api::event::Lane,
@@ -43,7 +49,8 @@ impl ListExchange {
         }
     }
 
-    /// Handles a list version advertised by a peer. The side with the older list receives the newer one.
+    /// Handles a list version advertised by a peer. The side with the older list receives the newer
+    /// one.
     pub(crate) fn on_advertised(
         &mut self,
         from: MemberId,
@@ -75,7 +82,8 @@ impl ListExchange {
         }
         let state = self.peers.get_or_insert_with(to, PeerState::default);
         let version = list.version();
-        let was_sent = |(sent, at): (ListVersion, Mono)| sent == version && now.since(at) < members.delta();
+        let was_sent =
+            |(sent, at): (ListVersion, Mono)| sent == version && now.since(at) < members.delta();
         if out.is_quota_exhausted(&to, now) || state.sent.is_some_and(was_sent) {
             return;
         }
@@ -83,8 +91,15 @@ impl ListExchange {
         out.upload(to, Lane::Urgent, frame(list), now);
     }
 
-    /// Sends the list to a revoked member before its link is closed. Without the list, that member would never learn the reason and would redial forever.
-    pub(crate) fn send_last(&self, to: MemberId, members: &Membership, out: &mut Outbox, now: Mono) {
+    /// Sends the list to a revoked member before its link is closed. Without the list, that member
+    /// would never learn the reason and would redial forever.
+    pub(crate) fn send_last(
+        &self,
+        to: MemberId,
+        members: &Membership,
+        out: &mut Outbox,
+        now: Mono,
+    ) {
         if let Some(list) = members.revocations()
             && !out.is_quota_exhausted(&to, now)
         {
@@ -95,7 +110,13 @@ impl ListExchange {
     }
 
     /// Pushes a new list in full to `targets` and advertises it to all other peers (R7).
-    pub(crate) fn spread(&mut self, targets: &[MemberId], members: &Membership, out: &mut Outbox, now: Mono) {
+    pub(crate) fn spread(
+        &mut self,
+        targets: &[MemberId],
+        members: &Membership,
+        out: &mut Outbox,
+        now: Mono,
+    ) {
         for peer in out.peers().copied().collect::<Vec<_>>() {
             if targets.contains(&peer) {
                 self.send(peer, members, out, now);

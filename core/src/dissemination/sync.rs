@@ -1,8 +1,17 @@
 //! Anti-entropy: syncs the whole view with a peer whose digest differs (R13).
 //!
-//! The hash tree over all members is compared node by node, from the root down to the members that differ, whose records are then requested.
+//! The hash tree over all members is compared node by node, from the root down to the members that
+//! differ, whose records are then requested.
 //!
-//! **R13, one peer at a time.** Two peers would reveal mostly the same differences, and while updates are spreading, most of those records are already in flight. A member therefore syncs with one peer at a time. The next peer whose digest still differs gets its turn once the current sync has finished, the requested records have arrived, and none of them was new. Failing that, its turn comes Δ/4 after the current sync started, so a stalling peer cannot delay the rest. Every peer that responds to a ping gets a turn, as there are four turns and two pings per Δ. An unsolicited pong does not earn a turn. Syncs with contacts and syncs after a partition start immediately. Without turns, each of 400 members starting concurrently began 30 syncs in the first half second, and already had five sixths of the records advertised to it.
+//! **R13, one peer at a time.** Two peers would reveal mostly the same differences, and while
+//! updates are spreading, most of those records are already in flight. A member therefore syncs
+//! with one peer at a time. The next peer whose digest still differs gets its turn once the current
+//! sync has finished, the requested records have arrived, and none of them was new. Failing that,
+//! its turn comes Δ/4 after the current sync started, so a stalling peer cannot delay the rest.
+//! Every peer that responds to a ping gets a turn, as there are four turns and two pings per Δ. An
+//! unsolicited pong does not earn a turn. Syncs with contacts and syncs after a partition start
+//! immediately. Without turns, each of 400 members starting concurrently began 30 syncs in the
+//! first half second, and already had five sixths of the records advertised to it.
 
 use crate::{
     crypto::ShortHash,
@@ -29,7 +38,8 @@ pub(crate) type Nodes = Vec<(Prefix, ShortHash)>;
 #[derive(Debug, Default)]
 pub(crate) struct Sync {
     peers: IdMap<Peer>,
-    /// Peers with a sync in progress. Entries whose sync or link has ended remain until [`Sync::poll`].
+    /// Peers with a sync in progress. Entries whose sync or link has ended remain until
+    /// [`Sync::poll`].
     running: BTreeSet<MemberId>,
     /// Peers with a differing digest that are waiting for their turn.
     differing: VecDeque<MemberId>,
@@ -87,7 +97,8 @@ impl Sync {
         }
     }
 
-    /// Handles the acknowledgement of a ping that carried the digest `mine`. A peer with a different digest also sends a pong.
+    /// Handles the acknowledgement of a ping that carried the digest `mine`. A peer with a
+    /// different digest also sends a pong.
     pub(crate) fn on_agreement(&mut self, from: &MemberId, mine: ShortHash) {
         if !self.differing.contains(from) {
             self.on_digest(from, mine);
@@ -106,7 +117,9 @@ impl Sync {
         }
     }
 
-    /// Returns the next peer to sync with, skipping peers whose digest now equals `mine`. `is_fetching` indicates that requested records are outstanding, and `new_records` is the number of new records received so far.
+    /// Returns the next peer to sync with, skipping peers whose digest now equals `mine`.
+    /// `is_fetching` indicates that requested records are outstanding, and `new_records` is the
+    /// number of new records received so far.
     pub(crate) fn next_peer(
         &mut self,
         mine: ShortHash,
@@ -116,7 +129,8 @@ impl Sync {
         now: Mono,
     ) -> Option<MemberId> {
         // Other peers would probably advertise the records that are already in flight.
-        let is_idle = self.running.is_empty() && !is_fetching && self.new_records_at_start == new_records;
+        let is_idle =
+            self.running.is_empty() && !is_fetching && self.new_records_at_start == new_records;
         if now.since(self.started) < delta / 4 && !is_idle {
             return None;
         }
@@ -128,13 +142,21 @@ impl Sync {
         None
     }
 
-    /// Starts a sync, unless one is in progress or the peer is in backoff after unproductive syncs. If this returns `true`, the caller must request the root node.
-    pub(crate) fn start(&mut self, id: MemberId, new_records: u64, delta: Duration, now: Mono) -> bool {
+    /// Starts a sync, unless one is in progress or the peer is in backoff after unproductive syncs.
+    /// If this returns `true`, the caller must request the root node.
+    pub(crate) fn start(
+        &mut self,
+        id: MemberId,
+        new_records: u64,
+        delta: Duration,
+        now: Mono,
+    ) -> bool {
         let Some(peer) = self.peers.get_mut(&id) else { return false };
         if peer.comparison.is_some() || peer.next > now {
             return false;
         }
-        // A sync counts as unproductive only if no peer has delivered a new record since it started.
+        // A sync counts as unproductive only if no peer has delivered a new record since it
+        // started.
         let brought_nothing = peer.new_records_before == Some(new_records);
         planted!(NewsCharged => let brought_nothing = true);
         peer.unproductive = if brought_nothing { peer.unproductive.saturating_add(1) } else { 0 };
@@ -145,7 +167,8 @@ impl Sync {
             peer.next = now + (WALK_SPACING_MIN * (1 << doublings)).min(WALK_SPACING_MAX);
         }
         peer.is_complete = false;
-        peer.comparison = Some(Box::new(Comparison { frontier: VecDeque::new(), deadline: now + delta * 2 }));
+        peer.comparison =
+            Some(Box::new(Comparison { frontier: VecDeque::new(), deadline: now + delta * 2 }));
         self.running.insert(id);
         self.started = now;
         self.new_records_at_start = new_records;
@@ -153,7 +176,8 @@ impl Sync {
         true
     }
 
-    /// Aborts the sync with a peer that is busy. A sync that has already finished is marked incomplete, because the peer will not send all the records it found.
+    /// Aborts the sync with a peer that is busy. A sync that has already finished is marked
+    /// incomplete, because the peer will not send all the records it found.
     pub(crate) fn on_busy(&mut self, from: &MemberId, delta: Duration, now: Mono) {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.is_busy = true;
@@ -169,7 +193,8 @@ impl Sync {
         peer.map(|peer| peer.is_busy = false).is_some()
     }
 
-    /// Continues a sync with the nodes that differ. Returns `None` if the sync has ended in the meantime.
+    /// Continues a sync with the nodes that differ. Returns `None` if the sync has ended in the
+    /// meantime.
     pub(crate) fn advance(
         &mut self,
         from: &MemberId,
@@ -190,7 +215,8 @@ impl Sync {
         Some(SyncStep::Request(take_nodes(&mut comparison.frontier)))
     }
 
-    /// Marks a sync as incomplete because the peer did not send the records it listed and may have crashed (R16).
+    /// Marks a sync as incomplete because the peer did not send the records it listed and may have
+    /// crashed (R16).
     pub(crate) fn on_unanswered(&mut self, from: &MemberId) {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.is_complete = false;
@@ -211,7 +237,8 @@ impl Sync {
     pub(crate) fn next(&self, delta: Duration) -> Option<Mono> {
         let comparison = |id| self.peers.get(id).and_then(|peer| peer.comparison.as_ref());
         let turn = (!self.differing.is_empty()).then(|| self.started + delta / 4);
-        let deadlines = self.running.iter().filter_map(comparison).map(|comparison| comparison.deadline);
+        let deadlines =
+            self.running.iter().filter_map(comparison).map(|comparison| comparison.deadline);
         deadlines.chain(turn).min()
     }
 
@@ -234,7 +261,8 @@ impl Sync {
     }
 }
 
-/// Takes the next nodes to request, deduplicated because several responses may lead to the same node.
+/// Takes the next nodes to request, deduplicated because several responses may lead to the same
+/// node.
 fn take_nodes(frontier: &mut VecDeque<(Prefix, ShortHash)>) -> Nodes {
     let take = frontier.len().min(NODES_PER_REQUEST);
     let mut nodes: Nodes = frontier.drain(..take).collect();
@@ -278,7 +306,9 @@ mod tests {
             Some(peer(1)),
             "peer 0 has a matching digest"
         );
-        assert!(sync.start(peer(1), 0, DELTA, at(1_000)) && !sync.start(peer(1), 0, DELTA, at(1_000)));
+        assert!(
+            sync.start(peer(1), 0, DELTA, at(1_000)) && !sync.start(peer(1), 0, DELTA, at(1_000))
+        );
         assert_eq!(sync.next_peer(mine, false, 0, DELTA, at(1_199)), None);
         assert_eq!(sync.next_peer(mine, false, 0, DELTA, at(1_200)), Some(peer(2)));
     }

@@ -11,7 +11,8 @@ use crate::{
     wire::Frame,
 };
 
-/// The peer's quota is exhausted, or the local member is uploading too much. The peer should try again later.
+/// The peer's quota is exhausted, or the local member is uploading too much. The peer should try
+/// again later.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Busy;
 
@@ -27,7 +28,8 @@ pub(crate) struct Uploads<'a> {
 }
 
 impl Uploads<'_> {
-    /// Responds to one step of a peer's sync. An established ring neighbour (`is_settled`) is served even while the local member is busy (R16).
+    /// Responds to one step of a peer's sync. An established ring neighbour (`is_settled`) is
+    /// served even while the local member is busy (R16).
     pub(crate) fn respond_to_sync(
         &mut self,
         from: MemberId,
@@ -54,7 +56,8 @@ impl Uploads<'_> {
         Ok(())
     }
 
-    /// Grants a peer quota for the whole view if it is a newcomer, or if the local member is one of its suppliers.
+    /// Grants a peer quota for the whole view if it is a newcomer, or if the local member is one of
+    /// its suppliers.
     pub(crate) fn grant_supply(&mut self, peer: MemberId) {
         let (members, now) = (&*self.members, self.now.mono);
         if self.out.quota().is_supplied(&peer, now) {
@@ -65,7 +68,8 @@ impl Uploads<'_> {
         let steps = u64::from(members.params().rings) * skipped as u64;
         self.work.charge(peer, steps * RING_STEP_WORK, self.links.len(), now);
         planted!(SupplyAll => return self.out.quota().supply(peer, now));
-        let is_newcomer = self.joined.is_some_and(|joined| members.is_newcomer(&peer, joined, self.now));
+        let is_newcomer =
+            self.joined.is_some_and(|joined| members.is_newcomer(&peer, joined, self.now));
         if is_newcomer || members.suppliers(&peer).contains(&self.my_ix) {
             self.out.quota().supply(peer, now);
         }

@@ -36,7 +36,8 @@ impl PendingBundle {
         Self { id, certificate: None, note: Some(note.to_vec()), accusations: Vec::new(), at }
     }
 
-    /// Returns a copy without the accusations, for queueing a rate-limited note. Accusations are never deferred.
+    /// Returns a copy without the accusations, for queueing a rate-limited note. Accusations are
+    /// never deferred.
     pub(super) fn without_accusations(&self) -> Self {
         let (certificate, note) = (self.certificate.clone(), self.note.clone());
         Self { certificate, note, accusations: Vec::new(), ..*self }
@@ -48,7 +49,8 @@ impl PendingBundle {
     }
 }
 
-/// Returns `true` if any bundle has more accusations than there are rings, or a record larger than [`RECORD_MAX`]. Correct members never send such bundles.
+/// Returns `true` if any bundle has more accusations than there are rings, or a record larger than
+/// [`RECORD_MAX`]. Correct members never send such bundles.
 pub(crate) fn is_too_large(bundles: &[Bundle<'_>], rings: u8) -> bool {
     let is_long = |bundle: &Bundle<'_>| {
         let mut records = bundle.accusations.iter().chain(&bundle.note).chain(&bundle.certificate);
@@ -66,7 +68,8 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    /// Drops the records that this peer may not send (R11). Ring neighbours and peers that were queried may send any record, and so may every peer while the local member is joining.
+    /// Drops the records that this peer may not send (R11). Ring neighbours and peers that were
+    /// queried may send any record, and so may every peer while the local member is joining.
     pub(crate) fn retain_acceptable(
         &self,
         bundles: &mut Vec<Bundle<'_>>,
@@ -82,7 +85,9 @@ impl Sender {
     }
 }
 
-/// Returns a filter for unsolicited records from a peer that is not a ring neighbour. It accepts the peer's own records, accusations against `me` and, if the accusation is for the current epoch, the records of the accuser and of the members that the accusation skips.
+/// Returns a filter for unsolicited records from a peer that is not a ring neighbour. It accepts
+/// the peer's own records, accusations against `me` and, if the accusation is for the current
+/// epoch, the records of the accuser and of the members that the accusation skips.
 fn unsolicited_filter<'a>(
     bundles: &[Bundle<'_>],
     (from, me): (MemberId, MemberId),
@@ -91,9 +96,11 @@ fn unsolicited_filter<'a>(
 ) -> impl Fn(&Bundle<'_>) -> bool + use<'a> {
     let own = members.by_id(&me).map(|own| &own.note);
     // An accusation for the current epoch is always verified, so a forgery closes the link.
-    let is_current =
-        |it: &Accusation| own.is_some_and(|own| it.epoch == own.epoch() && own.mask().enabled(it.ring));
-    let first = bundles.iter().find(|bundle| bundle.id == me).and_then(|bundle| bundle.accusations.first());
+    let is_current = |it: &Accusation| {
+        own.is_some_and(|own| it.epoch == own.epoch() && own.mask().enabled(it.ring))
+    };
+    let first =
+        bundles.iter().find(|bundle| bundle.id == me).and_then(|bundle| bundle.accusations.first());
     let current = first.and_then(|bytes| Accusation::parse(bytes, network).ok()).filter(is_current);
     move |bundle| {
         planted!(StrangersRefused => return bundle.id == from);
@@ -108,7 +115,8 @@ fn unsolicited_filter<'a>(
     }
 }
 
-/// Returns the priority class of a bundle (R11). In verification order: notes of accused members, accusations against the local member, other notes, other accusations.
+/// Returns the priority class of a bundle (R11). In verification order: notes of accused members,
+/// accusations against the local member, other notes, other accusations.
 fn class(bundle: &Bundle<'_>, me: &MemberId, members: &Membership) -> u8 {
     if bundle.id == *me {
         return 1;
@@ -117,7 +125,8 @@ fn class(bundle: &Bundle<'_>, me: &MemberId, members: &Membership) -> u8 {
         Some(ix) if bundle.note.is_some() && members.suspicion(ix).is_some() => 0,
         Some(_) if bundle.note.is_some() => NOTES,
         Some(_) => ACCUSATIONS,
-        // Later records in the frame may depend on an unknown member's records, so those must not be verified after them.
+        // Later records in the frame may depend on an unknown member's records, so those must not
+        // be verified after them.
         None => NOTES,
     }
 }
@@ -133,7 +142,8 @@ pub(crate) struct Inboxes {
 }
 
 impl Inboxes {
-    /// Queues received bundles. Callers must check [`Inboxes::is_full`] before accepting a frame; together with the frame size limit, this bounds the inbox.
+    /// Queues received bundles. Callers must check [`Inboxes::is_full`] before accepting a frame;
+    /// together with the frame size limit, this bounds the inbox.
     pub(crate) fn put(
         &mut self,
         from: MemberId,
@@ -151,7 +161,8 @@ impl Inboxes {
                 let accusations = core::mem::take(&mut pending.accusations);
                 let id = pending.id;
                 inbox.put(class, pending);
-                let later = PendingBundle { id, certificate: None, note: None, accusations, at: now };
+                let later =
+                    PendingBundle { id, certificate: None, note: None, accusations, at: now };
                 inbox.put(ACCUSATIONS, later);
             } else {
                 inbox.put(class, pending);
@@ -159,7 +170,8 @@ impl Inboxes {
         }
     }
 
-    /// Removes and returns the highest-priority bundle. Ties go to the link that has waited longest.
+    /// Removes and returns the highest-priority bundle. Ties go to the link that has waited
+    /// longest.
     pub(crate) fn pop(&mut self) -> Option<(MemberId, PendingBundle)> {
         let from = *self.links.iter().min_by_key(|(_, inbox)| inbox.first())?.0;
         let inbox = self.links.get_mut(&from)?;
@@ -232,9 +244,11 @@ impl Inbox {
     }
 
     fn take_about(&mut self, subject: &MemberId) -> Vec<PendingBundle> {
-        let about = |(key, bundle): (&(u8, u64), &PendingBundle)| (bundle.id == *subject).then_some(*key);
+        let about =
+            |(key, bundle): (&(u8, u64), &PendingBundle)| (bundle.id == *subject).then_some(*key);
         let keys: Vec<(u8, u64)> = self.records.iter().filter_map(about).collect();
-        let taken: Vec<PendingBundle> = keys.iter().filter_map(|key| self.records.remove(key)).collect();
+        let taken: Vec<PendingBundle> =
+            keys.iter().filter_map(|key| self.records.remove(key)).collect();
         self.bytes -= taken.iter().map(PendingBundle::bytes).sum::<usize>();
         taken
     }
@@ -258,7 +272,13 @@ mod tests {
 
     fn queued(id: u8, bytes: usize) -> PendingBundle {
         let accusations = alloc::vec![alloc::vec![0; bytes]];
-        PendingBundle { id: MemberId([id; 32]), certificate: None, note: None, accusations, at: Mono(0) }
+        PendingBundle {
+            id: MemberId([id; 32]),
+            certificate: None,
+            note: None,
+            accusations,
+            at: Mono(0),
+        }
     }
 
     #[test]
@@ -284,7 +304,11 @@ mod tests {
         assert_eq!(inbox.first(), Some((0, Mono(0))));
         assert_eq!(inbox.take_about(&MemberId([1; 32])).len(), 2);
         assert_eq!(inbox.bytes, 200);
-        assert_eq!(inbox.pop().map(|queued| queued.id), Some(MemberId([2; 32])), "highest priority first");
+        assert_eq!(
+            inbox.pop().map(|queued| queued.id),
+            Some(MemberId([2; 32])),
+            "highest priority first"
+        );
         assert!(inbox.pop().is_some() && inbox.is_empty() && inbox.bytes == 0);
     }
 
@@ -297,10 +321,17 @@ mod tests {
         };
         let accepted = |epoch| {
             let accusation = accuse(&network, accuser, 0, 0, epoch);
-            let note =
-                |of| Bundle { id: id(of), certificate: None, note: Some(&[1]), accusations: Vec::new() };
-            let of_me =
-                Bundle { accusations: alloc::vec![accusation.signed().bytes()], note: None, ..note(0) };
+            let note = |of| Bundle {
+                id: id(of),
+                certificate: None,
+                note: Some(&[1]),
+                accusations: Vec::new(),
+            };
+            let of_me = Bundle {
+                accusations: alloc::vec![accusation.signed().bytes()],
+                note: None,
+                ..note(0)
+            };
             let bundles = [note(from), note(beyond), note(near), note(accuser), of_me];
             let is_accepted = unsolicited_filter(&bundles, (id(from), id(0)), &members, &network);
             bundles
@@ -319,8 +350,12 @@ mod tests {
         let mut members = world(&network);
         let near = before(&members, 0, 0)[0];
         members.accuse(accuse(&network, near, 0, 0, 1), now(1).mono);
-        let about =
-            |member, note| Bundle { id: id(member), certificate: None, note, accusations: Vec::new() };
+        let about = |member, note| Bundle {
+            id: id(member),
+            certificate: None,
+            note,
+            accusations: Vec::new(),
+        };
         let note = Some(&[1][..]);
         let bundles = [about(2, None), about(3, note), about(6, None), about(0, note)];
         let mut inboxes = Inboxes::default();

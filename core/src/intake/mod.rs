@@ -1,8 +1,13 @@
 //! Validates received records: cheap checks first, signatures last and only once (R10, R11, R12).
 //!
-//! This module neither decides which members are down nor modifies the view. Accepted records are passed to [`membership`](crate::membership).
+//! This module neither decides which members are down nor modifies the view. Accepted records are
+//! passed to [`membership`](crate::membership).
 //!
-//! **R10, rejections.** A record's acceptability may depend on the current time or view. Such a record is rejected without blaming the sender, and the rejection is not cached. It costs no signature verification, and the sender is charged for it (R11). If syncs with a peer yield only such records, they back off (R13). This bounds the wasted work without a cache that a peer could fill.
+//! **R10, rejections.** A record's acceptability may depend on the current time or view. Such a
+//! record is rejected without blaming the sender, and the rejection is not cached. It costs no
+//! signature verification, and the sender is charged for it (R11). If syncs with a peer yield only
+//! such records, they back off (R13). This bounds the wasted work without a cache that a peer could
+//! fill.
 
 mod inbox;
 mod note_floods;
@@ -57,7 +62,8 @@ pub(crate) enum Rejection {
 pub(crate) struct NewNote {
     pub(crate) certificate: Arc<Certificate>,
     pub(crate) note: Note,
-    /// Whether to push the note even if it rebuts no accusation in the local view. Set if its flags call for a push and its owner does not sign such notes too often (R7).
+    /// Whether to push the note even if it rebuts no accusation in the local view. Set if its flags
+    /// call for a push and its owner does not sign such notes too often (R7).
     pub(crate) is_pushed: bool,
 }
 
@@ -75,8 +81,13 @@ pub(crate) struct Intake<'a> {
 impl Intake<'_> {
     // ---- certificates ----
 
-    /// Returns the effective certificate for `id` after receiving `der`: the stored one, or a new one with a valid signature.
-    pub(crate) fn certificate(&mut self, id: &MemberId, der: &[u8]) -> Result<Arc<Certificate>, Rejection> {
+    /// Returns the effective certificate for `id` after receiving `der`: the stored one, or a new
+    /// one with a valid signature.
+    pub(crate) fn certificate(
+        &mut self,
+        id: &MemberId,
+        der: &[u8],
+    ) -> Result<Arc<Certificate>, Rejection> {
         let stored = self.members.by_id(id).map(|peer| &peer.certificate);
         if let Some(stored) = stored.filter(|stored| stored.der() == der) {
             return Ok(Arc::clone(stored));
@@ -87,7 +98,8 @@ impl Intake<'_> {
             Some(linked) => Certificate::clone(linked),
             None => self.parse_certificate(id, der)?,
         };
-        let is_expired = !certificate.is_current(self.now.wall, self.members.params().max_clock_skew);
+        let is_expired =
+            !certificate.is_current(self.now.wall, self.members.params().max_clock_skew);
         if let Some(stored) = stored {
             // R14: a renewed certificate keeps the key.
             let has_other_key = stored.key() != certificate.key();
@@ -95,7 +107,8 @@ impl Intake<'_> {
             if has_other_key {
                 return Err(Rejection::Unacceptable);
             }
-            // The later certificate wins, even if a link uses the earlier one. An expired certificate never replaces the stored one.
+            // The later certificate wins, even if a link uses the earlier one. An expired
+            // certificate never replaces the stored one.
             if is_expired || !certificate.supersedes(stored) {
                 return Ok(Arc::clone(stored));
             }
@@ -115,7 +128,8 @@ impl Intake<'_> {
         }
         match Certificate::parse(der, self.trust.root()) {
             Ok(certificate) if certificate.id == *id => Ok(certificate),
-            // Not misbehaviour: the certificate may be from a successor root that is not known yet (R14), or from a later version.
+            // Not misbehaviour: the certificate may be from a successor root that is not known yet
+            // (R14), or from a later version.
             Err(CertificateError::UnknownRoot | CertificateError::NewerVersion) => {
                 Err(Rejection::Unacceptable)
             }
@@ -129,10 +143,13 @@ impl Intake<'_> {
     /// Returns the known certificate of a member whose note arrived without one.
     fn known_certificate(&self, id: &MemberId) -> Option<Arc<Certificate>> {
         let stored = self.members.by_id(id).map(|peer| &peer.certificate);
-        // A link may briefly outlive its certificate, by which time the owner is no longer a member (R9).
+        // A link may briefly outlive its certificate, by which time the owner is no longer a member
+        // (R9).
         let max_clock_skew = self.members.params().max_clock_skew;
-        let linked =
-            self.links.certificate(id).filter(|linked| linked.is_current(self.now.wall, max_clock_skew));
+        let linked = self
+            .links
+            .certificate(id)
+            .filter(|linked| linked.is_current(self.now.wall, max_clock_skew));
         stored.or(linked).map(Arc::clone)
     }
 
@@ -144,16 +161,25 @@ impl Intake<'_> {
         (bundle.note.as_deref() == Some(stored.signed().bytes())).then_some(stored)
     }
 
-    /// Returns `true` if a note sent by its owner reveals that the owner's clock differs from the local clock (R9).
+    /// Returns `true` if a note sent by its owner reveals that the owner's clock differs from the
+    /// local clock (R9).
     pub(crate) fn reveals_clock_skew(&self, from: &MemberId, note: &Note) -> bool {
         let is_ahead = note.issued() > self.now.wall + self.members.params().max_clock_skew;
         *from == note.id() && (is_ahead || self.members.is_lease_expired(note, self.now.wall))
     }
 
-    /// Parses a note and rejects it if it is identical to or older than the stored note (R12). A different note with the same epoch passes: it proves equivocation, and the note with the lower hash wins.
-    pub(crate) fn screen_note(&self, from: &MemberId, bundle: &PendingBundle) -> Result<Note, Rejection> {
+    /// Parses a note and rejects it if it is identical to or older than the stored note (R12). A
+    /// different note with the same epoch passes: it proves equivocation, and the note with the
+    /// lower hash wins.
+    pub(crate) fn screen_note(
+        &self,
+        from: &MemberId,
+        bundle: &PendingBundle,
+    ) -> Result<Note, Rejection> {
         let note = self.parse_note(bundle)?;
-        let Some(stored) = self.members.by_id(&bundle.id).map(|peer| &peer.note) else { return Ok(note) };
+        let Some(stored) = self.members.by_id(&bundle.id).map(|peer| &peer.note) else {
+            return Ok(note);
+        };
         planted!(FirstOfEpoch if is_lower_twin(&note, stored) => return Err(Rejection::Duplicate));
         match note.epoch().cmp(&stored.epoch()) {
             core::cmp::Ordering::Less if *from == bundle.id => Err(Rejection::OwnerIsBehind),
@@ -163,7 +189,8 @@ impl Intake<'_> {
         }
     }
 
-    /// Verifies a note that passed [`Intake::screen_note`]. If `is_urgent` is set, the owner is about to be marked down and the note bypasses its rate limit.
+    /// Verifies a note that passed [`Intake::screen_note`]. If `is_urgent` is set, the owner is
+    /// about to be marked down and the note bypasses its rate limit.
     pub(crate) fn note(
         &mut self,
         from: MemberId,
@@ -223,11 +250,14 @@ impl Intake<'_> {
             Ok(note) if note.id() == bundle.id => Ok(note),
             Err(NoteError::NewerVersion | NoteError::OtherNetwork) => Err(Rejection::Unacceptable),
             Err(NoteError::IllegalMask) => Err(Rejection::Misbehaviour(Misbehaviour::IllegalMask)),
-            Ok(_) | Err(NoteError::Malformed) => Err(Rejection::Misbehaviour(Misbehaviour::Malformed)),
+            Ok(_) | Err(NoteError::Malformed) => {
+                Err(Rejection::Misbehaviour(Misbehaviour::Malformed))
+            }
         }
     }
 
-    /// Verifies a note that carries the local member's id and key but was not signed by this member (R15).
+    /// Verifies a note that carries the local member's id and key but was not signed by this member
+    /// (R15).
     pub(crate) fn foreign_note(
         &mut self,
         bundle: &PendingBundle,
@@ -248,12 +278,17 @@ impl Intake<'_> {
     // ---- accusations ----
 
     /// Verifies an accusation against another member.
-    pub(crate) fn accusation(&mut self, accusation: Accusation) -> Result<Arc<Accusation>, Rejection> {
+    pub(crate) fn accusation(
+        &mut self,
+        accusation: Accusation,
+    ) -> Result<Arc<Accusation>, Rejection> {
         let check = self.members.check(&accusation, self.now.mono);
         count(self.counts, check);
         match check {
             AccusationCheck::Fresh => {}
-            AccusationCheck::Duplicate | AccusationCheck::Stale => return Err(Rejection::Duplicate),
+            AccusationCheck::Duplicate | AccusationCheck::Stale => {
+                return Err(Rejection::Duplicate);
+            }
             AccusationCheck::Farther => {
                 mark!(R2Farther);
                 return Err(Rejection::Duplicate);
@@ -263,7 +298,9 @@ impl Intake<'_> {
                 return Err(accused.map_or(Rejection::Unacceptable, Rejection::NeedsNewer));
             }
             AccusationCheck::UnknownAccuser => return Err(needs_accuser(&accusation)),
-            AccusationCheck::RingDisabled | AccusationCheck::NotAccusable | AccusationCheck::Blocked => {
+            AccusationCheck::RingDisabled
+            | AccusationCheck::NotAccusable
+            | AccusationCheck::Blocked => {
                 planted!(RefusalBlamed if check == AccusationCheck::Blocked => return Err(BLAME));
                 return Err(Rejection::Unacceptable);
             }
@@ -292,7 +329,8 @@ impl Intake<'_> {
         Ok((self.trust.intern_accusation(accusation), reaction))
     }
 
-    /// Parses an accusation against `accused`. The rings must be up to date before the accusation is verified.
+    /// Parses an accusation against `accused`. The rings must be up to date before the accusation
+    /// is verified.
     pub(crate) fn parse_accusation(
         &mut self,
         accused: &MemberId,
@@ -321,7 +359,8 @@ impl Intake<'_> {
     }
 }
 
-/// Updates the counter for a check result. Fresh accusations are counted only after signature verification.
+/// Updates the counter for a check result. Fresh accusations are counted only after signature
+/// verification.
 fn count(counts: &mut AccusationCounts, check: AccusationCheck) {
     let count = match check {
         AccusationCheck::Fresh => return,
@@ -341,7 +380,8 @@ fn needs_accuser(accusation: &Accusation) -> Rejection {
     Rejection::Needs(Want::unknown_member(accusation.accuser.prefix(), false))
 }
 
-/// Validates a revocation list from a peer (R14). Returns the list if it is new, with the root that signed it.
+/// Validates a revocation list from a peer (R14). Returns the list if it is new, with the root that
+/// signed it.
 pub(crate) fn revocations(
     bytes: &[u8],
     members: &Membership,

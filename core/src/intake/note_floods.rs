@@ -1,4 +1,5 @@
-//! Reports members that flood the network with notes (R12). They are not throttled further; that is left to the operator.
+//! Reports members that flood the network with notes (R12). They are not throttled further; that is
+//! left to the operator.
 
 use crate::{
     api::action::Notification,
@@ -30,7 +31,8 @@ struct Recent {
 }
 
 impl NoteFloods {
-    /// Counts a note. If the note is a rebuttal, `accusers` yields the accusers of the previous note.
+    /// Counts a note. If the note is a rebuttal, `accusers` yields the accusers of the previous
+    /// note.
     pub(crate) fn on_note(
         &mut self,
         member: MemberId,
@@ -45,17 +47,22 @@ impl NoteFloods {
         if recent.bucket.try_take(LIMIT, now) || now < recent.quiet_until {
             return None;
         }
-        let next =
-            Recent { bucket: recent.bucket, quiet_until: now + FLOOD_REPORT_EVERY, ..Recent::default() };
+        let next = Recent {
+            bucket: recent.bucket,
+            quiet_until: now + FLOOD_REPORT_EVERY,
+            ..Recent::default()
+        };
         let Recent { rebuttals, others, accusers, .. } = core::mem::replace(recent, next);
-        // Never advise revoking a victim: if at least a quarter of the notes are rebuttals, report the accusers instead.
+        // Never advise revoking a victim: if at least a quarter of the notes are rebuttals, report
+        // the accusers instead.
         Some(Notification::NoteFlood {
             member,
             accusers: (rebuttals * 3 >= others).then(|| accusers.into_iter().collect()),
         })
     }
 
-    /// Counts an accusation against the local note with this epoch. The accuser may be known only to this member.
+    /// Counts an accusation against the local note with this epoch. The accuser may be known only
+    /// to this member.
     pub(crate) fn on_accused(
         &mut self,
         me: MemberId,
@@ -96,8 +103,9 @@ mod tests {
     /// Returns the flood reports produced within 15 minutes.
     fn reports(every: Duration, accuser: Option<MemberId>) -> Vec<Notification> {
         let mut floods = NoteFloods::default();
-        let times =
-            (0..).map(|n| Mono(0) + every * n).take_while(|at| *at < Mono(0) + Duration::from_secs(900));
+        let times = (0..)
+            .map(|n| Mono(0) + every * n)
+            .take_while(|at| *at < Mono(0) + Duration::from_secs(900));
         let report = |now| {
             floods.sweep(now);
             floods.on_note(MEMBER, accuser.map(|accuser| [accuser].into_iter()), now)

@@ -1,6 +1,9 @@
 //! Per-member rate limit for notes (R12). Notes that exceed the limit are queued here, unverified.
 //!
-//! The proof in `membership::verdict` relies on one property: **a queued note, or one that supersedes it, is processed within one refill period, regardless of what other peers send.** Each link has its own slot per owner, the note with the highest [`Precedence`] gets the next token, and an invalid signature consumes no token.
+//! The proof in `membership::verdict` relies on one property: **a queued note, or one that
+//! supersedes it, is processed within one refill period, regardless of what other peers send.**
+//! Each link has its own slot per owner, the note with the highest [`Precedence`] gets the next
+//! token, and an invalid signature consumes no token.
 
 use super::PendingBundle;
 use crate::{
@@ -8,8 +11,8 @@ use crate::{
     id::MemberId,
     id_map::IdMap,
     limits::{
-        NOTE_BUCKET, RING_DISABLE_MIN, WAITING_NOTES_MAX, WAITING_NOTES_SHARED, WILL_BURST, WILL_EVERY,
-        WILL_EXEMPT_EVERY,
+        NOTE_BUCKET, RING_DISABLE_MIN, WAITING_NOTES_MAX, WAITING_NOTES_SHARED, WILL_BURST,
+        WILL_EVERY, WILL_EXEMPT_EVERY,
     },
     rate_limit::{RateLimit, TokenBucket},
     records::note::Note,
@@ -23,7 +26,8 @@ use core::{cmp::Reverse, ops::Bound};
 
 const WILLS: RateLimit = RateLimit::every(WILL_BURST as u64, WILL_EVERY);
 
-/// Ordering of one owner's notes, by higher epoch and then by lower hash. The greater note supersedes the lesser.
+/// Ordering of one owner's notes, by higher epoch and then by lower hash. The greater note
+/// supersedes the lesser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Precedence(u64, Reverse<Hash>);
 
@@ -39,11 +43,13 @@ impl Precedence {
 pub(crate) enum NotQueued {
     /// The same link has already queued this note or one that supersedes it.
     Superseded,
-    /// The queue is full, and this link either has the most queued notes or is not a ring neighbour.
+    /// The queue is full, and this link either has the most queued notes or is not a ring
+    /// neighbour.
     Full,
 }
 
-/// A token bucket per member, plus the notes waiting for a token: the highest-precedence note from each link (R12).
+/// A token bucket per member, plus the notes waiting for a token: the highest-precedence note from
+/// each link (R12).
 #[derive(Debug, Default)]
 pub(crate) struct NoteLimiter {
     /// Token bucket of each owner. Full buckets are dropped.
@@ -56,7 +62,8 @@ pub(crate) struct NoteLimiter {
     flagged: BTreeMap<MemberId, TokenBucket>,
     /// Time at which full buckets were last dropped.
     swept: Mono,
-    /// Time at which each member's will last bypassed the rate limit (R25). Old entries are dropped.
+    /// Time at which each member's will last bypassed the rate limit (R25). Old entries are
+    /// dropped.
     exempt_wills: BTreeMap<MemberId, Mono>,
     /// Budget for verifying wills from unknown senders (R25).
     wills: TokenBucket,
@@ -94,22 +101,26 @@ impl NoteLimiter {
         self.bucket(owner).has(1, limit, now)
     }
 
-    /// Returns `true` if the owner's bucket has not refilled since its recent notes. Its further notes are then pushed in full only when necessary (R7).
+    /// Returns `true` if the owner's bucket has not refilled since its recent notes. Its further
+    /// notes are then pushed in full only when necessary (R7).
     pub(crate) fn is_frequent(&self, owner: &MemberId, now: Mono) -> bool {
         !self.bucket(owner).is_full(now)
     }
 
-    /// Counts a note whose flags call for a push (R7). Returns `true` if the count is plausible for a correct member: two rebuttals per ring in ten minutes (R3), plus a few other notes.
+    /// Counts a note whose flags call for a push (R7). Returns `true` if the count is plausible for
+    /// a correct member: two rebuttals per ring in ten minutes (R3), plus a few other notes.
     pub(crate) fn on_flagged(&mut self, owner: MemberId, rings: u8, now: Mono) -> bool {
         let notes = 2 * u64::from(rings) + u64::from(NOTE_BUCKET);
         let limit = RateLimit { burst: notes, tokens: notes, period: RING_DISABLE_MIN };
         self.flagged.entry(owner).or_default().try_take(limit, now)
     }
 
-    /// Consumes a token. Only notes with a valid signature are charged. A note that bypasses the limit incurs no debt, since debt would delay the next note by more than one refill period.
+    /// Consumes a token. Only notes with a valid signature are charged. A note that bypasses the
+    /// limit incurs no debt, since debt would delay the next note by more than one refill period.
     pub(crate) fn spend(&mut self, owner: MemberId, limit: RateLimit, now: Mono) {
         self.buckets.entry(owner).or_default().try_take(limit, now);
-        // Sweep at most once per refill period: a newcomer receives thousands of notes in a burst, during which no bucket refills.
+        // Sweep at most once per refill period: a newcomer receives thousands of notes in a burst,
+        // during which no bucket refills.
         if self.buckets.len() > WAITING_NOTES_SHARED && now.since(self.swept) >= limit.period {
             self.sweep(now);
         }
@@ -122,7 +133,8 @@ impl NoteLimiter {
         self.swept = now;
     }
 
-    /// Queues a note until its owner has a token. If the queue is full, evicts a note from the link with the most queued notes, so that no peer can take another peer's share.
+    /// Queues a note until its owner has a token. If the queue is full, evicts a note from the link
+    /// with the most queued notes, so that no peer can take another peer's share.
     pub(crate) fn enqueue(
         &mut self,
         from: MemberId,
@@ -134,7 +146,9 @@ impl NoteLimiter {
         planted!(GarbageSpends => let link = owner);
         match self.notes.get(&(owner, link)) {
             Some((queued, _)) if *queued >= precedence => return Err(NotQueued::Superseded),
-            None if !is_neighbour && self.notes.len() >= WAITING_NOTES_SHARED => return Err(NotQueued::Full),
+            None if !is_neighbour && self.notes.len() >= WAITING_NOTES_SHARED => {
+                return Err(NotQueued::Full);
+            }
             None if self.notes.len() >= WAITING_NOTES_MAX => self.evict_for(&link)?,
             Some(_) | None => {}
         }
@@ -146,7 +160,8 @@ impl NoteLimiter {
     fn evict_for(&mut self, link: &MemberId) -> Result<(), NotQueued> {
         let own = self.by_link.get(link).map_or(0, BTreeSet::len);
         let fullest = self.by_link.iter().max_by_key(|(_, owners)| owners.len());
-        let (link, owners) = fullest.filter(|(_, owners)| owners.len() > own + 1).ok_or(NotQueued::Full)?;
+        let (link, owners) =
+            fullest.filter(|(_, owners)| owners.len() > own + 1).ok_or(NotQueued::Full)?;
         let key = (*owners.first().ok_or(NotQueued::Full)?, *link);
         self.remove(key);
         Ok(())
@@ -157,14 +172,20 @@ impl NoteLimiter {
         self.notes.remove(&(owner, link)).map(|(_, bundle)| (link, bundle))
     }
 
-    /// Removes and returns the highest-precedence note of an owner that has a token again, along with its link.
-    pub(crate) fn pop_due(&mut self, limit: RateLimit, now: Mono) -> Option<(MemberId, PendingBundle)> {
+    /// Removes and returns the highest-precedence note of an owner that has a token again, along
+    /// with its link.
+    pub(crate) fn pop_due(
+        &mut self,
+        limit: RateLimit,
+        now: Mono,
+    ) -> Option<(MemberId, PendingBundle)> {
         let owner = self.owners().find(|owner| self.has_token(owner, limit, now))?;
         let (_, key) = self.queued_for(&owner).max()?;
         self.remove(key)
     }
 
-    /// Returns the distinct owners of the queued notes. Seeks from one owner to the next, because this runs every turn and each owner may have one note per link.
+    /// Returns the distinct owners of the queued notes. Seeks from one owner to the next, because
+    /// this runs every turn and each owner may have one note per link.
     fn owners(&self) -> impl Iterator<Item = MemberId> {
         let first = self.notes.first_key_value().map(|((owner, _), _)| *owner);
         core::iter::successors(first, |owner| {
@@ -175,7 +196,10 @@ impl NoteLimiter {
     }
 
     /// Returns the precedence and key of each of an owner's queued notes.
-    fn queued_for(&self, owner: &MemberId) -> impl Iterator<Item = (Precedence, (MemberId, MemberId))> {
+    fn queued_for(
+        &self,
+        owner: &MemberId,
+    ) -> impl Iterator<Item = (Precedence, (MemberId, MemberId))> {
         let notes = self.notes.range((*owner, MemberId([0; 32]))..=(*owner, MemberId([255; 32])));
         notes.map(|(key, (precedence, _))| (*precedence, *key))
     }
@@ -225,7 +249,8 @@ mod tests {
     const OWNER: MemberId = MemberId([7; 32]);
     const LIMIT: RateLimit = RateLimit::every(4, Duration::from_millis(400));
 
-    /// Notes in ascending order of precedence: three with the same epoch, and a forged one with a higher epoch.
+    /// Notes in ascending order of precedence: three with the same epoch, and a forged one with a
+    /// higher epoch.
     const NOTES: [Precedence; 4] = [
         Precedence(1, Reverse([3; 32])),
         Precedence(1, Reverse([2; 32])),
@@ -234,10 +259,12 @@ mod tests {
     ];
     const FORGED: u8 = 3;
 
-    /// Exhaustively tests all sequences of five sends, in which any of three links queues any of the notes.
+    /// Exhaustively tests all sequences of five sends, in which any of three links queues any of
+    /// the notes.
     #[test]
     fn r12_next_token_goes_to_best_valid_note() {
-        let sends: Vec<(u8, u8)> = (0..3).flat_map(|link| (0..4).map(move |note| (link, note))).collect();
+        let sends: Vec<(u8, u8)> =
+            (0..3).flat_map(|link| (0..4).map(move |note| (link, note))).collect();
         for case in 0..sends.len().pow(5) {
             let mut limiter = NoteLimiter::default();
             for _ in 0..4 {
@@ -247,14 +274,17 @@ mod tests {
                 (0..5).map(|at| sends[case / sends.len().pow(at) % sends.len()]).collect();
             for (link, note) in &sent {
                 let bundle = PendingBundle::from_note(OWNER, &[*note], Mono(0));
-                limiter.enqueue(MemberId([*link; 32]), bundle, NOTES[usize::from(*note)], true).ok();
+                limiter
+                    .enqueue(MemberId([*link; 32]), bundle, NOTES[usize::from(*note)], true)
+                    .ok();
             }
             let due = limiter.next(LIMIT).expect("a note should be queued");
             assert_eq!(due, Mono(0) + LIMIT.period);
             assert!(limiter.pop_due(LIMIT, Mono(due.0 - 1)).is_none());
             // A forged note closes its link and consumes no token.
             let popped = core::iter::from_fn(|| limiter.pop_due(LIMIT, due));
-            let first = popped.filter_map(|(_, bundle)| Some(bundle.note?[0])).find(|note| *note != FORGED);
+            let first =
+                popped.filter_map(|(_, bundle)| Some(bundle.note?[0])).find(|note| *note != FORGED);
             let from_correct = sent.iter().filter(|(link, _)| !sent.contains(&(*link, FORGED)));
             assert_eq!(first, from_correct.map(|(_, note)| *note).max(), "{sent:?}");
         }
@@ -273,7 +303,8 @@ mod tests {
                 link < 100,
             )
         };
-        let by_non_neighbours = (100..=255).flat_map(|link| (0..100).map(move |number| (link, number)));
+        let by_non_neighbours =
+            (100..=255).flat_map(|link| (0..100).map(move |number| (link, number)));
         assert_eq!(
             by_non_neighbours.filter(|(link, number)| enqueue(*link, *number).is_ok()).count(),
             WAITING_NOTES_SHARED
@@ -292,7 +323,9 @@ mod tests {
         let (mut notes, start) = (NoteLimiter::default(), Mono(9));
         let mut admitted = |from: Mono, ms: u64| {
             let times = (0..=ms).map(|ms| from + Duration::from_millis(ms));
-            times.filter(|now| notes.admits_will(*now).then(|| notes.on_will(*now)).is_some()).count() as u32
+            times
+                .filter(|now| notes.admits_will(*now).then(|| notes.on_will(*now)).is_some())
+                .count() as u32
         };
         assert_eq!(admitted(start, 0), 1);
         let rest = Duration::from_secs(1);

@@ -28,7 +28,8 @@ struct Dial {
     attempts: usize,
     /// Whether the last dial failed.
     has_failed: bool,
-    /// Whether the dial started before the member's current note arrived, in which case its result is ignored.
+    /// Whether the dial started before the member's current note arrived, in which case its result
+    /// is ignored.
     stale: bool,
     /// Whether the backoff was reset for a new note and no handshake has completed since.
     has_restarted: bool,
@@ -66,7 +67,8 @@ enum Stage {
 }
 
 impl Dialer {
-    /// Dials a member unless it is already connected. Returns `true` if it is connected or a dial was requested.
+    /// Dials a member unless it is already connected. Returns `true` if it is connected or a dial
+    /// was requested.
     pub(crate) fn dial(
         &mut self,
         member: MemberId,
@@ -92,7 +94,8 @@ impl Dialer {
         self.is_stopped = true;
     }
 
-    /// Requests a dial if the backoff allows it. Returns the attempt number, which selects the address to try.
+    /// Requests a dial if the backoff allows it. Returns the attempt number, which selects the
+    /// address to try.
     fn begin(&mut self, member: MemberId, now: Mono) -> Option<usize> {
         let dial = self.members.get_or_insert_with(member, || Dial::new(now));
         planted!(Redials => dial.next = now);
@@ -111,7 +114,8 @@ impl Dialer {
 
     /// Marks a requested dial as started. Returns `false` if no dial was requested.
     pub(crate) fn started(&mut self, member: &MemberId, now: Mono) -> bool {
-        let Some(dial) = self.members.get_mut(member).filter(|dial| dial.stage == Stage::Queued) else {
+        let Some(dial) = self.members.get_mut(member).filter(|dial| dial.stage == Stage::Queued)
+        else {
             return false;
         };
         dial.stage = Stage::Running;
@@ -130,14 +134,17 @@ impl Dialer {
         self.members.values().filter(|dial| dial.stage == Stage::Queued).count()
     }
 
-    /// Defers the first dial to `member` until `until`, so that the peer can dial first. Has no effect if it was dialled before.
+    /// Defers the first dial to `member` until `until`, so that the peer can dial first. Has no
+    /// effect if it was dialled before.
     pub(crate) fn let_peer_dial(&mut self, member: MemberId, until: Mono) {
         self.members.get_or_insert_with(member, || Dial::new(until));
     }
 
-    /// Returns the start time of the running dial to `member`, if it started after the member's current note arrived.
+    /// Returns the start time of the running dial to `member`, if it started after the member's
+    /// current note arrived.
     pub(crate) fn running_since(&self, member: &MemberId) -> Option<Mono> {
-        let dial = self.members.get(member).filter(|dial| dial.stage == Stage::Running && !dial.stale);
+        let dial =
+            self.members.get(member).filter(|dial| dial.stage == Stage::Running && !dial.stale);
         dial.map(|dial| dial.started_at)
     }
 
@@ -149,18 +156,25 @@ impl Dialer {
     /// Records a failed dial. Returns `true` if the failure counts against the member.
     pub(crate) fn failed(&mut self, member: &MemberId) -> bool {
         let Some(dial) = self.members.get_mut(member) else { return false };
-        let counts = core::mem::replace(&mut dial.stage, Stage::Idle) == Stage::Running && !dial.stale;
+        let counts =
+            core::mem::replace(&mut dial.stage, Stage::Idle) == Stage::Running && !dial.stale;
         dial.has_failed |= counts;
         counts
     }
 
-    /// Returns `true` if a dial started in the last 5 s has failed, either because there was no response or because a different member responded.
+    /// Returns `true` if a dial started in the last 5 s has failed, either because there was no
+    /// response or because a different member responded.
     pub(crate) fn has_just_failed(&self, member: &MemberId, now: Mono) -> bool {
         let dial = self.members.get(member);
         dial.is_some_and(|dial| dial.has_failed && now.since(dial.started_at) < DIAL_BACKOFF_MIN)
     }
 
-    /// Handles a new note from the member (R5), which proves that it is running, possibly after a restart or at a new address. Earlier failures no longer count, and neither does a dial in progress: if its first packet was lost, the retransmission follows only seconds later. The backoff is reset, but only once until the next handshake. Otherwise, a member could advertise a victim's address and have it dialled every 5 s by signing a stream of notes (R12).
+    /// Handles a new note from the member (R5), which proves that it is running, possibly after a
+    /// restart or at a new address. Earlier failures no longer count, and neither does a dial in
+    /// progress: if its first packet was lost, the retransmission follows only seconds later. The
+    /// backoff is reset, but only once until the next handshake. Otherwise, a member could
+    /// advertise a victim's address and have it dialled every 5 s by signing a stream of notes
+    /// (R12).
     pub(crate) fn renewed(&mut self, member: &MemberId) {
         if let Some(dial) = self.members.get_mut(member) {
             dial.has_failed = false;
@@ -171,7 +185,9 @@ impl Dialer {
         }
     }
 
-    /// Handles a completed handshake, inbound or outbound, and returns `true` if this member had dialled. Resets the backoff but still allows at most one dial per 5 s (R12), so that a peer that closes every link immediately is not redialled in a tight loop.
+    /// Handles a completed handshake, inbound or outbound, and returns `true` if this member had
+    /// dialled. Resets the backoff but still allows at most one dial per 5 s (R12), so that a peer
+    /// that closes every link immediately is not redialled in a tight loop.
     pub(crate) fn completed(&mut self, member: &MemberId) -> bool {
         let Some(dial) = self.members.get_mut(member) else { return false };
         dial.has_failed = false;
@@ -185,12 +201,14 @@ impl Dialer {
     /// Applies the maximum backoff to a member that misbehaved.
     pub(crate) fn back_off(&mut self, member: MemberId, now: Mono) {
         let next = now + DIAL_BACKOFF_MAX;
-        self.members.insert(member, Dial { started_at: now, backoff: DIAL_BACKOFF_MAX, ..Dial::new(next) });
+        self.members
+            .insert(member, Dial { started_at: now, backoff: DIAL_BACKOFF_MAX, ..Dial::new(next) });
     }
 
     /// Removes idle entries whose backoff has long expired.
     pub(crate) fn sweep(&mut self, now: Mono) {
-        self.members.retain(|_, dial| dial.stage != Stage::Idle || now < dial.next + DIAL_BACKOFF_MAX);
+        self.members
+            .retain(|_, dial| dial.stage != Stage::Idle || now < dial.next + DIAL_BACKOFF_MAX);
     }
 }
 
@@ -215,7 +233,10 @@ mod tests {
         assert!(dials.begin(PEER, at(0)).is_some());
         assert!(dials.is_queued(&PEER) && dials.running_since(&PEER).is_none());
         assert!(dials.begin(PEER, at(60_000)).is_none(), "dial is still queued");
-        assert!(!dials.failed(&PEER) && !dials.has_just_failed(&PEER, at(10)), "dial never started");
+        assert!(
+            !dials.failed(&PEER) && !dials.has_just_failed(&PEER, at(10)),
+            "dial never started"
+        );
         assert!(dials.begin(PEER, at(60_000)).is_some() && dials.started(&PEER, at(70_000)));
         assert_eq!(dials.running_since(&PEER), Some(at(70_000)));
         assert!(dials.failed(&PEER) && dials.has_just_failed(&PEER, at(74_999)));
@@ -266,7 +287,9 @@ mod tests {
         assert!(begin(&mut dials, 0));
         assert!(!dials.has_just_failed(&PEER, at(10)), "dial is still in progress");
         dials.failed(&PEER);
-        assert!(dials.has_just_failed(&PEER, at(4_999)) && !dials.has_just_failed(&PEER, at(5_000)));
+        assert!(
+            dials.has_just_failed(&PEER, at(4_999)) && !dials.has_just_failed(&PEER, at(5_000))
+        );
         dials.renewed(&PEER);
         assert!(!dials.has_just_failed(&PEER, at(20)));
         assert!(begin(&mut dials, 5_000) && dials.completed(&PEER));
@@ -295,6 +318,9 @@ mod tests {
             "backoff should have been reset"
         );
         dials.failed(&PEER);
-        assert!(dials.has_just_failed(&PEER, at(now + 5_010)), "a dial started after the note should count");
+        assert!(
+            dials.has_just_failed(&PEER, at(now + 5_010)),
+            "a dial started after the note should count"
+        );
     }
 }

@@ -36,7 +36,8 @@ struct LinkState {
     certificate: Arc<Certificate>,
     /// Expiry time of the certificate on the monotonic clock (R9).
     expires: Mono,
-    /// Whether this member dialled, which makes it responsible for closing the link once it is no longer needed.
+    /// Whether this member dialled, which makes it responsible for closing the link once it is no
+    /// longer needed.
     dialed: bool,
     keep_until: Mono,
     opened: Mono,
@@ -138,7 +139,8 @@ impl LinkTable {
 
     // ---- link eviction ----
 
-    /// Returns `true` if there is no capacity for a link to `member` (R5). Ring neighbours are always accepted; other peers share [`NON_NEIGHBOUR_LINKS_MAX`] links.
+    /// Returns `true` if there is no capacity for a link to `member` (R5). Ring neighbours are
+    /// always accepted; other peers share [`NON_NEIGHBOUR_LINKS_MAX`] links.
     pub(crate) fn is_crowded_for(&self, member: &MemberId, neighbours: &IdSet) -> bool {
         !neighbours.contains(member)
             && self.len() > NON_NEIGHBOUR_LINKS_MAX
@@ -149,7 +151,12 @@ impl LinkTable {
         self.peers().filter(|id| !neighbours.contains(id)).count()
     }
 
-    /// Selects the non-neighbour to evict in favour of a new link (R16). A peer is eligible if its link is no longer new, or if its requests have been served. `is_served` decides the latter; its second argument is `true` if the peer has been silent for `silence`. Without eviction, members that never close their links would lock newcomers out, and the first members to start would lock out later ones. The peer that has gone longest without delivering a new record is evicted first.
+    /// Selects the non-neighbour to evict in favour of a new link (R16). A peer is eligible if its
+    /// link is no longer new, or if its requests have been served. `is_served` decides the latter;
+    /// its second argument is `true` if the peer has been silent for `silence`. Without eviction,
+    /// members that never close their links would lock newcomers out, and the first members to
+    /// start would lock out later ones. The peer that has gone longest without delivering a new
+    /// record is evicted first.
     pub(crate) fn least_needed(
         &self,
         neighbours: &IdSet,
@@ -162,22 +169,30 @@ impl LinkTable {
                 && (link.keep_until <= now || is_served(id, link.last_received <= now - silence))
                 && !neighbours.contains(id)
         };
-        self.links.iter().filter(is_evictable).min_by_key(|(_, link)| link.last_useful).map(|(id, _)| *id)
+        self.links
+            .iter()
+            .filter(is_evictable)
+            .min_by_key(|(_, link)| link.last_useful)
+            .map(|(id, _)| *id)
     }
 
     /// Returns the outbound links that are past their minimum lifetime and no longer needed.
     pub(crate) fn idle(&self, is_needed: impl Fn(&MemberId) -> bool, now: Mono) -> Vec<MemberId> {
-        let is_idle =
-            |(id, link): &(&MemberId, &LinkState)| link.dialed && link.keep_until <= now && !is_needed(id);
+        let is_idle = |(id, link): &(&MemberId, &LinkState)| {
+            link.dialed && link.keep_until <= now && !is_needed(id)
+        };
         self.links.iter().filter(is_idle).map(|(id, _)| *id).collect()
     }
 
-    /// Returns the links whose certificate has expired (R14). If the peer has renewed its certificate, the link switches to the new one instead.
+    /// Returns the links whose certificate has expired (R14). If the peer has renewed its
+    /// certificate, the link switches to the new one instead.
     pub(crate) fn expired(&mut self, members: &Membership, now: Now) -> Vec<MemberId> {
         let mut expired = Vec::new();
         for (id, link) in self.links.iter_mut().filter(|(_, link)| link.expires <= now.mono) {
             let stored = members.by_id(id).map(|peer| &peer.certificate);
-            match stored.filter(|stored| stored.is_current(now.wall, members.params().max_clock_skew)) {
+            match stored
+                .filter(|stored| stored.is_current(now.wall, members.params().max_clock_skew))
+            {
                 Some(renewed) => {
                     link.expires = expiry(renewed, members.params(), now);
                     link.certificate = Arc::clone(renewed);
@@ -188,7 +203,8 @@ impl LinkTable {
         expired
     }
 
-    /// Marks link certificates as issued by the former root, which is trusted until `until` (R14). Applies to every certificate if `all` is set, and otherwise only to those already marked.
+    /// Marks link certificates as issued by the former root, which is trusted until `until` (R14).
+    /// Applies to every certificate if `all` is set, and otherwise only to those already marked.
     pub(crate) fn rotate_root(&mut self, until: Wall, all: bool, params: &Params, now: Now) {
         for (_, link) in
             self.links.iter_mut().filter(|(_, link)| all || link.certificate.is_issued_by_former())

@@ -27,10 +27,12 @@ pub(crate) enum Out {
     Notify(Notification),
 }
 
-/// Capacity retained by an empty queue, which is enough for most events. A restart with a full view queues one action per member.
+/// Capacity retained by an empty queue, which is enough for most events. A restart with a full view
+/// queues one action per member.
 const RETAINED_CAPACITY: usize = 8;
 
-/// A FIFO queue of actions. Its size is bounded, because each event adds a bounded amount and events are rejected above [`OUTBOX_HIGH_WATER`](crate::limits::OUTBOX_HIGH_WATER).
+/// A FIFO queue of actions. Its size is bounded, because each event adds a bounded amount and
+/// events are rejected above [`OUTBOX_HIGH_WATER`](crate::limits::OUTBOX_HIGH_WATER).
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     queue: VecDeque<Out>,
@@ -89,7 +91,8 @@ impl Outbox {
         self.lanes.keys()
     }
 
-    /// Sends a frame to a connected peer. If the lane is full, the frame is dropped and counted; a later sync recovers its records.
+    /// Sends a frame to a connected peer. If the lane is full, the frame is dropped and counted; a
+    /// later sync recovers its records.
     pub(crate) fn send(&mut self, to: MemberId, lane: Lane, bytes: Vec<u8>) {
         let Some(lanes) = self.lanes.get_mut(&to) else { return };
         let queued = &mut lanes[lane as usize];
@@ -101,7 +104,8 @@ impl Outbox {
         self.push(Out::Frame { to, lane, bytes });
     }
 
-    /// Returns `true` if the peer has exhausted its quota (R13, see [`UploadQuota::remaining`]). Check this before building a frame for the peer.
+    /// Returns `true` if the peer has exhausted its quota (R13, see [`UploadQuota::remaining`]).
+    /// Check this before building a frame for the peer.
     pub(crate) fn is_quota_exhausted(&self, peer: &MemberId, now: Mono) -> bool {
         self.quota.remaining(peer, Purpose::Urgent, now) == 0
     }
@@ -154,7 +158,8 @@ impl Outbox {
         self.tally
     }
 
-    /// Returns the next action, which the driver borrows until the next call, or `Wait` if the queue is empty.
+    /// Returns the next action, which the driver borrows until the next call, or `Wait` if the
+    /// queue is empty.
     pub(crate) fn poll(&mut self, until: Option<Mono>, reason: WaitReason) -> Action<'_> {
         self.lent = self.queue.pop_front();
         let Some(out) = &self.lent else {
@@ -163,13 +168,17 @@ impl Outbox {
         };
         self.bytes -= cost(out);
         match out {
-            Out::Datagram { to, token, bytes } => Action::Datagram { to: *to, token: *token, bytes },
+            Out::Datagram { to, token, bytes } => {
+                Action::Datagram { to: *to, token: *token, bytes }
+            }
             Out::Frame { to, lane, bytes } => Action::Frame { to: *to, lane: *lane, bytes },
             Out::Dial { member, addr, is_down } => {
                 Action::Dial { member: *member, addr: *addr, is_down: *is_down }
             }
             Out::DialSeed { seed } => Action::DialSeed { seed: *seed },
-            Out::Disconnect { member, reason } => Action::Disconnect { member: *member, reason: *reason },
+            Out::Disconnect { member, reason } => {
+                Action::Disconnect { member: *member, reason: *reason }
+            }
             Out::Persist { seq, what } => Action::Persist { seq: *seq, what: *what },
             Out::Notify(notification) => Action::Notify(notification.clone()),
         }

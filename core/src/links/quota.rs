@@ -1,11 +1,16 @@
 //! Limits the number of bytes served to each peer (R13).
 //!
-//! Every Byzantine member can send requests to every member, so a uniform quota large enough for a newcomer could be consumed N times by each attacker. Instead, large quotas are granted conditionally, so that a peer cannot claim one repeatedly or from every member. Bytes are drawn from the first of these sources that is not empty:
+//! Every Byzantine member can send requests to every member, so a uniform quota large enough for a
+//! newcomer could be consumed N times by each attacker. Instead, large quotas are granted
+//! conditionally, so that a peer cannot claim one repeatedly or from every member. Bytes are drawn
+//! from the first of these sources that is not empty:
 //!
 //! 1. **Offered**: the records that this member has announced to the peer.
-//! 2. **Supplied**: the whole view once per hour, if the peer is a newcomer or this member is one of its few suppliers.
+//! 2. **Supplied**: the whole view once per hour, if the peer is a newcomer or this member is one
+//!    of its few suppliers.
 //! 3. **The peer's own budget**, which is small.
-//! 4. **The reserve**, which is shared by all peers. Attackers can exhaust it, in which case joins and syncs take longer, and a member that has lost its persisted state may stay unconfirmed.
+//! 4. **The reserve**, which is shared by all peers. Attackers can exhaust it, in which case joins
+//!    and syncs take longer, and a member that has lost its persisted state may stay unconfirmed.
 
 use crate::{
     id::MemberId,
@@ -21,9 +26,11 @@ use core::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const NEIGHBOUR: RateLimit = RateLimit::per_second(SERVED_BURST, SERVED_RATE);
-const NON_NEIGHBOUR: RateLimit = RateLimit::per_second(SERVED_BURST_NON_NEIGHBOUR, SERVED_RATE_NON_NEIGHBOUR);
+const NON_NEIGHBOUR: RateLimit =
+    RateLimit::per_second(SERVED_BURST_NON_NEIGHBOUR, SERVED_RATE_NON_NEIGHBOUR);
 
-/// Returns the number of bytes supplied to a peer per hour, which is enough even if all notes have the maximum size.
+/// Returns the number of bytes supplied to a peer per hour, which is enough even if all notes have
+/// the maximum size.
 fn supply(view: u64) -> u64 {
     SERVED_MIN.max(view * 3 / 2)
 }
@@ -32,14 +39,16 @@ fn reserve(view: u64) -> RateLimit {
     RateLimit::per_second(SERVED_MIN.max(view), RESERVE_RATE)
 }
 
-/// Purpose of an upload. A ring neighbour that is low on quota is served only the most important data.
+/// Purpose of an upload. A ring neighbour that is low on quota is served only the most important
+/// data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Purpose {
     /// Rebuttals, accusations against the peer itself, and revocation lists.
     Urgent,
     /// Other records, and syncs that are already in progress.
     Other,
-    /// A new sync. It starts only with enough quota to make progress; otherwise the quota would all be spent on the top of the tree.
+    /// A new sync. It starts only with enough quota to make progress; otherwise the quota would all
+    /// be spent on the top of the tree.
     NewSync,
 }
 
@@ -97,8 +106,10 @@ impl UploadQuota {
     /// Grants a peer `bytes` for records that were announced to it.
     pub(crate) fn offer(&mut self, member: MemberId, bytes: usize, now: Mono) {
         let offered = &mut self.accounts.get_or_insert_with(member, Account::default).offered;
-        *offered =
-            Grant { bytes: (offered.remaining(now) + bytes as u64).min(SERVED_MIN), until: now + OFFER_TIME };
+        *offered = Grant {
+            bytes: (offered.remaining(now) + bytes as u64).min(SERVED_MIN),
+            until: now + OFFER_TIME,
+        };
     }
 
     /// Returns `true` if the peer was granted the whole view within the last hour.
@@ -106,7 +117,8 @@ impl UploadQuota {
         self.accounts.get(member).is_some_and(|account| account.supplied.until > now)
     }
 
-    /// Grants a peer enough quota for the whole view, unless it already received such a grant within the last hour.
+    /// Grants a peer enough quota for the whole view, unless it already received such a grant
+    /// within the last hour.
     pub(crate) fn supply(&mut self, member: MemberId, now: Mono) {
         let supplied = &mut self.accounts.get_or_insert_with(member, Account::default).supplied;
         if supplied.until <= now {
@@ -114,7 +126,8 @@ impl UploadQuota {
         }
     }
 
-    /// Returns the peer's remaining quota in bytes for `purpose`. If it is zero, requested records are not even looked up.
+    /// Returns the peer's remaining quota in bytes for `purpose`. If it is zero, requested records
+    /// are not even looked up.
     pub(crate) fn remaining(&self, member: &MemberId, purpose: Purpose, now: Mono) -> u64 {
         let new = Account::default();
         let account = self.accounts.get(member).unwrap_or(&new);
@@ -122,7 +135,8 @@ impl UploadQuota {
             true => (account.as_neighbour, NEIGHBOUR, SERVED_URGENT),
             false => (account.as_non_neighbour, NON_NEIGHBOUR, 0),
         };
-        // The peer's debt counts against the reserve. Otherwise, every byte added to the reserve would allow a full response.
+        // The peer's debt counts against the reserve. Otherwise, every byte added to the reserve
+        // would allow a full response.
         let budgets = (limit.burst + self.reserve.available(reserve(self.view), now))
             .saturating_sub(own.used(limit, now));
         let grants = account.offered.remaining(now) + account.supplied.remaining(now);
@@ -133,7 +147,9 @@ impl UploadQuota {
         }
     }
 
-    /// Charges bytes sent to a peer. Check [`UploadQuota::remaining`] before building the response. The last response may exceed the quota. Otherwise, a peer that always requests too much would never exhaust its quota, and every response would be built in vain.
+    /// Charges bytes sent to a peer. Check [`UploadQuota::remaining`] before building the response.
+    /// The last response may exceed the quota. Otherwise, a peer that always requests too much
+    /// would never exhaust its quota, and every response would be built in vain.
     pub(crate) fn spend(&mut self, member: MemberId, bytes: usize, now: Mono) {
         self.recent_total.0 += bytes as u64;
         let account = self.accounts.get_or_insert_with(member, Account::default);
@@ -149,7 +165,8 @@ impl UploadQuota {
         own.take(rest - shared, limit, now);
     }
 
-    /// Returns `true` if the bytes served to all peers within the last Δ have reached the limit (R16): [`BULK_MIN`], or twice the view size if that is larger.
+    /// Returns `true` if the bytes served to all peers within the last Δ have reached the limit
+    /// (R16): [`BULK_MIN`], or twice the view size if that is larger.
     pub(crate) fn is_busy(&mut self, delta: Duration, now: Mono) -> bool {
         let allowed = BULK_MIN.max(2 * self.view);
         let deltas = now.since(self.recent_total.1).as_nanos() / delta.as_nanos().max(1);
@@ -241,7 +258,11 @@ mod tests {
             left
         };
         spend_all(Purpose::NewSync);
-        assert_eq!(spend_all(Purpose::Other), SERVED_URGENT, "quota should remain for the running sync");
+        assert_eq!(
+            spend_all(Purpose::Other),
+            SERVED_URGENT,
+            "quota should remain for the running sync"
+        );
         drain(&mut quota, 0, at(0));
         assert_eq!(quota.remaining(&peer(1), Purpose::Urgent, at(0)), SERVED_URGENT);
     }

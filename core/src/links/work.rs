@@ -1,8 +1,17 @@
 //! Limits the work that each peer may cause (R11).
 //!
-//! **R11, uniform cost.** A frame costs [`FRAME_WORK`] plus one unit per unpacked byte. The sender is charged up front, regardless of the frame's contents. One unit represents 20 ns of CPU time. Most frame types take less; announcements of known members take 23 ns. `cargo bench -p ifrit-sim --bench frames` prints the figure for each type. Two things are not covered: signature verification, which is needed only for new records and for forgeries that close the link, and building responses, which R13 bounds in bytes.
+//! **R11, uniform cost.** A frame costs [`FRAME_WORK`] plus one unit per unpacked byte. The sender
+//! is charged up front, regardless of the frame's contents. One unit represents 20 ns of CPU time.
+//! Most frame types take less; announcements of known members take 23 ns. `cargo bench -p ifrit-sim
+//! --bench frames` prints the figure for each type. Two things are not covered: signature
+//! verification, which is needed only for new records and for forgeries that close the link, and
+//! building responses, which R13 bounds in bytes.
 //!
-//! **R11, shared budget.** All peers share [`WORK_PER_SECOND`], about a quarter of a core, in equal parts. A peer accumulates unused budget up to [`WORK_BURST`], which is enough for a hundred members joining or crashing at once. Once a peer has exhausted that, its frames are rejected, so its lanes are not read for a while and QUIC flow control applies backpressure. Reconnecting does not clear a peer's debt.
+//! **R11, shared budget.** All peers share [`WORK_PER_SECOND`], about a quarter of a core, in equal
+//! parts. A peer accumulates unused budget up to [`WORK_BURST`], which is enough for a hundred
+//! members joining or crashing at once. Once a peer has exhausted that, its frames are rejected, so
+//! its lanes are not read for a while and QUIC flow control applies backpressure. Reconnecting does
+//! not clear a peer's debt.
 
 use crate::{
     id::MemberId,
@@ -25,7 +34,9 @@ const LIMIT: RateLimit = RateLimit::per_second(WORK_BURST, WORK_PER_SECOND);
 pub(crate) struct WorkBudget {
     /// Token bucket of each peer. Full buckets are dropped.
     peers: IdMap<TokenBucket>,
-    /// Virtual clock of the buckets, and the real time at which it last advanced. As in fair queueing, it is slowed by a factor equal to the number of links, so a debt represents the same amount of work when that number changes.
+    /// Virtual clock of the buckets, and the real time at which it last advanced. As in fair
+    /// queueing, it is slowed by a factor equal to the number of links, so a debt represents the
+    /// same amount of work when that number changes.
     clock: (Mono, Mono),
     /// Total work since startup.
     total: u64,
@@ -40,7 +51,9 @@ impl WorkBudget {
 
     /// Returns `true` if `peer` has exhausted its budget and its frames must be rejected for now.
     pub(crate) fn is_exhausted(&self, peer: &MemberId, links: usize, now: Mono) -> bool {
-        self.peers.get(peer).is_some_and(|bucket| !bucket.has(1, LIMIT, self.virtual_time(links, now)))
+        self.peers
+            .get(peer)
+            .is_some_and(|bucket| !bucket.has(1, LIMIT, self.virtual_time(links, now)))
     }
 
     pub(crate) fn charge(&mut self, peer: MemberId, work: u64, links: usize, now: Mono) {

@@ -1,6 +1,9 @@
 //! Accusation ages and timeouts (R4).
 //!
-//! An accusation's *age* starts when it becomes valid, and restarts whenever one of its dependencies changes. When the oldest accusation against a member reaches the rebuttal timeout, [`Membership::on_timeout`] marks the member down. Time during which the local member could not have received a rebuttal is not counted.
+//! An accusation's *age* starts when it becomes valid, and restarts whenever one of its
+//! dependencies changes. When the oldest accusation against a member reaches the rebuttal timeout,
+//! [`Membership::on_timeout`] marks the member down. Time during which the local member could not
+//! have received a rebuttal is not counted.
 
 use super::{Ix, Membership, Slot, Status, Suspicion};
 use crate::{
@@ -12,13 +15,17 @@ use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
 impl Membership {
-    /// Returns the earliest time at which an accusation may start to age (R4). Rate limits (R12) can delay the records that follow a recent note:
-    /// * After a note from the accused, its next note is delayed by Δ/2, and accusations against it are announced rather than pushed.
-    /// * A note from a skipped member may be delayed at every hop to the accused, and so may a newer note on the way back.
+    /// Returns the earliest time at which an accusation may start to age (R4). Rate limits (R12)
+    /// can delay the records that follow a recent note:
+    /// * After a note from the accused, its next note is delayed by Δ/2, and accusations against it
+    ///   are announced rather than pushed.
+    /// * A note from a skipped member may be delayed at every hop to the accused, and so may a
+    ///   newer note on the way back.
     pub(super) fn earliest_age_start(&self, accused: Ix, slot: &Slot) -> Mono {
         let own = self.roster[accused].note_since + self.params.delta;
         planted!(AgesAtOnce => return Mono(0));
-        let latest_skipped = self.between_slot(accused, slot).map(|ix| self.roster[ix].note_since).max();
+        let latest_skipped =
+            self.between_slot(accused, slot).map(|ix| self.roster[ix].note_since).max();
         latest_skipped.map_or(own, |latest| own.max(latest + self.params.note_spread * 2))
     }
 
@@ -40,7 +47,8 @@ impl Membership {
         }
     }
 
-    /// Returns the time at which a suspected member is marked down, or at which a down member's quarantine ends.
+    /// Returns the time at which a suspected member is marked down, or at which a down member's
+    /// quarantine ends.
     pub(super) fn timer_of(&self, suspicion: &Suspicion) -> Option<Mono> {
         match suspicion.rank {
             Some(_) => suspicion.quarantined_until,
@@ -59,7 +67,8 @@ impl Membership {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Returns the member with the earliest expired timer. Process any queued records about it before calling [`Membership::on_timeout`].
+    /// Returns the member with the earliest expired timer. Process any queued records about it
+    /// before calling [`Membership::on_timeout`].
     pub(crate) fn due(&self, now: Mono) -> Option<Ix> {
         if self.paused_since.is_some() {
             return None;
@@ -67,7 +76,8 @@ impl Membership {
         self.timers.first().filter(|(at, _)| *at <= now).map(|(_, ix)| *ix)
     }
 
-    /// **Marks a member down** (R4). If it is already down, ends its quarantine and makes it live again (R6). Does nothing if the timer has not expired.
+    /// **Marks a member down** (R4). If it is already down, ends its quarantine and makes it live
+    /// again (R6). Does nothing if the timer has not expired.
     pub(crate) fn on_timeout(&mut self, ix: Ix, now: Mono) {
         self.reopen_expiring_accusations(ix, now);
         let Some(suspicion) = self.suspicions.get_mut(&ix) else { return };
@@ -83,7 +93,8 @@ impl Membership {
             self.set_status(ix, Status::Live, now);
             self.notifications.push(Notification::Up { member, epoch });
             self.rejudged.insert(ix);
-        } else if let Some(accusation) = suspicion.oldest().map(|slot| Arc::clone(&slot.accusation)) {
+        } else if let Some(accusation) = suspicion.oldest().map(|slot| Arc::clone(&slot.accusation))
+        {
             mark!(R4Down);
             self.rank += 1;
             suspicion.rank = Some(self.rank);
@@ -96,7 +107,8 @@ impl Membership {
 
     /// Re-evaluates accusations whose accuser is now close to expiry, so that they stop ageing.
     fn reopen_expiring_accusations(&mut self, ix: Ix, now: Mono) {
-        let accusers = self.suspicion(ix).map(|suspicion| suspicion.slots.iter().map(|slot| slot.accuser));
+        let accusers =
+            self.suspicion(ix).map(|suspicion| suspicion.slots.iter().map(|slot| slot.accuser));
         for accuser in accusers.into_iter().flatten().collect::<Vec<_>>() {
             if self.expires_soon(accuser, now) {
                 self.reopen_accusations_by(accuser);
@@ -120,7 +132,8 @@ impl Membership {
         Some(suspicion)
     }
 
-    /// Returns the time from which a live member's oldest valid accusation ages, which may be in the future.
+    /// Returns the time from which a live member's oldest valid accusation ages, which may be in
+    /// the future.
     pub(crate) fn suspected_since(&self, ix: Ix) -> Option<Mono> {
         let suspicion = self.suspicion(ix)?;
         if !self.suspects.contains(&ix) {
@@ -129,20 +142,25 @@ impl Membership {
         suspicion.oldest().and_then(|slot| slot.since)
     }
 
-    /// Returns `true` if an accusation against the member is older than the rebuttal timeout, so all members have received it. Always `false` for members that have left or are degraded, since they are never accused.
+    /// Returns `true` if an accusation against the member is older than the rebuttal timeout, so
+    /// all members have received it. Always `false` for members that have left or are degraded,
+    /// since they are never accused.
     pub(crate) fn is_accusation_propagated(&self, ix: Ix, now: Mono) -> bool {
         let since = self.suspicion(ix).and_then(Suspicion::oldest).and_then(|slot| slot.since);
         since.is_some_and(|since| now.since(since) >= self.params.rebuttal_timeout)
     }
 
-    /// Reduces all accusation ages by a period during which no rebuttal could have been received (R4).
+    /// Reduces all accusation ages by a period during which no rebuttal could have been received
+    /// (R4).
     pub(crate) fn reduce_ages(&mut self, by: Duration, now: Mono) {
         if !by.is_zero() {
             self.reduce_each_age(now, |_| by);
         }
     }
 
-    /// Reduces all accusation ages by the time that received input spent in queues, up to a total of 4Δ per accusation (R4). Without the cap, a peer could keep crashed members alive by keeping this member busy.
+    /// Reduces all accusation ages by the time that received input spent in queues, up to a total
+    /// of 4Δ per accusation (R4). Without the cap, a peer could keep crashed members alive by
+    /// keeping this member busy.
     pub(crate) fn reduce_ages_for_waiting(&mut self, by: Duration, now: Mono) {
         if by.is_zero() {
             return;
@@ -171,13 +189,19 @@ impl Membership {
         }
     }
 
-    /// Applies the CA's change to the patience, which peers may not have seen yet (R14). For two rebuttal timeouts, this member rebuts as quickly as the shorter patience requires, and waits for rebuttals as long as the longer patience allows.
+    /// Applies the CA's change to the patience, which peers may not have seen yet (R14). For two
+    /// rebuttal timeouts, this member rebuts as quickly as the shorter patience requires, and waits
+    /// for rebuttals as long as the longer patience allows.
     pub(crate) fn change_patience(&mut self, network: &NetworkParams, now: Mono) {
         let (old, new) = (self.params, Params::derive(network));
         let (delta, rebuttal_timeout) =
             (old.delta.min(new.delta), old.rebuttal_timeout.max(new.rebuttal_timeout));
-        self.params =
-            Params { delta, rebuttal_timeout, note_spread: old.note_spread.max(new.note_spread), ..new };
+        self.params = Params {
+            delta,
+            rebuttal_timeout,
+            note_spread: old.note_spread.max(new.note_spread),
+            ..new
+        };
         self.pending_params = Some((now + rebuttal_timeout * 2, new));
         self.update_all_timers();
     }

@@ -9,7 +9,10 @@ impl Membership {
         list.version() > self.list_version()
     }
 
-    /// Returns `true` if a note's lease has expired (R9). A newer note never expires sooner, so a member is never rejected while one of its older notes is valid elsewhere. Future-dated notes are accepted; otherwise the owner could use the date to choose which members reject the note (see [`verdict`]).
+    /// Returns `true` if a note's lease has expired (R9). A newer note never expires sooner, so a
+    /// member is never rejected while one of its older notes is valid elsewhere. Future-dated notes
+    /// are accepted; otherwise the owner could use the date to choose which members reject the note
+    /// (see [`verdict`]).
     pub(crate) fn is_lease_expired(&self, note: &Note, wall: Wall) -> bool {
         planted!(DatesDecide if note.issued() > wall + self.params.max_clock_skew => return true);
         let is_expired = self.lease_end(note) < wall;
@@ -25,7 +28,8 @@ impl Membership {
         note.issued() + self.params.lease
     }
 
-    /// Returns the time at which a member expires (R9). The wall clock is read on arrival, and the monotonic clock is used from then on.
+    /// Returns the time at which a member expires (R9). The wall clock is read on arrival, and the
+    /// monotonic clock is used from then on.
     pub(super) fn expiry(&self, certificate: &Certificate, note: &Note, now: Now) -> Mono {
         let end = self.lease_end(note).min(certificate.not_after + self.params.max_clock_skew);
         now.mono + end.since(now.wall)
@@ -41,7 +45,10 @@ impl Membership {
         }
     }
 
-    /// Returns `true` if the member's lease or certificate may have expired, or is about to, on another correct member's clock (R9). For short-lived certificates, the margin is a quarter of their lifetime. Otherwise their owners would always be close to expiry, and their accusations would never count.
+    /// Returns `true` if the member's lease or certificate may have expired, or is about to, on
+    /// another correct member's clock (R9). For short-lived certificates, the margin is a quarter
+    /// of their lifetime. Otherwise their owners would always be close to expiry, and their
+    /// accusations would never count.
     pub(super) fn expires_soon(&self, ix: Ix, now: Mono) -> bool {
         let Peer { certificate, until, .. } = &self.roster[ix];
         let lifetime = certificate.not_after.since(certificate.not_before);
@@ -68,10 +75,12 @@ impl Membership {
         }
     }
 
-    /// Removes the members on the revocation list (R14), except `me`, which is removed only by its peers.
+    /// Removes the members on the revocation list (R14), except `me`, which is removed only by its
+    /// peers.
     pub(crate) fn revoke(&mut self, list: Arc<Revocations>, me: Ix, now: Mono) {
         self.add_newcomers(now);
-        let revoked = list.entries().filter_map(|entry| self.roster.ix(&entry.id)).filter(|ix| *ix != me);
+        let revoked =
+            list.entries().filter_map(|entry| self.roster.ix(&entry.id)).filter(|ix| *ix != me);
         for ix in revoked.collect::<Vec<_>>() {
             self.expiries.remove(&(self.roster[ix].until, ix));
             let member = self.id(ix);

@@ -82,7 +82,8 @@ pub(crate) fn accuse(
     ring: u8,
     epoch: u64,
 ) -> Arc<Accusation> {
-    let fields = accusation::AccusationFields { accused: id(accused), epoch, ring, accuser: id(accuser) };
+    let fields =
+        accusation::AccusationFields { accused: id(accused), epoch, ring, accuser: id(accuser) };
     Arc::new(fields.sign(network, &mut DummySigner))
 }
 
@@ -98,7 +99,11 @@ pub(crate) fn world(network: &NetworkParams) -> Membership {
 
 /// Returns the predecessors of `accused` on `ring`, closest first.
 pub(crate) fn before(state: &Membership, accused: u8, ring: u8) -> Vec<u8> {
-    state.rings.predecessors(&state.roster, ring, &id(accused)).map(|ix| state.id(ix).0[0]).collect()
+    state
+        .rings
+        .predecessors(&state.roster, ring, &id(accused))
+        .map(|ix| state.id(ix).0[0])
+        .collect()
 }
 
 pub(crate) fn ix(state: &Membership, member: u8) -> Ix {

@@ -1,6 +1,8 @@
 //! Membership state: the records stored in this view and everything derived from them.
 //!
-//! All changes go through [`Membership`]. [`verdict`] decides which accusations are valid (R1, R2), [`ages`] decides when they mark a member down (R4), and [`support`] decides which down members stay down (R2, R6). In debug builds, [`oracle`] checks the result against a full recomputation.
+//! All changes go through [`Membership`]. [`verdict`] decides which accusations are valid (R1, R2),
+//! [`ages`] decides when they mark a member down (R4), and [`support`] decides which down members
+//! stay down (R2, R6). In debug builds, [`oracle`] checks the result against a full recomputation.
 
 mod ages;
 mod expiry;
@@ -51,7 +53,8 @@ use alloc::{
 };
 use core::time::Duration;
 
-/// The stored records and all state derived from them. Clones share the roster, rings and hash tree copy-on-write.
+/// The stored records and all state derived from them. Clones share the roster, rings and hash tree
+/// copy-on-write.
 #[derive(Clone, Debug)]
 pub(crate) struct Membership {
     params: Params,
@@ -62,14 +65,17 @@ pub(crate) struct Membership {
     tree: Trie,
     /// Record interner shared by the members in this process.
     store: Arc<dyn RecordInterner>,
-    /// The CA's latest revocation list (R14). No listed member is in the roster, except possibly the local member.
+    /// The CA's latest revocation list (R14). No listed member is in the roster, except possibly
+    /// the local member.
     revoked: Option<Arc<Revocations>>,
     /// Time at which each revocation was first applied locally.
     revoked_since: BTreeMap<MemberId, Mono>,
     suspicions: BTreeMap<Ix, Suspicion>,
-    /// Rings on which an accusation may skip a member. On all other rings, validity does not depend on which members are live.
+    /// Rings on which an accusation may skip a member. On all other rings, validity does not depend
+    /// on which members are live.
     spanned: Mask,
-    /// Live members with a valid accusation. Derived from `suspicions` and cached because it is read often.
+    /// Live members with a valid accusation. Derived from `suspicions` and cached because it is
+    /// read often.
     suspects: BTreeSet<Ix>,
     /// Members that are down, with the time at which they were marked down.
     downs: BTreeMap<Ix, Mono>,
@@ -85,7 +91,8 @@ pub(crate) struct Membership {
     newcomers: Vec<Ix>,
     /// Members whose accusations must be re-evaluated.
     unjudged: BTreeSet<Ix>,
-    /// Members that gained or lost a valid accusation since the last [`Membership::take_notifications`].
+    /// Members that gained or lost a valid accusation since the last
+    /// [`Membership::take_notifications`].
     rejudged: BTreeSet<Ix>,
     /// Members whose hash tree leaf is stale. Each leaf is rehashed once per turn.
     stale_leaves: BTreeSet<Ix>,
@@ -97,14 +104,17 @@ pub(crate) struct Membership {
     paused_since: Option<Mono>,
     /// Time at which a down member was last reached (R6).
     reconnected: Option<Mono>,
-    /// Time at which a down member last signed a note, and the earliest time at which any recently returned member went down (R6).
+    /// Time at which a down member last signed a note, and the earliest time at which any recently
+    /// returned member went down (R6).
     returned: Option<(Mono, Mono)>,
-    /// Whether the local member is joining, in which case accusations that skip live members are parked too (see [`joining`]).
+    /// Whether the local member is joining, in which case accusations that skip live members are
+    /// parked too (see [`joining`]).
     is_joining: bool,
     live: usize,
     /// Remaining budget for [`oracle`] checks in debug builds.
     oracle_credit: usize,
-    /// Members whose note, status or accusations changed since the last [`Membership::take_changes`].
+    /// Members whose note, status or accusations changed since the last
+    /// [`Membership::take_changes`].
     changes: Option<Touched>,
     notifications: Vec<Notification>,
     /// Accusations to push: the first valid and the first parked one against each member (R7).
@@ -165,7 +175,8 @@ impl Membership {
         Self { store, ..self }
     }
 
-    /// Returns a copy for a member that starts from this view. Ages are paused until that member has joined.
+    /// Returns a copy for a member that starts from this view. Ages are paused until that member
+    /// has joined.
     pub(crate) fn fork(&self, now: Mono) -> Self {
         Self { paused_since: paused_at(now), ..self.clone() }
     }
@@ -176,7 +187,8 @@ impl Membership {
         &self.params
     }
 
-    /// Returns Δ, the time within which a message from a correct member reaches all correct members.
+    /// Returns Δ, the time within which a message from a correct member reaches all correct
+    /// members.
     pub(crate) fn delta(&self) -> Duration {
         self.params.delta
     }
@@ -231,7 +243,8 @@ impl Membership {
         self.roster.iter()
     }
 
-    /// Returns `true` if the member is not down, is not degraded, and has not left. A suspected member is live until its timer fires.
+    /// Returns `true` if the member is not down, is not degraded, and has not left. A suspected
+    /// member is live until its timer fires.
     pub(crate) fn is_live(&self, ix: Ix) -> bool {
         self.status(ix).is_live()
     }
@@ -253,13 +266,17 @@ impl Membership {
         self.downs.keys().copied()
     }
 
-    /// Returns `true` if more than [`BULK`] members, and more than one in [`OUTAGE_SHARE`], have just gone down, which suggests that the local member is partitioned (R6). A single accusation then keeps each of them down, since further ones would be wasted once connectivity returns.
+    /// Returns `true` if more than [`BULK`] members, and more than one in [`OUTAGE_SHARE`], have
+    /// just gone down, which suggests that the local member is partitioned (R6). A single
+    /// accusation then keeps each of them down, since further ones would be wasted once
+    /// connectivity returns.
     pub(crate) fn is_outage(&self) -> bool {
         let recent = self.recent_downs.len();
         recent > BULK && recent * OUTAGE_SHARE > self.live + recent
     }
 
-    /// Stops counting members towards an outage once they have been down for longer than the detection bound (R6).
+    /// Stops counting members towards an outage once they have been down for longer than the
+    /// detection bound (R6).
     pub(crate) fn sweep(&mut self, now: Mono) {
         let was_outage = self.is_outage();
         self.recent_downs = self.recent_downs.split_off(&(now - self.params.detection, 0));
@@ -303,7 +320,9 @@ impl Membership {
         rings.filter_map(|ring| self.predecessor(ring, of)).map(|ix| self.id(ix)).collect()
     }
 
-    /// Returns the members from which `of` may fetch the whole view once per hour (R13): its closest live successors on the first rings, as many as a newcomer has contacts. An attacker cannot choose them, so at least one is very likely correct (R16).
+    /// Returns the members from which `of` may fetch the whole view once per hour (R13): its
+    /// closest live successors on the first rings, as many as a newcomer has contacts. An attacker
+    /// cannot choose them, so at least one is very likely correct (R16).
     pub(crate) fn suppliers(&self, of: &MemberId) -> Vec<Ix> {
         let mut suppliers = Vec::new();
         let successor = |ring| self.successors(ring, of).find(|ix| self.is_live(*ix));
@@ -318,7 +337,9 @@ impl Membership {
         suppliers
     }
 
-    /// Returns `true` if the member was discovered recently, with a recent note, and after the local member `joined` (R13). It stays known for the lease of that note, so it cannot repeatedly become a newcomer.
+    /// Returns `true` if the member was discovered recently, with a recent note, and after the
+    /// local member `joined` (R13). It stays known for the lease of that note, so it cannot
+    /// repeatedly become a newcomer.
     pub(crate) fn is_newcomer(&self, id: &MemberId, joined: Mono, now: Now) -> bool {
         self.by_id(id).is_some_and(|peer| {
             peer.known_since > joined
@@ -334,7 +355,8 @@ impl Membership {
 
     // ---- certificates and notes ----
 
-    /// Inserts the local member's first note. Nothing is copied if a shared view already contains it.
+    /// Inserts the local member's first note. Nothing is copied if a shared view already contains
+    /// it.
     pub(crate) fn insert_self(&mut self, certificate: Certificate, note: Note, now: Now) -> Ix {
         let stored = self.roster.ix(&certificate.id);
         let same = |ix: &Ix| {
@@ -350,12 +372,19 @@ impl Membership {
     }
 
     /// Inserts a member's first records as if they had been received at `since`.
-    fn insert_known(&mut self, certificate: Arc<Certificate>, note: Arc<Note>, now: Now, since: Mono) {
+    fn insert_known(
+        &mut self,
+        certificate: Arc<Certificate>,
+        note: Arc<Note>,
+        now: Now,
+        since: Mono,
+    ) {
         let until = self.expiry(&certificate, &note, now);
         self.insert_newcomer(certificate, note, until, since);
     }
 
-    /// Applies a verified certificate and note. The note must be newer than the stored one, or have the same epoch and a lower hash.
+    /// Applies a verified certificate and note. The note must be newer than the stored one, or have
+    /// the same epoch and a lower hash.
     pub(crate) fn apply_note(
         &mut self,
         certificate: Arc<Certificate>,
@@ -385,7 +414,9 @@ impl Membership {
         self.stale_leaves.insert(ix);
     }
 
-    /// Marks certificates as issued by the former root, which is trusted until `until` (R14). Applies to every certificate if `all` is set, and otherwise only to those already marked. O(N), but runs only once every few years.
+    /// Marks certificates as issued by the former root, which is trusted until `until` (R14).
+    /// Applies to every certificate if `all` is set, and otherwise only to those already marked.
+    /// O(N), but runs only once every few years.
     pub(crate) fn rotate_root(&mut self, until: Wall, all: bool, now: Now) {
         let is_affected = |ix: &Ix| all || self.roster[*ix].certificate.is_issued_by_former();
         let all: Vec<Ix> = self.roster.iter().map(|(_, ix)| ix).filter(is_affected).collect();
@@ -431,7 +462,8 @@ impl Membership {
         ix
     }
 
-    /// Adds the newcomers to the rings in one batch, so that a page of records costs only one merge per ring. Must be called before any ring query.
+    /// Adds the newcomers to the rings in one batch, so that a page of records costs only one merge
+    /// per ring. Must be called before any ring query.
     pub(crate) fn add_newcomers(&mut self, now: Mono) {
         if self.newcomers.is_empty() {
             return;
@@ -476,7 +508,9 @@ impl Membership {
         let rebutted = self.end_suspicion(ix);
         let accused = newer && rebutted.as_ref().is_some_and(Suspicion::is_valid);
         let is_reported = newer && rebutted.as_ref().is_some_and(|suspicion| suspicion.is_reported);
-        // R4: a new note restarts the age of every accusation that skips its owner. To achieve this, treat the member as live for a moment, which invalidates those accusations. If the new note declares it not live, they become valid again below.
+        // R4: a new note restarts the age of every accusation that skips its owner. To achieve
+        // this, treat the member as live for a moment, which invalidates those accusations. If the
+        // new note declares it not live, they become valid again below.
         let interim = Status::Live;
         planted!(AgesStand => let interim = status);
         self.set_status(ix, interim, now);
@@ -489,7 +523,8 @@ impl Membership {
             && status.is_live()
             && let Some(suspicion) = rebutted
         {
-            // The epoch is unchanged, so the accusations still apply unless the new mask excludes them.
+            // The epoch is unchanged, so the accusations still apply unless the new mask excludes
+            // them.
             self.suspicions.insert(ix, suspicion.restarted());
             self.rejudged.insert(ix);
         }
@@ -504,14 +539,20 @@ impl Membership {
         let notification = match (adopted, status) {
             (Adopted::Up, _) => Some(Notification::Up { member, epoch }),
             (Adopted::Rebutted, _) => Some(Notification::Rebutted { member, epoch }),
-            (Adopted::Updated, Status::Degraded) if was != status => Some(Notification::Degraded { member }),
+            (Adopted::Updated, Status::Degraded) if was != status => {
+                Some(Notification::Degraded { member })
+            }
             (Adopted::Updated, Status::Left) if was != status => {
                 mark!(Left);
                 Some(departure_notification(&self.roster[ix].note))
             }
             // The accusations against the member became invalid earlier in this turn.
-            (Adopted::Updated, Status::Live) if is_reported => Some(Notification::Cleared { member }),
-            (Adopted::Updated, Status::Live) if changed => Some(Notification::Updated { member, epoch }),
+            (Adopted::Updated, Status::Live) if is_reported => {
+                Some(Notification::Cleared { member })
+            }
+            (Adopted::Updated, Status::Live) if changed => {
+                Some(Notification::Updated { member, epoch })
+            }
             (Adopted::Updated, _) => None,
         };
         self.notifications.extend(notification);
@@ -519,7 +560,8 @@ impl Membership {
         adopted
     }
 
-    /// Sets a member's status. Call [`Membership::judge_pending`] afterwards to re-evaluate dependent accusations.
+    /// Sets a member's status. Call [`Membership::judge_pending`] afterwards to re-evaluate
+    /// dependent accusations.
     fn set_status(&mut self, ix: Ix, status: Status, now: Mono) {
         let was = self.status(ix);
         if was == status {
@@ -546,17 +588,21 @@ impl Membership {
         }
     }
 
-    /// Returns the last time at which peers may have considered the member down, because it was accused, not live or unknown in the local view (R3).
+    /// Returns the last time at which peers may have considered the member down, because it was
+    /// accused, not live or unknown in the local view (R3).
     fn last_doubt(&self, ix: Ix) -> Mono {
         self.doubts.get(&ix).copied().unwrap_or_else(|| self.roster[ix].known_since)
     }
 
     // ---- leases and revocation ----
 
-    /// Reports a note that has the same epoch as the stored one but different content (R12). This does not prove malice. All members keep the note with the lower hash. Returns `false` if `note` loses.
+    /// Reports a note that has the same epoch as the stored one but different content (R12). This
+    /// does not prove malice. All members keep the note with the lower hash. Returns `false` if
+    /// `note` loses.
     pub(crate) fn resolve_equivocation(&mut self, note: &Note) -> bool {
         let (member, epoch) = (note.id(), note.epoch());
-        let stored = self.by_id(&member).map(|peer| &peer.note).filter(|stored| stored.epoch() == epoch);
+        let stored =
+            self.by_id(&member).map(|peer| &peer.note).filter(|stored| stored.epoch() == epoch);
         let Some(stored_hash) = stored.map(|stored| *stored.hash()) else { return true };
         mark!(R12Equivocation);
         self.notify(Notification::Equivocation { member, epoch });
@@ -601,7 +647,8 @@ impl Membership {
         self.tree.settle_with(&self.roster, &*self.store)
     }
 
-    /// Returns the hash of a member's records, as stored in the hash tree after [`Membership::rehash`].
+    /// Returns the hash of a member's records, as stored in the hash tree after
+    /// [`Membership::rehash`].
     pub(crate) fn leaf(&self, ix: Ix) -> Hash {
         let hashed = self.tree.leaf(&self.roster, &self.roster[ix].certificate.id);
         let leaf = if self.stale_leaves.contains(&ix) { None } else { hashed.copied() };
@@ -671,7 +718,8 @@ fn departure_notification(note: &Note) -> Notification {
     note.cause().map_or(Notification::Left { member }, |cause| Notification::Died { member, cause })
 }
 
-/// Returns the initial pause time. Ages start paused because a member that has not joined may miss a rebuttal.
+/// Returns the initial pause time. Ages start paused because a member that has not joined may miss
+/// a rebuttal.
 fn paused_at(now: Mono) -> Option<Mono> {
     planted!(AgesBeforeJoin => return None);
     Some(now)

@@ -4,7 +4,8 @@ use super::{Ix, Membership};
 use crate::time::Mono;
 use alloc::collections::BTreeSet;
 
-/// Number of ring comparisons that each change adds to the budget. Large views are checked less often.
+/// Number of ring comparisons that each change adds to the budget. Large views are checked less
+/// often.
 const CREDIT: usize = 100;
 
 impl Membership {
@@ -31,7 +32,8 @@ impl Membership {
                     "accusations for other epochs must be dropped"
                 );
                 assert_eq!(slot.valid, self.recompute_validity(*ix, slot.accusation.ring), "R1");
-                let skips_quarantined = self.between(&slot.accusation).any(|ix| self.is_quarantined(ix));
+                let skips_quarantined =
+                    self.between(&slot.accusation).any(|ix| self.is_quarantined(ix));
                 let ages = slot.valid && !skips_quarantined;
                 assert!(
                     slot.since.is_none() || ages,
@@ -54,8 +56,16 @@ impl Membership {
             );
         }
         let listed = |ix: &&Ix| self.suspicions[*ix].is_valid() && self.is_live(**ix);
-        assert!(self.suspicions.keys().filter(listed).eq(self.suspects.iter()), "`suspects` is out of date");
-        assert!(self.suspicions.keys().filter(|ix| self.suspicions[*ix].is_down()).eq(self.downs.keys()));
+        assert!(
+            self.suspicions.keys().filter(listed).eq(self.suspects.iter()),
+            "`suspects` is out of date"
+        );
+        assert!(
+            self.suspicions
+                .keys()
+                .filter(|ix| self.suspicions[*ix].is_down())
+                .eq(self.downs.keys())
+        );
         assert_eq!(
             self.timers.len(),
             self.suspicions.values().filter(|suspicion| suspicion.timer.is_some()).count()
@@ -72,15 +82,18 @@ impl Membership {
                 && *id != accused.id()
                 && *id != slot.accusation.accuser
         };
-        accused.mask().enabled(ring) && self.roster.iter().all(|(id, ix)| !between(id) || !self.is_live(ix))
+        accused.mask().enabled(ring)
+            && self.roster.iter().all(|(id, ix)| !between(id) || !self.is_live(ix))
     }
 
-    /// Computes the least fixpoint of R2: the smallest set containing every down member with a valid accusation that skips only members that are in the set, have left or are degraded.
+    /// Computes the least fixpoint of R2: the smallest set containing every down member with a
+    /// valid accusation that skips only members that are in the set, have left or are degraded.
     fn least_fixpoint(&self) -> BTreeSet<Ix> {
         let candidates: BTreeSet<Ix> = self.down().collect();
         let mut least = BTreeSet::new();
         loop {
-            let out = |ix: &Ix| !self.is_live(*ix) && (!candidates.contains(ix) || least.contains(ix));
+            let out =
+                |ix: &Ix| !self.is_live(*ix) && (!candidates.contains(ix) || least.contains(ix));
             let joins = |ix: &&Ix| {
                 let suspicion = &self.suspicions[*ix];
                 suspicion

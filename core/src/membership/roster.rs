@@ -14,7 +14,8 @@ use core::time::Duration;
 /// A member's index in the roster. Indices are reused after a member is removed.
 pub(crate) type Ix = u32;
 
-/// A member's status, derived from its own note unless it is down. A suspected member is live until its timer fires.
+/// A member's status, derived from its own note unless it is down. A suspected member is live until
+/// its timer fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
     Live,
@@ -37,7 +38,8 @@ impl Status {
     }
 }
 
-/// The state derived from a member's own records. Accusations are stored separately, so that crashes do not modify this state and views can keep sharing it.
+/// The state derived from a member's own records. Accusations are stored separately, so that
+/// crashes do not modify this state and views can keep sharing it.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     pub(crate) certificate: Arc<Certificate>,
@@ -54,7 +56,8 @@ pub(crate) struct Peer {
     pub(crate) note_since: Mono,
     /// Time at which the certificate was received.
     pub(crate) certificate_since: Mono,
-    /// Whether the certificate replaced an earlier one (R14), in which case peers that have all other records may lack it.
+    /// Whether the certificate replaced an earlier one (R14), in which case peers that have all
+    /// other records may lack it.
     pub(crate) renewed: bool,
 }
 
@@ -63,7 +66,8 @@ const CHUNK: usize = 16;
 
 type Chunk = [Option<Peer>; CHUNK];
 
-/// All members, addressed by the indices used in the ring tables. Clones share all data, and a change copies one chunk.
+/// All members, addressed by the indices used in the ring tables. Clones share all data, and a
+/// change copies one chunk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Roster {
     chunks: Arc<Vec<Arc<Chunk>>>,
@@ -103,7 +107,8 @@ impl Roster {
         self.chunks[ix as usize / CHUNK][ix as usize % CHUNK].as_ref()
     }
 
-    /// Allocates a new index. The chunk list is long-lived, so it grows by an eighth instead of doubling.
+    /// Allocates a new index. The chunk list is long-lived, so it grows by an eighth instead of
+    /// doubling.
     fn grow(&mut self) -> Ix {
         let ix = self.next_index;
         self.next_index += 1;
@@ -146,7 +151,8 @@ impl Roster {
         (sort_key == prefix).then_some(ix)
     }
 
-    /// Returns all ids and indices, ordered by id. Ids that share their first eight bytes are ordered by index.
+    /// Returns all ids and indices, ordered by id. Ids that share their first eight bytes are
+    /// ordered by index.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&MemberId, Ix)> {
         self.by_id.iter().map(|(_, ix)| (self.id(ix), ix))
     }
@@ -177,11 +183,13 @@ impl Ids for Roster {
 pub(crate) struct Suspicion {
     /// At most one slot per ring, ordered by ring.
     pub(crate) slots: Vec<Slot>,
-    /// Position in the derivation order if the member is down, or `None` otherwise (R2, see [`support`](super::support)).
+    /// Position in the derivation order if the member is down, or `None` otherwise (R2, see
+    /// [`support`](super::support)).
     pub(crate) rank: Option<u64>,
     /// End of the quarantine, which keeps the member down without a supporting accusation (R6).
     pub(crate) quarantined_until: Option<Mono>,
-    /// Whether the quarantine was triggered by the return of members that may have shared a partition with this one (R6).
+    /// Whether the quarantine was triggered by the return of members that may have shared a
+    /// partition with this one (R6).
     pub(crate) may_have_returned: bool,
     /// Time at which the member is marked down or its quarantine ends.
     pub(crate) timer: Option<Mono>,
@@ -202,7 +210,8 @@ pub(crate) struct Slot {
     pub(crate) accusation: Arc<Accusation>,
     /// Time at which the accusation was received.
     pub(crate) received: Mono,
-    /// Whether the accusation is valid under R1. If not, it is *parked*: kept because it may become valid.
+    /// Whether the accusation is valid under R1. If not, it is *parked*: kept because it may become
+    /// valid.
     pub(crate) valid: bool,
     /// Whether `valid` must be recomputed.
     pub(super) unjudged: bool,
@@ -215,7 +224,16 @@ pub(crate) struct Slot {
 impl Slot {
     pub(super) fn new(accuser: Ix, accusation: Arc<Accusation>, received: Mono) -> Self {
         let (ring, waited) = (accusation.ring, Duration::ZERO);
-        Self { ring, accuser, accusation, received, valid: false, unjudged: true, since: None, waited }
+        Self {
+            ring,
+            accuser,
+            accusation,
+            received,
+            valid: false,
+            unjudged: true,
+            since: None,
+            waited,
+        }
     }
 }
 

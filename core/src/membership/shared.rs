@@ -14,7 +14,8 @@ use crate::{
 };
 use alloc::{sync::Arc, vec::Vec};
 
-/// Deduplicates records across all members in a process. It can also intern parts of their hash trees.
+/// Deduplicates records across all members in a process. It can also intern parts of their hash
+/// trees.
 ///
 /// Each method returns the interned record that equals `new`, interning `new` if there is none.
 pub trait RecordInterner: RunStore + core::fmt::Debug + Send + Sync {
@@ -48,7 +49,9 @@ impl RecordInterner for NoInterning {
 
 /// Verified member records, with their rings and hash tree.
 ///
-/// Intended for running many members in one process, as the simulator does, so that they need not each store and verify every record. Production processes do not need it. The state is shared copy-on-write.
+/// Intended for running many members in one process, as the simulator does, so that they need not
+/// each store and verify every record. Production processes do not need it. The state is shared
+/// copy-on-write.
 #[derive(Clone, Debug)]
 pub struct SharedView {
     network: NetworkParams,
@@ -63,9 +66,11 @@ impl SharedView {
         Self { network, members: Arc::new(members), store }
     }
 
-    /// Returns this view extended with `records`, one certificate and note per member. Records that a member would reject at `now` are skipped.
+    /// Returns this view extended with `records`, one certificate and note per member. Records that
+    /// a member would reject at `now` are skipped.
     ///
-    /// All times use one monotonic clock, which members that start from this view must also use. The new members are treated as known since `since`.
+    /// All times use one monotonic clock, which members that start from this view must also use.
+    /// The new members are treated as known since `since`.
     pub fn with<'a>(
         &self,
         root: &Root,
@@ -81,7 +86,12 @@ impl SharedView {
                 && !members.is_lease_expired(&note, now.wall)
                 && members.roster.ix(&note.id()).is_none()
             {
-                members.insert_known(self.store.certificate(certificate), self.store.note(note), now, since);
+                members.insert_known(
+                    self.store.certificate(certificate),
+                    self.store.note(note),
+                    now,
+                    since,
+                );
             }
         }
         members.add_newcomers(since);
@@ -105,7 +115,8 @@ impl SharedView {
         Snapshot::of(&self.members, true)
     }
 
-    /// Returns the initial state for a member that starts from this view, or `None` if `network` does not match.
+    /// Returns the initial state for a member that starts from this view, or `None` if `network`
+    /// does not match.
     pub(crate) fn membership(&self, network: &NetworkParams, now: Mono) -> Option<Membership> {
         (self.network == *network).then(|| self.members.fork(now))
     }
@@ -117,7 +128,8 @@ impl SharedView {
 
 /// The part of a member's view that is persisted for the next run.
 ///
-/// A snapshot shares its records with the view. It excludes accusations and any state derived from them.
+/// A snapshot shares its records with the view. It excludes accusations and any state derived from
+/// them.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     roster: Roster,
@@ -133,8 +145,8 @@ impl Snapshot {
         Self { roster, down: members.down().collect(), revoked, is_confirmed }
     }
 
-    /// Appends the records for [`PersistedState`](crate::PersistedState): the revocation list, if there is one,
-    /// and the certificates and notes of all live members except `me`. O(N).
+    /// Appends the records for [`PersistedState`](crate::PersistedState): the revocation list, if
+    /// there is one, and the certificates and notes of all live members except `me`. O(N).
     pub fn snapshot(&self, me: &MemberId, out: &mut Vec<u8>) {
         if !self.is_confirmed {
             out.push(SAVED_UNCONFIRMED);
@@ -165,7 +177,9 @@ impl Snapshot {
 }
 
 impl Membership {
-    /// Restores the records saved by an earlier run, which already verified their signatures. Skips members whose lease has expired according to the wall clock. Returns `true` if the earlier run joined with enough contacts.
+    /// Restores the records saved by an earlier run, which already verified their signatures. Skips
+    /// members whose lease has expired according to the wall clock. Returns `true` if the earlier
+    /// run joined with enough contacts.
     pub(crate) fn restore(
         &mut self,
         saved: &[u8],
@@ -183,7 +197,8 @@ impl Membership {
             else {
                 continue;
             };
-            let is_other = certificate.id == note.id() && note.id() != *me && !self.is_revoked(&note.id());
+            let is_other =
+                certificate.id == note.id() && note.id() != *me && !self.is_revoked(&note.id());
             let is_current = certificate.is_current(now.wall, self.params.max_clock_skew);
             if is_other && is_current && !self.is_lease_expired(&note, now.wall) {
                 self.apply_note(store.certificate(certificate), store.note(note), now);
@@ -193,8 +208,14 @@ impl Membership {
     }
 }
 
-/// Checks that a newcomer's certificate and note are well-formed, match each other, and have valid signatures.
-fn check(root: &Root, verifier: &dyn Verifier, der: &[u8], note: &[u8]) -> Option<(Certificate, Note)> {
+/// Checks that a newcomer's certificate and note are well-formed, match each other, and have valid
+/// signatures.
+fn check(
+    root: &Root,
+    verifier: &dyn Verifier,
+    der: &[u8],
+    note: &[u8],
+) -> Option<(Certificate, Note)> {
     let certificate = Certificate::parse(der, root).ok()?;
     let note = Note::parse(note, &root.params).ok()?;
     let is_valid = certificate.id == note.id()

@@ -2,7 +2,8 @@
 
 use alloc::{sync::Arc, vec::Vec};
 
-/// Maximum run length; longer runs are split. Modifying a shared set copies one run and the list of runs.
+/// Maximum run length; longer runs are split. Modifying a shared set copies one run and the list of
+/// runs.
 const RUN_MAX: usize = if cfg!(test) { 8 } else { 64 };
 /// Minimum run length; shorter runs are merged with the next run.
 const RUN_MIN: usize = RUN_MAX / 4;
@@ -43,7 +44,8 @@ impl<T: Copy + Ord> Sorted<T> {
         self.runs.first().map(|run| run.first)
     }
 
-    /// Returns the index of the run that contains or should contain `key`, or 0 if there are no runs.
+    /// Returns the index of the run that contains or should contain `key`, or 0 if there are no
+    /// runs.
     fn run_of(&self, key: &T) -> usize {
         self.runs.partition_point(|run| run.first <= *key).saturating_sub(1)
     }
@@ -74,7 +76,9 @@ impl<T: Copy + Ord> Sorted<T> {
     /// Removes a key. Returns `true` if it was present.
     pub(crate) fn remove(&mut self, key: &T) -> bool {
         let at = self.run_of(key);
-        let Some(Ok(index)) = self.runs.get(at).map(|run| run.keys.binary_search(key)) else { return false };
+        let Some(Ok(index)) = self.runs.get(at).map(|run| run.keys.binary_search(key)) else {
+            return false;
+        };
         self.len -= 1;
         let runs = Arc::make_mut(&mut self.runs);
         let keys = Arc::make_mut(&mut runs[at].keys);

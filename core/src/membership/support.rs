@@ -1,8 +1,14 @@
 //! Determines which down members stay down (R2, R6).
 //!
-//! R2 requires the least fixpoint: a member is down only for reasons that can be derived from a state in which no member is down. This module maintains the fixpoint incrementally. Each down member has a *rank*, its position in the derivation order. Its *support* is a valid accusation that skips only members of lower rank, so two members cannot keep each other down. If a member loses its support but still has valid accusations, the fixpoint is recomputed. This is rare, because most accusations skip no members.
+//! R2 requires the least fixpoint: a member is down only for reasons that can be derived from a
+//! state in which no member is down. This module maintains the fixpoint incrementally. Each down
+//! member has a *rank*, its position in the derivation order. Its *support* is a valid accusation
+//! that skips only members of lower rank, so two members cannot keep each other down. If a member
+//! loses its support but still has valid accusations, the fixpoint is recomputed. This is rare,
+//! because most accusations skip no members.
 //!
-//! A down member without support is quarantined and cannot support any other member. Otherwise, three members with accusations that skip each other would flap between down and live forever.
+//! A down member without support is quarantined and cannot support any other member. Otherwise,
+//! three members with accusations that skip each other would flap between down and live forever.
 
 use super::{Ix, Membership, Suspicion};
 use crate::{id::MemberId, time::Mono};
@@ -13,7 +19,8 @@ use core::time::Duration;
 pub(super) const UNSUPPORTED: u64 = u64::MAX;
 
 impl Membership {
-    /// Returns `true` if a down member must be re-evaluated, because it may have lost its support or no longer need its quarantine.
+    /// Returns `true` if a down member must be re-evaluated, because it may have lost its support
+    /// or no longer need its quarantine.
     pub(super) fn lacks_support(&self, ix: Ix, suspicion: &Suspicion) -> bool {
         let Some(rank) = suspicion.rank else { return false };
         suspicion.quarantined_until.is_some() == self.is_supported(ix, suspicion, rank)
@@ -22,13 +29,15 @@ impl Membership {
     /// Returns `true` if some valid accusation skips only members with a rank lower than `rank`.
     fn is_supported(&self, ix: Ix, suspicion: &Suspicion, rank: u64) -> bool {
         planted!(Circle => return suspicion.is_valid());
-        let earlier =
-            |ix: Ix| self.suspicion(ix).and_then(|suspicion| suspicion.rank).is_none_or(|other| other < rank);
+        let earlier = |ix: Ix| {
+            self.suspicion(ix).and_then(|suspicion| suspicion.rank).is_none_or(|other| other < rank)
+        };
         let mut valid = suspicion.slots.iter().filter(|slot| slot.valid);
         valid.any(|slot| self.between_slot(ix, slot).all(earlier))
     }
 
-    /// Recomputes the least fixpoint over all down members (R2), and quarantines the members outside it (R6).
+    /// Recomputes the least fixpoint over all down members (R2), and quarantines the members
+    /// outside it (R6).
     pub(super) fn recompute_support(&mut self, now: Mono) {
         mark!(R2Refound);
         let mut unsupported: BTreeSet<Ix> = self.down().collect();
@@ -63,15 +72,20 @@ impl Membership {
         valid.any(|slot| self.between_slot(ix, slot).all(|between| !unsupported.contains(&between)))
     }
 
-    /// Keeps an unsupported member down for the detection bound plus 2Δ, so that its new monitors can accuse it again (R6).
+    /// Keeps an unsupported member down for the detection bound plus 2Δ, so that its new monitors
+    /// can accuse it again (R6).
     ///
-    /// If the member may have returned together with other members, its monitors ping it first. If a partition also healed within the last 4Δ, the quarantine lasts only 4Δ, the time needed to sync views. A member that was partitioned on its own sees almost all other members as down, and most of them never find out.
+    /// If the member may have returned together with other members, its monitors ping it first. If
+    /// a partition also healed within the last 4Δ, the quarantine lasts only 4Δ, the time needed to
+    /// sync views. A member that was partitioned on its own sees almost all other members as down,
+    /// and most of them never find out.
     fn quarantine(&mut self, ix: Ix, now: Mono) {
         let (short, long) = (self.params.delta * 4, self.params.detection + self.params.delta * 2);
         // The members on the far side of a partition go down within a few rounds of accusations.
         let is_related = |down: Mono| down <= self.status_since(ix) + self.params.detection * 2;
         let may_have_returned = self.recently_returned(now).is_some_and(is_related);
-        let duration = if may_have_returned && self.has_reconnected(short, now) { short } else { long };
+        let duration =
+            if may_have_returned && self.has_reconnected(short, now) { short } else { long };
         if let Some(suspicion) = self.suspicions.get_mut(&ix) {
             suspicion.rank = Some(UNSUPPORTED);
             if suspicion.quarantined_until.is_none() {
@@ -87,12 +101,15 @@ impl Membership {
 
     /// Records that a member that had been down since `down` has signed a new note (R6).
     pub(super) fn on_returned(&mut self, down: Mono, now: Mono) {
-        self.returned = Some((now, self.recently_returned(now).map_or(down, |earlier| earlier.min(down))));
+        self.returned =
+            Some((now, self.recently_returned(now).map_or(down, |earlier| earlier.min(down))));
     }
 
     /// Returns the earliest time at which any recently returned member went down.
     fn recently_returned(&self, now: Mono) -> Option<Mono> {
-        self.returned.filter(|(at, _)| now.since(*at) <= self.params.detection).map(|(_, down)| down)
+        self.returned
+            .filter(|(at, _)| now.since(*at) <= self.params.detection)
+            .map(|(_, down)| down)
     }
 
     /// Returns `true` if only a quarantine keeps the member down (R6).
@@ -100,7 +117,8 @@ impl Membership {
         self.suspicion(ix).is_some_and(|suspicion| suspicion.quarantined_until.is_some())
     }
 
-    /// Returns `true` if the member is down and not merely quarantined. If such a member is alive, it was partitioned.
+    /// Returns `true` if the member is down and not merely quarantined. If such a member is alive,
+    /// it was partitioned.
     pub(crate) fn is_cut_off(&self, id: &MemberId) -> bool {
         self.is_down(id) && self.ix(id).is_some_and(|ix| !self.is_quarantined(ix))
     }

@@ -29,7 +29,8 @@ fn offer(state: &mut Membership, network: &NetworkParams, record: &Record, at: N
     match record {
         Record::Note { member, epoch, off, leaving } => {
             let new = note(network, *member, *epoch, off, *leaving);
-            let stored = state.roster.by_id(&new.id()).map(|peer| (peer.note.epoch(), *peer.note.hash()));
+            let stored =
+                state.roster.by_id(&new.id()).map(|peer| (peer.note.epoch(), *peer.note.hash()));
             let better = stored.is_none_or(|(epoch, hash)| {
                 (new.epoch(), hash) > (epoch, *new.hash()) && *new.hash() != hash
             });
@@ -66,15 +67,19 @@ type Observed = (crate::crypto::Hash, BTreeMap<MemberId, (bool, bool)>);
 
 fn observe(state: &mut Membership) -> Observed {
     let root = state.rehash();
-    let states =
-        state.roster.iter().map(|(id, ix)| (*id, (!state.is_live(ix), state.is_suspected(ix)))).collect();
+    let states = state
+        .roster
+        .iter()
+        .map(|(id, ix)| (*id, (!state.is_live(ix), state.is_suspected(ix))))
+        .collect();
     (root, states)
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
-    /// R2: the same records, in any order and with duplicates, converge to the same state and root hash.
+    /// R2: the same records, in any order and with duplicates, converge to the same state and root
+    /// hash.
     #[test]
     fn r2_state_is_independent_of_record_order(
         first in prop::collection::vec(record(), 1..30),
@@ -111,7 +116,8 @@ proptest! {
         prop_assert_eq!(observe(&mut a), observe(&mut b));
     }
 
-    /// R4: at every step of a random sequence, the timers are determined by the stored accusations. The oracle asserts this after every change, along with R1 and the least fixpoint.
+    /// R4: at every step of a random sequence, the timers are determined by the stored accusations.
+    /// The oracle asserts this after every change, along with R1 and the least fixpoint.
     #[test]
     fn r4_timers_are_derived_from_stored_accusations(
         steps in prop::collection::vec((record(), 0..1500u64), 1..60),
@@ -176,8 +182,14 @@ fn r1_accusation_is_valid_iff_it_skips_no_live_member() {
     assert_eq!(state.check(&accuse(&network, far, 0, 0, 1), now(5).mono), AccusationCheck::Blocked);
     assert_eq!(state.check(&accuse(&network, near, 0, 0, 2), now(5).mono), AccusationCheck::Future);
     assert_eq!(state.check(&accuse(&network, near, 0, 0, 0), now(5).mono), AccusationCheck::Stale);
-    assert_eq!(state.check(&accuse(&network, 99, 0, 0, 1), now(5).mono), AccusationCheck::UnknownAccuser);
-    assert_eq!(state.check(&accuse(&network, near, 99, 0, 1), now(5).mono), AccusationCheck::NotAccusable);
+    assert_eq!(
+        state.check(&accuse(&network, 99, 0, 0, 1), now(5).mono),
+        AccusationCheck::UnknownAccuser
+    );
+    assert_eq!(
+        state.check(&accuse(&network, near, 99, 0, 1), now(5).mono),
+        AccusationCheck::NotAccusable
+    );
     state.apply_note(certificate(near), note(&network, near, 2, &[], true), now(5));
     let skips_departed = accuse(&network, far, 0, 0, 1);
     assert_eq!(state.check(&skips_departed, now(5).mono), AccusationCheck::Fresh);
@@ -189,7 +201,10 @@ fn r1_accusation_is_valid_iff_it_skips_no_live_member() {
     assert!(state.is_suspected(ix(&state, 0)));
     // Accusations on a disabled ring are rejected.
     state.apply_note(certificate(0), note(&network, 0, 2, &[0], false), now(7));
-    assert_eq!(state.check(&accuse(&network, far, 0, 0, 2), now(5).mono), AccusationCheck::RingDisabled);
+    assert_eq!(
+        state.check(&accuse(&network, far, 0, 0, 2), now(5).mono),
+        AccusationCheck::RingDisabled
+    );
 }
 
 #[test]
@@ -233,14 +248,18 @@ fn r4_member_goes_down_exactly_at_rebuttal_timeout() {
     assert_eq!(state.next_timer(), None);
 }
 
-/// Without this delay, an accused member that pauses while rate-limited would get less than the full patience.
+/// Without this delay, an accused member that pauses while rate-limited would get less than the
+/// full patience.
 #[test]
 fn r4_ageing_is_delayed_by_delta_after_last_note() {
     let network = network(RINGS);
     let mut state = world(&network);
     state.accuse(accuse(&network, before(&state, 0, 0)[0], 0, 0, 1), now(10).mono);
     state.reduce_ages(Duration::from_millis(5), now(20).mono);
-    assert_eq!(state.next_timer(), Some(now(0).mono + state.delta() + state.params.rebuttal_timeout));
+    assert_eq!(
+        state.next_timer(),
+        Some(now(0).mono + state.delta() + state.params.rebuttal_timeout)
+    );
 }
 
 /// Without the cap, a peer could keep crashed members alive by keeping this member busy.
@@ -257,7 +276,8 @@ fn r4_queueing_delay_reduces_age_by_at_most_four_delta() {
     assert_eq!(state.next_timer(), Some(now(10).mono + state.params.rebuttal_timeout + delta * 4));
 }
 
-/// Without a restart, the closer accusation could take effect immediately, before the accused has seen it.
+/// Without a restart, the closer accusation could take effect immediately, before the accused has
+/// seen it.
 #[test]
 fn r4_closer_accusation_restarts_age() {
     let network = network(RINGS);
@@ -270,7 +290,8 @@ fn r4_closer_accusation_restarts_age() {
     assert_eq!(state.suspicion(ix(&state, 0)).expect("member should be accused").slots.len(), 1);
 }
 
-/// A Byzantine member may send different notes to different peers, so an accusation that skips it takes effect only one rebuttal timeout after its last note.
+/// A Byzantine member may send different notes to different peers, so an accusation that skips it
+/// takes effect only one rebuttal timeout after its last note.
 #[test]
 fn r4_new_note_from_skipped_member_restarts_age() {
     let network = network(RINGS);
@@ -289,10 +310,14 @@ fn r4_new_note_from_skipped_member_restarts_age() {
     fire_all(&mut state, now(9 + 21 * half + spread));
     assert!(state.is_live(ix(&state, 0)), "the note may still be in flight");
     fire_all(&mut state, now(10 + 21 * half + spread));
-    assert!(!state.is_live(ix(&state, 0)), "skipped member has been silent for a full rebuttal timeout");
+    assert!(
+        !state.is_live(ix(&state, 0)),
+        "skipped member has been silent for a full rebuttal timeout"
+    );
 }
 
-/// Ages also restart transitively: an accusation that skips the attacker keeps a second member down, and an accusation on another ring skips that second member.
+/// Ages also restart transitively: an accusation that skips the attacker keeps a second member
+/// down, and an accusation on another ring skips that second member.
 #[test]
 fn r4_transitive_dependency_change_restarts_age() {
     let network = network(RINGS);
@@ -343,7 +368,11 @@ fn r4_accusation_by_expiring_accuser_does_not_age() {
     state.accuse(accuse(&network, near, 0, 0, soon), now(soon).mono);
     fire_all(&mut state, now(soon + 60_000));
     assert!(state.is_suspected(ix(&state, 0)) && state.is_live(ix(&state, 0)));
-    state.apply_note(certificate(near), note(&network, near, soon + 60_000, &[], false), now(soon + 60_000));
+    state.apply_note(
+        certificate(near),
+        note(&network, near, soon + 60_000, &[], false),
+        now(soon + 60_000),
+    );
     fire_all(&mut state, now(soon + 60_000 + 2 * half(&network)));
     assert!(!state.is_live(ix(&state, 0)), "accuser has renewed its lease");
 }
@@ -370,7 +399,8 @@ fn r6_unsupported_member_is_quarantined_then_returns() {
             .suspicion(ix(&state, 0))
             .and_then(|case| case.quarantined_until)
             .expect("member should be quarantined");
-        let (short, long) = (state.params.delta * 4, state.params.detection + state.params.delta * 2);
+        let (short, long) =
+            (state.params.delta * 4, state.params.detection + state.params.delta * 2);
         assert_eq!(quarantine_end.since(back.mono), if is_healing { short } else { long });
         assert!(!state.is_live(ix(&state, 0)));
         fire_all(&mut state, Now { mono: quarantine_end, ..back });
@@ -391,7 +421,8 @@ fn r9_expired_members_are_removed_with_their_accusations() {
     assert_eq!(state.next_timer(), None);
 }
 
-/// R2: of two notes with the same epoch, the lower hash wins, whether it arrives before or after the accused is marked down.
+/// R2: of two notes with the same epoch, the lower hash wins, whether it arrives before or after
+/// the accused is marked down.
 #[test]
 fn r2_leave_at_same_epoch_applies_before_and_after_timeout() {
     let network = network(RINGS);
@@ -415,14 +446,17 @@ fn r6_accusation_ages_once_quarantined_member_leaves() {
     let mut state = world(&network);
     let chain = before(&state, 0, 0);
     let half = half(&network);
-    // chain[0] is marked down by an accusation that skips chain[1], and is quarantined when chain[1] returns.
+    // chain[0] is marked down by an accusation that skips chain[1], and is quarantined when
+    // chain[1] returns.
     state.accuse(accuse(&network, chain[2], chain[1], 0, 1), now(SETTLED + 1).mono);
     fire_all(&mut state, now(SETTLED + 1 + 2 * half));
     state.accuse(accuse(&network, chain[2], chain[0], 0, 1), now(SETTLED + 2 + 2 * half).mono);
     fire_all(&mut state, now(SETTLED + 2 + 4 * half));
     let back = now(SETTLED + 3 + 4 * half);
     state.apply_note(certificate(chain[1]), note(&network, chain[1], 2, &[], false), back);
-    assert!(state.suspicion(ix(&state, chain[0])).is_some_and(|case| case.quarantined_until.is_some()));
+    assert!(
+        state.suspicion(ix(&state, chain[0])).is_some_and(|case| case.quarantined_until.is_some())
+    );
     // An accusation that skips chain[0] is valid, but does not age until chain[0] leaves.
     state.accuse(accuse(&network, chain[1], 0, 0, 1), back.mono);
     assert!(state.is_suspected(ix(&state, 0)));

@@ -1,9 +1,11 @@
-//! Tracks which members have changed. The monitored set depends on only a few members, so most changes need no ring scan.
+//! Tracks which members have changed. The monitored set depends on only a few members, so most
+//! changes need no ring scan.
 
 use super::Ix;
 use alloc::vec::Vec;
 
-/// Maximum number of individually tracked changes, above which all members count as changed. This bounds memory use, and that many changes probably include a nearby member anyway.
+/// Maximum number of individually tracked changes, above which all members count as changed. This
+/// bounds memory use, and that many changes probably include a nearby member anyway.
 const TRACKED_MAX: usize = 256;
 
 /// The members whose note, status or accusations changed since the last check.

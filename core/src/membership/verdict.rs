@@ -1,23 +1,56 @@
 //! Decides which accusations are valid (R1) and which one is kept for each ring (R2).
 //!
-//! An accusation *skips* the members between the accuser and the accused. Its *dependencies* are the accusation itself, the latest note of every skipped member, and the records that keep any skipped member down.
+//! An accusation *skips* the members between the accuser and the accused. Its *dependencies* are
+//! the accusation itself, the latest note of every skipped member, and the records that keep any
+//! skipped member down.
 //!
 //! # Why Byzantine members cannot remove a correct member
-//! Byzantine members control which peers receive these dependencies, and when. Three rules ensure that correct members still base their decisions on the same records:
-//! * **Ages restart (R4).** An accusation is no older than its newest dependency. When a member that is not live signs a new note and is still not live, the age of every accusation that skips it restarts.
-//! * **A newer record never expires sooner (R9).** Epochs are timestamps, and leases are measured from them. Every member keeps each owner's newest note, whatever its timestamp. The CA does the same for certificates.
-//! * **A lease is not relied on near its expiry.** Correct clocks differ by at most the max clock skew. Once a lease is within twice that skew of its expiry, the owner's accusations do not age, and the accused rebuts accusations that skip the owner.
+//! Byzantine members control which peers receive these dependencies, and when. Three rules ensure
+//! that correct members still base their decisions on the same records:
+//! * **Ages restart (R4).** An accusation is no older than its newest dependency. When a member
+//!   that is not live signs a new note and is still not live, the age of every accusation that
+//!   skips it restarts.
+//! * **A newer record never expires sooner (R9).** Epochs are timestamps, and leases are measured
+//!   from them. Every member keeps each owner's newest note, whatever its timestamp. The CA does
+//!   the same for certificates.
+//! * **A lease is not relied on near its expiry.** Correct clocks differ by at most the max clock
+//!   skew. Once a lease is within twice that skew of its expiry, the owner's accusations do not
+//!   age, and the accused rebuts accusations that skip the owner.
 //!
-//! *Claim*: a correct, connected member v is never marked down by a correct member A. *Assumptions*: in the absence of rate limits, any record stored by a correct member, or a newer record from the same owner, reaches all members within Δ/2. PROTOCOL.md ("The delay budget") lists the delay added by each limit. Only the note limit (R12) adds more than a few milliseconds: a Byzantine member's note may be delayed by Δ/2 at every hop, so it reaches all members within S ([`Params::note_spread`](crate::params::Params::note_spread)). The simulator's `spread` invariant checks both bounds.
+//! *Claim*: a correct, connected member v is never marked down by a correct member A.
+//! *Assumptions*: in the absence of rate limits, any record stored by a correct member, or a newer
+//! record from the same owner, reaches all members within Δ/2. PROTOCOL.md ("The delay budget")
+//! lists the delay added by each limit. Only the note limit (R12) adds more than a few
+//! milliseconds: a Byzantine member's note may be delayed by Δ/2 at every hop, so it reaches all
+//! members within S ([`Params::note_spread`](crate::params::Params::note_spread)). The simulator's
+//! `spread` invariant checks both bounds.
 //!
-//! *Proof*: suppose that A marks v down at time T, based on an accusation by L. Let W be the rebuttal timeout, which is at least 2Δ. None of the accusation's dependencies has changed at A since T - W, and A has stored the notes of the members between L and v since T - W - 2S (`earliest_age_start`).
-//! 1. By T - W - S, v has received each of these notes or a newer one. It has received no newer note by T - S, because that note would have reached A by T and restarted the age. The accusations therefore spread unhindered, and v has them by T - W + Δ.
-//! 2. Hence v has seen the same records as A. Consider a member m between L and v. If m is down at A, it was accused by T - 2W, and v has known this for W. At v, one of the following holds: m is not live either; m is suspected and v's timer merely lags behind A's; an accusation against m has long been parked, because the same argument applies to the members it skips; or m is close to expiry. v also knows L, whose lease is not close to expiry. R3 requires a rebuttal in all these cases, and for a further 2W or S, whichever is longer, since a note that ends such a case may take that long to reach A.
-//! 3. v's last note is at least Δ old at T - W, so v may sign immediately. Its notes are Δ/2 apart, so they are never deferred. The rebuttal reaches A by T, is processed before the timer fires (R4), and supersedes the accusation. ∎
+//! *Proof*: suppose that A marks v down at time T, based on an accusation by L. Let W be the
+//! rebuttal timeout, which is at least 2Δ. None of the accusation's dependencies has changed at A
+//! since T - W, and A has stored the notes of the members between L and v since T - W - 2S
+//! (`earliest_age_start`).
+//! 1. By T - W - S, v has received each of these notes or a newer one. It has received no newer
+//!    note by T - S, because that note would have reached A by T and restarted the age. The
+//!    accusations therefore spread unhindered, and v has them by T - W + Δ.
+//! 2. Hence v has seen the same records as A. Consider a member m between L and v. If m is down at
+//!    A, it was accused by T - 2W, and v has known this for W. At v, one of the following holds: m
+//!    is not live either; m is suspected and v's timer merely lags behind A's; an accusation
+//!    against m has long been parked, because the same argument applies to the members it skips; or
+//!    m is close to expiry. v also knows L, whose lease is not close to expiry. R3 requires a
+//!    rebuttal in all these cases, and for a further 2W or S, whichever is longer, since a note
+//!    that ends such a case may take that long to reach A.
+//! 3. v's last note is at least Δ old at T - W, so v may sign immediately. Its notes are Δ/2 apart,
+//!    so they are never deferred. The rebuttal reaches A by T, is processed before the timer fires
+//!    (R4), and supersedes the accusation. ∎
 //!
-//! *Pauses*: after running for Δ, v may stall for the network's patience, which is W minus the duration of a push. Everything sent to v in the meantime is queued, so v rebuts as soon as it resumes. Delivering the accusation to v and the rebuttal back takes one push time in total.
+//! *Pauses*: after running for Δ, v may stall for the network's patience, which is W minus the
+//! duration of a push. Everything sent to v in the meantime is queued, so v rebuts as soon as it
+//! resumes. Delivering the accusation to v and the rebuttal back takes one push time in total.
 //!
-//! The proof does not depend on the limit of t Byzantine members directly preceding v. That limit bounds how often v must rebut ([`rebuttal`](crate::rebuttal)). It also ensures that v is reported down after a crash, because there is at least one ring on which no Byzantine member can restart the age.
+//! The proof does not depend on the limit of t Byzantine members directly preceding v. That limit
+//! bounds how often v must rebut ([`rebuttal`](crate::rebuttal)). It also ensures that v is
+//! reported down after a crash, because there is at least one ring on which no Byzantine member can
+//! restart the age.
 
 use super::{Ix, Membership, Slot, Status, Suspicion};
 use crate::{
@@ -77,7 +110,8 @@ impl Membership {
             mark!(R1UnknownAccuser);
             return AccusationCheck::UnknownAccuser;
         };
-        if let Some(stored) = self.suspicion(accused).and_then(|suspicion| suspicion.slot(accusation.ring))
+        if let Some(stored) =
+            self.suspicion(accused).and_then(|suspicion| suspicion.slot(accusation.ring))
             && let Some(reason) = self.reason_to_discard(accusation, &stored.accusation)
         {
             return reason;
@@ -91,7 +125,8 @@ impl Membership {
         }
     }
 
-    /// Returns the reason why `new` does not replace `stored`, or `None` if it does (R2). The closest accuser wins; between two accusations by the same accuser, the lower hash wins.
+    /// Returns the reason why `new` does not replace `stored`, or `None` if it does (R2). The
+    /// closest accuser wins; between two accusations by the same accuser, the lower hash wins.
     fn reason_to_discard(&self, new: &Accusation, stored: &Accusation) -> Option<AccusationCheck> {
         if new.accuser == stored.accuser {
             return (new.hash() >= stored.hash()).then_some(AccusationCheck::Duplicate);
@@ -101,16 +136,23 @@ impl Membership {
         (!closer).then_some(AccusationCheck::Farther)
     }
 
-    /// Returns the members strictly between the accuser and the accused, either of which may be unknown (R1).
+    /// Returns the members strictly between the accuser and the accused, either of which may be
+    /// unknown (R1).
     pub(crate) fn between(&self, accusation: &Accusation) -> impl Iterator<Item = Ix> {
-        let between =
-            self.rings.between(&self.roster, accusation.ring, &accusation.accuser, &accusation.accused);
+        let between = self.rings.between(
+            &self.roster,
+            accusation.ring,
+            &accusation.accuser,
+            &accusation.accused,
+        );
         #[cfg(ifrit_bug)]
-        let between = between.take_while(|_| !crate::planted::is_on(crate::planted::Bug::NonPredecessor));
+        let between =
+            between.take_while(|_| !crate::planted::is_on(crate::planted::Bug::NonPredecessor));
         between
     }
 
-    /// Like `between`, for two members that are on the rings. Walks back from the accused, which takes one search instead of two.
+    /// Like `between`, for two members that are on the rings. Walks back from the accused, which
+    /// takes one search instead of two.
     fn between_members(&self, ring: u8, accuser: Ix, accused: Ix) -> impl Iterator<Item = Ix> {
         debug_assert!(self.newcomers.is_empty(), "newcomers must be added to the rings first");
         let before = self.predecessors(ring, &self.roster[accused].certificate.id);
@@ -136,7 +178,8 @@ impl Membership {
         self.roster[accused].note.mask().enabled(ring)
     }
 
-    /// Returns `true` if a stored accusation is valid (R1). The accuser and accused must be known, and the epoch must be current.
+    /// Returns `true` if a stored accusation is valid (R1). The accuser and accused must be known,
+    /// and the epoch must be current.
     fn is_valid(&self, accused: Ix, slot: &Slot) -> bool {
         debug_assert_eq!(slot.accusation.epoch, self.roster[accused].note.epoch());
         planted!(AccuserMatters if !self.is_unsuspected(slot.accuser) => return false);
@@ -145,7 +188,11 @@ impl Membership {
             && self.between_slot(accused, slot).all(|ix| !self.is_live(ix))
     }
 
-    /// Returns `true` if a valid accusation is ageing (R4, R6). It does not age while it skips a quarantined member; otherwise two unresponsive members with accusations that skip each other would alternate between quarantined and down forever. Nor does it age while the accuser is close to expiry, because the accused may already have removed the accuser and be unable to rebut.
+    /// Returns `true` if a valid accusation is ageing (R4, R6). It does not age while it skips a
+    /// quarantined member; otherwise two unresponsive members with accusations that skip each other
+    /// would alternate between quarantined and down forever. Nor does it age while the accuser is
+    /// close to expiry, because the accused may already have removed the accuser and be unable to
+    /// rebut.
     fn is_ageing(&self, accused: Ix, slot: &Slot, now: Mono) -> bool {
         !self.expires_soon(slot.accuser, now)
             && !self.between_slot(accused, slot).any(|ix| self.is_quarantined(ix))
@@ -168,7 +215,8 @@ impl Membership {
         let mut slot = Slot::new(accuser, accusation, now);
         match suspicion.slots.get_mut(at).filter(|stored| stored.ring == ring) {
             Some(stored) => {
-                // R2: the closer accuser wins. R4: the age restarts, because the accused has not seen this accusation yet.
+                // R2: the closer accuser wins. R4: the age restarts, because the accused has not
+                // seen this accusation yet.
                 mark!(R2Closer);
                 slot.valid = stored.valid;
                 *stored = slot;
@@ -197,7 +245,9 @@ impl Membership {
         }
     }
 
-    /// Marks for re-evaluation the accusations that skip `ix` on any ring, since their validity depends on whether `ix` is live. A valid accusation skips no live member, so the search stops at the first live one.
+    /// Marks for re-evaluation the accusations that skip `ix` on any ring, since their validity
+    /// depends on whether `ix` is live. A valid accusation skips no live member, so the search
+    /// stops at the first live one.
     pub(super) fn invalidate_dependents(&mut self, ix: Ix) {
         self.invalidate_on(self.spanned, ix);
     }
@@ -210,11 +260,13 @@ impl Membership {
         let id = self.id(ix);
         let mut closer = BTreeSet::new();
         for ring in (0..self.params.rings).filter(|ring| rings.enabled(*ring)) {
-            // Members whose accusations do not skip `ix`: `ix` itself, and the members between it and the accused.
+            // Members whose accusations do not skip `ix`: `ix` itself, and the members between it
+            // and the accused.
             closer.clear();
             closer.insert(ix);
             for next in self.rings.successors(&self.roster, ring, &id) {
-                let slot = self.suspicions.get_mut(&next).and_then(|suspicion| suspicion.slot_mut(ring));
+                let slot =
+                    self.suspicions.get_mut(&next).and_then(|suspicion| suspicion.slot_mut(ring));
                 if let Some(slot) = slot
                     && !closer.contains(&slot.accuser)
                 {
@@ -299,7 +351,8 @@ impl Membership {
         self.update_timer(ix);
     }
 
-    /// Pushes the first valid accusation for each member and epoch, and notifies the application (R7).
+    /// Pushes the first valid accusation for each member and epoch, and notifies the application
+    /// (R7).
     fn push_first_valid(&mut self, suspicion: &mut Suspicion) {
         let first = suspicion.slots.iter().find(|slot| slot.valid);
         let Some(accusation) = first.map(|slot| Arc::clone(&slot.accusation)) else { return };
@@ -328,7 +381,8 @@ impl Membership {
                 continue;
             }
             suspicion.is_reported = is_suspected;
-            let first = if is_suspected { suspicion.slots.iter().find(|slot| slot.valid) } else { None };
+            let first =
+                if is_suspected { suspicion.slots.iter().find(|slot| slot.valid) } else { None };
             let notification = match first.map(|slot| Arc::clone(&slot.accusation)) {
                 Some(accusation) => Notification::Accused { accusation },
                 None => Notification::Cleared { member: self.id(ix) },
@@ -374,14 +428,17 @@ impl Membership {
         self.suspicion(ix).is_some_and(Suspicion::is_valid)
     }
 
-    /// Returns `true` if the stored accusations suggest that peers may consider the member down (R3): there is a valid accusation, or a parked one that the member should have rebutted by now.
+    /// Returns `true` if the stored accusations suggest that peers may consider the member down
+    /// (R3): there is a valid accusation, or a parked one that the member should have rebutted by
+    /// now.
     pub(crate) fn is_in_doubt(&self, ix: Ix, now: Mono) -> bool {
         let unanswered = self.params.delta * 3 / 2;
         let counts = |slot: &Slot| slot.valid || now.since(slot.received) >= unanswered;
         self.suspicion(ix).is_some_and(|suspicion| suspicion.slots.iter().any(counts))
     }
 
-    /// Returns `true` if peers may consider the member down (R3): it is close to expiry, or it has been in doubt or not live in the local view at some point in the last two rebuttal timeouts.
+    /// Returns `true` if peers may consider the member down (R3): it is close to expiry, or it has
+    /// been in doubt or not live in the local view at some point in the last two rebuttal timeouts.
     pub(crate) fn may_be_down_elsewhere(&self, ix: Ix, now: Mono) -> bool {
         !self.is_live(ix)
             || self.is_in_doubt(ix, now)

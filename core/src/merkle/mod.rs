@@ -1,4 +1,5 @@
-//! A Merkle trie over member ids (R13). Views with the same records have the same digest, and [`walk`] finds the differences between views whose digests differ.
+//! A Merkle trie over member ids (R13). Views with the same records have the same digest, and
+//! [`walk`] finds the differences between views whose digests differ.
 
 mod node;
 mod prefix;
@@ -16,15 +17,22 @@ use node::{BUCKET, EMPTY, Entry, Node, Subtree};
 
 /// A Merkle trie with one leaf hash per member.
 ///
-/// Pass the same `ids` table to every call, as with [`Rings`](crate::internals::Rings). With 1,000 to 10⁵ members, each member takes 38 to 48 bytes, including nodes (`cargo bench --bench trie`). Clones share all nodes, and an update copies only the path to the modified leaf.
+/// Pass the same `ids` table to every call, as with [`Rings`](crate::internals::Rings). With 1,000
+/// to 10⁵ members, each member takes 38 to 48 bytes, including nodes (`cargo bench --bench trie`).
+/// Clones share all nodes, and an update copies only the path to the modified leaf.
 ///
-/// Each node is identified by an id [`Prefix`]. A node with up to 16 members is a bucket, which hashes their ids and leaf hashes in id order. A larger node is an inner node, which hashes the digests of its 16 children. An empty node's digest is 32 zero bytes. A digest therefore depends only on the members and leaves under the prefix, not on the order of updates. Every prefix has a digest, even inside a bucket, so two peers can always compare the same node.
+/// Each node is identified by an id [`Prefix`]. A node with up to 16 members is a bucket, which
+/// hashes their ids and leaf hashes in id order. A larger node is an inner node, which hashes the
+/// digests of its 16 children. An empty node's digest is 32 zero bytes. A digest therefore depends
+/// only on the members and leaves under the prefix, not on the order of updates. Every prefix has a
+/// digest, even inside a bucket, so two peers can always compare the same node.
 #[derive(Clone, Default)]
 pub struct Trie {
     root: Node,
 }
 
-/// Deduplicates runs across all members in a process, so that each run is hashed once. Leaf hashes must depend on the ids. The default implementation stores nothing.
+/// Deduplicates runs across all members in a process, so that each run is hashed once. Leaf hashes
+/// must depend on the ids. The default implementation stores nothing.
 pub trait RunStore {
     /// Returns the stored run that equals `run`, if any.
     fn find_run(&self, _run: &Run) -> Option<Arc<Run>> {
@@ -64,7 +72,8 @@ impl Trie {
         self.len() == 0
     }
 
-    /// Sets or removes the leaf hash of the member at `index`. Returns `true` if the trie changed. O(log N); hashing is deferred to [`Trie::settle`], which hashes each changed node once.
+    /// Sets or removes the leaf hash of the member at `index`. Returns `true` if the trie changed.
+    /// O(log N); hashing is deferred to [`Trie::settle`], which hashes each changed node once.
     pub fn set<I: Ids + ?Sized>(&mut self, ids: &I, index: u32, leaf: Option<Hash>) -> bool {
         let id = ids.id(index);
         let new = leaf.map(|leaf| Entry { index, leaf });
@@ -84,12 +93,14 @@ impl Trie {
         self.root.get(ids, id)
     }
 
-    /// Recomputes stale digests and returns the root digest. Call this before cloning, so that clones share the work.
+    /// Recomputes stale digests and returns the root digest. Call this before cloning, so that
+    /// clones share the work.
     pub fn settle<I: Ids + ?Sized>(&mut self, ids: &I) -> Hash {
         self.settle_with(ids, &())
     }
 
-    /// Like [`Trie::settle`], but reuses runs that other members in this process have already hashed.
+    /// Like [`Trie::settle`], but reuses runs that other members in this process have already
+    /// hashed.
     pub fn settle_with<I: Ids + ?Sized>(&mut self, ids: &I, store: &dyn RunStore) -> Hash {
         self.root.settle(ids, 0, store)
     }
@@ -105,25 +116,29 @@ impl Trie {
         self.root.digest().unwrap_or(EMPTY)
     }
 
-    /// Returns the digest of any node in a settled trie. O(log N), plus hashing at most 128 members.
+    /// Returns the digest of any node in a settled trie. O(log N), plus hashing at most 128
+    /// members.
     pub fn digest<I: Ids + ?Sized>(&self, ids: &I, prefix: &Prefix) -> Hash {
         debug_assert!(self.is_settled(), "trie must be settled");
         self.root.subtree(ids, prefix).digest(ids, prefix.depth()).unwrap_or(EMPTY)
     }
 
-    /// Returns the contents of any node in a settled trie. O(log N), plus hashing at most 128 members.
+    /// Returns the contents of any node in a settled trie. O(log N), plus hashing at most 128
+    /// members.
     pub fn node<I: Ids + ?Sized>(&self, ids: &I, prefix: &Prefix) -> NodeView {
         debug_assert!(self.is_settled(), "trie must be settled");
         let under = self.root.subtree(ids, prefix);
         match bucket(ids, &under) {
             Some(list) if list.is_empty() => NodeView::Empty,
             Some(list) => NodeView::Bucket(list),
-            // A full-length prefix always fits in a bucket, so this prefix is shorter and has children.
+            // A full-length prefix always fits in a bucket, so this prefix is shorter and has
+            // children.
             None => NodeView::Inner(Box::new(under.children(ids, prefix.depth()))),
         }
     }
 
-    /// Returns the digests of a node's 16 children using a single search. A full-length prefix has no children.
+    /// Returns the digests of a node's 16 children using a single search. A full-length prefix has
+    /// no children.
     fn children<I: Ids + ?Sized>(&self, ids: &I, prefix: &Prefix) -> [Hash; 16] {
         self.root.subtree(ids, prefix).children(ids, prefix.depth())
     }

@@ -1,6 +1,8 @@
-//! In-memory trie: 16-way inner nodes above runs of at most [`RUN_MAX`] entries, all shared through `Arc`.
+//! In-memory trie: 16-way inner nodes above runs of at most [`RUN_MAX`] entries, all shared through
+//! `Arc`.
 //!
-//! Runs are longer than buckets, which reduces the node count. Hashes inside a run are computed on demand. Digests are independent of run boundaries.
+//! Runs are longer than buckets, which reduces the node count. Hashes inside a run are computed on
+//! demand. Digests are independent of run boundaries.
 
 use super::{Prefix, RunStore, prefix::nibble};
 use crate::{
@@ -13,11 +15,14 @@ use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 /// Maximum number of members in a bucket. Part of the wire format, because digests depend on it.
 pub(super) const BUCKET: usize = 16;
-/// Maximum number of entries in a run. Rehashing a run takes less than 10 µs, and the smallest runs after a split average 8 entries, which keeps the overhead low. Tests use a lower limit.
+/// Maximum number of entries in a run. Rehashing a run takes less than 10 µs, and the smallest runs
+/// after a split average 8 entries, which keeps the overhead low. Tests use a lower limit.
 pub(super) const RUN_MAX: usize = if cfg!(test) { 34 } else { 128 };
-/// Entry count at which an inner node collapses into a run. Well below [`RUN_MAX`], so that a flapping member does not cause repeated splits and merges.
+/// Entry count at which an inner node collapses into a run. Well below [`RUN_MAX`], so that a
+/// flapping member does not cause repeated splits and merges.
 const RUN_JOIN: usize = RUN_MAX / 2;
-const _: () = assert!(RUN_JOIN >= BUCKET, "an in-memory inner node must also be an inner node on the wire");
+const _: () =
+    assert!(RUN_JOIN >= BUCKET, "an in-memory inner node must also be an inner node on the wire");
 
 /// The digest of an empty node.
 pub(super) const EMPTY: Hash = [0; 32];
@@ -36,7 +41,8 @@ pub(super) enum Node {
     Inner(Arc<Inner>),
 }
 
-/// A non-empty sequence of adjacent leaves, sorted by id. Members in one process can share runs through a [`RunStore`].
+/// A non-empty sequence of adjacent leaves, sorted by id. Members in one process can share runs
+/// through a [`RunStore`].
 #[derive(Clone, Debug)]
 pub struct Run {
     /// Cached digest, or `None` if the run was modified.
@@ -53,7 +59,8 @@ impl PartialEq for Run {
 }
 
 impl Run {
-    /// Returns a cheap hash of the run that rarely collides. Leaves are already hashes, so their first bytes suffice.
+    /// Returns a cheap hash of the run that rarely collides. Leaves are already hashes, so their
+    /// first bytes suffice.
     pub fn fingerprint(&self) -> u64 {
         let add = |sum: u64, entry: &Entry| {
             let [a, b, c, d, e, f, g, h, ..] = entry.leaf;
@@ -76,9 +83,12 @@ impl Node {
     fn new<I: Ids + ?Sized>(ids: &I, entries: &[Entry], depth: u8) -> Self {
         match entries.len() {
             0 => Self::Empty,
-            1..=RUN_MAX => Self::Run(Arc::new(Run { digest: None, depth, entries: entries.into() })),
+            1..=RUN_MAX => {
+                Self::Run(Arc::new(Run { digest: None, depth, entries: entries.into() }))
+            }
             count => {
-                let children = split(ids, entries, depth).map(|part| Self::new(ids, part, depth + 1));
+                let children =
+                    split(ids, entries, depth).map(|part| Self::new(ids, part, depth + 1));
                 Self::Inner(Arc::new(Inner { digest: None, count, children }))
             }
         }
@@ -102,7 +112,12 @@ impl Node {
     }
 
     /// Recomputes stale digests and returns the digest of this node.
-    pub(super) fn settle<I: Ids + ?Sized>(&mut self, ids: &I, depth: u8, store: &dyn RunStore) -> Hash {
+    pub(super) fn settle<I: Ids + ?Sized>(
+        &mut self,
+        ids: &I,
+        depth: u8,
+        store: &dyn RunStore,
+    ) -> Hash {
         if let Some(digest) = self.digest() {
             return digest;
         }
@@ -122,14 +137,22 @@ impl Node {
             }
             Self::Inner(inner) => {
                 let inner = Arc::make_mut(inner);
-                let children = inner.children.each_mut().map(|child| child.settle(ids, depth + 1, store));
+                let children =
+                    inner.children.each_mut().map(|child| child.settle(ids, depth + 1, store));
                 *inner.digest.insert(hash_children(&children))
             }
         }
     }
 
-    /// Replaces the entry for `id` with `new`, or removes it. The caller must ensure that this is not a no-op.
-    pub(super) fn put<I: Ids + ?Sized>(&mut self, ids: &I, depth: u8, id: &MemberId, new: Option<Entry>) {
+    /// Replaces the entry for `id` with `new`, or removes it. The caller must ensure that this is
+    /// not a no-op.
+    pub(super) fn put<I: Ids + ?Sized>(
+        &mut self,
+        ids: &I,
+        depth: u8,
+        id: &MemberId,
+        new: Option<Entry>,
+    ) {
         match self {
             Self::Empty => *self = Self::new(ids, new.as_slice(), depth),
             Self::Run(run) => match (find(ids, &run.entries, id), new) {
@@ -140,7 +163,8 @@ impl Node {
                 }
                 (Ok(at) | Err(at), new) => {
                     let after = at + usize::from(new.is_none());
-                    let entries = [&run.entries[..at], new.as_slice(), &run.entries[after..]].concat();
+                    let entries =
+                        [&run.entries[..at], new.as_slice(), &run.entries[after..]].concat();
                     *self = Self::new(ids, &entries, depth);
                 }
             },
@@ -240,13 +264,19 @@ impl<'a> Subtree<'a> {
         match self {
             Self::Entries(entries) => digests(entries),
             Self::Run(run) => digests(&run.entries),
-            Self::Inner(inner) => inner.children.each_ref().map(|child| child.digest().unwrap_or(EMPTY)),
+            Self::Inner(inner) => {
+                inner.children.each_ref().map(|child| child.digest().unwrap_or(EMPTY))
+            }
         }
     }
 }
 
 /// Returns the position of `id`, or its insertion point.
-pub(super) fn find<I: Ids + ?Sized>(ids: &I, entries: &[Entry], id: &MemberId) -> Result<usize, usize> {
+pub(super) fn find<I: Ids + ?Sized>(
+    ids: &I,
+    entries: &[Entry],
+    id: &MemberId,
+) -> Result<usize, usize> {
     entries.binary_search_by(|entry| ids.id(entry.index).cmp(id))
 }
 

@@ -10,7 +10,8 @@ use serde::{
 
 /// The first 0 to 64 nibbles of a member id. Identifies a trie node, which need not exist.
 ///
-/// Encoded as the nibble count followed by ⌈count / 2⌉ bytes, high nibble first and zero-padded. All other encodings are rejected, so the encoding is canonical.
+/// Encoded as the nibble count followed by ⌈count / 2⌉ bytes, high nibble first and zero-padded.
+/// All other encodings are rejected, so the encoding is canonical.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Prefix {
     /// Two nibbles per byte, zero-padded after `len`.
@@ -108,7 +109,8 @@ impl<'de> Visitor<'de> for PrefixVisitor {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Prefix, A::Error> {
-        let mut next = || seq.next_element::<u8>()?.ok_or_else(|| A::Error::custom("truncated prefix"));
+        let mut next =
+            || seq.next_element::<u8>()?.ok_or_else(|| A::Error::custom("truncated prefix"));
         let len = next()?;
         if len > Prefix::MAX {
             return Err(A::Error::custom("more than 64 nibbles"));

@@ -13,7 +13,8 @@ use alloc::{
 };
 use proptest::{collection, prelude::*, sample::Index};
 
-/// Generates ids: a third are random, a third share a long prefix, and a third differ only in the last byte.
+/// Generates ids: a third are random, a third share a long prefix, and a third differ only in the
+/// last byte.
 fn ids(count: u32) -> Vec<MemberId> {
     let id = |i: u32| {
         let mut id = hash(b"test id", &[&i.to_be_bytes()]);
@@ -50,17 +51,21 @@ fn oracle(ids: &[MemberId], leaves: &BTreeMap<u32, u8>, prefix: &Prefix) -> Hash
     let under: BTreeMap<MemberId, Hash> = leaves
         .iter()
         .map(|(index, version)| (ids[*index as usize], leaf(*version)))
-        .filter(|(id, _)| prefix.path().enumerate().all(|(i, n)| n == id.0[i / 2] >> (4 - i % 2 * 4) & 15))
+        .filter(|(id, _)| {
+            prefix.path().enumerate().all(|(i, n)| n == id.0[i / 2] >> (4 - i % 2 * 4) & 15)
+        })
         .collect();
     match under.len() {
         0 => [0; 32],
         1..=16 => {
-            let bytes: Vec<u8> = under.iter().flat_map(|(id, leaf)| [id.0, *leaf]).flatten().collect();
+            let bytes: Vec<u8> =
+                under.iter().flat_map(|(id, leaf)| [id.0, *leaf]).flatten().collect();
             hash(HASH_BUCKET, &[&bytes])
         }
         _ => {
-            let child =
-                |nibble| oracle(ids, leaves, &prefix.child(nibble).expect("prefix is shorter than an id"));
+            let child = |nibble| {
+                oracle(ids, leaves, &prefix.child(nibble).expect("prefix is shorter than an id"))
+            };
             let bytes: Vec<u8> = (0..16).flat_map(child).collect();
             hash(HASH_NODE, &[&bytes])
         }
@@ -73,15 +78,22 @@ fn walk(local: &Trie, remote: &Trie, ids: &[MemberId]) -> (BTreeSet<MemberId>, u
     let mut todo = WalkRequest::root(local).nodes;
     while !todo.is_empty() {
         let request = WalkRequest { nodes: todo.split_off(todo.len().saturating_sub(WALK_MAX)) };
-        let response =
-            respond(remote, ids, &WalkRequest::decode(&request.encode()).expect("request round-trips"));
+        let response = respond(
+            remote,
+            ids,
+            &WalkRequest::decode(&request.encode()).expect("request round-trips"),
+        );
         assert_eq!(response.nodes.len(), request.nodes.len());
-        let is_redundant =
-            |(prefix, shown): &(Prefix, RemoteNode)| *prefix != Prefix::ROOT && *shown == RemoteNode::Same;
+        let is_redundant = |(prefix, shown): &(Prefix, RemoteNode)| {
+            *prefix != Prefix::ROOT && *shown == RemoteNode::Same
+        };
         assert!(!response.nodes.iter().any(is_redundant), "only differing branches are walked");
         bytes += request.encode().len() + response.encode().len();
-        let Differences { deeper, members, .. } =
-            compare(local, ids, &WalkResponse::decode(&response.encode()).expect("response round-trips"));
+        let Differences { deeper, members, .. } = compare(
+            local,
+            ids,
+            &WalkResponse::decode(&response.encode()).expect("response round-trips"),
+        );
         todo.extend(deeper);
         for id in members {
             assert!(found.insert(id), "member reported twice");
@@ -90,7 +102,11 @@ fn walk(local: &Trie, remote: &Trie, ids: &[MemberId]) -> (BTreeSet<MemberId>, u
     (found, bytes)
 }
 
-fn differences(ids: &[MemberId], a: &BTreeMap<u32, u8>, b: &BTreeMap<u32, u8>) -> BTreeSet<MemberId> {
+fn differences(
+    ids: &[MemberId],
+    a: &BTreeMap<u32, u8>,
+    b: &BTreeMap<u32, u8>,
+) -> BTreeSet<MemberId> {
     let all = a.keys().chain(b.keys());
     all.filter(|index| a.get(index) != b.get(index)).map(|index| ids[*index as usize]).collect()
 }
@@ -101,10 +117,12 @@ fn leaves(count: u32) -> impl Strategy<Value = BTreeMap<u32, u8>> {
 
 fn prefixes(ids: &[MemberId]) -> impl Strategy<Value = Prefix> + use<> {
     let ids = ids.to_vec();
-    (any::<Index>(), 0u8..=64, prop::option::of(any::<u8>())).prop_map(move |(id, len, extra_nibble)| {
-        let prefix = Prefix::of(id.get(&ids), len);
-        extra_nibble.and_then(|nibble| prefix.child(nibble)).unwrap_or(prefix)
-    })
+    (any::<Index>(), 0u8..=64, prop::option::of(any::<u8>())).prop_map(
+        move |(id, len, extra_nibble)| {
+            let prefix = Prefix::of(id.get(&ids), len);
+            extra_nibble.and_then(|nibble| prefix.child(nibble)).unwrap_or(prefix)
+        },
+    )
 }
 
 fn remote_node(ids: &[MemberId]) -> impl Strategy<Value = RemoteNode> + use<> {
@@ -247,7 +265,8 @@ fn check_node(trie: &Trie, ids: &[MemberId], model: &BTreeMap<u32, u8>, prefix: 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
-    /// Each differing record costs one path of inner nodes plus a bucket: 300 bytes per level (one digest in the request, 16 in the response) and 800 bytes for the bucket.
+    /// Each differing record costs one path of inner nodes plus a bucket: 300 bytes per level (one
+    /// digest in the request, 16 in the response) and 800 bytes for the bucket.
     #[test]
     fn trie_walk_cost_is_logarithmic_per_difference(
         count in 1u32..4000, changes in collection::vec((any::<Index>(), 0u8..3), 1..20),
@@ -305,7 +324,9 @@ fn trie_rehashes_only_modified_subtrees() {
     assert!(trie.is_settled());
     assert!(trie.set(&ids, 3, Some(leaf(1))));
     assert!(!trie.is_settled());
-    let Node::Inner(root) = &trie.root else { panic!("root should be an inner node with 500 members") };
+    let Node::Inner(root) = &trie.root else {
+        panic!("root should be an inner node with 500 members")
+    };
     assert_eq!(root.children.iter().filter(|child| child.digest().is_none()).count(), 1);
     trie.settle(&ids);
     assert!(trie.is_settled());

@@ -1,6 +1,11 @@
-//! Finds the differences between two views (R13). One side sends its digests in a [`WalkRequest`], and the peer returns the nodes that differ in a [`WalkResponse`]. [`compare`] then yields the differing members and the nodes to request next.
+//! Finds the differences between two views (R13). One side sends its digests in a [`WalkRequest`],
+//! and the peer returns the nodes that differ in a [`WalkResponse`]. [`compare`] then yields the
+//! differing members and the nodes to request next.
 //!
-//! Digests are sent truncated. A message covers at most [`WALK_MAX`] nodes, which bounds the work per message. A Byzantine peer can still make a walk unproductive, so the caller must detect and limit such walks. Request nodes from the end of [`Differences::deeper`], [`WALK_MAX`] at a time: a depth-first walk keeps the list short.
+//! Digests are sent truncated. A message covers at most [`WALK_MAX`] nodes, which bounds the work
+//! per message. A Byzantine peer can still make a walk unproductive, so the caller must detect and
+//! limit such walks. Request nodes from the end of [`Differences::deeper`], [`WALK_MAX`] at a time:
+//! a depth-first walk keeps the list short.
 
 use super::{NodeView, Prefix, Trie, node::BUCKET};
 use crate::{
@@ -18,7 +23,8 @@ use serde::{
 
 /// Maximum encoded size of a node in a [`WalkResponse`]: prefix, kind, count and a full bucket.
 const NODE_LEN_MAX: usize = 33 + 1 + 1 + BUCKET * (32 + 16);
-const _: () = assert!(1 + WALK_MAX * NODE_LEN_MAX < FRAME_MAX, "a full response must fit in a frame");
+const _: () =
+    assert!(1 + WALK_MAX * NODE_LEN_MAX < FRAME_MAX, "a full response must fit in a frame");
 
 /// A request for the nodes that differ from the given digests. Covers at most [`WALK_MAX`] nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,7 +87,9 @@ impl WalkResponse {
         encode(self)
     }
 
-    /// Decodes a response. Accepts only the canonical encoding produced by [`WalkResponse::encode`]. Buckets must be sorted and contain only members under their prefix.
+    /// Decodes a response. Accepts only the canonical encoding produced by
+    /// [`WalkResponse::encode`]. Buckets must be sorted and contain only members under their
+    /// prefix.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         decode(bytes).filter(Self::is_well_formed)
     }
@@ -92,19 +100,27 @@ impl WalkResponse {
             RemoteNode::Same => true,
             RemoteNode::Inner(_) => prefix.depth() < Prefix::MAX,
             RemoteNode::Bucket(list) => {
-                list.is_sorted_by(|a, b| a.0 < b.0) && list.iter().all(|(id, _)| prefix.contains(id))
+                list.is_sorted_by(|a, b| a.0 < b.0)
+                    && list.iter().all(|(id, _)| prefix.contains(id))
             }
         })
     }
 }
 
-/// Builds the response to a request from a settled trie. Ignores nodes beyond the first [`WALK_MAX`].
+/// Builds the response to a request from a settled trie. Ignores nodes beyond the first
+/// [`WALK_MAX`].
 pub fn respond<I: Ids + ?Sized>(trie: &Trie, ids: &I, request: &WalkRequest) -> WalkResponse {
-    let describe = |(prefix, remote): &(Prefix, ShortHash)| (*prefix, describe(trie, ids, prefix, remote));
+    let describe =
+        |(prefix, remote): &(Prefix, ShortHash)| (*prefix, describe(trie, ids, prefix, remote));
     WalkResponse { nodes: request.nodes.iter().take(WALK_MAX).map(describe).collect() }
 }
 
-fn describe<I: Ids + ?Sized>(trie: &Trie, ids: &I, prefix: &Prefix, remote: &ShortHash) -> RemoteNode {
+fn describe<I: Ids + ?Sized>(
+    trie: &Trie,
+    ids: &I,
+    prefix: &Prefix,
+    remote: &ShortHash,
+) -> RemoteNode {
     if ShortHash::from(trie.digest(ids, prefix)) == *remote {
         return RemoteNode::Same;
     }
@@ -119,7 +135,9 @@ fn short(list: Vec<(MemberId, Hash)>) -> impl Iterator<Item = (MemberId, ShortHa
     list.into_iter().map(|(id, leaf)| (id, leaf.into()))
 }
 
-/// Compares a settled trie with a peer's nodes. Every difference under those nodes is either listed in `members` or covered by a node in `deeper`. Each received node yields at most 16 nodes and 272 members.
+/// Compares a settled trie with a peer's nodes. Every difference under those nodes is either listed
+/// in `members` or covered by a node in `deeper`. Each received node yields at most 16 nodes and
+/// 272 members.
 pub fn compare<I: Ids + ?Sized>(trie: &Trie, ids: &I, response: &WalkResponse) -> Differences {
     let mut found = Differences::default();
     for (prefix, node) in response.nodes.iter().take(WALK_MAX) {
@@ -127,8 +145,12 @@ pub fn compare<I: Ids + ?Sized>(trie: &Trie, ids: &I, response: &WalkResponse) -
             RemoteNode::Same => {}
             RemoteNode::Inner(remote) => found.compare_children(trie, ids, prefix, remote),
             RemoteNode::Bucket(remote) => {
-                let remote =
-                    remote.iter().take(BUCKET).filter(|(id, _)| prefix.contains(id)).copied().collect();
+                let remote = remote
+                    .iter()
+                    .take(BUCKET)
+                    .filter(|(id, _)| prefix.contains(id))
+                    .copied()
+                    .collect();
                 found.compare_bucket(trie, ids, prefix, remote);
             }
         }
@@ -160,13 +182,17 @@ impl Differences {
             }
             let is_remote_empty = *remote == ShortHash::default();
             match trie.bucket(ids, &child) {
-                Some(local_only) if is_remote_empty => self.compare_lists(local_only, BTreeMap::new()),
+                Some(local_only) if is_remote_empty => {
+                    self.compare_lists(local_only, BTreeMap::new())
+                }
                 _ => self.deeper.push((child, local)),
             }
         }
     }
 
-    /// Compares a bucket sent by the peer. If the local subtree is larger than a bucket, descends into its children, because the list of members that the peer is missing would otherwise be unbounded.
+    /// Compares a bucket sent by the peer. If the local subtree is larger than a bucket, descends
+    /// into its children, because the list of members that the peer is missing would otherwise be
+    /// unbounded.
     fn compare_bucket<I: Ids + ?Sized>(
         &mut self,
         trie: &Trie,
@@ -180,14 +206,20 @@ impl Differences {
         for child in (0..16).filter_map(|nibble| prefix.child(nibble)) {
             let remote = remote.iter().filter(|(id, _)| child.contains(id));
             match trie.bucket(ids, &child) {
-                Some(local) => self.compare_lists(local, remote.map(|(id, leaf)| (*id, *leaf)).collect()),
+                Some(local) => {
+                    self.compare_lists(local, remote.map(|(id, leaf)| (*id, *leaf)).collect())
+                }
                 None => self.deeper.push((child, trie.digest(ids, &child).into())),
             }
         }
     }
 
     /// Compares the complete member lists of both sides.
-    fn compare_lists(&mut self, local: Vec<(MemberId, Hash)>, mut remote: BTreeMap<MemberId, ShortHash>) {
+    fn compare_lists(
+        &mut self,
+        local: Vec<(MemberId, Hash)>,
+        mut remote: BTreeMap<MemberId, ShortHash>,
+    ) {
         for (id, leaf) in short(local) {
             let node = remote.remove(&id);
             if node != Some(leaf) {
@@ -205,13 +237,15 @@ fn encode<T: Serialize>(message: &T) -> Vec<u8> {
     postcard::to_allocvec(message).expect("serialising to a Vec cannot fail")
 }
 
-/// Decodes a message and checks that it re-encodes to the same bytes, because postcard accepts overlong varints.
+/// Decodes a message and checks that it re-encodes to the same bytes, because postcard accepts
+/// overlong varints.
 fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let message = postcard::from_bytes(bytes).ok()?;
     (encode(&message) == bytes).then_some(message)
 }
 
-/// Decodes a list of at most `MAX` items. The allocation is bounded regardless of the declared length.
+/// Decodes a list of at most `MAX` items. The allocation is bounded regardless of the declared
+/// length.
 fn bounded<'de, const MAX: usize, T, D>(deserializer: D) -> Result<Vec<T>, D::Error>
 where
     T: Deserialize<'de>,

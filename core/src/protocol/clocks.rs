@@ -10,10 +10,12 @@ use crate::{
 use core::time::Duration;
 
 impl Protocol {
-    /// Handles a peer's wall-clock time, sent in response to a query or because the peer rejected a note's timestamp.
+    /// Handles a peer's wall-clock time, sent in response to a query or because the peer rejected a
+    /// note's timestamp.
     pub(super) fn on_clock(&mut self, from: MemberId, wall: u64, now: Now) {
         let ahead_ms = ClockCheck::ahead(wall, now.wall);
-        if Duration::from_millis(ahead_ms.unsigned_abs()) > self.membership.params().max_clock_skew {
+        if Duration::from_millis(ahead_ms.unsigned_abs()) > self.membership.params().max_clock_skew
+        {
             self.start_clock_check(now.mono);
         }
         self.clock_check.on_response(&from, ahead_ms);
@@ -34,7 +36,13 @@ impl Protocol {
     pub(super) fn query_clocks(&mut self, now: Mono) {
         let until = now + self.membership.delta();
         let live = self.membership.live().saturating_sub(1);
-        self.clock_check.start_vote(self.detector.neighbours(), live, &mut self.out, &mut self.rng, until);
+        self.clock_check.start_vote(
+            self.detector.neighbours(),
+            live,
+            &mut self.out,
+            &mut self.rng,
+            until,
+        );
     }
 
     pub(super) fn poll_clock_check(&mut self, now: Mono) {

@@ -22,7 +22,9 @@ impl Protocol {
             | Event::PeerAlive { .. }
             | Event::Written { .. }
             | Event::Persisted { .. } => Ok(()),
-            Event::Datagram { .. } | Event::LinkUp { .. } | Event::SeedUp { .. } => self.check_capacity(),
+            Event::Datagram { .. } | Event::LinkUp { .. } | Event::SeedUp { .. } => {
+                self.check_capacity()
+            }
             Event::Will { bytes } => {
                 self.check_capacity()?;
                 self.screen_will(bytes, now).map(|_| ()).ok_or(Refused::Backpressure)
@@ -30,7 +32,8 @@ impl Protocol {
             Event::Frame { from, .. } => {
                 self.check_capacity()?;
                 // R11: stop reading from a peer that has caused too much work.
-                if self.work.is_exhausted(from, self.links.len(), now) || self.inboxes.is_full(from) {
+                if self.work.is_exhausted(from, self.links.len(), now) || self.inboxes.is_full(from)
+                {
                     return Err(Refused::Backpressure);
                 }
                 Ok(())
@@ -48,7 +51,9 @@ impl Protocol {
 
     fn admit_command(&self, command: &Command) -> Result<(), Refused> {
         match command {
-            Command::SetTags(tags) if tags.len() > TAGS_MAX => Err(Refused::TooLarge { limit: TAGS_MAX }),
+            Command::SetTags(tags) if tags.len() > TAGS_MAX => {
+                Err(Refused::TooLarge { limit: TAGS_MAX })
+            }
             Command::SetAddrs(addrs) if addrs.len() > ADDRS_MAX => {
                 Err(Refused::TooLarge { limit: ADDRS_MAX })
             }
@@ -67,13 +72,15 @@ impl Protocol {
         }
     }
 
-    /// Validates a renewed certificate (R14). It must have the same id and key, and must not be older unless it was issued by the next root.
+    /// Validates a renewed certificate (R14). It must have the same id and key, and must not be
+    /// older unless it was issued by the next root.
     fn validate_renewal(&self, der: &[u8]) -> Result<Certificate, Refused> {
         let root = self.trust.root();
         let certificate = Certificate::parse(der, root).map_err(|_| Refused::WrongCertificate)?;
         let stored = &self.membership.peer(self.my_ix).certificate;
         let is_same = certificate.id == self.me && certificate.key() == stored.key();
-        let is_newer = certificate.not_before >= stored.not_before || certificate.supersedes(stored);
+        let is_newer =
+            certificate.not_before >= stored.not_before || certificate.supersedes(stored);
         if is_same && is_newer && certificate.verify(root, self.trust.verifier()) {
             Ok(certificate)
         } else {
@@ -87,9 +94,11 @@ impl Protocol {
         root.ok_or(Refused::WrongCertificate)
     }
 
-    /// Validates a revocation list from the network's CA (R14). Returns the list and the root to trust afterwards.
+    /// Validates a revocation list from the network's CA (R14). Returns the list and the root to
+    /// trust afterwards.
     fn validate_revocations(&self, bytes: &[u8]) -> Result<(Revocations, Root), Refused> {
-        let list = Revocations::parse(bytes, self.trust.network()).map_err(|_| Refused::WrongRevocations)?;
+        let list = Revocations::parse(bytes, self.trust.network())
+            .map_err(|_| Refused::WrongRevocations)?;
         let root = list.root_after(self.trust.root(), self.trust.verifier());
         match root {
             Some(root) => Ok((list, root)),

@@ -23,7 +23,8 @@ impl Protocol {
                     self.blame(member, kind);
                     self.dialer.back_off(member, now.mono);
                 }
-                let reason = reason.map_or(DisconnectReason::Expired, |_| DisconnectReason::Misbehaviour);
+                let reason =
+                    reason.map_or(DisconnectReason::Expired, |_| DisconnectReason::Misbehaviour);
                 return self.out.push(Out::Disconnect { member, reason });
             }
         };
@@ -31,7 +32,8 @@ impl Protocol {
         if is_crowded && !self.evict_link(now.mono) {
             return self.out.push(Out::Disconnect { member, reason: DisconnectReason::Crowded });
         }
-        // The driver may replace a link without closing the old one first, so drop any state kept for it.
+        // The driver may replace a link without closing the old one first, so drop any state kept
+        // for it.
         self.remove_link(&member);
         let was_down = self.membership.ix(&member).is_some_and(|ix| !self.membership.is_live(ix));
         self.links.open(member, certificate, dialed, self.membership.params(), now);
@@ -63,7 +65,8 @@ impl Protocol {
         }
     }
 
-    /// Validates the certificate of a new link, which TLS has already checked. On failure, returns the kind of misbehaviour, or `None` if the peer is simply no longer a member (R14).
+    /// Validates the certificate of a new link, which TLS has already checked. On failure, returns
+    /// the kind of misbehaviour, or `None` if the peer is simply no longer a member (R14).
     fn check_link(
         &mut self,
         member: &MemberId,
@@ -106,7 +109,8 @@ impl Protocol {
                 && self.inboxes.is_empty_for(peer)
                 && (is_silent || self.referrals.was_referred(peer, now - silence))
         };
-        let least_needed = self.links.least_needed(self.detector.neighbours(), is_served, silence, now);
+        let least_needed =
+            self.links.least_needed(self.detector.neighbours(), is_served, silence, now);
         least_needed.map(|member| self.disconnect(member, DisconnectReason::Crowded)).is_some()
     }
 
@@ -147,7 +151,8 @@ impl Protocol {
         }
     }
 
-    /// Closes the link and backs off from dialling the peer (R10). Used only for behaviour that cannot be accidental.
+    /// Closes the link and backs off from dialling the peer (R10). Used only for behaviour that
+    /// cannot be accidental.
     pub(super) fn on_misbehaviour(&mut self, peer: MemberId, kind: Misbehaviour, now: Mono) {
         self.blame(peer, kind);
         self.disconnect(peer, DisconnectReason::Misbehaviour);

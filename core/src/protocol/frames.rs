@@ -55,7 +55,9 @@ impl Protocol {
                     self.on_records_response(id, &from, false, now.mono);
                 }
             }
-            Ok(Frame::ValuesAnnounce(sets)) => self.on_values_advertised(from, &sets, false, now.mono),
+            Ok(Frame::ValuesAnnounce(sets)) => {
+                self.on_values_advertised(from, &sets, false, now.mono)
+            }
             Ok(Frame::ValuesWant(sets)) => self.on_values_advertised(from, &sets, true, now.mono),
             Ok(Frame::Values(change)) => self.on_values(from, &change, now.mono),
             Ok(Frame::ValuesAsk(ask)) => self.on_values_ask(from, &ask, now.mono),
@@ -63,8 +65,12 @@ impl Protocol {
             Ok(Frame::DownAsk) => self.on_down_request(from, now.mono),
             Ok(Frame::Down(page)) => self.on_down_report(from, &page),
             Err(FrameError::Unknown) => self.counters.unknown += 1,
-            Err(FrameError::Malformed) => self.on_misbehaviour(from, Misbehaviour::Malformed, now.mono),
-            Err(FrameError::TooLarge) => self.on_misbehaviour(from, Misbehaviour::TooLarge, now.mono),
+            Err(FrameError::Malformed) => {
+                self.on_misbehaviour(from, Misbehaviour::Malformed, now.mono)
+            }
+            Err(FrameError::TooLarge) => {
+                self.on_misbehaviour(from, Misbehaviour::TooLarge, now.mono)
+            }
         }
     }
 
@@ -103,7 +109,8 @@ impl Protocol {
             self.on_round_trip(from, round_trip);
         }
         if is_response {
-            // If the views differ, the member that sent the ping starts the sync. An unsolicited pong never triggers one.
+            // If the views differ, the member that sent the ping starts the sync. An unsolicited
+            // pong never triggers one.
             if datagram.digest != self.digest.into() {
                 self.sync.on_difference(from, now.mono);
                 self.sync_next_peer(now.mono);
@@ -115,7 +122,8 @@ impl Protocol {
         }
     }
 
-    /// Handles a transport-level acknowledgement of the last ping (R5). Returns `true` if it is the first response to that ping.
+    /// Handles a transport-level acknowledgement of the last ping (R5). Returns `true` if it is the
+    /// first response to that ping.
     pub(super) fn on_acked(&mut self, from: MemberId, round_trip: Duration, now: Now) -> bool {
         let is_response = self.detector.on_acked(&from, round_trip, now, self.membership.params());
         if is_response {
@@ -125,7 +133,8 @@ impl Protocol {
         is_response
     }
 
-    /// Records a round-trip time, and reports it if it is too long for the network's Δ or preset (R4).
+    /// Records a round-trip time, and reports it if it is too long for the network's Δ or preset
+    /// (R4).
     fn on_round_trip(&mut self, peer: MemberId, round_trip: Duration) {
         self.counters.round_trips.add(round_trip);
         planted!(OwnDelta => self.membership.set_delta(round_trip * 4));
@@ -135,9 +144,11 @@ impl Protocol {
         }
     }
 
-    /// Handles a pong from a member that is down in the local view, which suggests that a partition has healed.
+    /// Handles a pong from a member that is down in the local view, which suggests that a partition
+    /// has healed.
     fn on_pong_from_down(&mut self, member: MemberId, now: Mono) {
-        let was_notified = self.handshakes.notify_down(member, &self.membership, &mut self.out, now);
+        let was_notified =
+            self.handshakes.notify_down(member, &self.membership, &mut self.out, now);
         // A quarantined member was not partitioned (R6), so notifying it is enough.
         if !was_notified || !self.membership.is_cut_off(&member) {
             return;
@@ -146,7 +157,8 @@ impl Protocol {
         self.sync_after_heal(member, now);
     }
 
-    /// Handles a sign of life from a connected member that is down in the local view. Other down members may be alive too.
+    /// Handles a sign of life from a connected member that is down in the local view. Other down
+    /// members may be alive too.
     pub(super) fn on_connectivity_restored(&mut self, member: MemberId, now: Mono) {
         let others = self.heal.on_response(&member, &self.membership, &self.out, now);
         for other in others {
@@ -155,7 +167,8 @@ impl Protocol {
         self.membership.on_reconnected(now);
     }
 
-    /// Handles a hello, which states whether the peer considers this member down. It is the first frame on a link, and is resent to members that are down.
+    /// Handles a hello, which states whether the peer considers this member down. It is the first
+    /// frame on a link, and is resent to members that are down.
     fn on_hello(&mut self, from: MemberId, hello: Hello, now: Mono) {
         self.handshakes.on_hello(&from, hello);
         if hello.down_at == 0 {
@@ -174,7 +187,10 @@ impl Protocol {
             if !self.detector.is_neighbour(&from) {
                 return self.referrals.refer(from, &self.membership, &mut self.out, now);
             }
-        } else if summaries.iter().any(|summary| self.membership.ix_by_prefix(&summary.id).is_none()) {
+        } else if summaries
+            .iter()
+            .any(|summary| self.membership.ix_by_prefix(&summary.id).is_none())
+        {
             self.bootstrap.on_unknown_announced(&self.membership, now);
         }
         self.request_differing(from, summaries);
@@ -203,7 +219,8 @@ impl Protocol {
         }
     }
 
-    /// Requests records from a peer. `advertised` is the record hash that the peer advertised, if any.
+    /// Requests records from a peer. `advertised` is the record hash that the peer advertised, if
+    /// any.
     pub(super) fn want(&mut self, from: MemberId, want: Want, advertised: Option<IdPrefix>) {
         if self.links.contains(&from) {
             let is_neighbour = || !self.bootstrap.has_joined() || self.detector.is_neighbour(&from);
@@ -212,7 +229,8 @@ impl Protocol {
     }
 
     fn on_want(&mut self, from: MemberId, lane: Lane, wants: &[Want], now: Mono) {
-        // R7: a peer that requests a note newer than the current one has an accusation against this member. Request that accusation, unless a rebuttal is already due.
+        // R7: a peer that requests a note newer than the current one has an accusation against this
+        // member. Request that accusation, unless a rebuttal is already due.
         if answers::requests_newer_note(wants, &self.me, self.own.epoch())
             && !self.own.must_rebut(&self.membership, now)
         {
@@ -226,7 +244,8 @@ impl Protocol {
         }
     }
 
-    /// Sends a peer a "busy" response. If the peer may be joining, also refers it to other members that it can sync with (R16).
+    /// Sends a peer a "busy" response. If the peer may be joining, also refers it to other members
+    /// that it can sync with (R16).
     pub(super) fn reply_busy(&mut self, peer: MemberId, now: Mono) {
         self.out.send(peer, Lane::Sync, Frame::Tell(WalkResponse { nodes: Vec::new() }).encode());
         if !self.is_settled(&peer, now) {
@@ -240,8 +259,15 @@ impl Protocol {
         self.detector.is_neighbour(peer) && self.links.is_older(peer, self.membership.delta(), now)
     }
 
-    /// Handles a response from `from` that either contains a member's records or states that there are no newer ones.
-    pub(super) fn on_records_response(&mut self, id: &IdPrefix, from: &MemberId, is_new: bool, now: Mono) {
+    /// Handles a response from `from` that either contains a member's records or states that there
+    /// are no newer ones.
+    pub(super) fn on_records_response(
+        &mut self,
+        id: &IdPrefix,
+        from: &MemberId,
+        is_new: bool,
+        now: Mono,
+    ) {
         let Self { membership: members, out, rng, .. } = self;
         let requester = Requester { members, out, rng };
         let was_requested = self.requests.on_response(id, from, is_new, requester, now);
@@ -372,8 +398,15 @@ impl Protocol {
         self.apply_list(list, root, Some(from), now);
     }
 
-    /// Applies a verified revocation list if it is newer: removes the listed members immediately and forwards the list.
-    pub(super) fn apply_list(&mut self, list: Revocations, root: Root, from: Option<MemberId>, now: Now) {
+    /// Applies a verified revocation list if it is newer: removes the listed members immediately
+    /// and forwards the list.
+    pub(super) fn apply_list(
+        &mut self,
+        list: Revocations,
+        root: Root,
+        from: Option<MemberId>,
+        now: Now,
+    ) {
         if !self.membership.is_newer_list(&list) {
             return;
         }
@@ -386,7 +419,8 @@ impl Protocol {
         self.membership.revoke(Arc::clone(&list), self.my_ix, now.mono);
         // Persist promptly, so that revoked members are not accepted again after a crash.
         self.persistence.save_soon(now.mono);
-        let revoked: Vec<MemberId> = self.links.peers().filter(|id| list.contains(id)).copied().collect();
+        let revoked: Vec<MemberId> =
+            self.links.peers().filter(|id| list.contains(id)).copied().collect();
         for member in revoked {
             // This may be the last message that the revoked member receives.
             self.lists.send(member, &self.membership, &mut self.out, now.mono);
@@ -403,7 +437,8 @@ impl Protocol {
         }
     }
 
-    /// Switches to a new trusted root, and attributes all stored certificates to the former root. `root` may also be the current root with updated information about the former root.
+    /// Switches to a new trusted root, and attributes all stored certificates to the former root.
+    /// `root` may also be the current root with updated information about the former root.
     pub(super) fn rotate_root(&mut self, root: Root, now: Now) {
         let Some(until) = root.former().map(|former| former.until) else { return };
         // If the root is unchanged, only the former root's expiry can differ.

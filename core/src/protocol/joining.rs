@@ -65,13 +65,15 @@ impl Protocol {
         let Self { bootstrap, dialer, membership, out, .. } = self;
         bootstrap.dial_contacts(dialer, membership, out, now);
         bootstrap.dial_referred(dialer, membership, out, now);
-        // Poll less often without links: a new link triggers a wake-up anyway, and members waiting for a busy seed must not take CPU time from members that are joining.
+        // Poll less often without links: a new link triggers a wake-up anyway, and members waiting
+        // for a busy seed must not take CPU time from members that are joining.
         let checks_per_delta = if self.links.is_empty() { 2 } else { 16 };
         Some(now + self.membership.delta() / checks_per_delta)
     }
 
     fn on_joined(&mut self, joined: Joined, now: Mono) {
-        let doubts = self.down_reports.doubts(&self.membership, self.bootstrap.join_at(self.now.wall));
+        let doubts =
+            self.down_reports.doubts(&self.membership, self.bootstrap.join_at(self.now.wall));
         if !doubts.is_empty() {
             self.decide_reports(now);
         }
@@ -81,7 +83,8 @@ impl Protocol {
         self.persistence.save_soon(now);
         self.out.notify(Notification::Joined { unconfirmed: !joined.is_confirmed });
         self.heal.start(self.membership.params().heal_period, now);
-        // Contacts announce this member to their neighbours. This member dials its own neighbours once it starts monitoring them.
+        // Contacts announce this member to their neighbours. This member dials its own neighbours
+        // once it starts monitoring them.
         self.announcements.add(self.me, None);
     }
 
@@ -120,7 +123,8 @@ impl Protocol {
         }
     }
 
-    /// Marks down the members that all contacts report as down, once every contact has been tried (R16).
+    /// Marks down the members that all contacts report as down, once every contact has been tried
+    /// (R16).
     fn decide_reports(&mut self, now: Mono) {
         if !self.down_reports.is_collecting() {
             return;
@@ -136,7 +140,8 @@ impl Protocol {
         }
     }
 
-    /// Marks down the members that peers reported as down, unless there is local evidence to the contrary.
+    /// Marks down the members that peers reported as down, unless there is local evidence to the
+    /// contrary.
     fn adopt_down(&mut self, mut down: Vec<Ix>, now: Mono) {
         down.retain(|ix| {
             let id = self.membership.id(*ix);
@@ -193,7 +198,8 @@ impl Protocol {
         next
     }
 
-    /// Syncs with a member that was down and is responding again. Accusation ageing is paused during the sync (R4).
+    /// Syncs with a member that was down and is responding again. Accusation ageing is paused
+    /// during the sync (R4).
     pub(super) fn sync_after_heal(&mut self, member: MemberId, now: Mono) {
         if self.bootstrap.has_joined() && self.heal.pause(member, self.membership.delta(), now) {
             self.membership.pause_ages(now);

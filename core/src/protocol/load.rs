@@ -1,10 +1,11 @@
-//! Resources that a member holds on behalf of its peers. Each value is bounded by a constant in [`limits`](crate::limits).
+//! Resources that a member holds on behalf of its peers. Each value is bounded by a constant in
+//! [`limits`](crate::limits).
 
 use super::Protocol;
 use crate::limits::{
-    FAILED_MEMORY, FRAME_MAX, INBOX_BYTES_MAX, LANE_QUEUE_MAX, NON_NEIGHBOUR_LINKS_MAX, OUTBOX_HIGH_WATER,
-    PULLS_MAX, QUEUE_PER_LINK, VALUES_ASKED_MAX, VALUES_MAX, VALUES_REMOVED_MAX, WAITING_NOTES_MAX,
-    WANTS_WAITING,
+    FAILED_MEMORY, FRAME_MAX, INBOX_BYTES_MAX, LANE_QUEUE_MAX, NON_NEIGHBOUR_LINKS_MAX,
+    OUTBOX_HIGH_WATER, PULLS_MAX, QUEUE_PER_LINK, VALUES_ASKED_MAX, VALUES_MAX, VALUES_REMOVED_MAX,
+    WAITING_NOTES_MAX, WANTS_WAITING,
 };
 
 /// Minimum size of a record bundle in a frame, which is just an id.

@@ -1,6 +1,8 @@
-//! The top-level state machine. It routes events, records and changes between the components that implement the rules.
+//! The top-level state machine. It routes events, records and changes between the components that
+//! implement the rules.
 //!
-//! Each event is followed by one turn: received records are processed, timers fire, and each component then reacts to the changes. This module defines the order.
+//! Each event is followed by one turn: received records are processed, timers fire, and each
+//! component then reacts to the changes. This module defines the order.
 
 mod clocks;
 mod command;
@@ -59,13 +61,20 @@ use view::View;
 ///   handle(now, event) ──► rules R1-R25 over records ──► poll_action() … until Wait { until }
 /// ```
 ///
-/// - Only [`Protocol::handle`] mutates the member. If `now` goes backwards, it is treated as unchanged.
-/// - After each event, call [`Protocol::poll_action`] until it returns [`Action::Wait`], which carries the next deadline. Stopping early loses no actions: later ones are appended to the queue.
-/// - At that deadline, send [`Event::Wake`]. An early wake-up has no effect, and the member compensates for a late one (R4).
-/// - If the queues are full, packets and commands are rejected with [`Refused::Backpressure`] and have no effect. Keep the bytes, drain the actions, and stop reading that lane for a while. `Wake`, `Dialing` and `LinkDown` are never rejected.
+/// - Only [`Protocol::handle`] mutates the member. If `now` goes backwards, it is treated as
+///   unchanged.
+/// - After each event, call [`Protocol::poll_action`] until it returns [`Action::Wait`], which
+///   carries the next deadline. Stopping early loses no actions: later ones are appended to the
+///   queue.
+/// - At that deadline, send [`Event::Wake`]. An early wake-up has no effect, and the member
+///   compensates for a late one (R4).
+/// - If the queues are full, packets and commands are rejected with [`Refused::Backpressure`] and
+///   have no effect. Keep the bytes, drain the actions, and stop reading that lane for a while.
+///   `Wake`, `Dialing` and `LinkDown` are never rejected.
 /// - No event causes a panic, and peers cannot cause any other error.
 ///
-/// The same configuration, identity, persisted state, seed and events produce the same actions, bit for bit.
+/// The same configuration, identity, persisted state, seed and events produce the same actions, bit
+/// for bit.
 pub struct Protocol {
     me: MemberId,
     /// Index of the local member in the view, which stores its records like any other member's.
@@ -138,7 +147,8 @@ impl Protocol {
     /// Creates a member and signs its first note.
     ///
     /// # Errors
-    /// Returns an error if the certificate, key and network do not match, if the certificate is outside its validity period, or if the addresses or tags exceed their limits.
+    /// Returns an error if the certificate, key and network do not match, if the certificate is
+    /// outside its validity period, or if the addresses or tags exceed their limits.
     pub fn new(
         config: Config,
         me: LocalIdentity,
@@ -150,7 +160,8 @@ impl Protocol {
         Self::build(config, me, stored, (membership, Arc::new(NoInterning)), seed, now)
     }
 
-    /// Like [`Protocol::new`], but starts from `view`, whose timestamps must use the same monotonic clock. A view of a different network is ignored.
+    /// Like [`Protocol::new`], but starts from `view`, whose timestamps must use the same monotonic
+    /// clock. A view of a different network is ignored.
     ///
     /// # Errors
     /// Returns the same errors as [`Protocol::new`].
@@ -163,8 +174,9 @@ impl Protocol {
         now: Now,
     ) -> Result<Self, ConfigError> {
         let network = config.root.params;
-        let membership =
-            view.membership(&network, now.mono).unwrap_or_else(|| Membership::new(&network, now.mono));
+        let membership = view
+            .membership(&network, now.mono)
+            .unwrap_or_else(|| Membership::new(&network, now.mono));
         Self::build(config, me, stored, (membership, view.store()), seed, now)
     }
 
@@ -252,17 +264,20 @@ impl Protocol {
             member.out.notify(Notification::RootRotated { until });
         }
         let Self { membership, trust, .. } = &mut member;
-        let is_confirmed = membership.restore(&stored.records, &id, trust.root(), trust.store(), now);
+        let is_confirmed =
+            membership.restore(&stored.records, &id, trust.root(), trust.store(), now);
         member.membership.add_newcomers(mono);
         member.bootstrap.remember(&member.membership, is_confirmed, &mut member.rng);
         member.turn(now);
         Ok(member)
     }
 
-    /// Handles an event. This is the only way to mutate the member, so every change has a single recorded cause.
+    /// Handles an event. This is the only way to mutate the member, so every change has a single
+    /// recorded cause.
     ///
     /// # Errors
-    /// Returns [`Refused`] if the event was rejected, in which case nothing has changed. Peers can only cause [`Refused::Backpressure`].
+    /// Returns [`Refused`] if the event was rejected, in which case nothing has changed. Peers can
+    /// only cause [`Refused::Backpressure`].
     pub fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
         let now = Now { mono: now.mono.max(self.now.mono), wall: now.wall };
         if let Err(refused) = self.admit(&event, now.mono) {
@@ -273,7 +288,8 @@ impl Protocol {
         // Set for events that cause no work before the next deadline.
         let mut can_skip_turn = matches!(event, Event::Written { .. });
         self.signs_left = SIGNS_PER_EVENT - 1;
-        // Process a backlog only on `Wake`. Otherwise, every incoming ping would have to wait for part of it.
+        // Process a backlog only on `Wake`. Otherwise, every incoming ping would have to wait for
+        // part of it.
         if self.inboxes.is_empty() || event == Event::Wake {
             self.trust.refill();
         }
@@ -287,11 +303,15 @@ impl Protocol {
             Event::LinkDown { member } => self.on_link_down(member),
             Event::SeedUp { seed, member } => self.on_seed_up(seed, member, now.mono),
             Event::SeedDown { seed } => self.on_seed_down(seed, now.mono),
-            Event::SendFailed { token } => self.detector.on_unsent(token, now.mono, self.membership.params()),
+            Event::SendFailed { token } => {
+                self.detector.on_unsent(token, now.mono, self.membership.params())
+            }
             Event::PeerAlive { member, round_trip } => {
                 can_skip_turn = !self.on_acked(member, round_trip, now);
             }
-            Event::Written { member, lane, bytes } => self.out.on_written(&member, lane, bytes as usize),
+            Event::Written { member, lane, bytes } => {
+                self.out.on_written(&member, lane, bytes as usize)
+            }
             Event::Persisted { seq } => {
                 if let Some(ceiling) = self.persistence.on_persisted(seq) {
                     self.own.on_persisted(ceiling);
@@ -308,7 +328,8 @@ impl Protocol {
         Ok(())
     }
 
-    /// Returns the next action. Call this until it returns [`Action::Wait`], which carries the next deadline.
+    /// Returns the next action. Call this until it returns [`Action::Wait`], which carries the next
+    /// deadline.
     pub fn poll_action(&mut self) -> Action<'_> {
         if !self.out.is_empty() {
             return self.out.poll(None, WaitReason::Idle);
@@ -344,7 +365,9 @@ impl Protocol {
         }
     }
 
-    /// Returns the total work spent on frames and signature verification, in units of about 20 ns. A driver can read frames until this value has grown by its budget, and then return to its socket.
+    /// Returns the total work spent on frames and signature verification, in units of about 20 ns.
+    /// A driver can read frames until this value has grown by its budget, and then return to its
+    /// socket.
     pub fn work_done(&self) -> u64 {
         self.work.total() + self.trust.counts().0 * CHECK_WORK
     }
@@ -372,7 +395,8 @@ impl Protocol {
         self.poll_values(now);
         self.sweep(now);
         if self.membership.has_changed() {
-            // This member has just made an accusation or joined. Update the monitored set now rather than at the next event.
+            // This member has just made an accusation or joined. Update the monitored set now
+            // rather than at the next event.
             self.propagate_changes(now);
             self.poll_detector(now);
         }
@@ -400,7 +424,8 @@ impl Protocol {
         self.now = now;
     }
 
-    /// Fires timers: leases first, then accusations and quarantines. All queued records about a member are processed before its timer fires (R4).
+    /// Fires timers: leases first, then accusations and quarantines. All queued records about a
+    /// member are processed before its timer fires (R4).
     fn run_timers(&mut self, now: Now) {
         self.membership.expire(self.my_ix, now.mono);
         let mut processed = None;
@@ -468,7 +493,8 @@ impl Protocol {
         }
     }
 
-    /// Performs periodic housekeeping: closes links, saves the view, and drops stale rate-limiter state.
+    /// Performs periodic housekeeping: closes links, saves the view, and drops stale rate-limiter
+    /// state.
     fn sweep(&mut self, now: Now) {
         if self.leave_deadline.is_some_and(|at| at <= now.mono) {
             self.disconnect_all(self.links.peers().copied().collect(), DisconnectReason::Leaving);
@@ -486,7 +512,8 @@ impl Protocol {
         self.floods.sweep(now.mono);
         self.values.sweep(now.mono);
         // Links to down members help to heal a partition. Dead links close on their own.
-        let is_needed = |id: &MemberId| self.detector.is_neighbour(id) || self.membership.is_down(id);
+        let is_needed =
+            |id: &MemberId| self.detector.is_neighbour(id) || self.membership.is_down(id);
         let idle = self.links.idle(is_needed, now.mono);
         if self.bootstrap.has_joined() {
             self.disconnect_all(idle, DisconnectReason::Idle);
@@ -527,12 +554,15 @@ impl Protocol {
             (self.persistence.next(self.new_records), WaitReason::Idle),
         ];
         let times = deadlines.into_iter().filter_map(|(at, reason)| at.map(|at| (at, reason)));
-        times.min_by_key(|(at, _)| *at).map_or((None, WaitReason::Idle), |(at, reason)| (Some(at), reason))
+        times
+            .min_by_key(|(at, _)| *at)
+            .map_or((None, WaitReason::Idle), |(at, reason)| (Some(at), reason))
     }
 
     // ---- failure detection ----
 
-    /// Returns `true` if this member monitors other members, which it does from joining until leaving.
+    /// Returns `true` if this member monitors other members, which it does from joining until
+    /// leaving.
     fn is_monitoring(&self) -> bool {
         self.bootstrap.has_joined() && !self.own.is_leaving()
     }
@@ -551,7 +581,8 @@ impl Protocol {
                 }
                 Step::Accuse(member) => {
                     self.counters.probe_failures += 1;
-                    for (accused, ring) in self.detector.rings_to_accuse(&member, &self.membership) {
+                    for (accused, ring) in self.detector.rings_to_accuse(&member, &self.membership)
+                    {
                         mark!(R5Accuse);
                         self.accuse(accused, ring, now);
                     }
@@ -565,7 +596,8 @@ impl Protocol {
     fn ping(&mut self, member: MemberId, now: Mono) {
         let token = self.detector.on_ping(&member, now, self.membership.params());
         self.counters.pings += 1;
-        // A newcomer counts pongs to determine when it has all values (R22). A pong from a down member triggers a hello, which notifies it that it is considered down (R3).
+        // A newcomer counts pongs to determine when it has all values (R22). A pong from a down
+        // member triggers a hello, which notifies it that it is considered down (R3).
         let is_acked = self.detector.is_acked(&member)
             && !self.membership.is_down(&member)
             && self.view().has_all_values();
@@ -576,7 +608,8 @@ impl Protocol {
 
     /// Builds a ping or pong with the local digests and a report on local link health (R8).
     fn datagram(&self, to: &MemberId, kind: Kind, token: u64) -> Datagram {
-        let late_percent = health::report(&self.detector, to, self.membership.params(), self.now.mono);
+        let late_percent =
+            health::report(&self.detector, to, self.membership.params(), self.now.mono);
         let values = self.values.digest(token);
         Datagram { kind, token, digest: self.digest.into(), late_percentage: late_percent, values }
     }
@@ -610,15 +643,21 @@ impl Protocol {
         self.counters.signed += 1;
         self.counters.accusations += 1;
         let note = &self.membership.peer(accused).note;
-        let fields =
-            accusation::AccusationFields { accused: note.id(), epoch: note.epoch(), ring, accuser: self.me };
+        let fields = accusation::AccusationFields {
+            accused: note.id(),
+            epoch: note.epoch(),
+            ring,
+            accuser: self.me,
+        };
         let accusation = fields.sign(self.trust.network(), &mut *self.signer);
         if self.membership.check(&accusation, now.mono) != AccusationCheck::Fresh {
             return;
         }
         self.new_records += 1;
         self.membership.accuse(self.trust.intern_accusation(accusation.clone()), now.mono);
-        // R7: the accuser also sends the accusation and all its dependencies to the accused, even if another accuser's accusation is being pushed. A member that is down is notified when it responds again.
+        // R7: the accuser also sends the accusation and all its dependencies to the accused, even
+        // if another accuser's accusation is being pushed. A member that is down is notified when
+        // it responds again.
         if self.membership.is_live(accused) {
             self.push().send_to_accused(&accusation, now.mono);
         }
@@ -636,8 +675,11 @@ impl Protocol {
         }
         self.counters.signed += 1;
         let later = self.handshakes.speaks_later_version();
-        let note =
-            self.trust.intern_note(draft.fields.sign_as(later, self.trust.network(), &mut *self.signer));
+        let note = self.trust.intern_note(draft.fields.sign_as(
+            later,
+            self.trust.network(),
+            &mut *self.signer,
+        ));
         let certificate = Arc::clone(&self.membership.peer(self.my_ix).certificate);
         self.membership.apply_note(certificate, Arc::clone(&note), now);
         self.reserve(draft.reservation);
@@ -672,7 +714,8 @@ impl Protocol {
         }
     }
 
-    /// Checks local link health (R8). If this member became degraded or recovered, its next note reflects that.
+    /// Checks local link health (R8). If this member became degraded or recovered, its next note
+    /// reflects that.
     fn poll_health(&mut self, now: Mono) {
         self.own.set_isolated(self.detector.is_isolated(), now);
         let must_rebut = || self.own.must_rebut(&self.membership, now);
@@ -690,7 +733,8 @@ impl Protocol {
     /// Notifies the application of the changes since the last turn.
     fn report(&mut self) {
         let mut notifications = self.membership.take_notifications();
-        // Skip notifications for the local member's own tag changes, address changes and departure, which the application requested.
+        // Skip notifications for the local member's own tag changes, address changes and departure,
+        // which the application requested.
         notifications.retain(|notification| {
             !matches!(notification, Notification::Updated { member, .. } | Notification::Left { member } if *member == self.me)
         });

@@ -1,4 +1,5 @@
-//! Handles received records: [`intake`](crate::intake) validates each record, [`membership`](crate::membership) applies it, and it is then forwarded.
+//! Handles received records: [`intake`](crate::intake) validates each record,
+//! [`membership`](crate::membership) applies it, and it is then forwarded.
 
 use super::Protocol;
 use crate::{
@@ -87,7 +88,13 @@ impl Protocol {
         }
     }
 
-    fn process_deferred_note(&mut self, from: MemberId, bundle: &PendingBundle, is_urgent: bool, now: Now) {
+    fn process_deferred_note(
+        &mut self,
+        from: MemberId,
+        bundle: &PendingBundle,
+        is_urgent: bool,
+        now: Now,
+    ) {
         if let Err(rejection) = self.on_note(from, bundle, is_urgent, now) {
             self.on_rejection(from, rejection, now.mono);
         }
@@ -135,7 +142,8 @@ impl Protocol {
         }
     }
 
-    /// Subtracts the input's queueing delay from accusation ages, unless the sender is over its work budget (R4).
+    /// Subtracts the input's queueing delay from accusation ages, unless the sender is over its
+    /// work budget (R4).
     fn on_queue_delay(&mut self, from: &MemberId, since: Mono, now: Mono) {
         let delta = self.membership.delta();
         if self.work.is_exhausted(from, self.links.len(), now) {
@@ -178,7 +186,8 @@ impl Protocol {
         false
     }
 
-    /// Handles a certificate without a note. This can only renew a known member, because an unknown member also needs a note.
+    /// Handles a certificate without a note. This can only renew a known member, because an unknown
+    /// member also needs a note.
     fn on_certificate(
         &mut self,
         from: MemberId,
@@ -215,8 +224,13 @@ impl Protocol {
         if intake.reveals_clock_skew(&from, &note) {
             self.on_clock_skew(from, now);
         }
-        let new =
-            intake!(self, now).note(from, bundle, note, is_urgent, self.detector.is_neighbour(&from))?;
+        let new = intake!(self, now).note(
+            from,
+            bundle,
+            note,
+            is_urgent,
+            self.detector.is_neighbour(&from),
+        )?;
         self.apply_note(from, new, now)
     }
 
@@ -230,7 +244,8 @@ impl Protocol {
         let is_new_member = self.membership.ix(&member).is_none();
         self.dialer.renewed(&member);
         // R6: this note may arrive before any pong, and it starts the quarantine of other members.
-        if note.is_rebuttal() && self.membership.is_cut_off(&member) && self.links.contains(&member) {
+        if note.is_rebuttal() && self.membership.is_cut_off(&member) && self.links.contains(&member)
+        {
             self.on_connectivity_restored(member, now.mono);
         }
         let is_last_will = self.membership.is_last_will(&note);
@@ -254,7 +269,12 @@ impl Protocol {
         Ok(())
     }
 
-    fn on_accusation(&mut self, accused: MemberId, bytes: &[u8], now: Now) -> Result<(), Rejection> {
+    fn on_accusation(
+        &mut self,
+        accused: MemberId,
+        bytes: &[u8],
+        now: Now,
+    ) -> Result<(), Rejection> {
         let accusation = intake!(self, now).parse_accusation(&accused, bytes)?;
         self.membership.add_newcomers(now.mono);
         if accused == self.me {
@@ -266,7 +286,8 @@ impl Protocol {
         Ok(())
     }
 
-    /// Counts a note and reports floods (R12). Notes are not counted while joining, when every member's note arrives at once.
+    /// Counts a note and reports floods (R12). Notes are not counted while joining, when every
+    /// member's note arrives at once.
     fn count_note(&mut self, note: &Note, now: Mono) {
         if !self.bootstrap.has_joined() {
             return;
@@ -279,7 +300,11 @@ impl Protocol {
         }
     }
 
-    fn on_accusation_against_self(&mut self, accusation: Accusation, now: Now) -> Result<(), Rejection> {
+    fn on_accusation_against_self(
+        &mut self,
+        accusation: Accusation,
+        now: Now,
+    ) -> Result<(), Rejection> {
         let checked = intake!(self, now).accusation_against_self(accusation, &self.own);
         if matches!(checked, Err(Rejection::Duplicate)) {
             // R3: a stored accusation may now require a rebuttal simply because time has passed.
@@ -287,7 +312,9 @@ impl Protocol {
         }
         let (accusation, reaction) = checked?;
         self.membership.notify(Notification::AccusedMyself { accusation: Arc::clone(&accusation) });
-        if let Some(flood) = self.floods.on_accused(self.me, accusation.epoch, accusation.accuser, now.mono) {
+        if let Some(flood) =
+            self.floods.on_accused(self.me, accusation.epoch, accusation.accuser, now.mono)
+        {
             self.out.notify(flood);
         }
         self.own.on_accusation(accusation, reaction);
@@ -297,7 +324,8 @@ impl Protocol {
         Ok(())
     }
 
-    /// Parses a will and returns it if its signature is worth verifying (R25). Anyone can send these bytes, so input that is rejected here causes no work and is not recorded.
+    /// Parses a will and returns it if its signature is worth verifying (R25). Anyone can send
+    /// these bytes, so input that is rejected here causes no work and is not recorded.
     pub(super) fn screen_will(&self, bytes: &[u8], now: Mono) -> Option<Note> {
         if bytes.len() > RECORD_MAX || !self.notes.admits_will(now) {
             return None;
@@ -307,7 +335,8 @@ impl Protocol {
         (note.epoch() > stored.note.epoch() && self.membership.is_last_will(&note)).then_some(note)
     }
 
-    /// Handles a will from a process that has no key (R25). Anyone could have sent it, so no peer is blamed and no response is sent.
+    /// Handles a will from a process that has no key (R25). Anyone could have sent it, so no peer
+    /// is blamed and no response is sent.
     pub(super) fn on_will(&mut self, bytes: &[u8], now: Now) {
         let Some(note) = self.screen_will(bytes, now.mono) else { return };
         let id = note.id();
@@ -324,9 +353,16 @@ impl Protocol {
         self.new_records += is_accepted;
     }
 
-    /// Handles records about the local member (R14). After a restore from backup, peers may store a newer certificate for this member, and digests would never converge unless it is adopted.
-    fn on_own_records(&mut self, from: MemberId, bundle: &PendingBundle, now: Now) -> Result<(), Rejection> {
-        match bundle.certificate.as_ref().map(|der| self.on_certificate(from, &bundle.id, der, now)) {
+    /// Handles records about the local member (R14). After a restore from backup, peers may store a
+    /// newer certificate for this member, and digests would never converge unless it is adopted.
+    fn on_own_records(
+        &mut self,
+        from: MemberId,
+        bundle: &PendingBundle,
+        now: Now,
+    ) -> Result<(), Rejection> {
+        match bundle.certificate.as_ref().map(|der| self.on_certificate(from, &bundle.id, der, now))
+        {
             Some(Ok(())) => self.handshakes.on_renewed(),
             Some(Err(misbehaviour @ Rejection::Misbehaviour(_))) => return Err(misbehaviour),
             Some(Err(_)) | None => {}
@@ -334,12 +370,14 @@ impl Protocol {
         self.on_own_note(bundle, now)
     }
 
-    /// Handles a note with the local id that this member did not sign (R15), or one of its wills sent by a third party (R25).
+    /// Handles a note with the local id that this member did not sign (R15), or one of its wills
+    /// sent by a third party (R25).
     fn on_own_note(&mut self, bundle: &PendingBundle, now: Now) -> Result<(), Rejection> {
         let key = self.signer.public_key();
         let note = intake!(self, now).foreign_note(bundle, &self.own, &key)?;
         let epoch = note.epoch();
-        if !self.own.on_will(&note, now.mono) && self.own.on_foreign(epoch, self.membership.delta()) {
+        if !self.own.on_will(&note, now.mono) && self.own.on_foreign(epoch, self.membership.delta())
+        {
             self.out.notify(Notification::IdentityInUse { epoch });
         }
         self.membership.mark_self_changed();

@@ -19,7 +19,10 @@ impl Protocol {
     /// Returns the values component together with the context it needs from other components.
     fn values(&mut self, now: Mono) -> (&mut Values, ValuesContext<'_>) {
         let Self { me, values, membership: members, detector, out, rng, .. } = self;
-        (values, ValuesContext { me: *me, members, neighbours: detector.neighbours(), out, rng, now })
+        (
+            values,
+            ValuesContext { me: *me, members, neighbours: detector.neighbours(), out, rng, now },
+        )
     }
 
     pub(super) fn set_values(&mut self, changes: Vec<SetValue>, now: Mono) {
@@ -52,7 +55,13 @@ impl Protocol {
         values.on_walk_request(from, ask, &mut context);
     }
 
-    pub(super) fn on_values_tell(&mut self, from: MemberId, tell: &WalkResponse, bytes: usize, now: Mono) {
+    pub(super) fn on_values_tell(
+        &mut self,
+        from: MemberId,
+        tell: &WalkResponse,
+        bytes: usize,
+        now: Mono,
+    ) {
         let (values, mut context) = self.values(now);
         values.on_walk_response(from, tell, bytes, &mut context);
     }
@@ -85,7 +94,9 @@ impl Protocol {
 
     fn on_value_set(&mut self, received: crate::values::Received, now: Mono) {
         let (from, id) = (received.from, received.set.head().owner());
-        let Some(key) = self.membership.by_id(&id).map(|peer| peer.certificate.key()) else { return };
+        let Some(key) = self.membership.by_id(&id).map(|peer| peer.certificate.key()) else {
+            return;
+        };
         if !self.trust.verify(&key, received.set.head().signed()) {
             let (values, mut context) = self.values(now);
             values.on_forged(received, &mut context);
@@ -102,7 +113,8 @@ impl Protocol {
     fn publish_values(&mut self, now: Mono) {
         let epoch = self.own.epoch();
         let Self { me, values, membership: members, detector, out, rng, trust, signer, .. } = self;
-        let context = ValuesContext { me: *me, members, neighbours: detector.neighbours(), out, rng, now };
+        let context =
+            ValuesContext { me: *me, members, neighbours: detector.neighbours(), out, rng, now };
         if let Some(hash) = values.publish(epoch, trust.network(), &mut **signer, &context) {
             self.counters.signed += 1;
             let to = self.push().targets(&hash, None);
@@ -122,7 +134,9 @@ impl Protocol {
     /// Removes the values of members whose notes were removed (R24).
     pub(super) fn remove_values(&mut self, notifications: &[Notification]) {
         for notification in notifications {
-            if let Notification::Expired { member } | Notification::Revoked { member } = notification {
+            if let Notification::Expired { member } | Notification::Revoked { member } =
+                notification
+            {
                 self.values.remove(member);
             }
         }

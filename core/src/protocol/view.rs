@@ -28,7 +28,8 @@ pub enum State {
     Live,
     /// The member is alive but has a valid accusation against it.
     Accused,
-    /// The member did not rebut a valid accusation in time (R4), or its process has terminated (R25).
+    /// The member did not rebut a valid accusation in time (R4), or its process has terminated
+    /// (R25).
     Down,
     /// The member has declared itself degraded (R8).
     Degraded,
@@ -38,7 +39,9 @@ pub enum State {
     Expired,
     /// The member was revoked by the CA (R14).
     Revoked,
-    /// The member was loaded from disk or learned from peers before the local member joined, and has shown no sign of life yet. All other members are in this state until the local member has joined.
+    /// The member was loaded from disk or learned from peers before the local member joined, and
+    /// has shown no sign of life yet. All other members are in this state until the local member
+    /// has joined.
     Remembered,
 }
 
@@ -74,7 +77,8 @@ impl State {
         matches!(self, Self::Live | Self::Accused)
     }
 
-    /// Returns `true` if accusations may skip a member in this state (R1): it is down, degraded, or no longer a member.
+    /// Returns `true` if accusations may skip a member in this state (R1): it is down, degraded, or
+    /// no longer a member.
     pub fn is_out(self) -> bool {
         !self.is_live() && self != Self::Remembered
     }
@@ -112,7 +116,8 @@ pub struct MemberView {
 pub struct Suspicion {
     /// The accused member.
     pub member: MemberView,
-    /// End of the member's quarantine (R6), or `None` if it has a valid accusation against it or is not down.
+    /// End of the member's quarantine (R6), or `None` if it has a valid accusation against it or is
+    /// not down.
     pub quarantined_until: Option<Mono>,
     /// Time at which the member is marked down unless it sends a rebuttal.
     pub deadline: Option<Mono>,
@@ -138,7 +143,8 @@ pub struct StoredAccusation {
     pub accusation: Arc<Accusation>,
     /// Whether the accusation is currently valid (R1).
     pub valid: bool,
-    /// Time from which the accusation's age is measured (R4), possibly in the future, or `None` while it is not ageing.
+    /// Time from which the accusation's age is measured (R4), possibly in the future, or `None`
+    /// while it is not ageing.
     pub since: Option<Mono>,
 }
 
@@ -152,7 +158,8 @@ impl View<'_> {
         self.0.me
     }
 
-    /// Returns the currently trusted root, which may be a successor of the root in [`Config`](crate::Config).
+    /// Returns the currently trusted root, which may be a successor of the root in
+    /// [`Config`](crate::Config).
     pub fn root(&self) -> &Root {
         self.0.trust.root()
     }
@@ -167,7 +174,8 @@ impl View<'_> {
         self.0.bootstrap.has_joined()
     }
 
-    /// Returns `true` if the local member joined with fewer contacts than the guarantees require (R16).
+    /// Returns `true` if the local member joined with fewer contacts than the guarantees require
+    /// (R16).
     pub fn unconfirmed(&self) -> bool {
         self.0.bootstrap.is_unconfirmed()
     }
@@ -182,7 +190,8 @@ impl View<'_> {
         self.0.digest
     }
 
-    /// Returns the local time at which the digest last changed. In an idle network, this is the time of the last note renewal.
+    /// Returns the local time at which the digest last changed. In an idle network, this is the
+    /// time of the last note renewal.
     pub fn digest_since(&self) -> Mono {
         self.0.digest_since
     }
@@ -197,7 +206,8 @@ impl View<'_> {
         self.0.membership.len()
     }
 
-    /// Returns the number of members in each of [`State::ALL`], including the local member. O(N), no allocation.
+    /// Returns the number of members in each of [`State::ALL`], including the local member. O(N),
+    /// no allocation.
     pub fn tally(&self) -> [usize; State::ALL.len()] {
         self.0.membership.iter().fold([0; State::ALL.len()], |mut tally, (_, ix)| {
             tally[self.state(ix) as usize] += 1;
@@ -223,18 +233,23 @@ impl View<'_> {
         known.or_else(|| self.0.membership.is_revoked(id).then(|| self.revoked_member_view(*id)))
     }
 
-    /// Returns the values that a member publishes, ordered by key (R18). For the local member, these are the values it has set, even if peers have not received them yet. Members that are not live keep their values until they are removed from the view; use [`View::state_of`] to check.
+    /// Returns the values that a member publishes, ordered by key (R18). For the local member,
+    /// these are the values it has set, even if peers have not received them yet. Members that are
+    /// not live keep their values until they are removed from the view; use [`View::state_of`] to
+    /// check.
     pub fn values(&self, id: &MemberId) -> impl Iterator<Item = (&str, &[u8])> {
         self.0.values.of(id, &self.0.me)
     }
 
-    /// Returns `true` once the local member has synced values with enough peers since joining (R22). It then has all values that the network stored at that time.
+    /// Returns `true` once the local member has synced values with enough peers since joining
+    /// (R22). It then has all values that the network stored at that time.
     pub fn has_all_values(&self) -> bool {
         let monitored = self.monitored().count();
         self.joined() && self.0.values.agreeing() >= self.params().contacts.min(monitored)
     }
 
-    /// Returns the sequence number of a member's latest value set, or 0 if there is none. It increases with every change.
+    /// Returns the sequence number of a member's latest value set, or 0 if there is none. It
+    /// increases with every change.
     pub fn values_number(&self, id: &MemberId) -> u64 {
         self.0.values.number(id)
     }
@@ -275,32 +290,42 @@ impl View<'_> {
         self.0.detector.neighbours().iter()
     }
 
-    /// Returns the local member's closest live predecessor and successor on a ring. The result has one entry if they are the same member, and is empty if the local member is alone or the ring does not exist.
+    /// Returns the local member's closest live predecessor and successor on a ring. The result has
+    /// one entry if they are the same member, and is empty if the local member is alone or the ring
+    /// does not exist.
     pub fn ring_neighbours(&self, ring: u8) -> Vec<MemberId> {
         let (members, me) = (&self.0.membership, &self.0.me);
         if ring >= members.params().rings {
             return Vec::new();
         }
         let before = members.predecessor(ring, me).map(|ix| members.id(ix)).filter(|id| id != me);
-        let mut neighbours: Vec<_> =
-            before.into_iter().chain(self.find_successor(ring, |ix| members.is_live(*ix))).collect();
+        let mut neighbours: Vec<_> = before
+            .into_iter()
+            .chain(self.find_successor(ring, |ix| members.is_live(*ix)))
+            .collect();
         neighbours.dedup();
         neighbours
     }
 
-    /// Returns the closest successor on a ring that is live or degraded (R8), or `None` if there is no such member or ring.
+    /// Returns the closest successor on a ring that is live or degraded (R8), or `None` if there is
+    /// no such member or ring.
     pub fn successor(&self, ring: u8) -> Option<MemberId> {
         let members = &self.0.membership;
-        self.find_successor(ring, |ix| members.is_live(*ix) || members.status(*ix) == Status::Degraded)
+        self.find_successor(ring, |ix| {
+            members.is_live(*ix) || members.status(*ix) == Status::Degraded
+        })
     }
 
     fn find_successor(&self, ring: u8, predicate: impl Fn(&Ix) -> bool) -> Option<MemberId> {
         let members = &self.0.membership;
-        let mut after = (ring < members.params().rings).then(|| members.successors(ring, &self.0.me))?;
+        let mut after =
+            (ring < members.params().rings).then(|| members.successors(ring, &self.0.me))?;
         after.find(predicate).map(|ix| members.id(ix))
     }
 
-    /// Returns all members in ring order, starting with the local member. Each item holds the id, the state, and whether the member accepts accusations on this ring (R3). Empty if the ring does not exist. O(N).
+    /// Returns all members in ring order, starting with the local member. Each item holds the id,
+    /// the state, and whether the member accepts accusations on this ring (R3). Empty if the ring
+    /// does not exist. O(N).
     pub fn ring(&self, ring: u8) -> impl Iterator<Item = (MemberId, State, bool)> + '_ {
         let members = &self.0.membership;
         let mine = (ring < members.params().rings).then_some(self.0.my_ix);
@@ -311,7 +336,9 @@ impl View<'_> {
         })
     }
 
-    /// Returns whether a ring neighbour's view matched the local view at its last ping or pong. Views differ briefly while records spread. Returns `None` before the first ping or pong, and for non-neighbours, whose last ping may be old.
+    /// Returns whether a ring neighbour's view matched the local view at its last ping or pong.
+    /// Views differ briefly while records spread. Returns `None` before the first ping or pong, and
+    /// for non-neighbours, whose last ping may be old.
     pub fn agrees_with(&self, id: &MemberId) -> Option<bool> {
         let theirs = self.0.sync.digest(id)?;
         if !self.0.detector.is_neighbour(id) {
@@ -336,18 +363,22 @@ impl View<'_> {
         let ix = members.ix(id)?;
         let rings = members.peer(ix).note.mask().rings();
         let monitors = rings
-            .filter_map(|ring| members.predecessor(ring, id).map(|monitor| (ring, members.id(monitor))))
+            .filter_map(|ring| {
+                members.predecessor(ring, id).map(|monitor| (ring, members.id(monitor)))
+            })
             .collect();
         let minor = self.0.handshakes.minor(id);
         Some(Explanation { suspicion: self.suspicion_of(ix), monitors, minor })
     }
 
-    /// Returns the accusations against a member, or `None` if it is unknown. Cheaper than [`View::explain`], which searches the rings.
+    /// Returns the accusations against a member, or `None` if it is unknown. Cheaper than
+    /// [`View::explain`], which searches the rings.
     pub fn suspicion(&self, id: &MemberId) -> Option<Suspicion> {
         self.0.membership.ix(id).map(|ix| self.suspicion_of(ix))
     }
 
-    /// Returns all members with accusations against them, valid or not, and all quarantined members (R6).
+    /// Returns all members with accusations against them, valid or not, and all quarantined members
+    /// (R6).
     pub fn suspicions(&self) -> impl Iterator<Item = Suspicion> + '_ {
         self.0.membership.with_accusations().map(|ix| self.suspicion_of(ix))
     }
@@ -376,17 +407,20 @@ impl View<'_> {
         self.0.load()
     }
 
-    /// Returns `true` if requests and streams from the given member should be accepted. Remembered members are accepted, because a message proves that they are alive.
+    /// Returns `true` if requests and streams from the given member should be accepted. Remembered
+    /// members are accepted, because a message proves that they are alive.
     pub fn accepts_messages_from(&self, id: &MemberId) -> bool {
         self.state_of(id).is_some_and(|state| !state.is_out())
     }
 
-    /// Appends the records to persist for the next run (see [`PersistedState`](crate::PersistedState)). O(N).
+    /// Appends the records to persist for the next run (see
+    /// [`PersistedState`](crate::PersistedState)). O(N).
     pub fn snapshot(&self, out: &mut Vec<u8>) {
         self.saved().snapshot(&self.0.me, out);
     }
 
-    /// Captures the records that [`View::snapshot`] would append, so that they can be written later.
+    /// Captures the records that [`View::snapshot`] would append, so that they can be written
+    /// later.
     pub fn saved(&self) -> Snapshot {
         Snapshot::of(&self.0.membership, self.0.bootstrap.is_confirmed())
     }

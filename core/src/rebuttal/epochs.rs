@@ -12,13 +12,16 @@ use core::time::Duration;
 pub(super) struct Epochs {
     current: u64,
     previous: u64,
-    /// Highest epoch seen in a validly signed note with this member's id that this process did not sign.
+    /// Highest epoch seen in a validly signed note with this member's id that this process did not
+    /// sign.
     foreign: u64,
-    /// Whether a different note with the current epoch was seen, meaning that a clone of this member reached the same epoch.
+    /// Whether a different note with the current epoch was seen, meaning that a clone of this
+    /// member reached the same epoch.
     has_twin: bool,
     jump_next: Mono,
     jump_backoff: Duration,
-    /// Epochs below `persisted` are marked as used on disk. Those below `reserved` will be once the pending write completes.
+    /// Epochs below `persisted` are marked as used on disk. Those below `reserved` will be once the
+    /// pending write completes.
     persisted: u64,
     reserved: u64,
 }
@@ -66,7 +69,8 @@ impl Epochs {
         self.has_twin
     }
 
-    /// Handles a note signed with this member's key by another process. Returns `true` if the application should be notified.
+    /// Handles a note signed with this member's key by another process. Returns `true` if the
+    /// application should be notified.
     pub(super) fn on_foreign(&mut self, epoch: u64, delta: Duration) -> bool {
         let is_new = epoch > self.highest() || epoch == self.current && !self.has_twin;
         planted!(NoJump => return is_new);
@@ -78,22 +82,27 @@ impl Epochs {
         is_new
     }
 
-    /// Returns `true` if a clone of this member has reached the current epoch or a higher one, which the next epoch must then exceed.
+    /// Returns `true` if a clone of this member has reached the current epoch or a higher one,
+    /// which the next epoch must then exceed.
     pub(super) fn must_jump(&self) -> bool {
         self.has_twin || self.foreign > self.current
     }
 
-    /// Returns `true` if `epoch` is in the range reserved for the wills of the current note (R25). The next note skips this range.
+    /// Returns `true` if `epoch` is in the range reserved for the wills of the current note (R25).
+    /// The next note skips this range.
     pub(super) fn is_will(&self, epoch: u64) -> bool {
         epoch > self.current && epoch <= self.current.saturating_add(Cause::WILLS)
     }
 
-    /// Returns `true` if the epoch space is exhausted, which only an attacker with a stolen key can cause. The member then stops signing notes rather than reuse an epoch, and the CA must revoke it.
+    /// Returns `true` if the epoch space is exhausted, which only an attacker with a stolen key can
+    /// cause. The member then stops signing notes rather than reuse an epoch, and the CA must
+    /// revoke it.
     pub(super) fn is_exhausted(&self) -> bool {
         self.highest() == u64::MAX
     }
 
-    /// Returns the earliest time at which this member may jump above a clone's epoch. Two clones would leapfrog each other forever, so jumps back off exponentially.
+    /// Returns the earliest time at which this member may jump above a clone's epoch. Two clones
+    /// would leapfrog each other forever, so jumps back off exponentially.
     pub(super) fn next_jump(&self) -> Option<Mono> {
         self.must_jump().then_some(self.jump_next)
     }
@@ -102,7 +111,8 @@ impl Epochs {
     pub(super) fn advance(&mut self, now: Now, delta: Duration) -> Reservation {
         if self.must_jump() {
             mark!(R15Jump);
-            self.jump_backoff = (self.jump_backoff * 2).clamp(delta.min(RENEW_FOR_PEER), RENEW_FOR_PEER);
+            self.jump_backoff =
+                (self.jump_backoff * 2).clamp(delta.min(RENEW_FOR_PEER), RENEW_FOR_PEER);
             self.jump_next = now.mono + self.jump_backoff;
         }
         self.previous = self.current;
@@ -126,7 +136,8 @@ impl Epochs {
     }
 }
 
-/// Returns the clock-based candidate for a new epoch. If the clock has stopped or gone backwards, the first epoch after the previous note's wills is used instead.
+/// Returns the clock-based candidate for a new epoch. If the clock has stopped or gone backwards,
+/// the first epoch after the previous note's wills is used instead.
 fn clock_epoch(wall: Wall) -> u64 {
     planted!(EpochRepeats => return wall.0 & !0xff_ffff);
     wall.0

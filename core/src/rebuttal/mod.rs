@@ -1,15 +1,39 @@
 //! The local member's note, and its rebuttals of accusations (R3).
 //!
-//! A rebuttal is a new note with a higher epoch. The member rebuts every correctly signed accusation that may be valid in another view, even if it is not valid locally; see [`LocalNote::must_rebut`]. [`rings`] decides which rings the note disables, and [`epochs`] ensures that epochs never repeat (R15). R12 limits the signing rate: peers accept a burst of [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) notes, then one per Δ/2.
+//! A rebuttal is a new note with a higher epoch. The member rebuts every correctly signed
+//! accusation that may be valid in another view, even if it is not valid locally; see
+//! [`LocalNote::must_rebut`]. [`rings`] decides which rings the note disables, and [`epochs`]
+//! ensures that epochs never repeat (R15). R12 limits the signing rate: peers accept a burst of
+//! [`NOTE_BUCKET`](crate::limits::NOTE_BUCKET) notes, then one per Δ/2.
 //!
-//! **Late accusations.** A valid accusation for the previous epoch may arrive within Δ after its rebuttal. Its ring is still disabled, in the next note. Without this, an attacker could accuse the member on many rings and let the accusations that skip suspected members arrive first. Those are rebutted but disable nothing, because they are not valid. The valid accusation would always arrive after the rebuttal, at no cost to the attacker.
+//! **Late accusations.** A valid accusation for the previous epoch may arrive within Δ after its
+//! rebuttal. Its ring is still disabled, in the next note. Without this, an attacker could accuse
+//! the member on many rings and let the accusations that skip suspected members arrive first. Those
+//! are rebutted but disable nothing, because they are not valid. The valid accusation would always
+//! arrive after the rebuttal, at no cost to the attacker.
 //!
-//! **Cost of an attack.** A rebuttal is a single note, which each member pushes to at most `FAN_OUT` peers: at most 4 × 300 B = 1.2 kB per member. A ring is *bad* for a member if an attacker precedes it with no correct live member in between. At most t rings are bad, except with probability ε. The number of rebuttals is therefore bounded as long as no correct member joins or leaves:
-//! * An attacker's valid accusation is on a bad ring, and disables that ring. If t rings are disabled, all by valid accusations, they are exactly the bad rings, so no further valid accusation can re-enable one. A ring is re-enabled after 10 min, and at most once earlier than that. This costs 2 rebuttals per bad ring initially, then one each time the ring is re-enabled.
-//! * An accusation that skips attackers is also on a bad ring. Attackers can stay suspected forever, so such accusations could require rebuttals forever, but the second one disables the ring. The ring may be re-enabled to free a slot for another. There are enough slots for all bad rings, however, so all of them end up disabled once accusations on other rings stop.
-//! * An accusation that skips a correct member requires a rebuttal for three rebuttal timeouts after a valid accusation against that member: one for the timeout itself and two for the period of doubt that follows. The first point bounds the number of such accusations.
+//! **Cost of an attack.** A rebuttal is a single note, which each member pushes to at most
+//! `FAN_OUT` peers: at most 4 × 300 B = 1.2 kB per member. A ring is *bad* for a member if an
+//! attacker precedes it with no correct live member in between. At most t rings are bad, except
+//! with probability ε. The number of rebuttals is therefore bounded as long as no correct member
+//! joins or leaves:
+//! * An attacker's valid accusation is on a bad ring, and disables that ring. If t rings are
+//!   disabled, all by valid accusations, they are exactly the bad rings, so no further valid
+//!   accusation can re-enable one. A ring is re-enabled after 10 min, and at most once earlier than
+//!   that. This costs 2 rebuttals per bad ring initially, then one each time the ring is
+//!   re-enabled.
+//! * An accusation that skips attackers is also on a bad ring. Attackers can stay suspected
+//!   forever, so such accusations could require rebuttals forever, but the second one disables the
+//!   ring. The ring may be re-enabled to free a slot for another. There are enough slots for all
+//!   bad rings, however, so all of them end up disabled once accusations on other rings stop.
+//! * An accusation that skips a correct member requires a rebuttal for three rebuttal timeouts
+//!   after a valid accusation against that member: one for the timeout itself and two for the
+//!   period of doubt that follows. The first point bounds the number of such accusations.
 //!
-//! While fewer than t rings are disabled, this amounts to 2 rebuttals per ring and correct member every 10 min, or 2·k·N in total: 0.09·N kB/s per member at k = 23. The simulator checks this bound in every run without other faults. A victim that is directly preceded by more than t attackers rebuts once per Δ/2 indefinitely, which costs 1.2 kB per Δ/2 per victim.
+//! While fewer than t rings are disabled, this amounts to 2 rebuttals per ring and correct member
+//! every 10 min, or 2·k·N in total: 0.09·N kB/s per member at k = 23. The simulator checks this
+//! bound in every run without other faults. A victim that is directly preceded by more than t
+//! attackers rebuts once per Δ/2 indefinitely, which costs 1.2 kB per Δ/2 per victim.
 
 mod epochs;
 mod rings;
@@ -65,7 +89,8 @@ pub(crate) struct LocalNote {
     /// Mirror of the rate limit that peers apply to this member's notes (R12).
     notes: TokenBucket,
     last_signed: Option<Mono>,
-    /// Number of notes triggered by each peer's down reports, and the time at which that count expires.
+    /// Number of notes triggered by each peer's down reports, and the time at which that count
+    /// expires.
     renewals: BTreeMap<MemberId, (u8, Mono)>,
 }
 
@@ -143,7 +168,8 @@ impl LocalNote {
         self.renew(now);
     }
 
-    /// Sets the isolation flag (R8). An isolated member does not sign a note just to re-enable a ring: its packets may still get through, and each note would briefly make it live again.
+    /// Sets the isolation flag (R8). An isolated member does not sign a note just to re-enable a
+    /// ring: its packets may still get through, and each note would briefly make it live again.
     pub(crate) fn set_isolated(&mut self, is_isolated: bool, now: Mono) {
         if core::mem::replace(&mut self.is_isolated, is_isolated) != is_isolated {
             self.wake(now);
@@ -182,12 +208,20 @@ impl LocalNote {
 
     // ---- incoming accusations and reports ----
 
-    /// Returns the reaction to an accusation against this member, assuming that its signature is valid (R3). Returns `None` if it has no effect, in which case the signature need not be verified.
-    pub(crate) fn check(&self, accusation: &Accusation, members: &Membership, now: Mono) -> Option<Reaction> {
+    /// Returns the reaction to an accusation against this member, assuming that its signature is
+    /// valid (R3). Returns `None` if it has no effect, in which case the signature need not be
+    /// verified.
+    pub(crate) fn check(
+        &self,
+        accusation: &Accusation,
+        members: &Membership,
+        now: Mono,
+    ) -> Option<Reaction> {
         if self.is_late(accusation, members, now) {
             return Some(Reaction::DisableRing);
         }
-        let is_current = accusation.epoch >= self.epoch() && accusation.epoch <= self.epochs.highest();
+        let is_current =
+            accusation.epoch >= self.epoch() && accusation.epoch <= self.epochs.highest();
         let is_better = |stored: &Arc<Accusation>| {
             if stored.accuser == accusation.accuser {
                 stored.epoch < accusation.epoch
@@ -220,19 +254,24 @@ impl LocalNote {
         }
     }
 
-    /// Returns `true` if a note with this member's id needs a signature check (R15): either its epoch is higher than any known epoch, or it is a different note with the current epoch. Replays of a known note cost nothing.
+    /// Returns `true` if a note with this member's id needs a signature check (R15): either its
+    /// epoch is higher than any known epoch, or it is a different note with the current epoch.
+    /// Replays of a known note cost nothing.
     pub(crate) fn is_foreign(&self, epoch: u64, is_same: bool) -> bool {
-        epoch > self.epochs.highest() || epoch == self.epoch() && !is_same && !self.epochs.has_twin()
+        epoch > self.epochs.highest()
+            || epoch == self.epoch() && !is_same && !self.epochs.has_twin()
     }
 
-    /// Handles evidence that another process has this member's key (R15). Returns `true` if the application should be notified.
+    /// Handles evidence that another process has this member's key (R15). Returns `true` if the
+    /// application should be notified.
     pub(crate) fn on_foreign(&mut self, epoch: u64, delta: Duration) -> bool {
         let is_new = self.epochs.on_foreign(epoch, delta);
         self.is_stale |= self.epochs.must_jump();
         is_new
     }
 
-    /// Returns `true` if `note` is a will for the current note, published while this member is still alive (R25). The next note then rebuts it like an accusation.
+    /// Returns `true` if `note` is a will for the current note, published while this member is
+    /// still alive (R25). The next note then rebuts it like an accusation.
     pub(crate) fn on_will(&mut self, note: &Note, now: Mono) -> bool {
         let is_will = note.cause().is_some() && self.epochs.is_will(note.epoch());
         if is_will {
@@ -242,8 +281,16 @@ impl LocalNote {
         is_will
     }
 
-    /// Schedules a new note when a connected peer reports this member as down at `epoch` (R3). Each ring neighbour may trigger only a few notes, and all other peers share one such quota, because many of them may be Byzantine and every member has to process each note.
-    pub(crate) fn on_reported_down(&mut self, peer: MemberId, is_neighbour: bool, epoch: u64, now: Mono) {
+    /// Schedules a new note when a connected peer reports this member as down at `epoch` (R3). Each
+    /// ring neighbour may trigger only a few notes, and all other peers share one such quota,
+    /// because many of them may be Byzantine and every member has to process each note.
+    pub(crate) fn on_reported_down(
+        &mut self,
+        peer: MemberId,
+        is_neighbour: bool,
+        epoch: u64,
+        now: Mono,
+    ) {
         // A degraded member has declared itself not live, so there is nothing to rebut.
         if epoch != self.epoch() || self.is_leaving || self.is_degraded {
             return;
@@ -265,7 +312,9 @@ impl LocalNote {
 
     // ---- note scheduling ----
 
-    /// Returns `true` if an accusation may be valid in another view (R3): it is for the current epoch, its ring is enabled, and all members between accuser and accused may be down in that view.
+    /// Returns `true` if an accusation may be valid in another view (R3): it is for the current
+    /// epoch, its ring is enabled, and all members between accuser and accused may be down in that
+    /// view.
     fn needs_rebuttal(&self, accusation: &Accusation, members: &Membership, now: Mono) -> bool {
         planted!(NarrowAnswer => return self.is_valid_locally(accusation, members));
         accusation.epoch >= self.epoch()
@@ -273,9 +322,12 @@ impl LocalNote {
             && members.between(accusation).all(|ix| members.may_be_down_elsewhere(ix, now))
     }
 
-    /// Returns `true` if this member must sign a rebuttal (R3), because an accusation may be valid in another view or a peer has reported this member as down. A degraded member never rebuts (R8).
+    /// Returns `true` if this member must sign a rebuttal (R3), because an accusation may be valid
+    /// in another view or a peer has reported this member as down. A degraded member never rebuts
+    /// (R8).
     pub(crate) fn must_rebut(&self, members: &Membership, now: Mono) -> bool {
-        let is_accused = || self.accusations.values().any(|stored| self.needs_rebuttal(stored, members, now));
+        let is_accused =
+            || self.accusations.values().any(|stored| self.needs_rebuttal(stored, members, now));
         !self.is_degraded && (self.is_reported_down || (!self.is_leaving && is_accused()))
     }
 
@@ -289,10 +341,15 @@ impl LocalNote {
 
     /// Recomputes the time at which the next note is due.
     pub(crate) fn schedule(&mut self, members: &Membership, now: Mono) {
-        self.next = if self.has_ended || self.epochs.is_exhausted() { None } else { self.due(members, now) };
+        self.next = if self.has_ended || self.epochs.is_exhausted() {
+            None
+        } else {
+            self.due(members, now)
+        };
     }
 
-    /// Returns the time at which the next note is due. Notes are at least Δ/2 apart (R12). Peers accept only a small burst, so the last tokens in the bucket are reserved for rebuttals.
+    /// Returns the time at which the next note is due. Notes are at least Δ/2 apart (R12). Peers
+    /// accept only a small burst, so the last tokens in the bucket are reserved for rebuttals.
     fn due(&self, members: &Membership, now: Mono) -> Option<Mono> {
         let limit = members.params().note_limit();
         let spacing = limit.period;
@@ -348,8 +405,9 @@ impl LocalNote {
     /// Returns the accusations that the next note rebuts.
     fn rebutted(&self, members: &Membership, now: Mono) -> Vec<Arc<Accusation>> {
         planted!(UnanswerableDisables => return self.accusations.values().cloned().collect());
-        let needs_rebuttal =
-            |stored: &&Arc<Accusation>| !self.is_degraded && self.needs_rebuttal(stored, members, now);
+        let needs_rebuttal = |stored: &&Arc<Accusation>| {
+            !self.is_degraded && self.needs_rebuttal(stored, members, now)
+        };
         self.accusations.values().filter(needs_rebuttal).cloned().collect()
     }
 

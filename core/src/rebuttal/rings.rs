@@ -1,8 +1,16 @@
 //! Decides which rings this member disables (R3).
 //!
-//! A ring is disabled by one valid accusation, or by two invalid accusations within 10 min. At most t rings are disabled, and fewer in a small cluster ([`Params::disabled_rings_max`](crate::params::Params::disabled_rings_max)). At the limit, a newly disabled ring replaces the oldest ring that was disabled without a valid accusation. If there is no such ring, it replaces the oldest disabled ring, but only if its own accusation is valid.
+//! A ring is disabled by one valid accusation, or by two invalid accusations within 10 min. At most
+//! t rings are disabled, and fewer in a small cluster
+//! ([`Params::disabled_rings_max`](crate::params::Params::disabled_rings_max)). At the limit, a
+//! newly disabled ring replaces the oldest ring that was disabled without a valid accusation. If
+//! there is no such ring, it replaces the oldest disabled ring, but only if its own accusation is
+//! valid.
 //!
-//! A ring is re-enabled after 10 min, a delay that doubles each time up to 24 h. The first time it is disabled, a ring is also re-enabled when the closest predecessor changes. This applies only once, because two adjacent attackers could change the predecessor at will by toggling the degraded flag.
+//! A ring is re-enabled after 10 min, a delay that doubles each time up to 24 h. The first time it
+//! is disabled, a ring is also re-enabled when the closest predecessor changes. This applies only
+//! once, because two adjacent attackers could change the predecessor at will by toggling the
+//! degraded flag.
 
 use crate::{
     id::MemberId,
@@ -81,7 +89,8 @@ impl DisabledRings {
         self.mask.enable(entry.ring);
     }
 
-    /// Handles a rebutted accusation. Disables its ring if the accusation is valid, or if it is the second invalid one within [`RING_MEMORY`].
+    /// Handles a rebutted accusation. Disables its ring if the accusation is valid, or if it is the
+    /// second invalid one within [`RING_MEMORY`].
     pub(super) fn on_rebutted(
         &mut self,
         accusation: &Accusation,
@@ -114,16 +123,24 @@ impl DisabledRings {
             return;
         }
         let times_disabled = self.times_disabled.entry(ring).or_insert(0);
-        let delay = RING_DISABLE_MIN.saturating_mul(1 << (*times_disabled).min(16)).min(RING_DISABLE_MAX);
+        let delay =
+            RING_DISABLE_MIN.saturating_mul(1 << (*times_disabled).min(16)).min(RING_DISABLE_MAX);
         let is_first = *times_disabled == 0;
         *times_disabled += 1;
         mark!(R3Disable);
         self.mask.disable(ring);
         let predecessor = predecessor(members, ring, me);
-        self.disabled.push(DisabledRing { ring, is_valid, is_first, predecessor, until: now + delay });
+        self.disabled.push(DisabledRing {
+            ring,
+            is_valid,
+            is_first,
+            predecessor,
+            until: now + delay,
+        });
     }
 
-    /// Frees a slot for one more disabled ring. Returns `false` if that is impossible, which is always the case if `max` is 0.
+    /// Frees a slot for one more disabled ring. Returns `false` if that is impossible, which is
+    /// always the case if `max` is 0.
     fn free_slot(&mut self, is_valid: bool, max: usize) -> bool {
         if self.disabled.len() < max {
             return true;

@@ -1,6 +1,9 @@
-//! Running SHA-256 digest over all actions. The encoding is fixed, so every build computes the same digest.
+//! Running SHA-256 digest over all actions. The encoding is fixed, so every build computes the same
+//! digest.
 //!
-//! An action is encoded as a one-byte kind followed by its fields in order. Integers are big-endian, ids are raw bytes, byte strings have a `u32` length prefix, and addresses are `4` or `6` followed by the IP and port. Kind numbers are never reused.
+//! An action is encoded as a one-byte kind followed by its fields in order. Integers are
+//! big-endian, ids are raw bytes, byte strings have a `u32` length prefix, and addresses are `4` or
+//! `6` followed by the IP and port. Kind numbers are never reused.
 
 use crate::{
     api::action::{Action, DisconnectReason, Misbehaviour, Notification, Persist, WaitReason},
@@ -73,20 +76,26 @@ impl RunningDigest {
             Notification::Joined { unconfirmed } => self.put(&[1, u8::from(*unconfirmed)]),
             Notification::Up { member, epoch } => self.put(&[2]).put(&member.0).number(*epoch),
             Notification::Accused { accusation } => self.put(&[3]).accusation(accusation),
-            Notification::Rebutted { member, epoch } => self.put(&[4]).put(&member.0).number(*epoch),
+            Notification::Rebutted { member, epoch } => {
+                self.put(&[4]).put(&member.0).number(*epoch)
+            }
             Notification::Down { accusation } => self.put(&[5]).accusation(accusation),
             Notification::Degraded { member } => self.put(&[6]).put(&member.0),
             Notification::Left { member } => self.put(&[7]).put(&member.0),
             Notification::Expired { member } => self.put(&[8]).put(&member.0),
             Notification::Updated { member, epoch } => self.put(&[9]).put(&member.0).number(*epoch),
             Notification::AccusedMyself { accusation } => self.put(&[10]).accusation(accusation),
-            Notification::Equivocation { member, epoch } => self.put(&[11]).put(&member.0).number(*epoch),
+            Notification::Equivocation { member, epoch } => {
+                self.put(&[11]).put(&member.0).number(*epoch)
+            }
             Notification::IdentityInUse { epoch } => self.put(&[12]).number(*epoch),
             Notification::Misbehaviour { peer, kind } => {
                 self.put(&[13]).put(&peer.0).put(&[misbehaviour(*kind)])
             }
             Notification::ClockWrong { ahead_ms } => self.put(&[14]).put(&ahead_ms.to_be_bytes()),
-            Notification::Slow { peer, rtt_ms } => self.put(&[15]).put(&peer.0).put(&rtt_ms.to_be_bytes()),
+            Notification::Slow { peer, rtt_ms } => {
+                self.put(&[15]).put(&peer.0).put(&rtt_ms.to_be_bytes())
+            }
             Notification::EpochOverrun { epoch } => self.put(&[16]).number(*epoch),
             Notification::SeedsUnreachable => self.put(&[17]),
             Notification::Revoked { member } => self.put(&[18]).put(&member.0),
@@ -100,7 +109,9 @@ impl RunningDigest {
                 let digest = self.put(&[24, accusers.is_some().into()]).put(&member.0);
                 accusers.iter().flatten().fold(digest, |digest, accuser| digest.put(&accuser.0))
             }
-            Notification::Died { member, cause } => self.put(&[23]).put(&member.0).put(&cause.encode()),
+            Notification::Died { member, cause } => {
+                self.put(&[23]).put(&member.0).put(&cause.encode())
+            }
         };
     }
 
@@ -177,7 +188,8 @@ mod tests {
         running.value()
     }
 
-    /// Changing the encoding invalidates all existing traces, so the format version must be bumped as well.
+    /// Changing the encoding invalidates all existing traces, so the format version must be bumped
+    /// as well.
     #[test]
     fn digest_encoding_is_stable() {
         let to = MemberId([7; 32]);

@@ -17,7 +17,8 @@ use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 const MAGIC: [u8; 8] = *b"ifrit tr";
-/// Trace format version, which also covers the encoding of events and digests. Readers reject all other versions.
+/// Trace format version, which also covers the encoding of events and digests. Readers reject all
+/// other versions.
 pub(super) const VERSION: u8 = 4;
 /// Size of a record prefix: kind, length and checksum.
 const PREFIX: usize = 1 + 4 + CHECKSUM;
@@ -118,7 +119,8 @@ fn framed(kind: u8, out: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
 }
 
 fn write_postcard(value: &impl Serialize, out: &mut Vec<u8>) {
-    let bytes = postcard::to_allocvec(value).expect("values of known length always serialise to a Vec");
+    let bytes =
+        postcard::to_allocvec(value).expect("values of known length always serialise to a Vec");
     out.extend_from_slice(&bytes);
 }
 
@@ -209,7 +211,9 @@ fn parse(kind: u8, payload: &[u8]) -> Option<Record<'_>> {
             return Some(Record::Event(now, event));
         }
         SIGNATURE => Record::Signature(Signature(reader.array()?)),
-        CHECK => Record::Check { drained: u32::from_be_bytes(reader.array()?), digest: reader.array()? },
+        CHECK => {
+            Record::Check { drained: u32::from_be_bytes(reader.array()?), digest: reader.array()? }
+        }
         GAP => Record::Gap,
         END => Record::End,
         _ => return None,

@@ -7,12 +7,15 @@
 //!              bytes ──► a file ──► replay() ──► an identical Protocol, record by record
 //! ```
 //!
-//! A trace never contains the private key. It stores the signatures instead, which the replay verifies against the certificate's key and passes to the member. All other content comes from the member's peers and disk. The seed is not secret.
+//! A trace never contains the private key. It stores the signatures instead, which the replay
+//! verifies against the certificate's key and passes to the member. All other content comes from
+//! the member's peers and disk. The seed is not secret.
 //!
 //! # Format
 //!
-//! `"ifrit tr"`, version `u8`, then records: kind `u8`, length `u32`, checksum `[8]` (the first bytes of SHA-256 over
-//! kind, length and payload), payload. Integers are big-endian; payloads marked * are postcard.
+//! `"ifrit tr"`, version `u8`, then records: kind `u8`, length `u32`, checksum `[8]` (the first
+//! bytes of SHA-256 over kind, length and payload), payload. Integers are big-endian; payloads
+//! marked * are postcard.
 //!
 //! | kind | payload |
 //! |---|---|
@@ -23,9 +26,13 @@
 //! | 5 gap | empty; later records were lost, so the replay ends here |
 //! | 6 end | empty; the run ended normally |
 //!
-//! The header comes first, followed by a check covering the member's creation. Each event is followed by its signatures and a check. The digest covers all actions drained so far, in the fixed encoding of `recorder::digest`, and the digest of the view after each event. Rejected events have no effect and are not recorded.
+//! The header comes first, followed by a check covering the member's creation. Each event is
+//! followed by its signatures and a check. The digest covers all actions drained so far, in the
+//! fixed encoding of `recorder::digest`, and the digest of the view after each event. Rejected
+//! events have no effect and are not recorded.
 //!
-//! A trace may be truncated at any point. The replay runs up to that point and reports what is missing.
+//! A trace may be truncated at any point. The replay runs up to that point and reports what is
+//! missing.
 
 mod digest;
 mod format;
@@ -54,14 +61,16 @@ use crate::{
 use alloc::{boxed::Box, vec::Vec};
 use core::mem;
 
-/// Records the run of one member. After [`Recorder::start`], all calls to the member must go through the recorder.
+/// Records the run of one member. After [`Recorder::start`], all calls to the member must go
+/// through the recorder.
 ///
 /// The overhead is one hash over all input and output, and one copy of the input.
 #[derive(Debug)]
 pub struct Recorder {
     out: Vec<u8>,
     buffered_max: usize,
-    /// Number of header bytes not yet taken. The header contains the stored view, so it is exempt from `buffered_max`.
+    /// Number of header bytes not yet taken. The header contains the stored view, so it is exempt
+    /// from `buffered_max`.
     header: usize,
     digest: RunningDigest,
     /// Number of actions drained since the last check.
@@ -81,7 +90,8 @@ enum State {
 }
 
 impl Recorder {
-    /// Creates a member as [`Protocol::new`] does, and starts recording it. The recording ends with a gap if more than `buffered_max` bytes accumulate without being taken.
+    /// Creates a member as [`Protocol::new`] does, and starts recording it. The recording ends with
+    /// a gap if more than `buffered_max` bytes accumulate without being taken.
     ///
     /// # Errors
     /// Returns the same errors as [`Protocol::new`].
@@ -115,7 +125,12 @@ impl Recorder {
     ///
     /// # Errors
     /// Returns the same errors as [`Protocol::handle`]. A rejected event is not recorded.
-    pub fn handle(&mut self, member: &mut Protocol, now: Now, event: Event<'_>) -> Result<(), Refused> {
+    pub fn handle(
+        &mut self,
+        member: &mut Protocol,
+        now: Now,
+        event: Event<'_>,
+    ) -> Result<(), Refused> {
         self.check();
         let mark = self.out.len();
         self.write(&Record::Event(now, event.clone()));
@@ -150,7 +165,8 @@ impl Recorder {
         }
     }
 
-    /// Returns the bytes recorded since the last call, to be appended to the file. They may end in the middle of a record.
+    /// Returns the bytes recorded since the last call, to be appended to the file. They may end in
+    /// the middle of a record.
     pub fn take(&mut self) -> Vec<u8> {
         self.header = 0;
         mem::take(&mut self.out)

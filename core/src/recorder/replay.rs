@@ -59,7 +59,8 @@ pub enum Ended {
     Complete,
     /// The recorder's buffer overflowed, and later records were lost.
     Gap,
-    /// The trace was truncated, or its writer was killed. Actions after the last event may be missing.
+    /// The trace was truncated, or its writer was killed. Actions after the last event may be
+    /// missing.
     Truncated {
         /// Whether the trace ends in the middle of a record.
         mid_record: bool,
@@ -136,9 +137,15 @@ pub enum Mismatch {
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "replay diverged from the recording at record {}", self.record)?;
-        writeln!(f, "  after {} matching events, at {} ns: {}", self.events, self.at.mono.0, self.event)?;
+        writeln!(
+            f,
+            "  after {} matching events, at {} ns: {}",
+            self.events, self.at.mono.0, self.event
+        )?;
         match self.mismatch {
-            Mismatch::Actions => writeln!(f, "  the actions or the view differ from the recording")?,
+            Mismatch::Actions => {
+                writeln!(f, "  the actions or the view differ from the recording")?
+            }
             Mismatch::Refused(refused) => writeln!(f, "  the event was rejected: {refused}")?,
             Mismatch::UnexpectedSignature => {
                 writeln!(f, "  the replay signed a message that is not in the recording")?
@@ -163,10 +170,12 @@ impl fmt::Display for Difference {
 
 /// Recreates the recorded member, feeds it the recorded events, and compares the results.
 ///
-/// `verifier` must accept the same signatures as the recorded member's verifier, which any correct verifier does.
+/// `verifier` must accept the same signatures as the recorded member's verifier, which any correct
+/// verifier does.
 ///
 /// # Errors
-/// Returns a [`ReplayError`] at the first divergence, or if the trace is damaged. A truncated trace is not an error; see [`Ended`].
+/// Returns a [`ReplayError`] at the first divergence, or if the trace is damaged. A truncated trace
+/// is not an error; see [`Ended`].
 pub fn replay(bytes: &[u8], verifier: Arc<dyn Verifier>) -> Result<Replayed, ReplayError> {
     match Run::new(bytes, Arc::clone(&verifier), None, false)?.run() {
         // Formatting descriptions is slow, so it is only done in a second pass after a divergence.
@@ -233,9 +242,14 @@ impl<'a, 'w> Run<'a, 'w> {
             check: Arc::clone(&check),
         };
         let (addrs, tags) = (header.addrs.clone(), header.tags.to_vec());
-        let config = Config { root, addrs, tags, seeds: header.seeds, recovery: header.recovery, verifier };
-        let me = LocalIdentity { certificate: header.certificate.to_vec(), signer: Box::new(signer) };
-        let stored = PersistedState { epoch_ceiling: header.epoch_ceiling, records: header.records.to_vec() };
+        let config =
+            Config { root, addrs, tags, seeds: header.seeds, recovery: header.recovery, verifier };
+        let me =
+            LocalIdentity { certificate: header.certificate.to_vec(), signer: Box::new(signer) };
+        let stored = PersistedState {
+            epoch_ceiling: header.epoch_ceiling,
+            records: header.records.to_vec(),
+        };
         let member = Protocol::new(config, me, stored, header.seed, header.now)?;
         let result = Replayed {
             member: certificate.id,
@@ -354,7 +368,12 @@ impl<'a, 'w> Run<'a, 'w> {
         ReplayError::Damaged { record: self.records.number, events: self.result.events }
     }
 
-    fn differs(&self, mismatch: Mismatch, recorded: Option<u32>, actions: Vec<String>) -> ReplayError {
+    fn differs(
+        &self,
+        mismatch: Mismatch,
+        recorded: Option<u32>,
+        actions: Vec<String>,
+    ) -> ReplayError {
         let start = || String::from("the start");
         let (record, at, event) = match &self.last {
             Some((record, now, event)) => (*record, *now, words::event(event)),
@@ -416,7 +435,8 @@ struct SignatureCheck {
 impl Signer for ReplaySigner {
     fn sign(&mut self, message: &[u8]) -> Signature {
         self.check.signed.fetch_add(1, Ordering::Relaxed);
-        // Either the trace is truncated here or the replay diverged. The next comparison determines which.
+        // Either the trace is truncated here or the replay diverged. The next comparison determines
+        // which.
         let Some(signature) = self.signatures.next() else { return Signature([0; 64]) };
         if !self.verifier.verify(&self.key, message, &signature) {
             self.check.is_wrong.store(true, Ordering::Relaxed);

@@ -62,13 +62,17 @@ pub(super) fn action(action: &Action<'_>) -> String {
         }
         Action::Dial { member, addr, .. } => format!("dial {} at {addr}", member.short()),
         Action::DialSeed { seed } => format!("dial seed {seed}"),
-        Action::Disconnect { member, reason } => format!("disconnect from {}: {reason:?}", member.short()),
+        Action::Disconnect { member, reason } => {
+            format!("disconnect from {}: {reason:?}", member.short())
+        }
         Action::Persist { seq, what: Persist::EpochCeiling(ceiling) } => {
             format!("write {seq}: epoch ceiling {ceiling}")
         }
         Action::Persist { seq, what: Persist::Records } => format!("write {seq}: view snapshot"),
         Action::Notify(notification) => format!("notify {notification:?}"),
-        Action::Wait { until: Some(until), reason } => format!("wait until {} ns for {reason:?}", until.0),
+        Action::Wait { until: Some(until), reason } => {
+            format!("wait until {} ns for {reason:?}", until.0)
+        }
         Action::Wait { until: None, reason } => format!("wait for an event, {reason:?}"),
     }
 }

@@ -44,7 +44,8 @@ impl AccusationFields {
 
 /// A well-formed accusation for this network. The signature is not necessarily valid.
 ///
-/// Body: version `u8`, domain `u8`, network `[8]`, accused `[32]`, epoch `u64`, ring `u8`, accuser `[32]`.
+/// Body: version `u8`, domain `u8`, network `[8]`, accused `[32]`, epoch `u64`, ring `u8`, accuser
+/// `[32]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accusation {
     fields: AccusationFields,
@@ -74,7 +75,9 @@ impl Accusation {
             [version, BODY_ACCUSATION, ..] if *version > BODY_VERSION => {
                 return Err(AccusationError::NewerVersion);
             }
-            [BODY_VERSION, BODY_ACCUSATION, rest @ ..] if !rest.starts_with(&network.id.prefix()) => {
+            [BODY_VERSION, BODY_ACCUSATION, rest @ ..]
+                if !rest.starts_with(&network.id.prefix()) =>
+            {
                 return Err(AccusationError::OtherNetwork);
             }
             [BODY_VERSION, BODY_ACCUSATION, ..] => {}
@@ -92,7 +95,8 @@ impl Accusation {
         &self.hash
     }
 
-    /// Encodes a frame containing only this accusation, for simulating attackers in demos and tests. Receivers treat it like any other frame.
+    /// Encodes a frame containing only this accusation, for simulating attackers in demos and
+    /// tests. Receivers treat it like any other frame.
     pub fn frame(&self) -> Vec<u8> {
         let none: Option<&[u8]> = None;
         let bundle = (self.accused, none, none, alloc::vec![self.signed.bytes()]);

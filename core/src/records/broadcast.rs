@@ -22,10 +22,12 @@ pub struct RunId {
 
 /// A well-formed broadcast for this network. The signature is not necessarily valid.
 ///
-/// Body: version `u8`, domain `u8`, network `[8]`, author `[32]`, run `u64`, sequence `u64`, time `u64`, length
-/// `u32`, bytes. Integers are big-endian.
+/// Body: version `u8`, domain `u8`, network `[8]`, author `[32]`, run `u64`, sequence `u64`, time
+/// `u64`, length `u32`, bytes. Integers are big-endian.
 ///
-/// The time is in milliseconds since the Unix epoch, on the author's clock. Signatures do not expire, so without a timestamp an attacker could replay a broadcast years later to members that have since joined or rejoined.
+/// The time is in milliseconds since the Unix epoch, on the author's clock. Signatures do not
+/// expire, so without a timestamp an attacker could replay a broadcast years later to members that
+/// have since joined or rejoined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BroadcastMessage {
     run_id: RunId,
@@ -55,7 +57,8 @@ impl BroadcastMessage {
     /// Maximum encoded size in bytes.
     pub const MAX: usize = BYTES_AT + BROADCAST_MAX + Signed::SIGNATURE;
 
-    /// Creates a broadcast of at most [`BROADCAST_MAX`] bytes with timestamp `at`. `sign` is called with the body.
+    /// Creates a broadcast of at most [`BROADCAST_MAX`] bytes with timestamp `at`. `sign` is called
+    /// with the body.
     pub fn new(
         network: &NetworkParams,
         run_id: RunId,
@@ -89,7 +92,9 @@ impl BroadcastMessage {
             [version, BODY_BROADCAST, ..] if *version > BODY_VERSION => {
                 return Err(BroadcastMessageError::NewerVersion);
             }
-            [BODY_VERSION, BODY_BROADCAST, rest @ ..] if !rest.starts_with(&network.id.prefix()) => {
+            [BODY_VERSION, BODY_BROADCAST, rest @ ..]
+                if !rest.starts_with(&network.id.prefix()) =>
+            {
                 return Err(BroadcastMessageError::OtherNetwork);
             }
             [BODY_VERSION, BODY_BROADCAST, ..] => {}
@@ -150,7 +155,8 @@ mod tests {
     use alloc::vec;
 
     fn network(n: u8) -> NetworkParams {
-        NetworkParams::new(NetworkId([n; 32]), &NetworkSpec::default()).expect("default spec is valid")
+        NetworkParams::new(NetworkId([n; 32]), &NetworkSpec::default())
+            .expect("default spec is valid")
     }
 
     #[test]
@@ -158,8 +164,9 @@ mod tests {
         let mut signer = P256Signer::from_scalar(&[7; 32]).expect("valid scalar");
         let run_id = RunId { author: MemberId([1; 32]), run: 9 };
         for bytes in [vec![], vec![5], vec![5; BROADCAST_MAX]] {
-            let message =
-                BroadcastMessage::new(&network(1), run_id, 3, Wall(5), &bytes, |body| signer.sign(body));
+            let message = BroadcastMessage::new(&network(1), run_id, 3, Wall(5), &bytes, |body| {
+                signer.sign(body)
+            });
             assert!(message.signed().verify(&P256Verifier, &signer.public_key()));
             assert_eq!((message.at(), message.bytes()), (Wall(5), &bytes[..]));
             let encoded = message.signed().bytes();
@@ -171,7 +178,10 @@ mod tests {
             assert!(Note::parse(encoded, &network(1)).is_err());
             assert!(Accusation::parse(encoded, &network(1)).is_err());
             let longer = [encoded, &[0][..]].concat();
-            assert_eq!(BroadcastMessage::parse(&longer, &network(1)), Err(BroadcastMessageError::Malformed));
+            assert_eq!(
+                BroadcastMessage::parse(&longer, &network(1)),
+                Err(BroadcastMessageError::Malformed)
+            );
             let shorter = &encoded[1..];
             assert!(BroadcastMessage::parse(shorter, &network(1)).is_err());
             let mut newer = encoded.to_vec();
@@ -181,8 +191,9 @@ mod tests {
                 Err(BroadcastMessageError::NewerVersion)
             );
         }
-        let last =
-            BroadcastMessage::new(&network(1), run_id, u64::MAX, Wall(5), b"", |body| signer.sign(body));
+        let last = BroadcastMessage::new(&network(1), run_id, u64::MAX, Wall(5), b"", |body| {
+            signer.sign(body)
+        });
         assert_eq!(
             BroadcastMessage::parse(last.signed().bytes(), &network(1)),
             Err(BroadcastMessageError::Malformed)

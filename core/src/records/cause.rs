@@ -3,7 +3,8 @@
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// The reason a process terminated, as reported by its host. Serialised in JSON as `{"signal":9}`, `{"exit":101}`, `"out-of-memory"` or `"other"`.
+/// The reason a process terminated, as reported by its host. Serialised in JSON as `{"signal":9}`,
+/// `{"exit":101}`, `"out-of-memory"` or `"other"`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Cause {
@@ -18,7 +19,9 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// The causes for which each member signs a will. A cause's position in this list determines the will's number. The list is limited to causes that are common in practice, because each one costs a signature.
+    /// The causes for which each member signs a will. A cause's position in this list determines
+    /// the will's number. The list is limited to causes that are common in practice, because each
+    /// one costs a signature.
     pub const SIGNED: [Self; 14] = [
         Self::Other,
         Self::OutOfMemory,

@@ -37,11 +37,14 @@ impl Mask {
         self.0.iter().map(|word| word.count_ones()).sum()
     }
 
-    /// Returns `true` if the mask is valid for a note in a network with `k` rings: no bit at or above `k` is set, and at most t = (k − 1) / 2 rings are disabled.
+    /// Returns `true` if the mask is valid for a note in a network with `k` rings: no bit at or
+    /// above `k` is set, and at most t = (k − 1) / 2 rings are disabled.
     pub fn is_legal(&self, k: u8) -> bool {
         let t = u32::from(k.saturating_sub(1) / 2);
         planted!(ExtraRing => let t = t + 1);
-        (k..=254).all(|ring| !self.enabled(ring)) && !self.enabled(255) && self.count() + t >= u32::from(k)
+        (k..=254).all(|ring| !self.enabled(ring))
+            && !self.enabled(255)
+            && self.count() + t >= u32::from(k)
     }
 
     /// Iterates over the enabled rings in ascending order.
@@ -56,7 +59,8 @@ impl Mask {
         out.extend(bytes.take(usize::from(k).div_ceil(8)));
     }
 
-    /// Decodes the output of [`Mask::write`]. Preserves bits at or above k so that [`Mask::is_legal`] can reject them.
+    /// Decodes the output of [`Mask::write`]. Preserves bits at or above k so that
+    /// [`Mask::is_legal`] can reject them.
     pub(crate) fn read(bytes: &[u8]) -> Self {
         let mut words = [[0u8; 8]; 4];
         for (i, byte) in bytes.iter().take(32).enumerate() {

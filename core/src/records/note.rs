@@ -27,11 +27,14 @@ const FIELD_CAUSE: u8 = 1;
 pub struct NoteFields {
     /// The owner.
     pub id: MemberId,
-    /// Signing time in milliseconds on the owner's wall clock, or the first epoch after the previous note and its wills if that is higher. Epochs are thus strictly increasing (R15). The lease starts at the epoch, so a newer note never expires before an older one (R9).
+    /// Signing time in milliseconds on the owner's wall clock, or the first epoch after the
+    /// previous note and its wills if that is higher. Epochs are thus strictly increasing (R15).
+    /// The lease starts at the epoch, so a newer note never expires before an older one (R9).
     pub epoch: u64,
     /// Whether the owner is leaving, and therefore no longer live in any view.
     pub leaving: bool,
-    /// Whether the owner is degraded. A degraded member is not live but still takes part in gossip (R8).
+    /// Whether the owner is degraded. A degraded member is not live but still takes part in gossip
+    /// (R8).
     pub degraded: bool,
     /// Whether the note is a rebuttal. Rebuttals are pushed in full (R7).
     pub rebuttal: bool,
@@ -67,8 +70,14 @@ impl NoteFields {
         self.sign_as(false, network, signer)
     }
 
-    /// Signs the note. If `later` is set, adds unknown flags and an unknown field to imitate a later version in mixed-version tests.
-    pub(crate) fn sign_as(&self, later: bool, network: &NetworkParams, signer: &mut dyn Signer) -> Note {
+    /// Signs the note. If `later` is set, adds unknown flags and an unknown field to imitate a
+    /// later version in mixed-version tests.
+    pub(crate) fn sign_as(
+        &self,
+        later: bool,
+        network: &NetworkParams,
+        signer: &mut dyn Signer,
+    ) -> Note {
         let mut body = self.body(network);
         if later {
             body[FLAGS_AT] |= !FLAGS_KNOWN;
@@ -112,7 +121,8 @@ fn read_addr(reader: &mut Reader<'_>) -> Option<SocketAddr> {
 ///
 /// Stores little more than the encoded bytes, because a view contains one note per member.
 ///
-/// WIRE.md specifies the format. Later versions may add flags, and fields after the tags. This version ignores them but preserves them when forwarding the note.
+/// WIRE.md specifies the format. Later versions may add flags, and fields after the tags. This
+/// version ignores them but preserves them when forwarding the note.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
     signed: Signed,
@@ -139,7 +149,8 @@ pub enum NoteError {
     /// The note is malformed, which counts as misbehaviour.
     #[error("malformed note")]
     Malformed,
-    /// The mask sets bits at or above k, or disables more than t rings. This counts as misbehaviour if the signature is valid.
+    /// The mask sets bits at or above k, or disables more than t rings. This counts as misbehaviour
+    /// if the signature is valid.
     #[error("invalid ring mask")]
     IllegalMask,
 }
@@ -149,7 +160,9 @@ impl Note {
     pub fn parse(bytes: &[u8], network: &NetworkParams) -> Result<Self, NoteError> {
         let signed = Signed::from_bytes(bytes).ok_or(NoteError::Malformed)?;
         match signed.body() {
-            [version, BODY_NOTE, ..] if *version > BODY_VERSION => return Err(NoteError::NewerVersion),
+            [version, BODY_NOTE, ..] if *version > BODY_VERSION => {
+                return Err(NoteError::NewerVersion);
+            }
             [BODY_VERSION, BODY_NOTE, rest @ ..] if !rest.starts_with(&network.id.prefix()) => {
                 return Err(NoteError::OtherNetwork);
             }
@@ -167,7 +180,8 @@ impl Note {
         Self { hash: signed.hash(), mask_len: network.rings.div_ceil(8), signed }
     }
 
-    /// Returns `true` if `bytes` start with the note header for this network. A QUIC packet matches with probability at most 2⁻⁷².
+    /// Returns `true` if `bytes` start with the note header for this network. A QUIC packet matches
+    /// with probability at most 2⁻⁷².
     pub fn has_header(bytes: &[u8], network: &NetworkParams) -> bool {
         let rest = bytes.strip_prefix(&[BODY_VERSION, BODY_NOTE]);
         rest.is_some_and(|rest| rest.starts_with(&network.id.prefix()))
@@ -202,7 +216,8 @@ impl Note {
         self.flags() & FLAG_DEGRADED != 0
     }
 
-    /// Returns `true` if the note changes whether its owner is live, in which case it is pushed rather than announced (R7).
+    /// Returns `true` if the note changes whether its owner is live, in which case it is pushed
+    /// rather than announced (R7).
     pub(crate) fn is_urgent(&self) -> bool {
         self.is_rebuttal() || self.leaving() || self.degraded()
     }
@@ -222,11 +237,14 @@ impl Note {
         (self.flags() & FLAG_WILL != 0).then(|| Cause::decode(*cause))
     }
 
-    /// Signs the owner's wills in advance (R25): one final copy of this note for each cause in [`Cause::SIGNED`]. The wills use consecutive epochs directly above this note's, so no two notes of the owner share an epoch.
+    /// Signs the owner's wills in advance (R25): one final copy of this note for each cause in
+    /// [`Cause::SIGNED`]. The wills use consecutive epochs directly above this note's, so no two
+    /// notes of the owner share an epoch.
     pub fn wills(&self, signer: &mut dyn Signer) -> impl Iterator<Item = (Cause, Signed)> {
         Cause::SIGNED.into_iter().zip(1..).map(|(cause, number)| {
             let mut body = self.signed.body().to_vec();
-            body[EPOCH_AT..FLAGS_AT].copy_from_slice(&self.epoch().saturating_add(number).to_be_bytes());
+            body[EPOCH_AT..FLAGS_AT]
+                .copy_from_slice(&self.epoch().saturating_add(number).to_be_bytes());
             body[FLAGS_AT] = FLAG_LEAVING | FLAG_WILL;
             body.extend([FIELD_CAUSE, Cause::LEN as u8]);
             body.extend(cause.encode());
@@ -249,7 +267,8 @@ impl Note {
         self.tail().map_or(&[], |(_, tags)| tags)
     }
 
-    /// Decodes the addresses and tags. Always returns `Some`, because the body has already been validated.
+    /// Decodes the addresses and tags. Always returns `Some`, because the body has already been
+    /// validated.
     fn tail(&self) -> Option<(Vec<SocketAddr>, &[u8])> {
         read_tail(&mut Reader::new(&self.signed.body()[MASK_AT + usize::from(self.mask_len)..]))
     }
@@ -274,7 +293,8 @@ fn parse_fields(body: &[u8], network: &NetworkParams) -> Option<NoteFields> {
     let mask = Mask::read(reader.take(usize::from(network.rings).div_ceil(8))?);
     let (addrs, tags) = read_tail(&mut reader)?;
     let last = read_last_field(reader)?;
-    let is_will = flags & FLAGS_KNOWN == FLAG_LEAVING | FLAG_WILL && last == (FIELD_CAUSE, Cause::LEN);
+    let is_will =
+        flags & FLAGS_KNOWN == FLAG_LEAVING | FLAG_WILL && last == (FIELD_CAUSE, Cause::LEN);
     if flags & FLAG_WILL != 0 && !is_will {
         return None;
     }
@@ -307,7 +327,8 @@ fn read_tail<'a>(reader: &mut Reader<'a>) -> Option<(Vec<SocketAddr>, &'a [u8])>
     Some((addrs, reader.take(len)?))
 }
 
-/// Reads the extension fields after the tags, each consisting of a number, a length and a value. Returns the number and length of the last field, or zeros if there are none.
+/// Reads the extension fields after the tags, each consisting of a number, a length and a value.
+/// Returns the number and length of the last field, or zeros if there are none.
 fn read_last_field(mut reader: Reader<'_>) -> Option<(u8, usize)> {
     let (mut last, mut total_len) = ((0, 0), 0);
     while !reader.is_empty() {
@@ -354,12 +375,15 @@ mod tests {
         let with = |more: &[u8]| {
             let body = [&fields(b"").body(&network)[..], more].concat();
             Note::parse(
-                Signed::sign(&body, &mut P256Signer::from_scalar(&[7; 32]).expect("valid scalar")).bytes(),
+                Signed::sign(&body, &mut P256Signer::from_scalar(&[7; 32]).expect("valid scalar"))
+                    .bytes(),
                 &network,
             )
         };
         let max_len = NOTE_FIELDS_MAX - 2;
-        assert!(with(&[&[9, max_len as u8][..], &[0; NOTE_FIELDS_MAX][..max_len]].concat()).is_ok());
+        assert!(
+            with(&[&[9, max_len as u8][..], &[0; NOTE_FIELDS_MAX][..max_len]].concat()).is_ok()
+        );
         for bad in [
             &[9][..],
             &[9, 1],
@@ -373,8 +397,10 @@ mod tests {
     #[test]
     fn r25_wills_have_distinct_epochs() {
         let network = network(RINGS);
-        let (note, mut signer) =
-            (note(&network, 1, 1_000, &[], false), P256Signer::from_scalar(&[7; 32]).expect("valid scalar"));
+        let (note, mut signer) = (
+            note(&network, 1, 1_000, &[], false),
+            P256Signer::from_scalar(&[7; 32]).expect("valid scalar"),
+        );
         let wills: Vec<(Cause, Signed)> = note.wills(&mut signer).collect();
         let mut epochs = BTreeSet::new();
         for (cause, signed) in &wills {

@@ -1,4 +1,5 @@
-//! Revocation lists: members that the CA has removed before their certificates expire (PROTOCOL.md, "Identity").
+//! Revocation lists: members that the CA has removed before their certificates expire (PROTOCOL.md,
+//! "Identity").
 
 use crate::{
     certificate::Root,
@@ -22,7 +23,8 @@ pub struct RevocationEntry {
     pub until: Wall,
 }
 
-/// Identifies a revocation list. The greater version wins, and sequence 0 means that there is no list.
+/// Identifies a revocation list. The greater version wins, and sequence 0 means that there is no
+/// list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ListVersion {
     sequence: u64,
@@ -55,20 +57,27 @@ pub struct RevocationFields {
 }
 
 impl RevocationFields {
-    /// Signs the list with the root key. Duplicate entries are merged, keeping the later expiry. Returns `None` if there are more than [`REVOKED_MAX`] entries, the bundle exceeds [`BUNDLE_MAX`], or the sequence number is 0.
+    /// Signs the list with the root key. Duplicate entries are merged, keeping the later expiry.
+    /// Returns `None` if there are more than [`REVOKED_MAX`] entries, the bundle exceeds
+    /// [`BUNDLE_MAX`], or the sequence number is 0.
     pub fn sign(mut self, network: &NetworkParams, root: &mut dyn Signer) -> Option<Revocations> {
         self.entries.sort_unstable_by(|a, b| b.cmp(a));
         self.entries.dedup_by_key(|entry| entry.id);
         self.entries.reverse();
-        if self.entries.len() > REVOKED_MAX || self.succession.len() > BUNDLE_MAX || self.sequence == 0 {
+        if self.entries.len() > REVOKED_MAX
+            || self.succession.len() > BUNDLE_MAX
+            || self.sequence == 0
+        {
             return None;
         }
         Some(Revocations::new(Signed::sign(&self.body(network), root)))
     }
 
     fn body(&self, network: &NetworkParams) -> Vec<u8> {
-        let mut out = Vec::with_capacity(HEADER_LEN + self.entries.len() * ENTRY_LEN + self.succession.len());
-        let version = if self.succession.is_empty() { BODY_VERSION } else { BODY_VERSION_SUCCESSION };
+        let mut out =
+            Vec::with_capacity(HEADER_LEN + self.entries.len() * ENTRY_LEN + self.succession.len());
+        let version =
+            if self.succession.is_empty() { BODY_VERSION } else { BODY_VERSION_SUCCESSION };
         out.extend([version, BODY_REVOCATION]);
         out.extend(network.id.prefix());
         out.extend(self.sequence.to_be_bytes());
@@ -92,11 +101,17 @@ const ENTRY_LEN: usize = 32 + 8;
 ///
 /// Occupies 40 bytes per entry, plus about 1,500 bytes during a root rotation.
 ///
-/// Body: version `u8`, domain `u8`, network `[8]`, sequence `u64`, count `u16`, then the entries sorted by id: id `[32]`, until `u64` (ms). Integers are big-endian. The list is signed by the network's root.
+/// Body: version `u8`, domain `u8`, network `[8]`, sequence `u64`, count `u16`, then the entries
+/// sorted by id: id `[32]`, until `u64` (ms). Integers are big-endian. The list is signed by the
+/// network's root.
 ///
-/// During a root rotation the version is 2, and the [bundle](Root::bundle) of both roots is appended to the body. All members thus learn about the new root together, and members that trust the former root can still verify the list.
+/// During a root rotation the version is 2, and the [bundle](Root::bundle) of both roots is
+/// appended to the body. All members thus learn about the new root together, and members that trust
+/// the former root can still verify the list.
 ///
-/// Each list is complete. The higher sequence number wins. Ties, which a CA restored from backup can cause, are broken by the lower hash. To keep lists short, an entry is dropped once the member's last certificate has expired.
+/// Each list is complete. The higher sequence number wins. Ties, which a CA restored from backup
+/// can cause, are broken by the lower hash. To keep lists short, an entry is dropped once the
+/// member's last certificate has expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revocations {
     signed: Signed,
@@ -121,7 +136,8 @@ impl Revocations {
     /// Parses `body ‖ signature`. Does not check the signature.
     ///
     /// # Errors
-    /// Returns a [`RevocationsError`] if `bytes` is not a valid list for this network. Never panics.
+    /// Returns a [`RevocationsError`] if `bytes` is not a valid list for this network. Never
+    /// panics.
     pub fn parse(bytes: &[u8], network: &NetworkParams) -> Result<Self, RevocationsError> {
         let signed = Signed::from_bytes(bytes).ok_or(RevocationsError::Malformed)?;
         match signed.body() {
@@ -191,7 +207,8 @@ impl Revocations {
         HEADER_LEN + number(&self.signed.body()[COUNT_AT..HEADER_LEN]) as usize * ENTRY_LEN
     }
 
-    /// Returns the unverified root [bundle](Root::bundle), which is empty except during a root rotation.
+    /// Returns the unverified root [bundle](Root::bundle), which is empty except during a root
+    /// rotation.
     pub fn succession(&self) -> &[u8] {
         &self.signed.body()[self.end()..]
     }
@@ -206,7 +223,8 @@ impl Revocations {
         &self.signed
     }
 
-    /// Returns the root to trust after applying this list, or `None` if the network's CA did not sign it (R14). Always returns `None` in an open network, where anyone can sign.
+    /// Returns the root to trust after applying this list, or `None` if the network's CA did not
+    /// sign it (R14). Always returns `None` in an open network, where anyone can sign.
     pub(crate) fn root_after(&self, root: &Root, verifier: &dyn Verifier) -> Option<Root> {
         let root = match self.succession() {
             [] => root.clone(),
@@ -252,7 +270,8 @@ fn check(body: &[u8]) -> Option<()> {
     let succession = body.len() - HEADER_LEN - entries.len();
     let allowed_len = if body[0] == BODY_VERSION { 0..=0 } else { 1..=BUNDLE_MAX };
     let is_sorted = entries.chunks_exact(ENTRY_LEN).is_sorted_by(|a, b| a[..32] < b[..32]);
-    (sequence > 0 && count <= REVOKED_MAX && is_sorted && allowed_len.contains(&succession)).then_some(())
+    (sequence > 0 && count <= REVOKED_MAX && is_sorted && allowed_len.contains(&succession))
+        .then_some(())
 }
 
 #[cfg(test)]
@@ -267,7 +286,8 @@ mod tests {
     use proptest::prelude::*;
 
     fn network() -> NetworkParams {
-        NetworkParams::new(NetworkId([3; 32]), &NetworkSpec::default()).expect("default spec is valid")
+        NetworkParams::new(NetworkId([3; 32]), &NetworkSpec::default())
+            .expect("default spec is valid")
     }
 
     fn root() -> P256Signer {
@@ -289,7 +309,8 @@ mod tests {
         let list = list(7, &[entry(9, 5), entry(2, 1), entry(9, 6), entry(4, 3)]);
         assert_eq!(list.entries().collect::<Vec<_>>(), [entry(2, 1), entry(4, 3), entry(9, 6)]);
         assert_eq!(list.sequence(), 7);
-        let parsed = Revocations::parse(list.signed().bytes(), &network()).expect("list round-trips");
+        let parsed =
+            Revocations::parse(list.signed().bytes(), &network()).expect("list round-trips");
         assert_eq!(parsed, list);
         assert!(parsed.signed().verify(&P256Verifier, &root().public_key()));
         for id in 0..12 {
@@ -304,9 +325,11 @@ mod tests {
     #[test]
     fn non_canonical_or_invalid_list_is_rejected() {
         let body = |entries: &[RevocationEntry]| {
-            RevocationFields { sequence: 7, entries: entries.to_vec(), succession: vec![] }.body(&network())
+            RevocationFields { sequence: 7, entries: entries.to_vec(), succession: vec![] }
+                .body(&network())
         };
-        let parse = |body: &[u8]| Revocations::parse(Signed::sign(body, &mut root()).bytes(), &network());
+        let parse =
+            |body: &[u8]| Revocations::parse(Signed::sign(body, &mut root()).bytes(), &network());
         let good = body(&[entry(1, 1), entry(2, 2)]);
         assert!(parse(&good).is_ok());
         let malformed = Err(RevocationsError::Malformed);
@@ -338,8 +361,10 @@ mod tests {
             let id = |n: usize| {
                 MemberId(core::array::from_fn(|at| if at == 0 { (n >> 8) as u8 } else { n as u8 }))
             };
-            let entries = (0..count).map(|n| RevocationEntry { id: id(n), until: Wall(1) }).collect();
-            RevocationFields { sequence: 1, entries, succession: vec![] }.sign(&network(), &mut root())
+            let entries =
+                (0..count).map(|n| RevocationEntry { id: id(n), until: Wall(1) }).collect();
+            RevocationFields { sequence: 1, entries, succession: vec![] }
+                .sign(&network(), &mut root())
         };
         assert!(many(REVOKED_MAX).is_some_and(|list| list.entries().len() == REVOKED_MAX));
         assert!(many(REVOKED_MAX + 1).is_none());

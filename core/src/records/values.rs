@@ -1,8 +1,13 @@
 //! A member's values: key → value pairs covered by a single signature (R18 to R20).
 //!
-//! The signature covers a short head that contains the hash of all pairs. Only changed pairs need to be sent, because the receiver can merge them into its older set and verify the hash.
+//! The signature covers a short head that contains the hash of all pairs. Only changed pairs need
+//! to be sent, because the receiver can merge them into its older set and verify the hash.
 //!
-//! Head: version `u8`, domain `u8`, network `[8]`, member `[32]`, number `u64`, floor `u64`, hash of the pairs `[32]`, then the signature. Pair: key length `u8`, key, number of the set that last changed it `u64`, value length `u16`, value. A length of 0xFFFF marks a tombstone for a removed key. Keys are sorted and unique. Tombstones whose number is at or below the floor are omitted. Integers are big-endian.
+//! Head: version `u8`, domain `u8`, network `[8]`, member `[32]`, number `u64`, floor `u64`, hash
+//! of the pairs `[32]`, then the signature. Pair: key length `u8`, key, number of the set that last
+//! changed it `u64`, value length `u16`, value. A length of 0xFFFF marks a tombstone for a removed
+//! key. Keys are sorted and unique. Tombstones whose number is at or below the floor are omitted.
+//! Integers are big-endian.
 
 use crate::{
     codes::{BODY_VALUES, BODY_VERSION, HASH_VALUES},
@@ -28,7 +33,8 @@ const REMOVED: u16 = u16::MAX;
 /// The size of a pair without its key and value.
 pub(crate) const PAIR_OVERHEAD: usize = 1 + 8 + 2;
 
-/// Identifies a version of a member's set. The greater version wins (R19). Number 0 means that there is no set.
+/// Identifies a version of a member's set. The greater version wins (R19). Number 0 means that
+/// there is no set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SetVersion {
     pub(crate) number: u64,
@@ -68,7 +74,8 @@ pub(crate) struct Head {
 /// Error returned when parsing a head fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HeadError {
-    /// The head has a newer version or belongs to another network. This does not count as misbehaviour.
+    /// The head has a newer version or belongs to another network. This does not count as
+    /// misbehaviour.
     Foreign,
     /// The head is malformed, which counts as misbehaviour.
     Malformed,
@@ -179,8 +186,8 @@ fn read(bytes: &[u8]) -> Option<Vec<Pair<'_>>> {
     while !reader.is_empty() {
         pairs.push(Pair::read(&mut reader)?);
     }
-    let is_well_formed =
-        pairs.is_sorted_by(|a, b| a.key < b.key) && pairs.iter().all(|pair| pair.key.len() <= VALUE_KEY_MAX);
+    let is_well_formed = pairs.is_sorted_by(|a, b| a.key < b.key)
+        && pairs.iter().all(|pair| pair.key.len() <= VALUE_KEY_MAX);
     is_well_formed.then_some(pairs)
 }
 
@@ -200,7 +207,9 @@ pub(crate) struct ValueSet {
 }
 
 impl ValueSet {
-    /// Signs a set with the given pairs as the successor of `previous`. Returns `None` if nothing has changed. If `previous` is `None`, peers receive the full set, because their state is unknown.
+    /// Signs a set with the given pairs as the successor of `previous`. Returns `None` if nothing
+    /// has changed. If `previous` is `None`, peers receive the full set, because their state is
+    /// unknown.
     pub(crate) fn sign<'a>(
         network: &NetworkParams,
         owner: &MemberId,
@@ -225,7 +234,8 @@ impl ValueSet {
             return None;
         }
         let is_removed = |pair: &&Pair<'_>| pair.value.is_none();
-        let removed: usize = all.values().filter(is_removed).map(|pair| pair.key.len() + PAIR_OVERHEAD).sum();
+        let removed: usize =
+            all.values().filter(is_removed).map(|pair| pair.key.len() + PAIR_OVERHEAD).sum();
         let mut floor = previous.map_or(number, |previous| previous.head.floor());
         if removed > VALUES_REMOVED_MAX {
             all.retain(|_, pair| pair.value.is_some());
@@ -235,8 +245,14 @@ impl ValueSet {
         Some(Self { head: Head::sign(network, owner, (number, floor), &pairs, signer), pairs })
     }
 
-    /// Applies a change to the `stored` set (R18, R20). Returns `None` if the result does not match the signed hash.
-    pub(crate) fn assemble(head: Head, is_whole: bool, pairs: &[u8], stored: Option<&Self>) -> Option<Self> {
+    /// Applies a change to the `stored` set (R18, R20). Returns `None` if the result does not match
+    /// the signed hash.
+    pub(crate) fn assemble(
+        head: Head,
+        is_whole: bool,
+        pairs: &[u8],
+        stored: Option<&Self>,
+    ) -> Option<Self> {
         let pairs = if is_whole { pairs.to_vec() } else { merge(stored, pairs, head.floor())? };
         planted!(MixedValues => return Some(Self { head, pairs }));
         let is_signed = pairs.len() <= VALUES_MAX + VALUES_REMOVED_MAX
@@ -257,17 +273,19 @@ impl ValueSet {
         Change { head: self.head.signed.bytes(), is_whole, pairs }
     }
 
-    /// Returns the bytes charged to the owner for updating `stored` to this set (R21): the size of the delta, or of all pairs if the delta does not reproduce this set.
+    /// Returns the bytes charged to the owner for updating `stored` to this set (R21): the size of
+    /// the delta, or of all pairs if the delta does not reproduce this set.
     pub(crate) fn update_size(&self, stored: Option<&Self>) -> usize {
         let change = self.delta_from(stored);
         change.map_or(self.pairs.len(), |pairs| pairs.len())
     }
 
-    /// Returns the delta that turns `stored` into this set, or `None` if there is no such delta (R20).
+    /// Returns the delta that turns `stored` into this set, or `None` if there is no such delta
+    /// (R20).
     pub(crate) fn delta_from(&self, stored: Option<&Self>) -> Option<Cow<'_, [u8]>> {
         let change = self.change_since(stored?.head.number());
-        let fits =
-            !change.is_whole && Self::assemble(self.head.clone(), false, &change.pairs, stored).is_some();
+        let fits = !change.is_whole
+            && Self::assemble(self.head.clone(), false, &change.pairs, stored).is_some();
         fits.then_some(change.pairs)
     }
 
@@ -310,7 +328,8 @@ mod tests {
     const OWNER: MemberId = MemberId([7; 32]);
 
     fn network() -> NetworkParams {
-        NetworkParams::new(NetworkId([9; 32]), &NetworkSpec::default()).expect("default spec is valid")
+        NetworkParams::new(NetworkId([9; 32]), &NetworkSpec::default())
+            .expect("default spec is valid")
     }
 
     fn signer() -> P256Signer {
@@ -324,7 +343,8 @@ mod tests {
         ValueSet::sign(&network(), &OWNER, number, previous, pairs, &mut signer())
     }
 
-    /// Simulates sending `new` to a peer that has `stored`. Returns the bytes sent and the resulting set.
+    /// Simulates sending `new` to a peer that has `stored`. Returns the bytes sent and the
+    /// resulting set.
     fn receive(new: &ValueSet, stored: Option<&ValueSet>) -> (usize, Option<ValueSet>) {
         let change = new.change_since(stored.map_or(0, |stored| stored.head.number()));
         let head = Head::parse(change.head, &network()).expect("freshly signed head parses");
@@ -334,7 +354,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
-        /// Generates an arbitrary history of changes and a reader that misses arbitrary parts of it.
+        /// Generates an arbitrary history of changes and a reader that misses arbitrary parts of
+        /// it.
         #[test]
         fn r20_delta_updates_any_older_set(
             steps in proptest::collection::vec((0..12u8, proptest::option::of(0..3u8), any::<bool>()), 1..60),
@@ -379,7 +400,11 @@ mod tests {
         };
         assert_eq!(with(&|_| ()), Some(set.clone()));
         assert_eq!(with(&|pairs| pairs[1] ^= 1), None);
-        assert_eq!(with(&|pairs| pairs.truncate(PAIR_OVERHEAD + 2)), None, "an omitted pair is detected");
+        assert_eq!(
+            with(&|pairs| pairs.truncate(PAIR_OVERHEAD + 2)),
+            None,
+            "an omitted pair is detected"
+        );
         let longer = [set.head.signed.bytes(), &[0]].concat();
         assert_eq!(Head::parse(&longer, &network()), Err(HeadError::Malformed));
     }

@@ -35,11 +35,18 @@ impl Ids for Vec<MemberId> {
 
 /// The order of all known members on each of k rings.
 ///
-/// Every call must pass the same `ids` table. Methods that take a `ring` panic if it is k or greater, so validate ring numbers received from peers first.
+/// Every call must pass the same `ids` table. Methods that take a `ring` panic if it is k or
+/// greater, so validate ring numbers received from peers first.
 ///
-/// The position of an id on ring r is the SHA-256 of a domain tag, the network id, r and the id. Members are ordered by position, then by id. [`Rings`] contains all known members, live or not; searches skip members that are not live.
+/// The position of an id on ring r is the SHA-256 of a domain tag, the network id, r and the id.
+/// Members are ordered by position, then by id. [`Rings`] contains all known members, live or not;
+/// searches skip members that are not live.
 ///
-/// An entry occupies 8 bytes: the first 4 bytes of the position, and an index into the caller's member table. With 10⁵ members, about one pair per ring collides in those 4 bytes, in which case the full positions are compared. A ring is a list of short sorted runs shared through `Arc`. An update therefore rewrites one run per ring, and a clone, which the simulator makes for each member, copies only k pointers.
+/// An entry occupies 8 bytes: the first 4 bytes of the position, and an index into the caller's
+/// member table. With 10⁵ members, about one pair per ring collides in those 4 bytes, in which case
+/// the full positions are compared. A ring is a list of short sorted runs shared through `Arc`. An
+/// update therefore rewrites one run per ring, and a clone, which the simulator makes for each
+/// member, copies only k pointers.
 #[derive(Clone)]
 pub struct Rings {
     hasher: PositionHasher,
@@ -69,7 +76,8 @@ impl Rings {
         self.tables.len() as u8
     }
 
-    /// Adds the member at `index` to every ring. Returns `false` and does nothing if its id is already present. Costs k hashes and k short copies.
+    /// Adds the member at `index` to every ring. Returns `false` and does nothing if its id is
+    /// already present. Costs k hashes and k short copies.
     pub fn insert<I: Ids + ?Sized>(&mut self, ids: &I, index: u32) -> bool {
         let mut new = false;
         for (ring, table) in (0..=u8::MAX).zip(&mut self.tables) {
@@ -79,7 +87,8 @@ impl Rings {
         new
     }
 
-    /// Adds the members at `indices` to every ring, skipping any that are already present. Rewrites each run at most once, regardless of the batch size.
+    /// Adds the members at `indices` to every ring, skipping any that are already present. Rewrites
+    /// each run at most once, regardless of the batch size.
     pub fn insert_batch<I: Ids + ?Sized>(&mut self, ids: &I, indices: &[u32]) {
         let mut added = 0;
         for (ring, table) in (0..=u8::MAX).zip(&mut self.tables) {
@@ -88,7 +97,8 @@ impl Rings {
         self.len += added;
     }
 
-    /// Removes the member at `index` from every ring. Returns `false` and does nothing if its id is not present.
+    /// Removes the member at `index` from every ring. Returns `false` and does nothing if its id is
+    /// not present.
     pub fn remove<I: Ids + ?Sized>(&mut self, ids: &I, index: u32) -> bool {
         let mut found = false;
         for (ring, table) in (0..=u8::MAX).zip(&mut self.tables) {
@@ -103,7 +113,8 @@ impl Rings {
         self.hasher.position(ring, id)
     }
 
-    /// Iterates backwards from `of` over all other members, closest first. `of` need not be on the ring.
+    /// Iterates backwards from `of` over all other members, closest first. `of` need not be on the
+    /// ring.
     ///
     /// Costs one hash and an O(log N) search, then O(1) per member.
     pub fn predecessors<I: Ids + ?Sized>(
@@ -117,7 +128,8 @@ impl Rings {
         table.span(Cursor::START, before).rev().chain(table.span(after, table.end()).rev())
     }
 
-    /// Iterates forwards from `of` over all other members, closest first. `of` need not be on the ring.
+    /// Iterates forwards from `of` over all other members, closest first. `of` need not be on the
+    /// ring.
     ///
     /// Costs one hash and an O(log N) search, then O(1) per member.
     pub fn successors<I: Ids + ?Sized>(
@@ -131,7 +143,9 @@ impl Rings {
         table.span(after, table.end()).chain(table.span(Cursor::START, before))
     }
 
-    /// Iterates over the members strictly between `accuser` and `accused` on `ring`, closest to the accused first (R1). Neither needs to be on the ring. If they are equal, yields all other members.
+    /// Iterates over the members strictly between `accuser` and `accused` on `ring`, closest to the
+    /// accused first (R1). Neither needs to be on the ring. If they are equal, yields all other
+    /// members.
     pub fn between<I: Ids + ?Sized>(
         &self,
         ids: &I,
@@ -152,7 +166,8 @@ impl Rings {
         near.rev().chain(far.rev())
     }
 
-    /// Returns `true` if `a` is a closer predecessor of `accused` on `ring` than `b` (R2). The accused itself counts as the farthest. Returns `false` if `a` equals `b`.
+    /// Returns `true` if `a` is a closer predecessor of `accused` on `ring` than `b` (R2). The
+    /// accused itself counts as the farthest. Returns `false` if `a` equals `b`.
     pub fn is_closer(&self, ring: u8, accused: &MemberId, a: &MemberId, b: &MemberId) -> bool {
         let accused = self.hasher.sort_key(ring, accused);
         let closeness = |id| {
@@ -173,7 +188,8 @@ impl fmt::Debug for Rings {
 #[derive(Clone, Copy)]
 struct PositionHasher {
     network: NetworkId,
-    /// Mask for the position bits stored in an entry. All 32 bits, except in tests that force collisions.
+    /// Mask for the position bits stored in an entry. All 32 bits, except in tests that force
+    /// collisions.
     mask: u32,
 }
 
@@ -204,7 +220,8 @@ struct Entry {
     index: u32,
 }
 
-/// Comparator for the entries of one ring. Compares prefixes, and recomputes the full positions on a tie.
+/// Comparator for the entries of one ring. Compares prefixes, and recomputes the full positions on
+/// a tie.
 struct Order<'a, I: ?Sized> {
     hasher: PositionHasher,
     ring: u8,

@@ -5,7 +5,8 @@ use crate::id::MemberId;
 use alloc::{sync::Arc, vec::Vec};
 use core::ops::Range;
 
-/// Maximum number of entries in a run. An update copies at most 2 kB, and the overhead of runs stays below 3 %. Tests use a lower limit so that small rings have many runs.
+/// Maximum number of entries in a run. An update copies at most 2 kB, and the overhead of runs
+/// stays below 3 %. Tests use a lower limit so that small rings have many runs.
 pub(super) const RUN_MAX: usize = if cfg!(test) { 8 } else { 256 };
 /// Target length of a run after a split, which leaves space to grow.
 const RUN_TARGET: usize = RUN_MAX / 4 * 3;
@@ -26,7 +27,8 @@ impl Run {
     }
 }
 
-/// A cursor just before entry `at` of run `run`. The end cursor points to the start of the run after the last.
+/// A cursor just before entry `at` of run `run`. The end cursor points to the start of the run
+/// after the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cursor {
     run: usize,
@@ -61,8 +63,13 @@ impl Table {
     }
 
     /// Inserts a batch of members and returns how many of them were new.
-    pub(super) fn insert_batch<I: Ids + ?Sized>(&mut self, order: &Order<'_, I>, indices: &[u32]) -> usize {
-        let entry = |index: &u32| order.entry(*index, &order.sort_key(order.ids.id(*index)).position);
+    pub(super) fn insert_batch<I: Ids + ?Sized>(
+        &mut self,
+        order: &Order<'_, I>,
+        indices: &[u32],
+    ) -> usize {
+        let entry =
+            |index: &u32| order.entry(*index, &order.sort_key(order.ids.id(*index)).position);
         let mut batch: Vec<Entry> = indices.iter().map(entry).collect();
         batch.sort_unstable_by(|a, b| order.cmp(a, b));
         batch.dedup_by(|a, b| order.cmp(a, b).is_eq());
@@ -79,7 +86,9 @@ impl Table {
             runs.extend(old.by_ref().take(begun.saturating_sub(1)));
             let Some(run) = old.next() else { break };
             let here = match old.as_slice().first() {
-                Some(next) => rest.partition_point(|entry| order.cmp(entry, &next.entries[0]).is_lt()),
+                Some(next) => {
+                    rest.partition_point(|entry| order.cmp(entry, &next.entries[0]).is_lt())
+                }
                 None => rest.len(),
             };
             let (batch, later) = rest.split_at(here);
@@ -141,7 +150,8 @@ impl Table {
         Span { runs: &self.runs, from, to }
     }
 
-    /// Returns the run for `key` and the result of a binary search within that run, or `None` if the ring is empty.
+    /// Returns the run for `key` and the result of a binary search within that run, or `None` if
+    /// the ring is empty.
     fn find<I: Ids + ?Sized>(
         &self,
         order: &Order<'_, I>,
@@ -182,8 +192,14 @@ fn split_into_runs(entries: &[Entry]) -> impl Iterator<Item = Run> {
     entries.chunks(entries.len().div_ceil(pieces).max(1)).map(Run::new)
 }
 
-/// Merges two sorted lists into `out`, keeping the old entry on a tie. `new` is expected to be short, so `old` is copied in bulk.
-fn merge<I: Ids + ?Sized>(order: &Order<'_, I>, mut old: &[Entry], new: &[Entry], out: &mut Vec<Entry>) {
+/// Merges two sorted lists into `out`, keeping the old entry on a tie. `new` is expected to be
+/// short, so `old` is copied in bulk.
+fn merge<I: Ids + ?Sized>(
+    order: &Order<'_, I>,
+    mut old: &[Entry],
+    new: &[Entry],
+    out: &mut Vec<Entry>,
+) {
     for entry in new {
         let (before, after) =
             old.split_at(old.partition_point(|existing| order.cmp(existing, entry).is_lt()));
@@ -213,8 +229,11 @@ impl Iterator for Span<'_> {
         }
         let Cursor { run, at } = self.from;
         let entries = &self.runs[run].entries;
-        self.from =
-            if at + 1 < entries.len() { Cursor { run, at: at + 1 } } else { Cursor { run: run + 1, at: 0 } };
+        self.from = if at + 1 < entries.len() {
+            Cursor { run, at: at + 1 }
+        } else {
+            Cursor { run: run + 1, at: 0 }
+        };
         Some(entries[at].index)
     }
 }

@@ -40,7 +40,8 @@ impl<'a> Oracle<'a> {
 
     fn successors(&self, of: &MemberId) -> Vec<u32> {
         let key = |i: &u32| self.key(&self.ids[*i as usize]);
-        let (after, before): (Vec<u32>, Vec<u32>) = self.order.iter().partition(|i| key(i) > self.key(of));
+        let (after, before): (Vec<u32>, Vec<u32>) =
+            self.order.iter().partition(|i| key(i) > self.key(of));
         after.into_iter().chain(before).filter(|i| self.ids[*i as usize] != *of).collect()
     }
 
@@ -52,7 +53,8 @@ impl<'a> Oracle<'a> {
 
     /// Walks backwards one member at a time. Both ids must be in `ids`.
     fn between(&self, accuser: &MemberId, accused: &MemberId) -> Vec<u32> {
-        let index_of = |id| self.ids.iter().position(|known| known == id).expect("id is in the table") as u32;
+        let index_of =
+            |id| self.ids.iter().position(|known| known == id).expect("id is in the table") as u32;
         let mut with = self.order.clone();
         with.extend([index_of(accuser), index_of(accused)]);
         let walk = Self::new(self.ids, self.ring, &with).predecessors(accused);

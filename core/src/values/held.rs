@@ -21,7 +21,8 @@ pub(super) struct SetStore {
     free: Vec<u32>,
     tree: Trie,
     bytes: usize,
-    /// Per-member rate limit state for changes (R21). Outlives the set, so that a member cannot reset its limit by letting its note expire.
+    /// Per-member rate limit state for changes (R21). Outlives the set, so that a member cannot
+    /// reset its limit by letting its note expire.
     spent: BTreeMap<MemberId, TokenBucket>,
 }
 
@@ -59,7 +60,14 @@ impl SetStore {
     }
 
     /// Stores a set, and charges `cost` bytes to its owner.
-    pub(super) fn put(&mut self, id: MemberId, set: ValueSet, cost: usize, limit: RateLimit, now: Mono) {
+    pub(super) fn put(
+        &mut self,
+        id: MemberId,
+        set: ValueSet,
+        cost: usize,
+        limit: RateLimit,
+        now: Mono,
+    ) {
         let Self { sets, ids, free, tree, bytes, spent } = self;
         spent.entry(id).or_default().take(cost as u64, limit, now);
         *bytes += set.size();
@@ -120,9 +128,16 @@ mod tests {
     #[test]
     fn r21_rate_limit_outlives_set_of_expired_member() {
         let mut signer = P256Signer::from_scalar(&[5; 32]).expect("valid scalar");
-        let set =
-            ValueSet::sign(&network(RINGS), &id(1), 1, None, [("k", &b"v"[..])].into_iter(), &mut signer);
-        let (mut store, limit) = (SetStore::default(), RateLimit::every(10, Duration::from_secs(1)));
+        let set = ValueSet::sign(
+            &network(RINGS),
+            &id(1),
+            1,
+            None,
+            [("k", &b"v"[..])].into_iter(),
+            &mut signer,
+        );
+        let (mut store, limit) =
+            (SetStore::default(), RateLimit::every(10, Duration::from_secs(1)));
         store.put(id(1), set.expect("first set is always signed"), 10, limit, Mono(0));
         assert!(store.remove(&id(1)));
         store.sweep(Mono(0));

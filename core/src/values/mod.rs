@@ -1,8 +1,16 @@
 //! Key-value pairs that each member publishes to the whole network (R18 to R24).
 //!
-//! **Dissemination.** The owner signs a new version of its entire set and announces it to a few neighbours. Each neighbour requests a delta against its own version from the first announcer, merges it into its copy, verifies the signed hash, and announces the new version in turn. As with records (R13), anti-entropy repairs anything that was missed: each pong carries a digest of all sets, and members whose digests differ compare their sets. A new member starts without any sets, so its first comparison finds all of them.
+//! **Dissemination.** The owner signs a new version of its entire set and announces it to a few
+//! neighbours. Each neighbour requests a delta against its own version from the first announcer,
+//! merges it into its copy, verifies the signed hash, and announces the new version in turn. As
+//! with records (R13), anti-entropy repairs anything that was missed: each pong carries a digest of
+//! all sets, and members whose digests differ compare their sets. A new member starts without any
+//! sets, so its first comparison finds all of them.
 //!
-//! **Limits (R21, R22).** Each owner gets an equal share of the traffic that all Byzantine members combined may cause. Only ring neighbours exchange third-party sets; other peers can exchange only their own. Received sets are processed only when no records are queued, so values never delay accusations or rebuttals.
+//! **Limits (R21, R22).** Each owner gets an equal share of the traffic that all Byzantine members
+//! combined may cause. Only ring neighbours exchange third-party sets; other peers can exchange
+//! only their own. Received sets are processed only when no records are queued, so values never
+//! delay accusations or rebuttals.
 
 mod held;
 mod own;
@@ -18,8 +26,8 @@ use crate::{
     id::MemberId,
     id_map::IdSet,
     limits::{
-        BULK, VALUES_BURST, VALUES_CHANGE, VALUES_LANE_MAX, VALUES_MAX, VALUES_RATE, VALUES_REMOVED_MAX,
-        VALUES_WALK_BURST, VALUES_WALK_RATE, WALK_MAX,
+        BULK, VALUES_BURST, VALUES_CHANGE, VALUES_LANE_MAX, VALUES_MAX, VALUES_RATE,
+        VALUES_REMOVED_MAX, VALUES_WALK_BURST, VALUES_WALK_RATE, WALK_MAX,
     },
     links::Outbox,
     membership::Membership,
@@ -50,7 +58,8 @@ pub(crate) struct Values {
     store: SetStore,
     requests: Requests,
     walk: Option<Walk>,
-    /// Deadline of the current comparison. No new comparison starts before then, unless this one and its requests have completed.
+    /// Deadline of the current comparison. No new comparison starts before then, unless this one
+    /// and its requests have completed.
     walk_deadline: Mono,
     /// Peer of the last completed comparison, while the resulting requests are in progress.
     compared: Option<MemberId>,
@@ -58,11 +67,13 @@ pub(crate) struct Values {
     walked: TokenBucket,
     /// Bytes sent to each peer.
     served: BTreeMap<MemberId, TokenBucket>,
-    /// Peers from which this member needs no further sets. Capped at the number of contacts required to join (R16).
+    /// Peers from which this member needs no further sets. Capped at the number of contacts
+    /// required to join (R16).
     agreeing: BTreeSet<MemberId>,
     /// Members whose values changed since the last [`Values::take_changed`].
     changed: BTreeSet<MemberId>,
-    /// Members that signed two sets with the same sequence number since the last [`Values::take_equivocations`], mapped to that number.
+    /// Members that signed two sets with the same sequence number since the last
+    /// [`Values::take_equivocations`], mapped to that number.
     equivocations: BTreeMap<MemberId, u64>,
 }
 
@@ -72,7 +83,8 @@ struct Walk {
     peer: MemberId,
     /// Mismatched trie nodes that have not been requested yet.
     frontier: Vec<(Prefix, ShortHash)>,
-    /// Number of nodes that may still be requested. Prevents a Byzantine peer from reporting differences forever.
+    /// Number of nodes that may still be requested. Prevents a Byzantine peer from reporting
+    /// differences forever.
     budget: usize,
 }
 
@@ -103,7 +115,8 @@ impl ValuesContext<'_> {
         RateLimit { tokens: owner.tokens / 2, burst: owner.burst / 2, ..owner }
     }
 
-    /// Returns the rate limit for serving a peer (R22): a burst of twice all stored data, then four times the peer's share of the changes that correct members may make.
+    /// Returns the rate limit for serving a peer (R22): a burst of twice all stored data, then four
+    /// times the peer's share of the changes that correct members may make.
     fn peer_limit(&self, stored_bytes: usize) -> RateLimit {
         let members = self.members.len() as u64;
         let shares = self.members.byzantine_max() * self.neighbours.len().max(1) as u64;
@@ -144,7 +157,9 @@ impl Values {
         }
     }
 
-    /// Signs a new set if the values have changed and the rate limit allows it (R23). Its sequence number is at least `epoch`, which no earlier run has reached, and exceeds that of any set stored by peers. Returns the hash of the set if it must be announced.
+    /// Signs a new set if the values have changed and the rate limit allows it (R23). Its sequence
+    /// number is at least `epoch`, which no earlier run has reached, and exceeds that of any set
+    /// stored by peers. Returns the hash of the set if it must be announced.
     pub(crate) fn publish(
         &mut self,
         epoch: u64,
@@ -162,9 +177,11 @@ impl Values {
         let last = self.store.version(&me).number;
         let foreign = self.local.foreign_since(last);
         let previous = if foreign.is_none() { self.store.get(&me) } else { None };
-        // This can only overflow if another process with this member's key has used the maximum sequence number.
+        // This can only overflow if another process with this member's key has used the maximum
+        // sequence number.
         let number = foreign.unwrap_or(last).checked_add(1).map(|next| next.max(epoch));
-        let sign = |number| ValueSet::sign(network, &me, number, previous, self.local.iter(), signer);
+        let sign =
+            |number| ValueSet::sign(network, &me, number, previous, self.local.iter(), signer);
         let Some(set) = number.and_then(sign) else {
             self.local.on_unchanged();
             return None;
@@ -186,7 +203,9 @@ impl Values {
         }
     }
 
-    /// Handles the set versions advertised by a peer. If `wants` is set, the peer is also requesting newer versions. A peer that is not a neighbour may only announce its own set and request this member's set.
+    /// Handles the set versions advertised by a peer. If `wants` is set, the peer is also
+    /// requesting newer versions. A peer that is not a neighbour may only announce its own set and
+    /// request this member's set.
     pub(crate) fn on_advertised(
         &mut self,
         from: MemberId,
@@ -212,12 +231,23 @@ impl Values {
         }
     }
 
-    /// Queues a request for the set of `id`, unless its owner is over its rate limit (R21). A later comparison then finds the newest version.
+    /// Queues a request for the set of `id`, unless its owner is over its rate limit (R21). A later
+    /// comparison then finds the newest version.
     ///
-    /// R22: a correct member uses at most half of its limit. Higher usage suggests that a peer is replaying old sets one by one, so another neighbour, which probably has the newest set, is picked at random and queried first.
-    fn add_request(&mut self, id: MemberId, from: MemberId, is_announced: bool, ctx: &mut ValuesContext<'_>) {
+    /// R22: a correct member uses at most half of its limit. Higher usage suggests that a peer is
+    /// replaying old sets one by one, so another neighbour, which probably has the newest set, is
+    /// picked at random and queried first.
+    fn add_request(
+        &mut self,
+        id: MemberId,
+        from: MemberId,
+        is_announced: bool,
+        ctx: &mut ValuesContext<'_>,
+    ) {
         let (is_known, limit, now) = (ctx.members.ix(&id).is_some(), ctx.owner_limit(), ctx.now);
-        if !is_known || self.store.is_rate_limited(&id, limit, now) || self.requests.is_penalised(&from, now)
+        if !is_known
+            || self.store.is_rate_limited(&id, limit, now)
+            || self.requests.is_penalised(&from, now)
         {
             return;
         }
@@ -231,16 +261,26 @@ impl Values {
         self.requests.add(id, from, is_announced);
     }
 
-    /// Sends a peer the changes it is missing, or reports that there are none, subject to its rate limit.
-    fn serve(&mut self, to: MemberId, id: &MemberId, peer_version: SetVersion, ctx: &mut ValuesContext<'_>) {
+    /// Sends a peer the changes it is missing, or reports that there are none, subject to its rate
+    /// limit.
+    fn serve(
+        &mut self,
+        to: MemberId,
+        id: &MemberId,
+        peer_version: SetVersion,
+        ctx: &mut ValuesContext<'_>,
+    ) {
         if !self.may_serve(to, ctx) {
             return;
         }
         let newer = self.store.get(id).filter(|set| set.head().version() > peer_version);
         let frame = newer.map_or_else(
             || {
-                Frame::ValuesAnnounce(alloc::vec![AdvertisedSet { id: id.prefix(), version: peer_version }])
-                    .encode()
+                Frame::ValuesAnnounce(alloc::vec![AdvertisedSet {
+                    id: id.prefix(),
+                    version: peer_version
+                }])
+                .encode()
             },
             |set| Frame::Values(set.change_since(peer_version.number)).encode(),
         );
@@ -305,16 +345,21 @@ impl Values {
         }
     }
 
-    /// Returns the next set whose signature must be verified, or an error identifying a peer whose data does not match the signed hash.
+    /// Returns the next set whose signature must be verified, or an error identifying a peer whose
+    /// data does not match the signed hash.
     ///
-    /// R20: if a delta does not match the hash, the full set is requested from the same peer to determine who is at fault. If a correct delta would have matched, the peer sent a bad one. Otherwise the owner signed a set that does not derive from the previous one, and is charged for the full set.
+    /// R20: if a delta does not match the hash, the full set is requested from the same peer to
+    /// determine who is at fault. If a correct delta would have matched, the peer sent a bad one.
+    /// Otherwise the owner signed a set that does not derive from the previous one, and is charged
+    /// for the full set.
     pub(crate) fn next_received(
         &mut self,
         ctx: &mut ValuesContext<'_>,
     ) -> Option<Result<Received, (MemberId, Misbehaviour)>> {
         while let Some((response, failed_delta, others)) = self.requests.take_response() {
             let SetResponse { from, head, is_whole, pairs } = response;
-            let (id, version, stored) = (head.owner(), head.version(), self.store.get(&head.owner()));
+            let (id, version, stored) =
+                (head.owner(), head.version(), self.store.get(&head.owner()));
             let before = self.store.version(&id);
             if version <= before {
                 continue;
@@ -341,7 +386,12 @@ impl Values {
     }
 
     /// Requests a set from its other announcers after a peer sent invalid data.
-    fn request_from_others(&mut self, id: MemberId, others: Vec<MemberId>, ctx: &mut ValuesContext<'_>) {
+    fn request_from_others(
+        &mut self,
+        id: MemberId,
+        others: Vec<MemberId>,
+        ctx: &mut ValuesContext<'_>,
+    ) {
         for peer in others {
             self.add_request(id, peer, true, ctx);
         }
@@ -352,7 +402,9 @@ impl Values {
         self.request_from_others(received.set.head().owner(), received.others, ctx);
     }
 
-    /// Stores a set with a valid signature. Returns `true` if it should be announced. Sets are not announced while many are still missing, because this member is then catching up and its peers already have them.
+    /// Stores a set with a valid signature. Returns `true` if it should be announced. Sets are not
+    /// announced while many are still missing, because this member is then catching up and its
+    /// peers already have them.
     pub(crate) fn accept(&mut self, set: ValueSet, ctx: &ValuesContext<'_>) -> bool {
         let id = set.head().owner();
         if id == ctx.me {
@@ -373,16 +425,19 @@ impl Values {
 
     // ---- comparisons ----
 
-    /// Returns the digest of all sets for a pong. It is salted with the ping token, so an attacker cannot precompute sets with a colliding short digest.
+    /// Returns the digest of all sets for a pong. It is salted with the ping token, so an attacker
+    /// cannot precompute sets with a colliding short digest.
     pub(crate) fn digest(&self, token: u64) -> ValuesDigest {
         if self.store.is_empty() {
             return ValuesDigest::default();
         }
-        let [a, b, c, d, ..] = hash(HASH_VALUES_DIGEST, &[&self.store.root(), &token.to_be_bytes()]);
+        let [a, b, c, d, ..] =
+            hash(HASH_VALUES_DIGEST, &[&self.store.root(), &token.to_be_bytes()]);
         ValuesDigest([a, b, c, d])
     }
 
-    /// Handles the values digest in a pong. If it differs, starts a comparison, with at most one peer at a time (R22).
+    /// Handles the values digest in a pong. If it differs, starts a comparison, with at most one
+    /// peer at a time (R22).
     pub(crate) fn on_pong(
         &mut self,
         from: MemberId,
@@ -390,7 +445,8 @@ impl Values {
         advertised: ValuesDigest,
         ctx: &mut ValuesContext<'_>,
     ) {
-        // Once the deadline passes, another peer gets a turn, even if the current peer keeps announcing sets.
+        // Once the deadline passes, another peer gets a turn, even if the current peer keeps
+        // announcing sets.
         let has_time = self.walk_deadline > ctx.now;
         if !has_time {
             self.requests.end_comparison();
@@ -401,13 +457,16 @@ impl Values {
             self.agree(from, ctx);
         }
         let is_equal = advertised == ValuesDigest::default() || advertised == local;
-        let may_walk =
-            self.walked.has(1, ctx.walk_limit(), ctx.now) && !self.requests.is_penalised(&from, ctx.now);
+        let may_walk = self.walked.has(1, ctx.walk_limit(), ctx.now)
+            && !self.requests.is_penalised(&from, ctx.now);
         if !is_equal && !is_busy && may_walk {
             self.walk_deadline = ctx.now + ctx.members.delta() * 4;
             self.compared = None;
             let frontier = alloc::vec![(Prefix::ROOT, self.store.root().into())];
-            self.request_nodes(Walk { peer: from, frontier, budget: WALK_MAX + ctx.members.len() }, ctx);
+            self.request_nodes(
+                Walk { peer: from, frontier, budget: WALK_MAX + ctx.members.len() },
+                ctx,
+            );
         }
     }
 
@@ -440,7 +499,8 @@ impl Values {
         }
     }
 
-    /// Handles a walk response by requesting all sets that differ. If the local set is newer, the peer requests it in turn.
+    /// Handles a walk response by requesting all sets that differ. If the local set is newer, the
+    /// peer requests it in turn.
     pub(crate) fn on_walk_response(
         &mut self,
         from: MemberId,
@@ -481,7 +541,8 @@ impl Values {
         core::mem::take(&mut self.changed)
     }
 
-    /// Returns the members that equivocated since the last call, each with the reused sequence number.
+    /// Returns the members that equivocated since the last call, each with the reused sequence
+    /// number.
     pub(crate) fn take_equivocations(&mut self) -> BTreeMap<MemberId, u64> {
         core::mem::take(&mut self.equivocations)
     }
@@ -493,7 +554,8 @@ impl Values {
         own.into_iter().flatten().chain(others.into_iter().flatten())
     }
 
-    /// Returns the number of peers with the same sets as this member, capped at the number of contacts required to join.
+    /// Returns the number of peers with the same sets as this member, capped at the number of
+    /// contacts required to join.
     pub(crate) fn agreeing(&self) -> usize {
         self.agreeing.len()
     }

@@ -14,7 +14,8 @@ pub(super) struct LocalValues {
     pairs: BTreeMap<String, Published>,
     /// Earliest expiry time of any pair.
     expires: Option<Mono>,
-    /// Whether a new set must be signed, because the pairs changed or peers have a set that this run did not sign.
+    /// Whether a new set must be signed, because the pairs changed or peers have a set that this
+    /// run did not sign.
     is_stale: bool,
     /// Highest sequence number of any set that this run did not sign, or 0 if there is none.
     foreign: u64,
@@ -33,10 +34,13 @@ impl LocalValues {
         if changes.iter().any(|change| change.key.len() > VALUE_KEY_MAX) {
             return Err(Refused::TooLarge { limit: VALUE_KEY_MAX });
         }
-        let stored = self.pairs.iter().map(|(key, published)| (key.as_str(), Some(published.value.len())));
-        let new = changes.iter().map(|change| (change.key.as_str(), change.value.as_ref().map(Vec::len)));
+        let stored =
+            self.pairs.iter().map(|(key, published)| (key.as_str(), Some(published.value.len())));
+        let new =
+            changes.iter().map(|change| (change.key.as_str(), change.value.as_ref().map(Vec::len)));
         let after: BTreeMap<&str, Option<usize>> = stored.chain(new).collect();
-        let size = |(key, len): (&str, Option<usize>)| len.map(|len| PAIR_OVERHEAD + key.len() + len);
+        let size =
+            |(key, len): (&str, Option<usize>)| len.map(|len| PAIR_OVERHEAD + key.len() + len);
         let is_too_large = after.into_iter().filter_map(size).sum::<usize>() > VALUES_MAX;
         if is_too_large { Err(Refused::TooLarge { limit: VALUES_MAX }) } else { Ok(()) }
     }

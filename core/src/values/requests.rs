@@ -17,11 +17,13 @@ pub(super) struct Requests {
     /// Whether a queued set might be ready to request.
     may_request: bool,
     in_flight: BTreeMap<MemberId, Request>,
-    /// Peers that failed to send an announced set, mapped to the time until which they are not queried.
+    /// Peers that failed to send an announced set, mapped to the time until which they are not
+    /// queried.
     penalised: BTreeMap<MemberId, Mono>,
 }
 
-/// The peers that have a set. The flag is `true` if the peer announced a newer version, and `false` if a comparison merely found a difference.
+/// The peers that have a set. The flag is `true` if the peer announced a newer version, and `false`
+/// if a comparison merely found a difference.
 #[derive(Debug, Default)]
 struct Offer(Vec<(MemberId, bool)>);
 
@@ -46,7 +48,8 @@ pub(super) struct SetResponse {
     pub(super) pairs: Vec<u8>,
 }
 
-/// A delta that did not match the signed hash: its sender, the local version, and the expected resulting version (R20).
+/// A delta that did not match the signed hash: its sender, the local version, and the expected
+/// resulting version (R20).
 pub(super) type FailedDelta = (MemberId, SetVersion, SetVersion);
 
 impl Offer {
@@ -74,7 +77,11 @@ impl Request {
     }
 
     /// Advances to the next eligible peer, if any.
-    fn next_peer(&mut self, is_eligible: impl Fn(&MemberId) -> bool, now: Mono) -> Option<MemberId> {
+    fn next_peer(
+        &mut self,
+        is_eligible: impl Fn(&MemberId) -> bool,
+        now: Mono,
+    ) -> Option<MemberId> {
         let untried = &self.offer.0[self.tried..];
         let at = untried.iter().position(|(peer, _)| is_eligible(peer))?;
         self.tried += at + 1;
@@ -105,7 +112,8 @@ impl Requests {
         }
     }
 
-    /// Drops the queued requests from an expired comparison. The next comparison finds any remaining differences.
+    /// Drops the queued requests from an expired comparison. The next comparison finds any
+    /// remaining differences.
     pub(super) fn end_comparison(&mut self) {
         self.queued.retain(|_, offer| offer.retain(|(_, is_announced)| *is_announced));
     }
@@ -131,8 +139,15 @@ impl Requests {
 
     /// Returns the requests to send now, as pairs of the peer to query and the owner of the set.
     ///
-    /// R22: a peer that does not respond, or does not have a set it announced, receives no requests for a while, and its other offers are dropped. It can therefore stall only a few requests, and only once.
-    pub(super) fn due(&mut self, delta: Duration, out: &Outbox, now: Mono) -> Vec<(MemberId, MemberId)> {
+    /// R22: a peer that does not respond, or does not have a set it announced, receives no requests
+    /// for a while, and its other offers are dropped. It can therefore stall only a few requests,
+    /// and only once.
+    pub(super) fn due(
+        &mut self,
+        delta: Duration,
+        out: &Outbox,
+        now: Mono,
+    ) -> Vec<(MemberId, MemberId)> {
         let Self { queued, may_request, in_flight, penalised } = self;
         let (mut due, penalised_before) = (Vec::new(), penalised.len());
         in_flight.retain(|id, request| {
@@ -144,7 +159,8 @@ impl Requests {
             if has_announced || !request.has_none {
                 penalised.insert(peer, now + VALUES_MUTE);
             }
-            let is_eligible = |peer: &MemberId| out.is_connected(peer) && !penalised.contains_key(peer);
+            let is_eligible =
+                |peer: &MemberId| out.is_connected(peer) && !penalised.contains_key(peer);
             let next = request.next_peer(is_eligible, now);
             due.extend(next.map(|peer| (peer, *id)));
             next.is_some()
@@ -154,14 +170,16 @@ impl Requests {
         }
         penalised.retain(|_, until| *until > now);
         while *may_request && in_flight.len() < VALUES_ASKED_MAX {
-            let requests_to =
-                |peer: &MemberId| in_flight.values().filter(|request| request.peer() == Some(peer)).count();
+            let requests_to = |peer: &MemberId| {
+                in_flight.values().filter(|request| request.peer() == Some(peer)).count()
+            };
             let is_eligible = |peer: &MemberId| {
                 out.is_connected(peer)
                     && !penalised.contains_key(peer)
                     && requests_to(peer) < VALUES_ASKED_PER_PEER
             };
-            let next = queued.iter().find(|(_, offer)| offer.0.iter().any(|(peer, _)| is_eligible(peer)));
+            let next =
+                queued.iter().find(|(_, offer)| offer.0.iter().any(|(peer, _)| is_eligible(peer)));
             let Some(id) = next.map(|(id, _)| *id) else {
                 *may_request = false;
                 break;
@@ -175,7 +193,8 @@ impl Requests {
         due
     }
 
-    /// Requests the full set from a peer whose delta did not match (R20). Falls back to `others` if the peer does not respond.
+    /// Requests the full set from a peer whose delta did not match (R20). Falls back to `others` if
+    /// the peer does not respond.
     pub(super) fn request_full(
         &mut self,
         id: MemberId,
@@ -187,7 +206,8 @@ impl Requests {
         for peer in core::iter::once(failed_delta.0).chain(others) {
             offer.add(peer, true);
         }
-        let request = Request { tried: 1, failed_delta: Some(failed_delta), ..Request::new(offer, now) };
+        let request =
+            Request { tried: 1, failed_delta: Some(failed_delta), ..Request::new(offer, now) };
         self.in_flight.insert(id, request);
     }
 
@@ -200,9 +220,11 @@ impl Requests {
         }
     }
 
-    /// Stores the response to a pending request. Ignores unsolicited responses, including a late delta after the full set was requested.
+    /// Stores the response to a pending request. Ignores unsolicited responses, including a late
+    /// delta after the full set was requested.
     pub(super) fn on_response(&mut self, response: SetResponse) {
-        let is_late = |failed_delta: FailedDelta| failed_delta.0 == response.from && !response.is_whole;
+        let is_late =
+            |failed_delta: FailedDelta| failed_delta.0 == response.from && !response.is_whole;
         if let Some(request) = self.in_flight.get_mut(&response.head.owner())
             && request.offer.0[..request.tried].iter().any(|(peer, _)| *peer == response.from)
             && !request.failed_delta.is_some_and(is_late)
@@ -211,8 +233,11 @@ impl Requests {
         }
     }
 
-    /// Returns the next response to process, the failed delta that preceded it, if any, and the other peers that have the set.
-    pub(super) fn take_response(&mut self) -> Option<(SetResponse, Option<FailedDelta>, Vec<MemberId>)> {
+    /// Returns the next response to process, the failed delta that preceded it, if any, and the
+    /// other peers that have the set.
+    pub(super) fn take_response(
+        &mut self,
+    ) -> Option<(SetResponse, Option<FailedDelta>, Vec<MemberId>)> {
         let id = *self.in_flight.iter().find(|(_, request)| request.response.is_some())?.0;
         let Request { offer, tried, response, failed_delta, .. } = self.in_flight.remove(&id)?;
         self.may_request = true;
@@ -221,8 +246,9 @@ impl Requests {
 
     /// Returns the next timer deadline.
     pub(super) fn next(&self, delta: Duration, now: Mono) -> Option<Mono> {
-        let until =
-            |request: &Request| if request.response.is_some() { now } else { request.deadline(delta) };
+        let until = |request: &Request| {
+            if request.response.is_some() { now } else { request.deadline(delta) }
+        };
         self.in_flight.values().map(until).min()
     }
 }
@@ -259,7 +285,10 @@ mod tests {
             [(peer(2), peer(0))],
             "falls back to the next connected peer"
         );
-        assert!(requests.is_penalised(&peer(1), at(201)) && !requests.is_penalised(&peer(1), at(10_200)));
+        assert!(
+            requests.is_penalised(&peer(1), at(201))
+                && !requests.is_penalised(&peer(1), at(10_200))
+        );
         requests.on_none(&peer(0), &peer(2));
         assert_eq!(requests.due(DELTA, &out, at(201)), []);
         assert!(
@@ -287,7 +316,11 @@ mod tests {
         }
         assert_eq!(requests.due(DELTA, &out, at(0)).len(), VALUES_ASKED_PER_PEER);
         requests.add(peer(101), peer(201), true);
-        assert_eq!(requests.due(DELTA, &out, at(1)), [(peer(201), peer(101))], "other peers are not blocked");
+        assert_eq!(
+            requests.due(DELTA, &out, at(1)),
+            [(peer(201), peer(101))],
+            "other peers are not blocked"
+        );
         requests.due(DELTA, &out, at(1_600));
         assert!(requests.queued() == 0 && requests.is_penalised(&peer(200), at(1_601)));
     }
@@ -311,7 +344,10 @@ mod tests {
             requests.add(peer(n), peer(200 + n % 4), false);
         }
         assert_eq!(requests.due(DELTA, &out, at(0)).len(), VALUES_ASKED_MAX);
-        assert_eq!((requests.queued(), requests.load()), (100 - VALUES_ASKED_MAX, (VALUES_ASKED_MAX, 0)));
+        assert_eq!(
+            (requests.queued(), requests.load()),
+            (100 - VALUES_ASKED_MAX, (VALUES_ASKED_MAX, 0))
+        );
         assert_eq!(requests.due(DELTA, &out, at(1)), vec![]);
     }
 }

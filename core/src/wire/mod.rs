@@ -1,6 +1,12 @@
-//! Unsigned frames and datagrams: a tag byte followed by a strictly decoded postcard body. WIRE.md specifies the format and has an example of each. Only hellos and datagrams may have unknown trailing fields, which are ignored.
+//! Unsigned frames and datagrams: a tag byte followed by a strictly decoded postcard body. WIRE.md
+//! specifies the format and has an example of each. Only hellos and datagrams may have unknown
+//! trailing fields, which are ignored.
 //!
-//! postcard accepts multiple encodings of a value and does not limit counts. Trailing bytes are therefore rejected, and counts are checked against [`limits`](crate::limits). Each list element occupies at least one byte, so the length of a frame bounds its memory use. Empty bundles and lists with duplicates are rejected, because they compress to almost nothing but cost the receiver one lookup each.
+//! postcard accepts multiple encodings of a value and does not limit counts. Trailing bytes are
+//! therefore rejected, and counts are checked against [`limits`](crate::limits). Each list element
+//! occupies at least one byte, so the length of a frame bounds its memory use. Empty bundles and
+//! lists with duplicates are rejected, because they compress to almost nothing but cost the
+//! receiver one lookup each.
 
 pub(crate) mod pack;
 
@@ -55,7 +61,8 @@ impl Summary {
     }
 }
 
-/// Truncated hash of an accusation. Four bytes suffice because the signer has no control over the contents of the body.
+/// Truncated hash of an accusation. Four bytes suffice because the signer has no control over the
+/// contents of the body.
 pub(crate) type AccusationHash = [u8; 4];
 
 /// A request for records about a member.
@@ -64,11 +71,13 @@ pub(crate) struct Want {
     pub(crate) id: IdPrefix,
     /// Epoch of the sender's stored note, or 0 if it has none.
     pub(crate) epoch: u64,
-    /// Truncated hash of that note. If two notes share an epoch, the sender's note may be the one with the higher hash (R12).
+    /// Truncated hash of that note. If two notes share an epoch, the sender's note may be the one
+    /// with the higher hash (R12).
     pub(crate) note: IdPrefix,
     /// Whether the certificate is also requested.
     pub(crate) certificate: bool,
-    /// If set, also requests all valid accusations except the listed ones, which the sender already has.
+    /// If set, also requests all valid accusations except the listed ones, which the sender already
+    /// has.
     pub(crate) accusations: Option<Vec<AccusationHash>>,
 }
 
@@ -82,16 +91,23 @@ pub(crate) fn accusation_hash(hash: &Hash) -> AccusationHash {
 impl Want {
     /// Creates a request for all records about an unknown member, optionally including accusations.
     pub(crate) fn unknown_member(id: IdPrefix, accusations: bool) -> Self {
-        Self { id, epoch: 0, note: [0; 8], certificate: true, accusations: accusations.then(Vec::new) }
+        Self {
+            id,
+            epoch: 0,
+            note: [0; 8],
+            certificate: true,
+            accusations: accusations.then(Vec::new),
+        }
     }
 
     fn is_well_formed(&self) -> bool {
-        self.accusations
-            .as_ref()
-            .is_none_or(|hashes| hashes.len() <= ACCUSATION_HASHES_MAX && is_distinct(hashes, |hash| *hash))
+        self.accusations.as_ref().is_none_or(|hashes| {
+            hashes.len() <= ACCUSATION_HASHES_MAX && is_distinct(hashes, |hash| *hash)
+        })
     }
 
-    /// Returns `true` if the sender needs the given note, because it is newer or a different note with the same epoch.
+    /// Returns `true` if the sender needs the given note, because it is newer or a different note
+    /// with the same epoch.
     pub(crate) fn lacks(&self, epoch: u64, hash: &Hash) -> bool {
         epoch > self.epoch || epoch == self.epoch && hash[..8] != self.note
     }
@@ -110,7 +126,8 @@ pub(crate) struct DownEntry {
     pub(crate) id: IdPrefix,
     /// Epoch of the member's note.
     pub(crate) epoch: u64,
-    /// Whether the member is down because of accusations. If `false`, either its own note declares it not live or the sender does not know its state.
+    /// Whether the member is down because of accusations. If `false`, either its own note declares
+    /// it not live or the sender does not know its state.
     pub(crate) is_down: bool,
 }
 
@@ -134,7 +151,8 @@ pub(crate) enum Frame<'a> {
     Tell(WalkResponse),
     /// Redirects the receiver to other members, whose records are available on request.
     Redirect(Vec<Summary>),
-    /// The sender's wall clock in milliseconds. Sent in response to a note with a bad timestamp, or to [`Frame::ClockAsk`] (R9).
+    /// The sender's wall clock in milliseconds. Sent in response to a note with a bad timestamp, or
+    /// to [`Frame::ClockAsk`] (R9).
     Clock(u64),
     /// Requests the receiver's wall clock.
     ClockAsk,
@@ -219,24 +237,30 @@ impl<'a> Frame<'a> {
             codes::FRAME_VALUES_ASK => Ok(Self::ValuesAsk(decode_walk_request(body)?)),
             codes::FRAME_VALUES_TELL => Ok(Self::ValuesTell(decode_walk_response(body)?)),
             codes::FRAME_DOWN_ASK => strict(body).map(|()| Self::DownAsk),
-            codes::FRAME_DOWN => Ok(Self::Down(list(body, DOWN_PAGE_MAX, |entry: &DownEntry| entry.id)?)),
+            codes::FRAME_DOWN => {
+                Ok(Self::Down(list(body, DOWN_PAGE_MAX, |entry: &DownEntry| entry.id)?))
+            }
             _ => Err(FrameError::Unknown),
         }
     }
 
-    /// Decodes a local snapshot: an optional "unconfirmed" marker, an optional revocation list, and any number of records.
+    /// Decodes a local snapshot: an optional "unconfirmed" marker, an optional revocation list, and
+    /// any number of records.
     pub(crate) fn decode_saved(bytes: &'a [u8]) -> Result<Saved<'a>, FrameError> {
         let marked = bytes.strip_prefix(&[codes::SAVED_UNCONFIRMED]);
         let (is_confirmed, bytes) = (marked.is_none(), marked.unwrap_or(bytes));
         let (list, records) = match bytes.split_first() {
             Some((&codes::FRAME_REVOCATIONS, body)) => {
-                let (list, rest) = postcard::take_from_bytes(body).map_err(|_| FrameError::Malformed)?;
+                let (list, rest) =
+                    postcard::take_from_bytes(body).map_err(|_| FrameError::Malformed)?;
                 (Some(list), rest)
             }
             _ => (None, bytes),
         };
         match records.split_first() {
-            Some((&codes::FRAME_RECORDS, body)) => Ok(Saved { list, bundles: strict(body)?, is_confirmed }),
+            Some((&codes::FRAME_RECORDS, body)) => {
+                Ok(Saved { list, bundles: strict(body)?, is_confirmed })
+            }
             Some(_) | None => Err(FrameError::Malformed),
         }
     }
@@ -337,7 +361,8 @@ pub(crate) struct Datagram {
     pub(crate) token: u64,
     /// The digest of the sender's view.
     pub(crate) digest: ShortHash,
-    /// Percentage of the other members monitored by the sender whose last response was late, or 255 if unknown (R8).
+    /// Percentage of the other members monitored by the sender whose last response was late, or 255
+    /// if unknown (R8).
     pub(crate) late_percentage: u8,
     /// Digest of all values. Omitted from the end of the datagram while no member publishes values.
     pub(crate) values: ValuesDigest,
@@ -424,10 +449,15 @@ mod tests {
     fn r11_duplicates_and_empty_bundles_are_rejected() {
         let (id, node) = ([1; 8], (Prefix::ROOT, ShortHash([1; 16])));
         let summary = Summary { id, leaf: [2; 8] };
-        let bundle =
-            Bundle { id: MemberId([1; 32]), certificate: None, note: Some(&[1]), accusations: Vec::new() };
+        let bundle = Bundle {
+            id: MemberId([1; 32]),
+            certificate: None,
+            note: Some(&[1]),
+            accusations: Vec::new(),
+        };
         let repeated = Bundle { accusations: alloc::vec![&[1; 9][..]; 2], ..bundle.clone() };
-        let want = Want { accusations: Some(alloc::vec![[1; 4]; 2]), ..Want::unknown_member(id, true) };
+        let want =
+            Want { accusations: Some(alloc::vec![[1; 4]; 2]), ..Want::unknown_member(id, true) };
         let remote_node = (Prefix::ROOT, RemoteNode::Same);
         let valid = [
             Frame::Records(alloc::vec![bundle.clone()]),
@@ -462,11 +492,16 @@ mod tests {
 
     #[test]
     fn accusation_frame_matches_records_frame() {
-        let network =
-            NetworkParams::new(NetworkId([9; 32]), &NetworkSpec::default()).expect("default spec is valid");
-        let fields =
-            AccusationFields { accused: MemberId([1; 32]), epoch: 7, ring: 2, accuser: MemberId([3; 32]) };
-        let accusation = fields.sign(&network, &mut P256Signer::from_scalar(&[5; 32]).expect("valid scalar"));
+        let network = NetworkParams::new(NetworkId([9; 32]), &NetworkSpec::default())
+            .expect("default spec is valid");
+        let fields = AccusationFields {
+            accused: MemberId([1; 32]),
+            epoch: 7,
+            ring: 2,
+            accuser: MemberId([3; 32]),
+        };
+        let accusation =
+            fields.sign(&network, &mut P256Signer::from_scalar(&[5; 32]).expect("valid scalar"));
         let accusations = alloc::vec![accusation.signed().bytes()];
         let bundle = Bundle { id: accusation.accused, certificate: None, note: None, accusations };
         assert_eq!(accusation.frame(), Frame::Records(alloc::vec![bundle]).encode());

@@ -1,8 +1,13 @@
-//! Compression for record frames, which are redundant: certificates from one CA are similar, and each record repeats its owner's id.
+//! Compression for record frames, which are redundant: certificates from one CA are similar, and
+//! each record repeats its owner's id.
 //!
-//! A packed frame consists of a tag, the unpacked length (2 bytes), and the frame as a single [LZ4 block](https://github.com/lz4/lz4/blob/dev/doc/lz4_Block_format.md). It never mixes secrets with peer-controlled data. Unpacking produces at most [`FRAME_MAX`] bytes in a single pass.
+//! A packed frame consists of a tag, the unpacked length (2 bytes), and the frame as a single [LZ4
+//! block](https://github.com/lz4/lz4/blob/dev/doc/lz4_Block_format.md). It never mixes secrets with
+//! peer-controlled data. Unpacking produces at most [`FRAME_MAX`] bytes in a single pass.
 //!
-//! No library is used, because the output must be identical on all platforms. LZ4 leaves match selection to the encoder, and existing encoders select matches differently depending on the word size.
+//! No library is used, because the output must be identical on all platforms. LZ4 leaves match
+//! selection to the encoder, and existing encoders select matches differently depending on the word
+//! size.
 
 use crate::{codes::FRAME_PACKED, limits::FRAME_MAX};
 use alloc::{borrow::Cow, vec::Vec};
@@ -45,8 +50,9 @@ fn compress(frame: &[u8], out: &mut Vec<u8>) {
             continue;
         }
         let max_len = frame.len() - LAST_LITERALS - at;
-        let match_len =
-            (MIN_MATCH..max_len).find(|more| frame[earlier + more] != frame[at + more]).unwrap_or(max_len);
+        let match_len = (MIN_MATCH..max_len)
+            .find(|more| frame[earlier + more] != frame[at + more])
+            .unwrap_or(max_len);
         write_sequence(&frame[literals..at], Some((at - earlier, match_len)), out);
         at += match_len;
         literals = at;
@@ -77,7 +83,8 @@ fn write_extended_len(len: usize, out: &mut Vec<u8>) {
     out.push((rest % 255) as u8);
 }
 
-/// Returns the declared unpacked length of a frame. [`unpack`] rejects frames that expand beyond it.
+/// Returns the declared unpacked length of a frame. [`unpack`] rejects frames that expand beyond
+/// it.
 pub(crate) fn unpacked_len(frame: &[u8]) -> usize {
     match frame {
         [FRAME_PACKED, high, low, ..] => usize::from(u16::from_be_bytes([*high, *low])),
@@ -85,7 +92,8 @@ pub(crate) fn unpacked_len(frame: &[u8]) -> usize {
     }
 }
 
-/// Unpacks a packed frame, or returns any other frame unchanged. Returns `None` if the block is invalid.
+/// Unpacks a packed frame, or returns any other frame unchanged. Returns `None` if the block is
+/// invalid.
 pub(crate) fn unpack(frame: &[u8]) -> Option<Cow<'_, [u8]>> {
     let [FRAME_PACKED, high, low, block @ ..] = frame else { return Some(Cow::Borrowed(frame)) };
     decompress(block, usize::from(u16::from_be_bytes([*high, *low]))).map(Cow::Owned)
@@ -112,7 +120,8 @@ fn decompress(mut block: &[u8], len: usize) -> Option<Vec<u8>> {
         if from == out.len() || out.len() + more > len {
             return None;
         }
-        // Source and destination may overlap. Each iteration copies everything available, doubling the chunk size.
+        // Source and destination may overlap. Each iteration copies everything available, doubling
+        // the chunk size.
         let end = out.len() + more;
         while out.len() < end {
             let to = out.len().min(from + end - out.len());

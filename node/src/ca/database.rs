@@ -1,6 +1,8 @@
 //! The CA database, which stores the key, the root, invites, issued certificates and an audit log.
 //!
-//! Each change is a single transaction that is durable before its result is returned. Consuming an invite and recording the certificate are therefore atomic. Invite secrets are stored only as hashes. Records are encoded as JSON so that fields can be added later.
+//! Each change is a single transaction that is durable before its result is returned. Consuming an
+//! invite and recording the certificate are therefore atomic. Invite secrets are stored only as
+//! hashes. Records are encoded as JSON so that fields can be added later.
 
 use super::{DATABASE_FILE, error::CaError, rows};
 use crate::{
@@ -12,7 +14,8 @@ use crate::{
 };
 use ifrit_core::{NetworkId, Wall, certificate::Root, crypto::P256Signer, params::NetworkSpec};
 use redb::{
-    Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition, WriteTransaction,
+    Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition,
+    WriteTransaction,
 };
 use std::{
     fs::{self, OpenOptions},
@@ -21,7 +24,8 @@ use std::{
     time::Duration,
 };
 
-/// Default lifetime of a member certificate; see [`Ca::set_lifetime`]. A certificate never outlives the root.
+/// Default lifetime of a member certificate; see [`Ca::set_lifetime`]. A certificate never outlives
+/// the root.
 pub const MEMBER_VALIDITY: Duration = Duration::from_secs(365 * 86_400);
 /// Maximum number of audit log entries. The oldest entries are deleted first.
 pub const AUDIT_MAX: u64 = 100_000;
@@ -46,22 +50,27 @@ pub(super) const AUDIT: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("
 pub struct Ca {
     dir: PathBuf,
     pub(super) db: Database,
-    /// The current signer. Writers read it from within their transaction, so that they never sign with a root that has since been replaced.
+    /// The current signer. Writers read it from within their transaction, so that they never sign
+    /// with a root that has since been replaced.
     pub(super) authority: RwLock<Arc<Authority>>,
-    /// Time at which this process received its first request. Check-in deadlines are counted from this time at the earliest.
+    /// Time at which this process received its first request. Check-in deadlines are counted from
+    /// this time at the earliest.
     pub(super) started_at: OnceLock<Wall>,
 }
 
 impl Ca {
-    /// Creates a new network, with its key, root and database in `dir`. The directory is created with mode 0700 if it does not exist.
+    /// Creates a new network, with its key, root and database in `dir`. The directory is created
+    /// with mode 0700 if it does not exist.
     ///
     /// # Errors
-    /// Returns [`CaError::Exists`] if `dir` already contains a CA, which is left unchanged. Other errors leave no usable CA behind.
+    /// Returns [`CaError::Exists`] if `dir` already contains a CA, which is left unchanged. Other
+    /// errors leave no usable CA behind.
     pub fn init(dir: &Path, spec: &NetworkSpec, now: Wall) -> Result<Self, CaError> {
         let mut network = NetworkId([0; 32]);
         fill_random(&mut network.0);
         let not_after = now + ROOT_VALIDITY;
-        let authority = Authority::create(generate_key(), network, spec, backdated(now, 600), not_after)?;
+        let authority =
+            Authority::create(generate_key(), network, spec, backdated(now, 600), not_after)?;
 
         // Check for the root file too, because an open network has a root but no database.
         if dir.join(ROOT_FILE).exists() {
@@ -106,12 +115,18 @@ impl Ca {
     fn from_database(dir: &Path, db: Database) -> Result<Self, CaError> {
         let root = read_meta(&db, "root")?.ok_or_else(|| CaError::Missing(dir.into()))?;
         let scalar = read_meta(&db, "key")?.and_then(|scalar| scalar.try_into().ok());
-        let key = scalar.as_ref().and_then(P256Signer::from_scalar).ok_or(CaError::Damaged("key"))?;
+        let key =
+            scalar.as_ref().and_then(P256Signer::from_scalar).ok_or(CaError::Damaged("key"))?;
         Ok(Self::from_parts(dir, db, Authority::open(key, &root)?))
     }
 
     fn from_parts(dir: &Path, db: Database, authority: Authority) -> Self {
-        Self { dir: dir.into(), db, authority: RwLock::new(Arc::new(authority)), started_at: OnceLock::new() }
+        Self {
+            dir: dir.into(),
+            db,
+            authority: RwLock::new(Arc::new(authority)),
+            started_at: OnceLock::new(),
+        }
     }
 
     pub(super) fn begin(&self) -> Result<WriteTransaction, CaError> {
@@ -193,7 +208,9 @@ fn open(dir: &Path, create: bool) -> Result<Database, CaError> {
     Err(CaError::Missing(dir.into()))
 }
 
-/// Starts a transaction that uses two-phase commit. With single-phase commit, redb can lose committed data if it crashes again during recovery. It would also identify the last commit by checksums, which an attacker could try to forge.
+/// Starts a transaction that uses two-phase commit. With single-phase commit, redb can lose
+/// committed data if it crashes again during recovery. It would also identify the last commit by
+/// checksums, which an attacker could try to forge.
 fn begin(db: &Database) -> Result<WriteTransaction, CaError> {
     let mut write = db.begin_write()?;
     write.set_two_phase_commit(true);

@@ -30,7 +30,9 @@ pub enum CaError {
         source: io::Error,
     },
     /// The database is corrupt or cannot be written.
-    #[error("CA database error: {0}; if the database is corrupt, restore {DATABASE_FILE} from a backup")]
+    #[error(
+        "CA database error: {0}; if the database is corrupt, restore {DATABASE_FILE} from a backup"
+    )]
     Database(#[source] Box<redb::Error>),
     /// A database record is invalid.
     #[error("the CA database is corrupt ({0}): restore {DATABASE_FILE} from a backup")]
@@ -95,7 +97,8 @@ pub enum Refusal {
     /// The certificate request is invalid.
     #[error(transparent)]
     Csr(#[from] CsrError),
-    /// The certificate is not currently valid, was not issued by this CA, or does not match the key.
+    /// The certificate is not currently valid, was not issued by this CA, or does not match the
+    /// key.
     #[error("renewal requires a valid member certificate and its key")]
     NotRenewable,
     /// An internal CA error occurred.

@@ -1,8 +1,13 @@
-//! Tracks which members have checked in recently. New members receive a random sample of them as contacts.
+//! Tracks which members have checked in recently. New members receive a random sample of them as
+//! contacts.
 //!
-//! Members check in periodically ([`Ca::check_in`]) and announce when their next check-in is due. A member that misses that deadline is considered gone and is no longer handed out as a contact. As a result, enrolling many members in a row gains an attacker nothing, and members stopped by an autoscaler are removed quickly. CA downtime does not count against a member.
+//! Members check in periodically ([`Ca::check_in`]) and announce when their next check-in is due. A
+//! member that misses that deadline is considered gone and is no longer handed out as a contact. As
+//! a result, enrolling many members in a row gains an attacker nothing, and members stopped by an
+//! autoscaler are removed quickly. CA downtime does not count against a member.
 //!
-//! A member notifies the CA when it leaves. Otherwise, new members would wait for it and count it when computing the majority that must respond (R16).
+//! A member notifies the CA when it leaves. Otherwise, new members would wait for it and count it
+//! when computing the majority that must respond (R16).
 
 use super::{
     database::{CHECK_INS, Ca},
@@ -20,7 +25,9 @@ const CHECK_IN_INTERVAL_MAX: Duration = Duration::from_secs(2 * 3600);
 const GRACE: Duration = Duration::from_secs(30);
 
 impl Ca {
-    /// Returns contacts for the member with the given ID and address, and removes overdue members. Members that have left are included only if no active members remain, since they may have restarted without checking in yet.
+    /// Returns contacts for the member with the given ID and address, and removes overdue members.
+    /// Members that have left are included only if no active members remain, since they may have
+    /// restarted without checking in yet.
     pub(super) fn contacts(
         &self,
         write: &WriteTransaction,
@@ -71,7 +78,8 @@ fn sample(mut addrs: Vec<SocketAddr>) -> Vec<SocketAddr> {
     addrs
 }
 
-/// Records that a member is at `addr` and will check in again within `interval`. A zero interval means that the member has left.
+/// Records that a member is at `addr` and will check in again within `interval`. A zero interval
+/// means that the member has left.
 pub(super) fn record_check_in(
     write: &WriteTransaction,
     id: &MemberId,
@@ -90,5 +98,9 @@ pub(super) fn last_check_in(
     write: &WriteTransaction,
     id: &MemberId,
 ) -> Result<Option<CheckInRecord>, CaError> {
-    write.open_table(CHECK_INS)?.get(&id.0[..])?.map(|row| CheckInRecord::decode(row.value())).transpose()
+    write
+        .open_table(CHECK_INS)?
+        .get(&id.0[..])?
+        .map(|row| CheckInRecord::decode(row.value()))
+        .transpose()
 }

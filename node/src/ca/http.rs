@@ -1,4 +1,5 @@
-//! Minimal HTTP/1.1 support for the CA service: one request per connection, with a body of known length.
+//! Minimal HTTP/1.1 support for the CA service: one request per connection, with a body of known
+//! length.
 
 use super::{
     BODY_MAX,
@@ -6,7 +7,8 @@ use super::{
 };
 use std::io::{self, Read, Write};
 
-/// Maximum size of a request head. Members send about 150 bytes, and browsers also stay below this limit.
+/// Maximum size of a request head. Members send about 150 bytes, and browsers also stay below this
+/// limit.
 const HEAD_MAX: usize = 16 * 1024;
 /// Byte sequence that terminates a request head.
 const HEAD_END: &[u8] = b"\r\n\r\n";
@@ -20,17 +22,20 @@ pub(super) struct Request {
     pub(super) body: Vec<u8>,
 }
 
-/// Reads a request, or returns an error response if it is malformed or too large. Input is scanned only once, because a peer may send it one byte at a time.
+/// Reads a request, or returns an error response if it is malformed or too large. Input is scanned
+/// only once, because a peer may send it one byte at a time.
 pub(super) fn read(stream: &mut impl Read) -> io::Result<Result<Request, Response>> {
     let mut bytes = Vec::new();
     let end = loop {
         let searched = bytes.len().saturating_sub(HEAD_END.len() - 1);
         receive(stream, &mut bytes)?;
         if !bytes[0].is_ascii_alphabetic() {
-            // Not the start of an HTTP method. Fail early, because the head terminator may never arrive.
+            // Not the start of an HTTP method. Fail early, because the head terminator may never
+            // arrive.
             return Ok(Err(malformed()));
         }
-        if let Some(at) = bytes[searched..].windows(HEAD_END.len()).position(|end| end == HEAD_END) {
+        if let Some(at) = bytes[searched..].windows(HEAD_END.len()).position(|end| end == HEAD_END)
+        {
             break searched + at + HEAD_END.len();
         }
         if bytes.len() > HEAD_MAX {
@@ -65,13 +70,16 @@ fn parse(head: &[u8]) -> Result<(String, String, usize), Response> {
     if !request.parse(head).is_ok_and(|status| status.is_complete()) {
         return Err(malformed());
     }
-    let len = request.headers.iter().find(|header| header.name.eq_ignore_ascii_case("content-length"));
-    let len = len.map(|header| std::str::from_utf8(header.value).ok()?.trim().parse::<usize>().ok());
+    let len =
+        request.headers.iter().find(|header| header.name.eq_ignore_ascii_case("content-length"));
+    let len =
+        len.map(|header| std::str::from_utf8(header.value).ok()?.trim().parse::<usize>().ok());
     let len = len.unwrap_or(Some(0)).ok_or_else(malformed)?;
     if len > BODY_MAX {
         return Err(Service::too_large());
     }
-    let [method, path] = [request.method, request.path].map(|text| text.unwrap_or_default().to_owned());
+    let [method, path] =
+        [request.method, request.path].map(|text| text.unwrap_or_default().to_owned());
     Ok((method, path, len))
 }
 
@@ -105,10 +113,14 @@ mod tests {
 
     #[test]
     fn requests_are_read_fully_within_limits() {
-        let request = |body: &[u8]| Request { method: "POST".into(), path: "/a".into(), body: body.to_vec() };
+        let request =
+            |body: &[u8]| Request { method: "POST".into(), path: "/a".into(), body: body.to_vec() };
         let whole = b"POST /a HTTP/1.1\r\nHost: x\r\ncontent-length: 2\r\n\r\n{}rest";
         assert_eq!(read(&mut SlowReader(whole)).expect("read succeeds"), Ok(request(b"{}")));
-        assert_eq!(read(&mut &b"POST /a HTTP/1.0\r\n\r\n"[..]).expect("read succeeds"), Ok(request(b"")));
+        assert_eq!(
+            read(&mut &b"POST /a HTTP/1.0\r\n\r\n"[..]).expect("read succeeds"),
+            Ok(request(b""))
+        );
         let error = read(&mut &whole[..40]).expect_err("request is truncated");
         assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
         let large = format!("POST /a HTTP/1.1\r\nContent-Length: {}\r\n\r\n", BODY_MAX + 1);
@@ -121,7 +133,8 @@ mod tests {
             // Garbage without a head terminator must be rejected immediately.
             (&[0xff; 100], 400),
         ] {
-            let response = read(&mut &bytes[..]).expect("read succeeds").expect_err("request is invalid");
+            let response =
+                read(&mut &bytes[..]).expect("read succeeds").expect_err("request is invalid");
             assert_eq!(response.status, status, "{}", String::from_utf8_lossy(bytes));
         }
         let endless = read(&mut b"GET /".chain(io::repeat(b'x'))).expect("read succeeds");

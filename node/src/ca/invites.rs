@@ -19,7 +19,8 @@ use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, WriteTransact
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Retention period for expired or used-up invites, so that errors can report why an invite was rejected.
+/// Retention period for expired or used-up invites, so that errors can report why an invite was
+/// rejected.
 pub const INVITE_RETENTION: Duration = Duration::from_secs(7 * 86_400);
 
 const HASH_SECRET: &[u8] = b"ifrit invite secret 1";
@@ -55,17 +56,26 @@ pub enum InviteState {
     Withdrawn,
 }
 
-/// Returns the human-readable ID of an invite. It consists of 40 bits of the secret's hash and does not reveal the secret.
+/// Returns the human-readable ID of an invite. It consists of 40 bits of the secret's hash and does
+/// not reveal the secret.
 pub fn invite_id(invite: &Invite) -> String {
     id_from_hash(&secret_hash(&invite.secret))
 }
 
 impl Ca {
-    /// Creates an invite for up to `uses` members that is valid until `now + expires`. It includes the addresses of recently active members, up to the number of contacts required to join (R16).
+    /// Creates an invite for up to `uses` members that is valid until `now + expires`. It includes
+    /// the addresses of recently active members, up to the number of contacts required to join
+    /// (R16).
     ///
     /// # Errors
     /// Returns [`CaError::TooManyInvites`] or a database error. The database is left unchanged.
-    pub fn invite(&self, ca: &str, uses: u32, expires: Duration, now: Wall) -> Result<Invite, CaError> {
+    pub fn invite(
+        &self,
+        ca: &str,
+        uses: u32,
+        expires: Duration,
+        now: Wall,
+    ) -> Result<Invite, CaError> {
         let mut secret = [0; SECRET_LEN];
         fill_random(&mut secret);
         let invite_hash = secret_hash(&secret);
@@ -77,17 +87,25 @@ impl Ca {
                 return Err(CaError::TooManyInvites);
             }
             let expires_ms = (now + expires).0;
-            let invite = InviteRecord { uses, left: uses, expires_ms, created_ms: now.0, withdrawn: false };
+            let invite =
+                InviteRecord { uses, left: uses, expires_ms, created_ms: now.0, withdrawn: false };
             invites.insert(&invite_hash[..], &invite.encode()[..])?;
         }
-        log(&write, now, "invite", &format!("{} for {uses} members", id_from_hash(&invite_hash)), OPERATOR)?;
+        log(
+            &write,
+            now,
+            "invite",
+            &format!("{} for {uses} members", id_from_hash(&invite_hash)),
+            OPERATOR,
+        )?;
         let mut members = self.contacts(&write, None, None, now)?.addrs;
         write.commit()?;
         members.truncate(Params::derive(&self.root().params).contacts.min(INVITE_MEMBERS_MAX));
         Ok(Invite { ca: ca.into(), fingerprint: self.root().fingerprint, secret, members })
     }
 
-    /// Withdraws an invite. Members that have already enrolled with it are unaffected. This operation is idempotent.
+    /// Withdraws an invite. Members that have already enrolled with it are unaffected. This
+    /// operation is idempotent.
     ///
     /// # Errors
     /// Returns [`CaError::NoInvite`] if no invite has this ID. The database is left unchanged.
@@ -95,8 +113,10 @@ impl Ca {
         let write = self.begin()?;
         let row = {
             let mut invites = write.open_table(INVITES)?;
-            let invite_hash = find(&invites, id)?.ok_or_else(|| CaError::NoInvite(id.to_owned()))?;
-            let stored = invites.get(&invite_hash[..])?.map(|stored| InviteRecord::decode(stored.value()));
+            let invite_hash =
+                find(&invites, id)?.ok_or_else(|| CaError::NoInvite(id.to_owned()))?;
+            let stored =
+                invites.get(&invite_hash[..])?.map(|stored| InviteRecord::decode(stored.value()));
             let mut stored = stored.transpose()?.ok_or(CaError::Damaged("invites"))?;
             stored.withdrawn = true;
             invites.insert(&invite_hash[..], &stored.encode()[..])?;
@@ -121,7 +141,8 @@ impl Ca {
         .collect()
     }
 
-    /// Returns the invite that a member used most recently, or `None` if the operator enrolled the member or the invite has been deleted.
+    /// Returns the invite that a member used most recently, or `None` if the operator enrolled the
+    /// member or the invite has been deleted.
     ///
     /// # Errors
     /// Returns a [`CaError`] if the database cannot be read.
@@ -186,10 +207,16 @@ fn short_id(invite_hash: &[u8]) -> String {
 }
 
 /// Consumes one use of an invite, if it is valid.
-pub(super) fn consume_invite(write: &WriteTransaction, invite: &Hash, now: Wall) -> Result<(), Refusal> {
+pub(super) fn consume_invite(
+    write: &WriteTransaction,
+    invite: &Hash,
+    now: Wall,
+) -> Result<(), Refusal> {
     let mut invites = write.open_table(INVITES).map_err(CaError::from)?;
-    let stored =
-        invites.get(&invite[..]).map_err(CaError::from)?.map(|stored| InviteRecord::decode(stored.value()));
+    let stored = invites
+        .get(&invite[..])
+        .map_err(CaError::from)?
+        .map(|stored| InviteRecord::decode(stored.value()));
     let mut stored = stored.transpose()?.ok_or(Refusal::UnknownInvite)?;
     if stored.withdrawn {
         return Err(Refusal::WithdrawnInvite);
@@ -204,7 +231,8 @@ pub(super) fn consume_invite(write: &WriteTransaction, invite: &Hash, now: Wall)
 
 fn prune_invites(write: &WriteTransaction, now: Wall) -> Result<(), CaError> {
     let is_stale = |stored: &[u8]| {
-        InviteRecord::decode(stored).is_ok_and(|invite| Wall(invite.expires_ms) + INVITE_RETENTION < now)
+        InviteRecord::decode(stored)
+            .is_ok_and(|invite| Wall(invite.expires_ms) + INVITE_RETENTION < now)
     };
     write.open_table(INVITES)?.retain(|_, stored| !is_stale(stored))?;
     Ok(())

@@ -27,7 +27,9 @@ use std::{net::SocketAddr, time::Duration};
 
 /// Minimum time between check-ins. Earlier check-ins count against the source's rate limit.
 const CHECK_IN_INTERVAL_MIN: Duration = Duration::from_secs(4);
-/// Maximum number of renewals per certificate lifetime, enforced as a minimum interval between certificates. Correct members renew less often. An earlier request returns the latest certificate again, so that a member cannot fill up the database and the audit log.
+/// Maximum number of renewals per certificate lifetime, enforced as a minimum interval between
+/// certificates. Correct members renew less often. An earlier request returns the latest
+/// certificate again, so that a member cannot fill up the database and the audit log.
 const RENEWALS_PER_LIFETIME: u32 = 8;
 
 /// The result of a successful enrolment or renewal.
@@ -37,14 +39,18 @@ pub struct Enrolled {
     pub certificate: Vec<u8>,
     /// Members to contact first.
     pub contacts: Contacts,
-    /// Whether a previously issued certificate was returned, for example because the same key and invite were presented again.
+    /// Whether a previously issued certificate was returned, for example because the same key and
+    /// invite were presented again.
     pub is_duplicate: bool,
 }
 
 impl Ca {
-    /// Enrols a new member. Consumes one use of the invite and issues a certificate for the key in `csr`, in a single transaction.
+    /// Enrols a new member. Consumes one use of the invite and issues a certificate for the key in
+    /// `csr`, in a single transaction.
     ///
-    /// Repeating a request with the same key and invite returns the same certificate without consuming another use, so a member can retry if the response is lost. `from` is the source of the request, which is recorded in the audit log.
+    /// Repeating a request with the same key and invite returns the same certificate without
+    /// consuming another use, so a member can retry if the response is lost. `from` is the source
+    /// of the request, which is recorded in the audit log.
     ///
     /// # Errors
     /// Returns a [`Refusal`] if the request is rejected. The database is left unchanged.
@@ -57,7 +63,8 @@ impl Ca {
         now: Wall,
     ) -> Result<Enrolled, Refusal> {
         let invite = secret_hash(secret);
-        // Do the cheap check first, so that the signature is verified only for clients that have an invite.
+        // Do the cheap check first, so that the signature is verified only for clients that have an
+        // invite.
         if !self.has_invite(&invite)? {
             return Err(Refusal::UnknownInvite);
         }
@@ -76,11 +83,13 @@ impl Ca {
             let contacts = self.contacts(&write, Some(&last.id()?), addr, now)?;
             return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
         }
-        // While a certificate from the previous root is still renewable, replacing it does not consume the invite. Once expired, it no longer grants access.
+        // While a certificate from the previous root is still renewable, replacing it does not
+        // consume the invite. Once expired, it no longer grants access.
         if !same.is_some_and(|last| self.is_still_valid(last, now)) {
             consume_invite(&write, &invite, now)?;
         }
-        // A key belongs to exactly one member, so enrolling with a second invite renews that member's certificate.
+        // A key belongs to exactly one member, so enrolling with a second invite renews that
+        // member's certificate.
         let id = last.map_or_else(|| Ok(new_id()), |last| last.id())?;
         let certificate =
             self.issue_in(&write, &key, id, Some(id_from_hash(&invite)), ("enrol", from), now)?;
@@ -92,7 +101,8 @@ impl Ca {
         Ok(Enrolled { certificate, contacts, is_duplicate: false })
     }
 
-    /// Issues a certificate for a new member with this key, without an invite, on behalf of the operator.
+    /// Issues a certificate for a new member with this key, without an invite, on behalf of the
+    /// operator.
     ///
     /// # Errors
     /// Returns a [`CaError`] on failure, leaving the database unchanged.
@@ -111,8 +121,15 @@ impl Ca {
     /// Renews a member's certificate, keeping its ID and key (R14).
     ///
     /// # Errors
-    /// Returns [`Refusal::NotRenewable`] unless `old` was issued by this CA and is valid at `now`, and `csr` proves possession of its key.
-    pub fn renew(&self, old: &[u8], csr: &[u8], from: &str, now: Wall) -> Result<Enrolled, Refusal> {
+    /// Returns [`Refusal::NotRenewable`] unless `old` was issued by this CA and is valid at `now`,
+    /// and `csr` proves possession of its key.
+    pub fn renew(
+        &self,
+        old: &[u8],
+        csr: &[u8],
+        from: &str,
+        now: Wall,
+    ) -> Result<Enrolled, Refusal> {
         let old = self.authenticate(old, csr, now)?;
         let write = self.begin()?;
         let last = latest_record(&write, &old)?;
@@ -121,16 +138,21 @@ impl Ca {
             let contacts = self.contacts(&write, Some(&old.id), None, now)?;
             return Ok(Enrolled { certificate: last.der()?, contacts, is_duplicate: true });
         }
-        let certificate = self.issue_in(&write, &old.key(), old.id, last.invite, ("renew", from), now)?;
+        let certificate =
+            self.issue_in(&write, &old.key(), old.id, last.invite, ("renew", from), now)?;
         let contacts = self.contacts(&write, Some(&old.id), None, now)?;
         write.commit().map_err(CaError::from)?;
         Ok(Enrolled { certificate, contacts, is_duplicate: false })
     }
 
-    /// Handles a check-in from a member that is reachable at `addr` and will check in again within `interval`. A zero interval means that the member is leaving. Returns contacts for the member, and whether the check-in was too early.
+    /// Handles a check-in from a member that is reachable at `addr` and will check in again within
+    /// `interval`. A zero interval means that the member is leaving. Returns contacts for the
+    /// member, and whether the check-in was too early.
     ///
     /// # Errors
-    /// Returns [`Refusal::NotRenewable`] unless `certificate` was issued by this CA and is currently valid, and `csr` proves possession of its key. Returns [`Refusal::Revoked`] if the member has been revoked.
+    /// Returns [`Refusal::NotRenewable`] unless `certificate` was issued by this CA and is
+    /// currently valid, and `csr` proves possession of its key. Returns [`Refusal::Revoked`] if the
+    /// member has been revoked.
     pub fn check_in(
         &self,
         certificate: &[u8],
@@ -143,11 +165,13 @@ impl Ca {
         let write = self.begin()?;
         latest_record(&write, &verified)?;
         let last = last_check_in(&write, &verified.id)?;
-        let is_early = last.as_ref().is_some_and(|last| now.since(Wall(last.at_ms)) < CHECK_IN_INTERVAL_MIN);
+        let is_early =
+            last.as_ref().is_some_and(|last| now.since(Wall(last.at_ms)) < CHECK_IN_INTERVAL_MIN);
         let contacts = self.contacts(&write, Some(&verified.id), addr, now)?;
         let is_same = last.as_ref().is_none_or(|last| last.has_left() == interval.is_zero());
         if is_early && is_same {
-            // Skip the write. Otherwise, members that check in constantly could delay enrolments by keeping the disk busy.
+            // Skip the write. Otherwise, members that check in constantly could delay enrolments by
+            // keeping the disk busy.
             write.abort().map_err(CaError::from)?;
             return Ok((contacts, is_early));
         }
@@ -159,7 +183,8 @@ impl Ca {
         Ok((contacts, is_early))
     }
 
-    /// Returns the parsed certificate if it was issued by this CA and is currently valid, and `csr` proves possession of its key.
+    /// Returns the parsed certificate if it was issued by this CA and is currently valid, and `csr`
+    /// proves possession of its key.
     pub(super) fn authenticate(
         &self,
         certificate: &[u8],
@@ -205,7 +230,8 @@ impl Ca {
     ) -> Result<Vec<u8>, CaError> {
         let authority = self.authority();
         let root = authority.root();
-        // R14: a renewed certificate never expires before the old one. Otherwise, its owner could control which peers see it expire first.
+        // R14: a renewed certificate never expires before the old one. Otherwise, its owner could
+        // control which peers see it expire first.
         let last = last_issued(write, key)?.map(|last| last.der()).transpose()?;
         let last_expiry = last.and_then(|der| certificate::expiry_of(&der).ok()).unwrap_or(now);
         let mut issued = write.open_table(ISSUED)?;
@@ -217,21 +243,27 @@ impl Ca {
         let row = CertificateRecord::new(id, now, invite, &der);
         issued.insert(serial, &row.encode()[..])?;
         write.open_table(BY_KEY)?.insert(&key.0[..], serial)?;
-        let by = row.invite.as_ref().map(|invite| format!(" by invite {invite}")).unwrap_or_default();
+        let by =
+            row.invite.as_ref().map(|invite| format!(" by invite {invite}")).unwrap_or_default();
         log(write, now, action, &format!("{id} serial {serial}{by}"), from)?;
         Ok(der)
     }
 }
 
-/// Generates a random member ID. The CA chooses IDs so that an attacker cannot search for an ID that is adjacent to a victim on the rings.
+/// Generates a random member ID. The CA chooses IDs so that an attacker cannot search for an ID
+/// that is adjacent to a victim on the rings.
 fn new_id() -> MemberId {
     let mut id = MemberId([0; 32]);
     fill_random(&mut id.0);
     id
 }
 
-fn last_issued(write: &WriteTransaction, key: &PublicKey) -> Result<Option<CertificateRecord>, CaError> {
-    let Some(serial) = write.open_table(BY_KEY)?.get(&key.0[..])?.map(|serial| serial.value()) else {
+fn last_issued(
+    write: &WriteTransaction,
+    key: &PublicKey,
+) -> Result<Option<CertificateRecord>, CaError> {
+    let Some(serial) = write.open_table(BY_KEY)?.get(&key.0[..])?.map(|serial| serial.value())
+    else {
         return Ok(None);
     };
     let issued = write.open_table(ISSUED)?;
@@ -239,7 +271,8 @@ fn last_issued(write: &WriteTransaction, key: &PublicKey) -> Result<Option<Certi
     CertificateRecord::decode(row.value()).map(Some)
 }
 
-/// Returns the record of the member's latest certificate, or an error if the member has been revoked.
+/// Returns the record of the member's latest certificate, or an error if the member has been
+/// revoked.
 pub(super) fn latest_record(
     write: &WriteTransaction,
     verified: &Certificate,

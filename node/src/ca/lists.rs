@@ -70,11 +70,17 @@ impl Ca {
         Ok(self.db.begin_read()?.open_table(ISSUED)?.len()?)
     }
 
-    /// Returns up to `count` certificates with serial numbers greater than `after`, including renewals.
+    /// Returns up to `count` certificates with serial numbers greater than `after`, including
+    /// renewals.
     ///
     /// # Errors
     /// Returns a [`CaError`] if the database cannot be read.
-    pub fn certificates(&self, after: u64, count: usize, now: Wall) -> Result<Vec<IssuedRow>, CaError> {
+    pub fn certificates(
+        &self,
+        after: u64,
+        count: usize,
+        now: Wall,
+    ) -> Result<Vec<IssuedRow>, CaError> {
         let read = self.db.begin_read()?;
         let table = read.open_table(ISSUED)?;
         let rows = table.range(after.saturating_add(1)..)?.take(count);
@@ -97,11 +103,13 @@ impl Ca {
         .collect()
     }
 
-    /// Returns the time at which a certificate from this network expires, or stops being accepted because its root was replaced.
+    /// Returns the time at which a certificate from this network expires, or stops being accepted
+    /// because its root was replaced.
     pub(super) fn effective_expiry(&self, der: &[u8]) -> Result<Wall, CaError> {
         let end = match Certificate::parse(der, &self.root()) {
             Ok(certificate) => Ok(certificate.not_after),
-            // Issued by a root older than the previous one. That rotation also shortened its validity, but the exact date does not matter.
+            // Issued by a root older than the previous one. That rotation also shortened its
+            // validity, but the exact date does not matter.
             Err(CertificateError::UnknownRoot) => {
                 certificate::expiry_of(der).map(|end| end.min(self.root().not_before))
             }

@@ -1,6 +1,9 @@
 //! A certificate authority backed by a database of invites, issued certificates and revocations.
 //!
-//! [`Ca`] manages the database and signs with an [`Authority`](crate::pki::Authority). [`Service`] handles requests from existing and enrolling members without performing network I/O. [`serve`] wraps both in a [`Server`], so an application can run a CA with one line of code. `ifrit ca serve` uses the same server.
+//! [`Ca`] manages the database and signs with an [`Authority`](crate::pki::Authority). [`Service`]
+//! handles requests from existing and enrolling members without performing network I/O. [`serve`]
+//! wraps both in a [`Server`], so an application can run a CA with one line of code. `ifrit ca
+//! serve` uses the same server.
 //!
 //! Members do not need this module. It is only available with the `ca` feature.
 
@@ -40,5 +43,6 @@ use std::time::Duration;
 pub const DATABASE_FILE: &str = "ca.redb";
 /// Maximum number of stored invites. Ample in practice, yet small enough for a fast full scan.
 pub const INVITES_MAX: u64 = 10_000;
-/// Minimum period during which both the old and the new root are accepted. Members renew during the first half of this period.
+/// Minimum period during which both the old and the new root are accepted. Members renew during the
+/// first half of this period.
 pub const OVERLAP_MIN: Duration = Duration::from_secs(10);

@@ -1,6 +1,9 @@
 //! Checks whether a member responds at the address that it advertises.
 //!
-//! A QUIC server responds to a packet with an unknown version by listing the versions that it supports (RFC 9000, 6.1). This lets the CA, which is not a member, detect problems that the member cannot see itself, such as an address behind a NAT, inside a container or behind a firewall.
+//! A QUIC server responds to a packet with an unknown version by listing the versions that it
+//! supports (RFC 9000, 6.1). This lets the CA, which is not a member, detect problems that the
+//! member cannot see itself, such as an address behind a NAT, inside a container or behind a
+//! firewall.
 
 use crate::pki::identity::random;
 use std::{
@@ -24,20 +27,24 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
 /// # Errors
 /// Returns an error if this host cannot send to the address.
 pub(super) fn probe(addr: SocketAddr) -> io::Result<bool> {
-    let any = if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let any =
+        if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind(SocketAddr::new(any, 0))?;
     socket.connect(addr)?;
     socket.set_read_timeout(Some(ATTEMPT_TIMEOUT))?;
     let (to, from) = (random::<CID_LEN>(), random::<CID_LEN>());
     let mut request = vec![0; DATAGRAM_LEN];
-    let head = [&[0xc0][..], &RESERVED_VERSION, &[CID_LEN as u8], &to, &[CID_LEN as u8], &from].concat();
+    let head =
+        [&[0xc0][..], &RESERVED_VERSION, &[CID_LEN as u8], &to, &[CID_LEN as u8], &from].concat();
     request[..head.len()].copy_from_slice(&head);
     // A version negotiation packet has version 0 and the connection IDs swapped.
     let expected = [&[0; 4][..], &[CID_LEN as u8], &from, &[CID_LEN as u8], &to].concat();
     for _ in 0..ATTEMPTS {
         let mut response = [0; DATAGRAM_LEN];
         match socket.send(&request).and_then(|_| socket.recv(&mut response)) {
-            Ok(len) if response[..len].get(1..=expected.len()) == Some(&expected[..]) => return Ok(true),
+            Ok(len) if response[..len].get(1..=expected.len()) == Some(&expected[..]) => {
+                return Ok(true);
+            }
             Ok(_) => {}
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
             // The remote host reported that the port is closed.
@@ -65,10 +72,17 @@ mod tests {
         let member = thread::spawn(move || {
             let identity = identity(&authority(1), 1);
             let mut transport =
-                Transport::new(&identity, RngSeed([1; 32]), origin(), Arc::new(provider())).unwrap();
+                Transport::new(&identity, RngSeed([1; 32]), origin(), Arc::new(provider()))
+                    .unwrap();
             let mut request = [0; 2_000];
             let (len, from) = socket.recv_from(&mut request).unwrap();
-            transport.handle_datagram(Now { mono: Mono(0), wall: START }, from, None, None, &request[..len]);
+            transport.handle_datagram(
+                Now { mono: Mono(0), wall: START },
+                from,
+                None,
+                None,
+                &request[..len],
+            );
             let response = transport.next_packet().expect("probe triggers a response");
             socket.send_to(&response.bytes, response.to).unwrap();
         });

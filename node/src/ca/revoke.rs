@@ -22,26 +22,41 @@ const REASON_MAX: usize = 200;
 const PREFIX_MIN: usize = 4;
 
 impl Ca {
-    /// Revokes a member and returns the new revocation list. Members that receive the list remove the revoked member immediately and permanently, and no more certificates are issued for its key. This operation is idempotent.
+    /// Revokes a member and returns the new revocation list. Members that receive the list remove
+    /// the revoked member immediately and permanently, and no more certificates are issued for its
+    /// key. This operation is idempotent.
     ///
-    /// The list contains only revoked members that still have an unexpired certificate, since expired members are rejected anyway. Its sequence number is the current time in milliseconds, or the previous number plus one if that is higher, so a CA restored from a backup never reuses a number. However, a restored CA is unaware of revocations made after the backup, and its next list would readmit those members. They must be revoked again.
+    /// The list contains only revoked members that still have an unexpired certificate, since
+    /// expired members are rejected anyway. Its sequence number is the current time in
+    /// milliseconds, or the previous number plus one if that is higher, so a CA restored from a
+    /// backup never reuses a number. However, a restored CA is unaware of revocations made after
+    /// the backup, and its next list would readmit those members. They must be revoked again.
     ///
     /// # Errors
-    /// Returns [`CaError::NoMember`], [`CaError::TooManyRevoked`] or a database error. The database is left unchanged.
+    /// Returns [`CaError::NoMember`], [`CaError::TooManyRevoked`] or a database error. The database
+    /// is left unchanged.
     pub fn revoke(&self, id: &MemberId, reason: &str, now: Wall) -> Result<Revocations, CaError> {
         self.revoke_until(id, reason, None, now)
     }
 
-    /// Revokes a member that is missing from the database because it enrolled after the backup from which the CA was restored. Its certificate is assumed to have the configured lifetime or the default lifetime, whichever is longer.
+    /// Revokes a member that is missing from the database because it enrolled after the backup from
+    /// which the CA was restored. Its certificate is assumed to have the configured lifetime or the
+    /// default lifetime, whichever is longer.
     ///
     /// # Errors
     /// Returns [`CaError::TooManyRevoked`] or a database error. The database is left unchanged.
-    pub fn revoke_unknown(&self, id: &MemberId, reason: &str, now: Wall) -> Result<Revocations, CaError> {
+    pub fn revoke_unknown(
+        &self,
+        id: &MemberId,
+        reason: &str,
+        now: Wall,
+    ) -> Result<Revocations, CaError> {
         let until = (now + self.lifetime()?.max(MEMBER_VALIDITY)).min(self.root().not_after);
         self.revoke_until(id, reason, Some(until), now)
     }
 
-    /// Revokes a member. If `assumed_expiry` is set, a member that is not in the database is revoked until that time.
+    /// Revokes a member. If `assumed_expiry` is set, a member that is not in the database is
+    /// revoked until that time.
     fn revoke_until(
         &self,
         id: &MemberId,
@@ -60,7 +75,8 @@ impl Ca {
         write.open_table(REVOKED)?.insert(&id.0[..], &row.encode()[..])?;
         write.open_table(CHECK_INS)?.remove(&id.0[..])?;
         let list = self.sign_list(&self.authority(), &write, now)?;
-        let suffix = if row.reason.is_empty() { String::new() } else { format!(": {}", row.reason) };
+        let suffix =
+            if row.reason.is_empty() { String::new() } else { format!(": {}", row.reason) };
         log(&write, now, "revoke", &format!("{id}{suffix}"), OPERATOR)?;
         write.commit()?;
         Ok(list)
@@ -76,10 +92,12 @@ impl Ca {
         list.map(Some).map_err(|_| CaError::Damaged("revocations"))
     }
 
-    /// Looks up a member by its full ID or by an ID prefix (at least four characters, with or without `m-`).
+    /// Looks up a member by its full ID or by an ID prefix (at least four characters, with or
+    /// without `m-`).
     ///
     /// # Errors
-    /// Returns [`CaError::NoMember`] if no member matches, or [`CaError::Ambiguous`] if more than one does.
+    /// Returns [`CaError::NoMember`] if no member matches, or [`CaError::Ambiguous`] if more than
+    /// one does.
     pub fn find(&self, text: &str) -> Result<MemberId, CaError> {
         if let Ok(id) = text.parse() {
             return Ok(id);
@@ -105,8 +123,13 @@ impl Ca {
         }
     }
 
-    /// Returns the latest expiry among a member's certificates, or `None` if it never had one. Scans all certificates, which is acceptable because revocations are rare.
-    fn latest_expiry(&self, write: &WriteTransaction, id: &MemberId) -> Result<Option<Wall>, CaError> {
+    /// Returns the latest expiry among a member's certificates, or `None` if it never had one.
+    /// Scans all certificates, which is acceptable because revocations are rare.
+    fn latest_expiry(
+        &self,
+        write: &WriteTransaction,
+        id: &MemberId,
+    ) -> Result<Option<Wall>, CaError> {
         let issued = write.open_table(ISSUED)?;
         let mut last = None;
         for entry in issued.iter()? {
@@ -118,7 +141,8 @@ impl Ca {
         Ok(last)
     }
 
-    /// Signs and stores the revocation list. During a root rotation, the list also contains the new root.
+    /// Signs and stores the revocation list. During a root rotation, the list also contains the new
+    /// root.
     pub(super) fn sign_list(
         &self,
         authority: &Authority,
@@ -126,20 +150,25 @@ impl Ca {
         now: Wall,
     ) -> Result<Revocations, CaError> {
         let root = authority.root();
-        let max_clock_skew = std::time::Duration::from_secs(u64::from(root.params.max_clock_skew_s));
+        let max_clock_skew =
+            std::time::Duration::from_secs(u64::from(root.params.max_clock_skew_s));
         let mut entries = Vec::new();
         for entry in write.open_table(REVOKED)?.iter()? {
             let (id, row) = entry?;
-            let id = MemberId(id.value().try_into().map_err(|_| CaError::Damaged(RevocationRecord::NAME))?);
+            let id = MemberId(
+                id.value().try_into().map_err(|_| CaError::Damaged(RevocationRecord::NAME))?,
+            );
             let until = Wall(RevocationRecord::decode(row.value())?.until_ms);
-            // Keep the entry until the certificate has expired for every member, allowing for clock skew.
+            // Keep the entry until the certificate has expired for every member, allowing for clock
+            // skew.
             if until + max_clock_skew * 2 >= now {
                 entries.push(RevocationEntry { id, until });
             }
         }
         let last = self.revocations()?.map_or(0, |list| list.sequence());
         let sequence = now.0.max(last.saturating_add(1));
-        let is_rotating = root.former().is_some_and(|former| former.until + max_clock_skew * 2 >= now);
+        let is_rotating =
+            root.former().is_some_and(|former| former.until + max_clock_skew * 2 >= now);
         let succession = if is_rotating { root.bundle() } else { Vec::new() };
         let fields = RevocationFields { sequence, entries, succession };
         let list = fields.sign(&root.params, &mut authority.key().clone());
@@ -170,7 +199,8 @@ pub fn list_to_pem(list: &Revocations) -> String {
     pem(LABEL, list.signed().bytes())
 }
 
-/// Extracts a signed revocation list from PEM without verifying it. Returns `None` if `text` contains no list.
+/// Extracts a signed revocation list from PEM without verifying it. Returns `None` if `text`
+/// contains no list.
 pub fn list_from_pem(text: &str) -> Option<Vec<u8>> {
     let body = text.split_once(&format!("-----BEGIN {LABEL}-----"))?.1;
     let body = body.split_once(&format!("-----END {LABEL}-----"))?.0;
@@ -191,11 +221,13 @@ mod tests {
     fn pem_round_trip_ignores_surrounding_text() {
         let network = NetworkParams::new(NetworkId([3; 32]), &NetworkSpec::default())
             .expect("default parameters are valid");
-        let entries = (0..9).map(|n| RevocationEntry { id: MemberId([n; 32]), until: Wall(7) }).collect();
+        let entries =
+            (0..9).map(|n| RevocationEntry { id: MemberId([n; 32]), until: Wall(7) }).collect();
         let list = RevocationFields { sequence: 5, entries, succession: vec![] }
             .sign(&network, &mut generate_key())
             .expect("list is within the size limit");
-        let text = format!("revoked on Monday\r\n{}\nthanks", list_to_pem(&list).replace('\n', "\r\n"));
+        let text =
+            format!("revoked on Monday\r\n{}\nthanks", list_to_pem(&list).replace('\n', "\r\n"));
         assert_eq!(list_from_pem(&text).as_deref(), Some(list.signed().bytes()));
         assert_eq!(list_from_pem(&text.replace("REVOCATIONS", "CERTIFICATE")), None);
         assert_eq!(

@@ -27,20 +27,30 @@ pub struct Rotated {
 }
 
 impl Ca {
-    /// Rotates the network's root and key. The old root signs the new one, and the old key is deleted. Certificates from both roots are accepted for `overlap`, or until the old root expires if that is sooner. Members receive the new root with the revocation list and renew during the overlap. A member that is offline for the entire overlap must enrol again.
+    /// Rotates the network's root and key. The old root signs the new one, and the old key is
+    /// deleted. Certificates from both roots are accepted for `overlap`, or until the old root
+    /// expires if that is sooner. Members receive the new root with the revocation list and renew
+    /// during the overlap. A member that is offline for the entire overlap must enrol again.
     ///
-    /// Use this when the root is about to expire or the key has to be moved. It protects against a stolen key only if the attacker does not use the key before members have received the new root.
+    /// Use this when the root is about to expire or the key has to be moved. It protects against a
+    /// stolen key only if the attacker does not use the key before members have received the new
+    /// root.
     ///
     /// # Errors
-    /// Returns [`CaError::Rotating`] during the overlap of an earlier rotation, [`CaError::ShortOverlap`] or a database error. The database is left unchanged in these cases. [`CaError::Io`] means that the rotation succeeded but the root file was not written; reopening the CA writes it.
+    /// Returns [`CaError::Rotating`] during the overlap of an earlier rotation,
+    /// [`CaError::ShortOverlap`] or a database error. The database is left unchanged in these
+    /// cases. [`CaError::Io`] means that the rotation succeeded but the root file was not written;
+    /// reopening the CA writes it.
     pub fn rotate(&self, overlap: Duration, now: Wall) -> Result<Rotated, CaError> {
         self.rotate_with(overlap, None, now)
     }
 
-    /// Like [`Ca::rotate`], but optionally also changes the network's patience. Members apply the new value as soon as they receive the new root.
+    /// Like [`Ca::rotate`], but optionally also changes the network's patience. Members apply the
+    /// new value as soon as they receive the new root.
     ///
     /// # Errors
-    /// Returns the same errors as [`Ca::rotate`], or [`CaError::Authority`] if the patience is invalid.
+    /// Returns the same errors as [`Ca::rotate`], or [`CaError::Authority`] if the patience is
+    /// invalid.
     pub fn rotate_with(
         &self,
         overlap: Duration,
@@ -72,10 +82,14 @@ impl Ca {
         }
         let list = self.sign_list(&authority, &write, now)?;
         let root = authority.root().clone();
-        let changed =
-            patience.map(|_| format!("; the patience is {} ms", params.patience_ms)).unwrap_or_default();
-        let detail =
-            format!("root {}; both are valid for {} s{changed}", root.generation, until.since(now).as_secs());
+        let changed = patience
+            .map(|_| format!("; the patience is {} ms", params.patience_ms))
+            .unwrap_or_default();
+        let detail = format!(
+            "root {}; both are valid for {} s{changed}",
+            root.generation,
+            until.since(now).as_secs()
+        );
         let until = root.former().map_or(until, |former| former.until);
         log(&write, now, "rotate", &detail, OPERATOR)?;
         {

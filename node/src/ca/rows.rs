@@ -1,4 +1,5 @@
-//! Database records. They are stored as JSON so that newer versions can read records written by older ones.
+//! Database records. They are stored as JSON so that newer versions can read records written by
+//! older ones.
 
 use super::error::CaError;
 use crate::enrol::protocol::FIRST_CHECK_IN_DELAY_MAX;
@@ -80,10 +81,15 @@ impl CheckInRecord {
         self.again_ms == 0
     }
 
-    /// Returns the deadline for the next check-in, given that the CA has been running since `started_at`. A member that has left gets the same interval as a new member, in case it returns.
+    /// Returns the deadline for the next check-in, given that the CA has been running since
+    /// `started_at`. A member that has left gets the same interval as a new member, in case it
+    /// returns.
     pub(super) fn deadline(&self, started_at: Wall) -> Wall {
-        let interval =
-            if self.has_left() { FIRST_CHECK_IN_DELAY_MAX } else { Duration::from_millis(self.again_ms) };
+        let interval = if self.has_left() {
+            FIRST_CHECK_IN_DELAY_MAX
+        } else {
+            Duration::from_millis(self.again_ms)
+        };
         Wall(self.at_ms).max(started_at) + interval
     }
 }

@@ -1,6 +1,7 @@
 //! The CA's HTTPS server.
 //!
-//! The server runs on dedicated threads, so it works with any async runtime. It uses one thread per connection, and [`ConnectionLimiter`] bounds the number of connections.
+//! The server runs on dedicated threads, so it works with any async runtime. It uses one thread per
+//! connection, and [`ConnectionLimiter`] bounds the number of connections.
 
 use super::{Ca, error::CaError, http, service::Service, tls::server_config};
 use crate::{
@@ -42,7 +43,8 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// Maximum time to wait for another process to release the database.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 const BUSY_RETRY: Duration = Duration::from_millis(50);
-/// Maximum number of bytes drained after rejecting a request. Closing a socket with unread data would make TCP discard the response.
+/// Maximum number of bytes drained after rejecting a request. Closing a socket with unread data
+/// would make TCP discard the response.
 const UNREAD_MAX: u64 = 1024 * 1024;
 /// Lifetime of invites created by [`Server::invite`].
 const INVITE_LIFETIME: Duration = Duration::from_secs(3600);
@@ -55,7 +57,9 @@ pub enum ServeError {
     #[error(transparent)]
     Ca(#[from] CaError),
     /// The server failed to bind the address.
-    #[error("failed to listen on {addr}: {source}; if the port is already in use, choose a different one")]
+    #[error(
+        "failed to listen on {addr}: {source}; if the port is already in use, choose a different one"
+    )]
     Listen {
         /// The address.
         addr: String,
@@ -79,9 +83,12 @@ pub struct Builder {
     contacts: usize,
 }
 
-/// Runs a CA on `listen` (`host:port`; port 0 picks a free port). If `dir` contains no CA, a new network is created with the default [`NetworkSpec`]: 1000 members in one data centre, of which up to 10 % may be Byzantine.
+/// Runs a CA on `listen` (`host:port`; port 0 picks a free port). If `dir` contains no CA, a new
+/// network is created with the default [`NetworkSpec`]: 1000 members in one data centre, of which
+/// up to 10 % may be Byzantine.
 ///
-/// The directory contains the CA's key, so keep it private and back it up. See [`builder`] for more options.
+/// The directory contains the CA's key, so keep it private and back it up. See [`builder`] for more
+/// options.
 ///
 /// ```no_run
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -96,7 +103,8 @@ pub async fn serve(dir: impl Into<PathBuf>, listen: impl ToString) -> Result<Ser
     builder(dir).network(NetworkSpec::default()).listen(listen).start().await
 }
 
-/// Returns a builder for a server that runs the CA in `dir`. By default, the server listens on a free port on the loopback interface.
+/// Returns a builder for a server that runs the CA in `dir`. By default, the server listens on a
+/// free port on the loopback interface.
 ///
 /// ```no_run
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -109,21 +117,24 @@ pub fn builder(dir: impl Into<PathBuf>) -> Builder {
 }
 
 impl Builder {
-    /// Sets the parameters used to create a network if the directory contains no CA. They cannot be changed later.
+    /// Sets the parameters used to create a network if the directory contains no CA. They cannot be
+    /// changed later.
     #[must_use]
     pub fn network(mut self, spec: NetworkSpec) -> Self {
         self.network = Some(spec);
         self
     }
 
-    /// Sets the address to listen on (`host:port`). Port 0 picks a free port. Members renew their certificates at the address where they enrolled, so it should be stable.
+    /// Sets the address to listen on (`host:port`). Port 0 picks a free port. Members renew their
+    /// certificates at the address where they enrolled, so it should be stable.
     #[must_use]
     pub fn listen(mut self, addr: impl ToString) -> Self {
         self.listen = addr.to_string();
         self
     }
 
-    /// Sets the address at which new members reach the server (`host:port`), if it differs from the listen address. This address is included in invites.
+    /// Sets the address at which new members reach the server (`host:port`), if it differs from the
+    /// listen address. This address is included in invites.
     #[must_use]
     pub fn advertise(mut self, addr: impl Into<String>) -> Self {
         self.advertise = Some(addr.into());
@@ -140,15 +151,18 @@ impl Builder {
     /// Starts the server. If another process has the CA open, waits briefly for it to be released.
     ///
     /// # Errors
-    /// Returns a [`ServeError`] if the server fails to start. Unless [`Builder::network`] was called, the directory must already contain a CA.
+    /// Returns a [`ServeError`] if the server fails to start. Unless [`Builder::network`] was
+    /// called, the directory must already contain a CA.
     pub async fn start(self) -> Result<Server, ServeError> {
         unblock(move || self.start_blocking()).await
     }
 
     pub(crate) fn start_blocking(self) -> Result<Server, ServeError> {
         let Self { dir, network, listen, advertise, contacts } = self;
-        let bound = TcpListener::bind(&listen).and_then(|listener| Ok((listener.local_addr()?, listener)));
-        let (local_addr, listener) = bound.map_err(|source| ServeError::Listen { addr: listen, source })?;
+        let bound =
+            TcpListener::bind(&listen).and_then(|listener| Ok((listener.local_addr()?, listener)));
+        let (local_addr, listener) =
+            bound.map_err(|source| ServeError::Listen { addr: listen, source })?;
         if local_addr.ip().is_unspecified() && advertise.is_none() {
             return Err(ServeError::NoAddress(local_addr));
         }
@@ -175,14 +189,17 @@ fn open(dir: &Path, network: Option<&NetworkSpec>) -> Result<Ca, CaError> {
     let deadline = Instant::now() + BUSY_TIMEOUT;
     loop {
         match (Ca::open(dir), network) {
-            (Err(CaError::Busy(_)), _) if Instant::now() < deadline => thread::park_timeout(BUSY_RETRY),
+            (Err(CaError::Busy(_)), _) if Instant::now() < deadline => {
+                thread::park_timeout(BUSY_RETRY)
+            }
             (Err(CaError::Missing(_)), Some(spec)) => return Ca::init(dir, spec, wall()),
             (opened, _) => return opened,
         }
     }
 }
 
-/// A running CA server. Dropping it stops the server; use [`Server::stop`] to also wait for the shutdown to complete.
+/// A running CA server. Dropping it stops the server; use [`Server::stop`] to also wait for the
+/// shutdown to complete.
 #[derive(Debug)]
 pub struct Server {
     shared: Arc<Shared>,
@@ -211,17 +228,20 @@ impl Server {
         self.local_addr
     }
 
-    /// Returns the address at which new members reach the server. This address is included in invites.
+    /// Returns the address at which new members reach the server. This address is included in
+    /// invites.
     pub fn address(&self) -> &str {
         &self.shared.address
     }
 
-    /// Returns the underlying [`Ca`], which provides all administrative operations. Its methods block on disk I/O for a few milliseconds.
+    /// Returns the underlying [`Ca`], which provides all administrative operations. Its methods
+    /// block on disk I/O for a few milliseconds.
     pub fn ca(&self) -> &Arc<Ca> {
         self.shared.service.ca()
     }
 
-    /// Creates a single-use invite that is valid for one hour. Pass it to `invite` on a member's builder, and keep it secret.
+    /// Creates a single-use invite that is valid for one hour. Pass it to `invite` on a member's
+    /// builder, and keep it secret.
     ///
     /// # Errors
     /// Returns a [`CaError`] if the invite cannot be created.
@@ -236,21 +256,25 @@ impl Server {
     pub async fn invite_many(&self, uses: u32, lifetime: Duration) -> Result<String, CaError> {
         let shared = self.shared.clone();
         let invite =
-            unblock(move || shared.service.ca().invite(&shared.address, uses, lifetime, wall())).await?;
+            unblock(move || shared.service.ca().invite(&shared.address, uses, lifetime, wall()))
+                .await?;
         Ok(invite.to_string())
     }
 
-    /// Permanently revokes a member and returns the new revocation list. Members fetch the list within a minute. To distribute it immediately, pass it to `set_revocations` on any member.
+    /// Permanently revokes a member and returns the new revocation list. Members fetch the list
+    /// within a minute. To distribute it immediately, pass it to `set_revocations` on any member.
     ///
     /// # Errors
-    /// Returns [`CaError::NoMember`] if the member is unknown, or another [`CaError`] if the revocation fails.
+    /// Returns [`CaError::NoMember`] if the member is unknown, or another [`CaError`] if the
+    /// revocation fails.
     pub async fn revoke(&self, member: MemberId) -> Result<Vec<u8>, CaError> {
         let ca = self.ca().clone();
         let list = unblock(move || ca.revoke(&member, "", wall())).await?;
         Ok(list.signed().bytes().to_vec())
     }
 
-    /// Stops the server. Waits for open connections to finish, then releases the address and the directory.
+    /// Stops the server. Waits for open connections to finish, then releases the address and the
+    /// directory.
     pub async fn stop(mut self) {
         unblock(move || {
             let Some(thread) = self.thread.take() else { return };
@@ -263,7 +287,8 @@ impl Server {
         .await;
     }
 
-    /// Signals [`accept`] to return. Wakes it with a new connection, because std cannot interrupt a blocking `accept`.
+    /// Signals [`accept`] to return. Wakes it with a new connection, because std cannot interrupt a
+    /// blocking `accept`.
     fn signal_stop(&self) -> io::Result<()> {
         self.shared.is_stopped.store(true, Ordering::Relaxed);
         TcpStream::connect_timeout(&dialable(self.local_addr), ACCEPT_RETRY).map(drop)
@@ -299,7 +324,9 @@ impl Shared {
         Now { mono: Mono::default() + self.origin.elapsed(), wall: wall() }
     }
 
-    /// Logs a request. Successful check-ins are routine and only logged at debug level. Anyone can trigger rejections, and members can renew repeatedly, so both kinds of message are rate-limited. The audit log records every granted request.
+    /// Logs a request. Successful check-ins are routine and only logged at debug level. Anyone can
+    /// trigger rejections, and members can renew repeatedly, so both kinds of message are
+    /// rate-limited. The audit log records every granted request.
     fn log(&self, from: IpAddr, response: &super::service::Response, is_check_in: bool) {
         let (status, is_rejected) = (response.status, response.status != 200);
         let body = if is_rejected { serde_json::from_slice(&response.body).ok() } else { None };
@@ -352,7 +379,12 @@ fn accept(listener: TcpListener, shared: &Arc<Shared>) {
 }
 
 /// Serves a connection on a new thread, if the connection limit allows it.
-fn spawn(stream: TcpStream, from: IpAddr, shared: &Arc<Shared>, alive: SyncSender<()>) -> io::Result<()> {
+fn spawn(
+    stream: TcpStream,
+    from: IpAddr,
+    shared: &Arc<Shared>,
+    alive: SyncSender<()>,
+) -> io::Result<()> {
     // Each thread holds one reference to `shared`.
     if Arc::strong_count(shared) > THREADS_MAX {
         return Ok(());
@@ -363,7 +395,8 @@ fn spawn(stream: TcpStream, from: IpAddr, shared: &Arc<Shared>, alive: SyncSende
     let Some(permit) = shared.limiter.admit(from, close) else { return Ok(()) };
     let serve = move || {
         let _alive = alive;
-        // `shared` is dropped before `alive`, so that the database can be closed once all threads have exited.
+        // `shared` is dropped before `alive`, so that the database can be closed once all threads
+        // have exited.
         let shared = shared;
         if let Err(error) = handle_connection(&stream, from, &permit, &shared) {
             tracing::debug!(%from, %error, "connection failed");
@@ -384,8 +417,13 @@ fn handle_connection(
     let (is_check_in, response) = match http::read(&mut tls)? {
         Ok(request) => {
             let Some(_work) = permit.mark_busy() else { return Ok(()) };
-            let response =
-                shared.service.handle(shared.now(), from, &request.method, &request.path, &request.body);
+            let response = shared.service.handle(
+                shared.now(),
+                from,
+                &request.method,
+                &request.path,
+                &request.body,
+            );
             (request.path == CHECK_IN_PATH, response)
         }
         Err(response) => (false, response),

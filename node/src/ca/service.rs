@@ -3,8 +3,8 @@
 use super::{Ca, Enrolled, Refusal, invites::secret_hash, reach};
 use crate::{
     enrol::protocol::{
-        Bytes, CHECK_IN_PATH, CertificateResponse, CheckInRequest, CheckInResponse, Code, ENROL_PATH,
-        EnrolRequest, ErrorResponse, RENEW_PATH, RenewRequest,
+        Bytes, CHECK_IN_PATH, CertificateResponse, CheckInRequest, CheckInResponse, Code,
+        ENROL_PATH, EnrolRequest, ErrorResponse, RENEW_PATH, RenewRequest,
     },
     limits::{CONTACTS_MAX, rate::KeyedRateLimiter},
     pki::{authority::CsrError, invite::parse_base32},
@@ -18,9 +18,11 @@ use std::{
     time::Duration,
 };
 
-/// Maximum size of a request body. Members send about 700 bytes. A server need not read beyond this limit.
+/// Maximum size of a request body. Members send about 700 bytes. A server need not read beyond this
+/// limit.
 pub const BODY_MAX: usize = 8 * 1024;
-/// Maximum burst of unproductive requests from one source. High enough for a user who tries a few wrong invites. Requests that enrol a new member do not count, since each consumes an invite.
+/// Maximum burst of unproductive requests from one source. High enough for a user who tries a few
+/// wrong invites. Requests that enrol a new member do not count, since each consumes an invite.
 pub const BURST: u32 = 20;
 /// Interval at which one more request is allowed once [`BURST`] is exhausted.
 pub const REFILL: Duration = Duration::from_secs(1);
@@ -34,7 +36,8 @@ pub struct Response {
     pub body: Vec<u8>,
 }
 
-/// The CA's HTTP service: `POST /v1/enrol`, `/v1/renew` and `/v1/call`. Can be shared between connections.
+/// The CA's HTTP service: `POST /v1/enrol`, `/v1/renew` and `/v1/call`. Can be shared between
+/// connections.
 #[derive(Debug)]
 pub struct Service {
     ca: Arc<Ca>,
@@ -59,14 +62,16 @@ impl Service {
         }
     }
 
-    /// Sets the maximum number of contacts given to a new member, up to [`CONTACTS_MAX`]. Invites contain additional contacts.
+    /// Sets the maximum number of contacts given to a new member, up to [`CONTACTS_MAX`]. Invites
+    /// contain additional contacts.
     #[must_use]
     pub fn with_contacts(mut self, contacts: usize) -> Self {
         self.contacts = contacts;
         self
     }
 
-    /// Enables probing of each member's advertised address. The result is reported to the member. Probing can delay a check-in by up to a second.
+    /// Enables probing of each member's advertised address. The result is reported to the member.
+    /// Probing can delay a check-in by up to a second.
     #[must_use]
     pub fn with_probing(mut self) -> Self {
         self.is_probing = true;
@@ -80,15 +85,32 @@ impl Service {
 
     /// Handles one request. Blocks on disk I/O for a few milliseconds.
     ///
-    /// Each source may send [`BURST`] unproductive requests, and then one per [`REFILL`]. Successful enrolments and on-schedule check-ins do not count. Members and holders of a valid invite have a separate quota, so that other clients behind the same address cannot lock them out.
-    pub fn handle(&self, now: Now, source: IpAddr, method: &str, path: &str, body: &[u8]) -> Response {
+    /// Each source may send [`BURST`] unproductive requests, and then one per [`REFILL`].
+    /// Successful enrolments and on-schedule check-ins do not count. Members and holders of a valid
+    /// invite have a separate quota, so that other clients behind the same address cannot lock them
+    /// out.
+    pub fn handle(
+        &self,
+        now: Now,
+        source: IpAddr,
+        method: &str,
+        path: &str,
+        body: &[u8],
+    ) -> Response {
         let host = host_of(source);
-        // A rate-limited client is authenticated both here and in `dispatch`, which is still cheaper than the TLS handshake.
+        // A rate-limited client is authenticated both here and in `dispatch`, which is still
+        // cheaper than the TLS handshake.
         let known = match lock(&self.sources).admits(&host, now.mono) {
             true => None,
             false => match self.identify_client(now, path, body) {
                 Some(known) if lock(&self.known).admits(&known, now.mono) => Some(known),
-                _ => return error_response(429, Code::TooMany, "too many requests: try again later"),
+                _ => {
+                    return error_response(
+                        429,
+                        Code::TooMany,
+                        "too many requests: try again later",
+                    );
+                }
             },
         };
         let result = self.dispatch(now, source, method, path, body);
@@ -101,7 +123,8 @@ impl Service {
         response
     }
 
-    /// Returns the client's rate limit key: its member ID if it authenticates as a member, or the hash of its invite.
+    /// Returns the client's rate limit key: its member ID if it authenticates as a member, or the
+    /// hash of its invite.
     fn identify_client(&self, now: Now, path: &str, body: &[u8]) -> Option<[u8; 32]> {
         if body.len() > BODY_MAX {
             return None;
@@ -112,14 +135,19 @@ impl Service {
                 let invite = secret_hash(&parse_base32(&secret)?);
                 return self.ca.has_invite(&invite).ok()?.then_some(invite);
             }
-            RENEW_PATH => parse::<RenewRequest>(body).map(|renew| (renew.certificate, renew.csr)).ok()?,
-            CHECK_IN_PATH => parse::<CheckInRequest>(body).map(|req| (req.certificate, req.csr)).ok()?,
+            RENEW_PATH => {
+                parse::<RenewRequest>(body).map(|renew| (renew.certificate, renew.csr)).ok()?
+            }
+            CHECK_IN_PATH => {
+                parse::<CheckInRequest>(body).map(|req| (req.certificate, req.csr)).ok()?
+            }
             _ => return None,
         };
         self.ca.authenticate(&certificate.0, &csr.0, now.wall).ok().map(|verified| verified.id.0)
     }
 
-    /// Returns the response for a body that exceeds [`BODY_MAX`]. The rest of the body need not be read.
+    /// Returns the response for a body that exceeds [`BODY_MAX`]. The rest of the body need not be
+    /// read.
     pub fn too_large() -> Response {
         error_response(413, Code::TooLarge, &format!("request body exceeds {BODY_MAX} bytes"))
     }
@@ -151,13 +179,16 @@ impl Service {
             ("POST", CHECK_IN_PATH) => {
                 let request: CheckInRequest = parse(body)?;
                 request.addr.as_ref().map_or(Ok(()), validate_addr)?;
-                return self.check_in(now, source, &request).map_err(|refusal| refusal_response(&refusal));
+                return self
+                    .check_in(now, source, &request)
+                    .map_err(|refusal| refusal_response(&refusal));
             }
             (_, ENROL_PATH | RENEW_PATH | CHECK_IN_PATH) => {
                 return Err(error_response(405, Code::NotFound, "method not allowed: use POST"));
             }
             _ => {
-                let paths = format!("unknown path: expected {ENROL_PATH}, {RENEW_PATH} or {CHECK_IN_PATH}");
+                let paths =
+                    format!("unknown path: expected {ENROL_PATH}, {RENEW_PATH} or {CHECK_IN_PATH}");
                 return Err(error_response(404, Code::NotFound, &paths));
             }
         };
@@ -174,20 +205,24 @@ impl Service {
     ) -> Result<(Response, bool), Refusal> {
         let CheckInRequest { certificate, csr, addr, again_s } = check_in;
         let interval = Duration::from_secs(*again_s);
-        let (contacts, is_early) = match self.ca.check_in(&certificate.0, &csr.0, *addr, interval, now.wall) {
-            Ok((mut contacts, is_early)) => {
-                contacts.addrs.truncate(self.contacts);
-                (Some(contacts), is_early)
-            }
-            // Respond with the signed list, so that the member can verify its own revocation.
-            Err(Refusal::Revoked) => (None, true),
-            Err(refusal) => return Err(refusal),
-        };
+        let (contacts, is_early) =
+            match self.ca.check_in(&certificate.0, &csr.0, *addr, interval, now.wall) {
+                Ok((mut contacts, is_early)) => {
+                    contacts.addrs.truncate(self.contacts);
+                    (Some(contacts), is_early)
+                }
+                // Respond with the signed list, so that the member can verify its own revocation.
+                Err(Refusal::Revoked) => (None, true),
+                Err(refusal) => return Err(refusal),
+            };
         let list = self.ca.revocations()?.map(|list| Bytes(list.signed().bytes().to_vec()));
         // Do not probe on early check-ins, which could be used to flood the address.
         let probed = if self.is_probing && !is_early { *addr } else { None };
         let is_reached = probed.and_then(|addr| probe_member(addr, source));
-        Ok((json(200, &CheckInResponse { list, contacts, source: Some(source), is_reached }), !is_early))
+        Ok((
+            json(200, &CheckInResponse { list, contacts, source: Some(source), is_reached }),
+            !is_early,
+        ))
     }
 
     fn certificate_response(&self, now: Now, mut enrolled: Enrolled) -> Response {
@@ -210,7 +245,8 @@ fn lock<K>(limiter: &Mutex<KeyedRateLimiter<K>>) -> MutexGuard<'_, KeyedRateLimi
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Response> {
-    serde_json::from_slice(body).map_err(|error| error_response(400, Code::Malformed, &error.to_string()))
+    serde_json::from_slice(body)
+        .map_err(|error| error_response(400, Code::Malformed, &error.to_string()))
 }
 
 /// Formats a source address for the audit log.
@@ -263,7 +299,10 @@ fn error_response(status: u16, error: Code, message: &str) -> Response {
 }
 
 fn json(status: u16, body: &impl Serialize) -> Response {
-    Response { status, body: serde_json::to_vec(body).expect("responses contain only strings and numbers") }
+    Response {
+        status,
+        body: serde_json::to_vec(body).expect("responses contain only strings and numbers"),
+    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,9 @@ use rustls::{ServerConfig, server::NoServerSessionStorage};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use std::sync::Arc;
 
-/// Builds the server's TLS configuration from a fresh key, a certificate for [`SERVICE_NAME`](crate::pki::SERVICE_NAME), and the root certificate, which enrolling members check against the fingerprint in their invite.
+/// Builds the server's TLS configuration from a fresh key, a certificate for
+/// [`SERVICE_NAME`](crate::pki::SERVICE_NAME), and the root certificate, which enrolling members
+/// check against the fingerprint in their invite.
 ///
 /// TLS 1.3 only, without resumption.
 ///
@@ -20,14 +22,16 @@ pub(super) fn server_config(authority: &Authority) -> Result<ServerConfig, rustl
     let root = authority.root();
     let mut serial = [0; 8];
     fill_random(&mut serial);
-    // The leaf is valid for as long as the root. Its key is never persisted, so it does not outlive this process.
+    // The leaf is valid for as long as the root. Its key is never persisted, so it does not outlive
+    // this process.
     let leaf = authority.issue_service(
         &key.public_key(),
         root.not_before,
         root.not_after,
         u64::from_be_bytes(serial),
     );
-    // The cross certificate chains the new root to the previous root, for members that do not trust the new root yet. Other members ignore it.
+    // The cross certificate chains the new root to the previous root, for members that do not trust
+    // the new root yet. Other members ignore it.
     let mut chain = vec![CertificateDer::from(leaf)];
     if let Some(former) = root.former() {
         chain.push(CertificateDer::from(former.cross().to_vec()));

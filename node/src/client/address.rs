@@ -1,6 +1,8 @@
 //! Automatic detection of the advertised address.
 //!
-//! If no address is configured, a member advertises the local address that routes to the CA, a seed or an arbitrary remote host. Detection is repeated while the member runs, because the host may change networks.
+//! If no address is configured, a member advertises the local address that routes to the CA, a seed
+//! or an arbitrary remote host. Detection is repeated while the member runs, because the host may
+//! change networks.
 
 use super::{Client, WeakClient};
 use crate::driver::Runtime;
@@ -10,16 +12,19 @@ use std::{
     time::Duration,
 };
 
-/// Addresses reserved for documentation (RFC 3849, RFC 5737), which are routed like any other remote address. No packets are sent to them.
+/// Addresses reserved for documentation (RFC 3849, RFC 5737), which are routed like any other
+/// remote address. No packets are sent to them.
 const REMOTE_ADDRS: [SocketAddr; 2] = [
     SocketAddr::new(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)), 9),
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9),
 ];
-/// Interval between routing table checks. The shorter interval applies while the host has no externally reachable address.
+/// Interval between routing table checks. The shorter interval applies while the host has no
+/// externally reachable address.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Shared address detection state: whether detection is enabled, and the targets used for route lookups.
+/// Shared address detection state: whether detection is enabled, and the targets used for route
+/// lookups.
 #[derive(Clone, Debug)]
 pub(super) struct AutoAddress(Arc<Mutex<Targets>>);
 
@@ -37,7 +42,13 @@ struct Targets {
 impl AutoAddress {
     pub(super) fn new(is_automatic: bool, listen: SocketAddr, seeds: Vec<String>) -> Self {
         let is_ipv6 = listen.is_ipv6();
-        Self(Arc::new(Mutex::new(Targets { is_automatic, is_ipv6, ca: None, seeds, detected: None })))
+        Self(Arc::new(Mutex::new(Targets {
+            is_automatic,
+            is_ipv6,
+            ca: None,
+            seeds,
+            detected: None,
+        })))
     }
 
     fn targets(&self) -> MutexGuard<'_, Targets> {
@@ -57,7 +68,8 @@ impl AutoAddress {
         self.targets().seeds = seeds;
     }
 
-    /// Detects the initial address. A DNS lookup can block for a minute, so an enrolled member starts with `skip_dns` and leaves name resolution to [`monitor`].
+    /// Detects the initial address. A DNS lookup can block for a minute, so an enrolled member
+    /// starts with `skip_dns` and leaves name resolution to [`monitor`].
     pub(super) fn detect(&self, skip_dns: bool) -> SocketAddr {
         let targets = self.targets().clone();
         let ip = local_ips(&targets.resolve(skip_dns)).first().copied();
@@ -100,7 +112,8 @@ pub(super) async fn monitor<R: Runtime>(client: WeakClient, address: AutoAddress
     }
 }
 
-/// Checks the address once and returns the delay until the next check. Fails if the member has stopped.
+/// Checks the address once and returns the delay until the next check. Fails if the member has
+/// stopped.
 async fn check<R: Runtime>(
     client: &WeakClient,
     address: &AutoAddress,
@@ -127,12 +140,16 @@ async fn check<R: Runtime>(
         if still_works || !address.targets().is_automatic {
             candidates.clear();
         }
-        // If the host has no address, keep advertising the previous one, since it may become available again.
-        if let Some(ip) = candidates.first().filter(|ip| Some(**ip) != current && !ip.is_loopback()).copied()
+        // If the host has no address, keep advertising the previous one, since it may become
+        // available again.
+        if let Some(ip) =
+            candidates.first().filter(|ip| Some(**ip) != current && !ip.is_loopback()).copied()
         {
             tracing::info!("host address changed; now advertising {ip}");
             address.targets().detected = Some(ip);
-            if let Err(error) = client.upgrade()?.on_address_changed(vec![SocketAddr::new(ip, 0)]).await {
+            if let Err(error) =
+                client.upgrade()?.on_address_changed(vec![SocketAddr::new(ip, 0)]).await
+            {
                 tracing::warn!(%error, "failed to advertise the new host address");
             }
             // Names may resolve differently on the new network.
@@ -143,14 +160,16 @@ async fn check<R: Runtime>(
     Ok(if should_retry { RETRY_INTERVAL } else { CHECK_INTERVAL })
 }
 
-/// Returns the local addresses that route to `targets`, in order of preference. Loopback addresses come last, since other hosts cannot reach them.
+/// Returns the local addresses that route to `targets`, in order of preference. Loopback addresses
+/// come last, since other hosts cannot reach them.
 fn local_ips(targets: &[SocketAddr]) -> Vec<IpAddr> {
     let mut found: Vec<_> = targets.iter().filter_map(|target| local_ip_towards(*target)).collect();
     found.sort_by_key(IpAddr::is_loopback);
     found
 }
 
-/// Looks up the local address for `target` in the routing table. Connecting a UDP socket sends nothing and does not block.
+/// Looks up the local address for `target` in the routing table. Connecting a UDP socket sends
+/// nothing and does not block.
 fn local_ip_towards(target: SocketAddr) -> Option<IpAddr> {
     let any: IpAddr =
         if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };

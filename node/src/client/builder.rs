@@ -42,8 +42,8 @@ use tracing::{
 
 /// A builder for configuring and starting a member. The driver crates supply the runtime.
 ///
-/// An [`identity`](Self::identity) or a [`data_dir`](Self::data_dir) is required; everything else has a
-/// default.
+/// An [`identity`](Self::identity) or a [`data_dir`](Self::data_dir) is required; everything else
+/// has a default.
 #[must_use = "a builder does nothing until `start()` is called"]
 pub struct Builder<R> {
     runtime: R,
@@ -69,7 +69,8 @@ pub struct Builder<R> {
 }
 
 impl<R: Runtime> Builder<R> {
-    /// Creates a builder for a member that runs on `runtime` and listens on an ephemeral port on all interfaces.
+    /// Creates a builder for a member that runs on `runtime` and listens on an ephemeral port on
+    /// all interfaces.
     pub fn new(runtime: R) -> Self {
         Self {
             runtime,
@@ -101,57 +102,74 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets the directory in which the identity, the epochs and the last view are persisted across restarts. Only one process can use it at a time.
+    /// Sets the directory in which the identity, the epochs and the last view are persisted across
+    /// restarts. Only one process can use it at a time.
     ///
-    /// Without a data directory nothing is persisted: after a restart, the member relies on its clock to pick a higher epoch and on its seeds to rejoin.
+    /// Without a data directory nothing is persisted: after a restart, the member relies on its
+    /// clock to pick a higher epoch and on its seeds to rejoin.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.data_dir = Some(dir.into());
         self
     }
 
-    /// Sets the invite used to enrol with a CA if [`Builder::data_dir`] does not contain an identity yet. Otherwise the invite is ignored, so it is safe to leave it in the configuration.
+    /// Sets the invite used to enrol with a CA if [`Builder::data_dir`] does not contain an
+    /// identity yet. Otherwise the invite is ignored, so it is safe to leave it in the
+    /// configuration.
     pub fn invite(mut self, invite: impl Into<String>) -> Self {
         self.entry = Some(JoinMethod::Invite(invite.into()));
         self
     }
 
-    /// Sets the address of the CA (`host:port`), which is used for renewals and stored in [`Builder::data_dir`].
+    /// Sets the address of the CA (`host:port`), which is used for renewals and stored in
+    /// [`Builder::data_dir`].
     ///
-    /// Enrolment stores the address automatically. Set it explicitly if the identity was not issued through the CA service, or if the CA has moved.
+    /// Enrolment stores the address automatically. Set it explicitly if the identity was not issued
+    /// through the CA service, or if the CA has moved.
     pub fn ca(mut self, addr: impl Into<String>) -> Self {
         self.ca = Some(addr.into());
         self
     }
 
-    /// Sets whether the member automatically renews its certificate (after half to two thirds of its lifetime) and polls the CA for revocations. Enabled by default if the CA's address is known. To renew manually, see [`Client::set_certificate`].
+    /// Sets whether the member automatically renews its certificate (after half to two thirds of
+    /// its lifetime) and polls the CA for revocations. Enabled by default if the CA's address is
+    /// known. To renew manually, see [`Client::set_certificate`].
     pub fn renew(mut self, enabled: bool) -> Self {
         self.renew = enabled;
         self
     }
 
-    /// Joins a network that has no CA and whose root certificate (PEM) is public. Such a network offers **no protection**; see [`create_open_network`](crate::enrol::create_open_network). With a [`Builder::data_dir`], the member keeps its identity across restarts.
+    /// Joins a network that has no CA and whose root certificate (PEM) is public. Such a network
+    /// offers **no protection**; see [`create_open_network`](crate::enrol::create_open_network).
+    /// With a [`Builder::data_dir`], the member keeps its identity across restarts.
     pub fn open_network(mut self, root: impl Into<Vec<u8>>) -> Self {
         self.entry = Some(JoinMethod::Open(root.into()));
         self
     }
 
-    /// Sets the UDP address to listen on. Defaults to all interfaces. Port 0 picks a free port; see [`Client::local_addr`].
+    /// Sets the UDP address to listen on. Defaults to all interfaces. Port 0 picks a free port; see
+    /// [`Client::local_addr`].
     pub fn bind(mut self, addr: SocketAddr) -> Self {
         self.bind = addr;
         self
     }
 
-    /// Adds an address at which peers can reach this member, for example through a NAT. Can be called up to [`ADDRS_MAX`](ifrit_core::limits::ADDRS_MAX) times. Port 0 is replaced with the listening port.
+    /// Adds an address at which peers can reach this member, for example through a NAT. Can be
+    /// called up to [`ADDRS_MAX`](ifrit_core::limits::ADDRS_MAX) times. Port 0 is replaced with the
+    /// listening port.
     ///
-    /// By default, a member that listens on all interfaces advertises the local address that routes to the CA or a seed, and updates it when it changes.
+    /// By default, a member that listens on all interfaces advertises the local address that routes
+    /// to the CA or a seed, and updates it when it changes.
     pub fn advertise(mut self, addr: SocketAddr) -> Self {
         self.advertise.push(addr);
         self
     }
 
-    /// Adds the address (`host:port`) of a member to join through. It is resolved again on every attempt. Up to [`SEEDS_MAX`](ifrit_core::limits::SEEDS_MAX) seeds can be added, in addition to those supplied by the CA.
+    /// Adds the address (`host:port`) of a member to join through. It is resolved again on every
+    /// attempt. Up to [`SEEDS_MAX`](ifrit_core::limits::SEEDS_MAX) seeds can be added, in addition
+    /// to those supplied by the CA.
     ///
-    /// A new member with neither seeds nor a [CA](Self::ca) assumes that it is the first member of its network.
+    /// A new member with neither seeds nor a [CA](Self::ca) assumes that it is the first member of
+    /// its network.
     pub fn seed_addr(mut self, addr: impl ToString) -> Self {
         self.seeds.push(addr.to_string());
         self
@@ -169,7 +187,8 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets the initial values that this member publishes. Peers receive them as soon as the member has joined. See [`Values`](super::Values).
+    /// Sets the initial values that this member publishes. Peers receive them as soon as the member
+    /// has joined. See [`Values`](super::Values).
     ///
     /// ```
     /// # fn configure<R: ifrit_node::driver::Runtime>(builder: ifrit_node::client::Builder<R>) -> ifrit_node::client::Builder<R> {
@@ -181,7 +200,8 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Adds a tag, such as `role=db`, that is visible to all members. See [`Tags`]. Use [`Client::set_tags`] to change tags later.
+    /// Adds a tag, such as `role=db`, that is visible to all members. See [`Tags`]. Use
+    /// [`Client::set_tags`] to change tags later.
     pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.tags = self.tags.tag(key, value);
         self
@@ -189,7 +209,10 @@ impl<R: Runtime> Builder<R> {
 
     /// Sets the handler for requests from other members.
     ///
-    /// The handler receives the sender, authenticated by its certificate, and the request body. Each call runs in its own task. The caller receives a [`Failure`] if the handler panics or exceeds [`Limits::handler_timeout`], or if more than [`Limits::handlers`] handlers are running.
+    /// The handler receives the sender, authenticated by its certificate, and the request body.
+    /// Each call runs in its own task. The caller receives a [`Failure`] if the handler panics or
+    /// exceeds [`Limits::handler_timeout`], or if more than [`Limits::handlers`] handlers are
+    /// running.
     ///
     /// ```
     /// use ifrit_node::client::{Builder, Bytes, Context, Failure};
@@ -206,7 +229,8 @@ impl<R: Runtime> Builder<R> {
     /// # }
     /// ```
     ///
-    /// A [`Client`] captured by the handler keeps the member running, so use the [`Context`] instead.
+    /// A [`Client`] captured by the handler keeps the member running, so use the [`Context`]
+    /// instead.
     pub fn on_request<F, Fut, Reply>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -217,7 +241,9 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets the handler for gossip from neighbours (see [`Client::set_gossip`]). The handler receives the sender and the gossip content, and runs like the [`Builder::on_request`] handler. Failures are not reported to the sender.
+    /// Sets the handler for gossip from neighbours (see [`Client::set_gossip`]). The handler
+    /// receives the sender and the gossip content, and runs like the [`Builder::on_request`]
+    /// handler. Failures are not reported to the sender.
     pub fn on_gossip<F, Fut, Reply>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -228,7 +254,8 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets the handler for neighbours' replies to this member's gossip. The handler receives the replying member and its reply, and runs like the [`Builder::on_request`] handler.
+    /// Sets the handler for neighbours' replies to this member's gossip. The handler receives the
+    /// replying member and its reply, and runs like the [`Builder::on_request`] handler.
     pub fn on_gossip_reply<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -240,7 +267,10 @@ impl<R: Runtime> Builder<R> {
 
     /// Sets the handler for broadcasts from all members.
     ///
-    /// The handler is called sequentially for every broadcast received since startup. If it falls behind, it receives [`Broadcast::Lagged`] with the number of missed broadcasts. After a panic, processing continues with the next broadcast. Equivalent to looping over [`Client::broadcasts`].
+    /// The handler is called sequentially for every broadcast received since startup. If it falls
+    /// behind, it receives [`Broadcast::Lagged`] with the number of missed broadcasts. After a
+    /// panic, processing continues with the next broadcast. Equivalent to looping over
+    /// [`Client::broadcasts`].
     pub fn on_broadcast<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(WeakClient, Broadcast) -> Fut + Send + Sync + 'static,
@@ -252,7 +282,9 @@ impl<R: Runtime> Builder<R> {
 
     /// Sets the handler for streams opened by other members.
     ///
-    /// Each call runs in its own task, with no time limit. When the handler returns, any unfinished part of the stream is reset; if it panics, the peer receives a dedicated error code. At most [`STREAMS_FROM_PEER`](crate::limits::STREAMS_FROM_PEER) handlers run concurrently per peer.
+    /// Each call runs in its own task, with no time limit. When the handler returns, any unfinished
+    /// part of the stream is reset; if it panics, the peer receives a dedicated error code. At most
+    /// [`STREAMS_FROM_PEER`](crate::limits::STREAMS_FROM_PEER) handlers run concurrently per peer.
     pub fn on_stream<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(Context, MessageStream) -> Fut + Send + Sync + 'static,
@@ -262,7 +294,8 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets all handlers from a [`Service`], replacing any that were set previously. Handlers set afterwards override the corresponding methods.
+    /// Sets all handlers from a [`Service`], replacing any that were set previously. Handlers set
+    /// afterwards override the corresponding methods.
     pub fn service(mut self, service: impl Service) -> Self {
         let (handlers, broadcasts, streams) = service::handlers(&self.client, service);
         self.handlers = handlers;
@@ -271,9 +304,13 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Records every input to the core, and a digest of its outputs, in a new trace file for `ifrit-sim replay` (see [`ifrit_core::recorder`]). The file has mode 0600 and contains certificates, addresses and tags, but no private key. If the file already exists, it must be empty.
+    /// Records every input to the core, and a digest of its outputs, in a new trace file for
+    /// `ifrit-sim replay` (see [`ifrit_core::recorder`]). The file has mode 0600 and contains
+    /// certificates, addresses and tags, but no private key. If the file already exists, it must be
+    /// empty.
     ///
-    /// Recording never blocks the member. If the disk is too slow or full, the trace is truncated and a message is logged.
+    /// Recording never blocks the member. If the disk is too slow or full, the trace is truncated
+    /// and a message is logged.
     pub fn record(mut self, path: impl Into<PathBuf>) -> Self {
         self.record = Some(path.into());
         self
@@ -292,7 +329,8 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets how long a degraded member's pings must succeed before it is considered live again (R8).
+    /// Sets how long a degraded member's pings must succeed before it is considered live again
+    /// (R8).
     pub fn recovery(mut self, recovery: RecoveryPolicy) -> Self {
         self.recovery = recovery;
         self
@@ -303,9 +341,11 @@ impl<R: Runtime> Builder<R> {
     /// The member joins the network in the background; use [`Client::joined`] to wait for it.
     ///
     /// # Errors
-    /// See [`StartError`]. On failure, nothing is left running, and the socket and the data directory are released.
+    /// See [`StartError`]. On failure, nothing is left running, and the socket and the data
+    /// directory are released.
     pub async fn start(self) -> Result<Client, StartError> {
-        // Use the error level so that the span is enabled whenever any of its events is. The field is called `label` because JSON output uses `name` for the span name.
+        // Use the error level so that the span is enabled whenever any of its events is. The field
+        // is called `label` because JSON output uses `name` for the span name.
         let label = self.tags.name.as_deref();
         let span = tracing::error_span!(parent: None, "member", id = Empty, label);
         self.start_in(&span).instrument(span.clone()).await
@@ -317,19 +357,25 @@ impl<R: Runtime> Builder<R> {
             return Err(StartError::NoRuntime);
         }
         let clock = Clock::new(self.runtime.clone());
-        let socket = self.runtime.bind(self.bind).map_err(|error| StartError::bind(self.bind, error))?;
+        let socket =
+            self.runtime.bind(self.bind).map_err(|error| StartError::bind(self.bind, error))?;
         let local_addr = socket.local_addr().map_err(|error| StartError::bind(self.bind, error))?;
         let tags = self.tags.encode()?;
         let is_automatic = self.advertise.is_empty() && local_addr.ip().is_unspecified();
         let address = AutoAddress::new(is_automatic, local_addr, self.seeds.clone());
         let advertise = self.advertise;
-        let origin =
-            StateSource { identity: self.identity, dir: self.data_dir, entry: self.entry, ca: self.ca };
+        let origin = StateSource {
+            identity: self.identity,
+            dir: self.data_dir,
+            entry: self.entry,
+            ca: self.ca,
+        };
         let (auto_address, reader, record) = (address.clone(), clock.clone(), self.record);
         let blocking = self.runtime.spawn_blocking(in_span(move || {
             // Create the trace file first, so that a failure does not waste the invite.
-            let create =
-                |path: PathBuf| TraceWriter::create(&path).map_err(|error| StartError::record(path, error));
+            let create = |path: PathBuf| {
+                TraceWriter::create(&path).map_err(|error| StartError::record(path, error))
+            };
             let trace = record.map(create).transpose()?;
             let addrs = |ca: Option<&String>, is_enrolled| {
                 auto_address.set_ca(ca.cloned());
@@ -338,20 +384,25 @@ impl<R: Runtime> Builder<R> {
             };
             Ok::<_, StartError>((origin.load(addrs, &reader)?, trace))
         }));
-        let ((identity, store, loaded, addrs), trace) = blocking.await.ok_or(StartError::NoRuntime)??;
+        let ((identity, store, loaded, addrs), trace) =
+            blocking.await.ok_or(StartError::NoRuntime)??;
 
-        let (id, network, signer) = (identity.id(), identity.root.params, AppSigner::new(&identity));
+        let (id, network, signer) =
+            (identity.id(), identity.root.params, AppSigner::new(&identity));
         span.record("id", display(id.short()));
         let delta = network.delta();
         let provider = self.runtime.crypto();
         let (stored, seed) = (loaded.stored, fresh_seed(&provider)?);
         let ca = if self.renew && !identity.root.is_open() { loaded.ca } else { None };
-        let renewer = ca.map(|ca| CertificateRenewer::new(ca, identity.clone(), &seed, clock.now().mono));
+        let renewer =
+            ca.map(|ca| CertificateRenewer::new(ca, identity.clone(), &seed, clock.now().mono));
         let (limits, recovery) = (self.limits, self.recovery);
         // Without a CA, no contacts will be supplied later.
-        let contacts = Some(loaded.contacts).filter(|known| renewer.is_some() || !known.addrs.is_empty());
+        let contacts =
+            Some(loaded.contacts).filter(|known| renewer.is_some() || !known.addrs.is_empty());
         let seeds = self.seeds;
-        let config = NodeConfig { identity, addrs, tags, seeds, contacts, stored, seed, limits, recovery };
+        let config =
+            NodeConfig { identity, addrs, tags, seeds, contacts, stored, seed, limits, recovery };
         let make = if trace.is_some() { Node::recorded_with_provider } else { Node::with_provider };
         let mut node = make(config, clock.origin(), clock.now(), provider)?;
         #[cfg(feature = "fault-injection")]
@@ -417,7 +468,9 @@ impl<R: Runtime> Builder<R> {
 impl<R> fmt::Debug for Builder<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut f = f.debug_struct("Builder");
-        f.field("data_dir", &self.data_dir).field("bind", &self.bind).field("advertise", &self.advertise);
+        f.field("data_dir", &self.data_dir)
+            .field("bind", &self.bind)
+            .field("advertise", &self.advertise);
         f.field("seeds", &self.seeds).finish_non_exhaustive()
     }
 }
@@ -438,9 +491,11 @@ struct StateSource {
 }
 
 impl StateSource {
-    /// Loads the identity and stored state. Blocks on disk I/O, and on the CA when redeeming an invite.
+    /// Loads the identity and stored state. Blocks on disk I/O, and on the CA when redeeming an
+    /// invite.
     ///
-    /// `addrs` computes the addresses to advertise, given the CA's address and whether the member already has an identity.
+    /// `addrs` computes the addresses to advertise, given the CA's address and whether the member
+    /// already has an identity.
     fn load(
         self,
         addrs: impl FnOnce(Option<&String>, bool) -> Vec<SocketAddr>,
@@ -455,7 +510,12 @@ impl StateSource {
             };
             identity.check_dates(now)?;
             let addrs = addrs(self.ca.as_ref(), true);
-            return Ok((identity, None, SavedState { ca: self.ca, ..SavedState::default() }, addrs));
+            return Ok((
+                identity,
+                None,
+                SavedState { ca: self.ca, ..SavedState::default() },
+                addrs,
+            ));
         };
         let mut store = Store::open(&dir)?;
         let known = match self.identity {
@@ -463,7 +523,9 @@ impl StateSource {
             None => store.identity()?,
         };
         let invite_ca = match &self.entry {
-            Some(JoinMethod::Invite(invite)) => invite.parse::<Invite>().ok().map(|invite| invite.ca),
+            Some(JoinMethod::Invite(invite)) => {
+                invite.parse::<Invite>().ok().map(|invite| invite.ca)
+            }
             _ => None,
         };
         let ca = self.ca.clone().or_else(|| store.ca().cloned()).or(invite_ca);
@@ -472,9 +534,11 @@ impl StateSource {
             Some(identity) => identity,
             None => obtain_identity(&mut store, self.entry, &addrs, now)?,
         };
-        // Do not write anything while the clock is wrong, since a supervisor may restart this process repeatedly.
+        // Do not write anything while the clock is wrong, since a supervisor may restart this
+        // process repeatedly.
         identity.check_dates(now)?;
-        // The initial epoch reservation must be on disk before the member sends anything (R15). Later saves run in the background.
+        // The initial epoch reservation must be on disk before the member sends anything (R15).
+        // Later saves run in the background.
         store.reserve(clock.now().wall)?;
         let mut loaded = store.load();
         if let Some(ca) = self.ca.filter(|ca| loaded.ca.as_ref() != Some(ca)) {
@@ -501,7 +565,8 @@ fn obtain_identity(
     }
 }
 
-/// Returns the addresses to advertise: the configured addresses if any, otherwise the socket's local address.
+/// Returns the addresses to advertise: the configured addresses if any, otherwise the socket's
+/// local address.
 fn advertised(configured: Vec<SocketAddr>, local: SocketAddr) -> Vec<SocketAddr> {
     let mut addrs = if configured.is_empty() { vec![local] } else { configured };
     for addr in addrs.iter_mut().filter(|addr| addr.port() == 0) {
@@ -510,7 +575,8 @@ fn advertised(configured: Vec<SocketAddr>, local: SocketAddr) -> Vec<SocketAddr>
     addrs
 }
 
-/// Generates the RNG seed, the only source of randomness in a member's behaviour. Not used for secrets.
+/// Generates the RNG seed, the only source of randomness in a member's behaviour. Not used for
+/// secrets.
 fn fresh_seed(provider: &CryptoProvider) -> Result<RngSeed, StartError> {
     let mut seed = [0; 32];
     provider.secure_random.fill(&mut seed).map_err(|_| StartError::NoRandomness)?;
@@ -524,7 +590,10 @@ mod tests {
     #[test]
     fn port_zero_is_replaced_with_socket_port() {
         let addr = |text: &str| text.parse::<SocketAddr>().expect("valid address");
-        assert_eq!(advertised(vec![addr("10.0.0.1:0")], addr("0.0.0.0:7000")), [addr("10.0.0.1:7000")]);
+        assert_eq!(
+            advertised(vec![addr("10.0.0.1:0")], addr("0.0.0.0:7000")),
+            [addr("10.0.0.1:7000")]
+        );
         assert_eq!(advertised(vec![], addr("10.0.0.1:5")), [addr("10.0.0.1:5")]);
     }
 
@@ -534,7 +603,8 @@ mod tests {
         Store::open(dir.path())
             .and_then(|mut store| store.save_ca("ca.example:8300"))
             .expect("CA address is saved");
-        let origin = StateSource { identity: None, dir: Some(dir.path().into()), entry: None, ca: None };
+        let origin =
+            StateSource { identity: None, dir: Some(dir.path().into()), entry: None, ca: None };
         let mut target = None;
         let detect = |ca: Option<&String>, _| {
             target = ca.cloned();

@@ -22,7 +22,8 @@ impl WeakClient {
     /// # Errors
     /// Fails if the member has stopped, or is stopping because the last client was dropped.
     pub fn upgrade(&self) -> Result<Client, Stopped> {
-        let (shared, calls) = (self.shared.upgrade().ok_or(Stopped)?, self.calls.upgrade().ok_or(Stopped)?);
+        let (shared, calls) =
+            (self.shared.upgrade().ok_or(Stopped)?, self.calls.upgrade().ok_or(Stopped)?);
         Ok(Client { shared, calls })
     }
 }
@@ -51,10 +52,12 @@ pub struct Context {
 impl Context {
     /// Returns a client for the local member, for sending requests or inspecting the view.
     ///
-    /// Do not keep the client after the handler returns: a stored [`Client`] keeps the member running. Store a [`WeakClient`] instead.
+    /// Do not keep the client after the handler returns: a stored [`Client`] keeps the member
+    /// running. Store a [`WeakClient`] instead.
     ///
     /// # Errors
-    /// Fails if the member is stopping. The `?` operator converts the error into the handler's [`Failure`](crate::Failure).
+    /// Fails if the member is stopping. The `?` operator converts the error into the handler's
+    /// [`Failure`](crate::Failure).
     pub fn client(&self) -> Result<Client, Stopped> {
         self.client.upgrade()
     }
@@ -71,7 +74,8 @@ impl ClientSlot {
     }
 
     pub(super) fn client(&self) -> WeakClient {
-        let none = || WeakClient { shared: Weak::new(), calls: async_channel::bounded(1).0.downgrade() };
+        let none =
+            || WeakClient { shared: Weak::new(), calls: async_channel::bounded(1).0.downgrade() };
         self.0.get().cloned().unwrap_or_else(none)
     }
 

@@ -10,7 +10,8 @@ use crate::{
 use ifrit_core::Refused;
 use std::{io, net::SocketAddr, path::PathBuf};
 
-/// Error returned when the member has stopped, because [`Client::stop`](super::Client::stop) or `leave` was called or its runtime shut down.
+/// Error returned when the member has stopped, because [`Client::stop`](super::Client::stop) or
+/// `leave` was called or its runtime shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the member has stopped: start a new one")]
 pub struct Stopped;
@@ -44,7 +45,8 @@ pub enum ClientError {
     Refused(#[from] Refused),
 }
 
-/// Error returned when a member fails to start. Nothing is left running, and the socket and the data directory are released.
+/// Error returned when a member fails to start. Nothing is left running, and the socket and the
+/// data directory are released.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -53,11 +55,14 @@ pub enum StartError {
         "no identity: call identity(..), data_dir(..) with invite(..) for the first start, or open_network(..)"
     )]
     NoIdentity,
-    /// The data directory contains no identity and no invite was given, a file is corrupt, or the certificate has expired.
+    /// The data directory contains no identity and no invite was given, a file is corrupt, or the
+    /// certificate has expired.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The port is in use by another process.
-    #[error("{0} is already in use: stop the other process, or bind to another port (0 picks a free port)")]
+    #[error(
+        "{0} is already in use: stop the other process, or bind to another port (0 picks a free port)"
+    )]
     PortInUse(SocketAddr),
     /// The socket could not be created.
     #[error("failed to bind {addr}: {source}")]
@@ -70,7 +75,8 @@ pub enum StartError {
     /// The name or a tag is invalid.
     #[error(transparent)]
     Tags(#[from] TagError),
-    /// An initial value has a key that is too long, or the initial values exceed the total size limit.
+    /// An initial value has a key that is too long, or the initial values exceed the total size
+    /// limit.
     #[error("invalid initial values: {0}")]
     Values(#[source] Refused),
     /// The data directory is locked, unreadable or read-only.
@@ -82,7 +88,8 @@ pub enum StartError {
     /// The root certificate does not belong to an open network.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The member could not be created because of a problem with its certificate, its key, the clock or the limits.
+    /// The member could not be created because of a problem with its certificate, its key, the
+    /// clock or the limits.
     #[error(transparent)]
     Node(#[from] NodeError),
     /// The trace file already exists and is not empty.

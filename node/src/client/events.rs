@@ -9,18 +9,25 @@ use std::{
 
 /// A subscription to a member's events, created by [`Client::events`](super::Client::events).
 ///
-/// Buffers at most [`EVENTS_MAX`](crate::limits::EVENTS_MAX) events, unless configured otherwise in [`Limits`](crate::limits::Limits). The subscription implements [`Stream`](futures_util::stream::Stream) and does not keep the member running.
+/// Buffers at most [`EVENTS_MAX`](crate::limits::EVENTS_MAX) events, unless configured otherwise in
+/// [`Limits`](crate::limits::Limits). The subscription implements
+/// [`Stream`](futures_util::stream::Stream) and does not keep the member running.
 #[derive(Debug)]
 pub struct Events(pub(super) Subscription<Event>);
 
-/// A subscription to the broadcasts received after the call to [`Client::broadcasts`](super::Client::broadcasts).
+/// A subscription to the broadcasts received after the call to
+/// [`Client::broadcasts`](super::Client::broadcasts).
 ///
-/// Buffers at most [`EVENTS_MAX`](crate::limits::EVENTS_MAX) broadcasts and [`EVENT_BYTES_MAX`](crate::limits::EVENT_BYTES_MAX) bytes, unless configured otherwise in [`Limits`](crate::limits::Limits). The subscription implements [`Stream`](futures_util::stream::Stream) and does not keep the member running.
+/// Buffers at most [`EVENTS_MAX`](crate::limits::EVENTS_MAX) broadcasts and
+/// [`EVENT_BYTES_MAX`](crate::limits::EVENT_BYTES_MAX) bytes, unless configured otherwise in
+/// [`Limits`](crate::limits::Limits). The subscription implements
+/// [`Stream`](futures_util::stream::Stream) and does not keep the member running.
 #[derive(Debug)]
 pub struct Broadcasts(pub(super) Subscription<Broadcast>);
 
 impl Events {
-    /// Waits for the next event. Returns `None` once the member has stopped and all events have been read. Cancel-safe.
+    /// Waits for the next event. Returns `None` once the member has stopped and all events have
+    /// been read. Cancel-safe.
     pub async fn next(&mut self) -> Option<Event> {
         self.0.next().await
     }
@@ -32,7 +39,8 @@ impl Events {
 }
 
 impl Broadcasts {
-    /// Waits for the next broadcast. Returns `None` once the member has stopped and all broadcasts have been read. Cancel-safe.
+    /// Waits for the next broadcast. Returns `None` once the member has stopped and all broadcasts
+    /// have been read. Cancel-safe.
     pub async fn next(&mut self) -> Option<Broadcast> {
         self.0.next().await
     }

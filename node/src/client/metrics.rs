@@ -11,17 +11,23 @@ use std::{
     time::Duration,
 };
 
-/// Sampling interval for collectors. A scrape cannot wait for the event loop, which may run on the same thread.
+/// Sampling interval for collectors. A scrape cannot wait for the event loop, which may run on the
+/// same thread.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without a scrape after which sampling stops. Must exceed the scrape interval.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl Client {
-    /// Returns a collector for a `prometheus-client` registry that exports this member's metrics under the same names as `ifrit agent`. Requires the `metrics` feature.
+    /// Returns a collector for a `prometheus-client` registry that exports this member's metrics
+    /// under the same names as `ifrit agent`. Requires the `metrics` feature.
     ///
-    /// A scrape never waits for the member: it returns metrics that are about a second old, or nothing once the member has stopped. Sampling pauses after ten minutes without a scrape, and the next scrape then returns the last sample taken. To get current metrics at any time, use [`Client::sample`], whose result is also a collector.
+    /// A scrape never waits for the member: it returns metrics that are about a second old, or
+    /// nothing once the member has stopped. Sampling pauses after ten minutes without a scrape, and
+    /// the next scrape then returns the last sample taken. To get current metrics at any time, use
+    /// [`Client::sample`], whose result is also a collector.
     ///
-    /// To register several members in one process, use [labelled sub-registries](prometheus_client::registry::Registry::sub_registry_with_label).
+    /// To register several members in one process, use [labelled
+    /// sub-registries](prometheus_client::registry::Registry::sub_registry_with_label).
     ///
     /// ```
     /// use ifrit_node::client::{Client, Stopped};
@@ -46,10 +52,15 @@ impl Client {
         let latest = Arc::new(Mutex::new(latest));
         let (call, sampling) = take_samples(&latest);
         self.call(call).await?;
-        Ok(Box::new(MemberCollector { client: self.downgrade(), latest, sampling: Mutex::new(sampling) }))
+        Ok(Box::new(MemberCollector {
+            client: self.downgrade(),
+            latest,
+            sampling: Mutex::new(sampling),
+        }))
     }
 
-    /// Returns a snapshot of all of this member's metrics. Runs in O(members). Requires the `metrics` feature.
+    /// Returns a snapshot of all of this member's metrics. Runs in O(members). Requires the
+    /// `metrics` feature.
     pub async fn sample(&self) -> Result<MetricsSample, Stopped> {
         let now = self.now().mono;
         self.query(move |node| MetricsSample::of(node, now)).await
@@ -72,7 +83,8 @@ struct MemberCollector {
     sampling: Mutex<oneshot::Receiver<()>>,
 }
 
-/// Returns a call that makes the event loop take samples until there has been no scrape for [`IDLE_TIMEOUT`].
+/// Returns a call that makes the event loop take samples until there has been no scrape for
+/// [`IDLE_TIMEOUT`].
 fn take_samples(latest: &Arc<Mutex<Latest>>) -> (Call, oneshot::Receiver<()>) {
     let (done, sampling) = oneshot::channel();
     let (latest, mut schedule) = (latest.clone(), Schedule::default());
@@ -122,7 +134,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Collector for MemberCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let Some(client) = self.client.upgrade().ok().filter(|client| !client.calls.is_closed()) else {
+        let Some(client) = self.client.upgrade().ok().filter(|client| !client.calls.is_closed())
+        else {
             return Ok(());
         };
         let sample = {
@@ -150,8 +163,9 @@ mod tests {
     #[test]
     fn sampling_stops_when_scrapes_stop() {
         let mut schedule = Schedule::default();
-        let mut poll =
-            |s: u64| schedule.poll(Mono(0) + Duration::from_secs(s), || s <= 300 && s.is_multiple_of(15));
+        let mut poll = |s: u64| {
+            schedule.poll(Mono(0) + Duration::from_secs(s), || s <= 300 && s.is_multiple_of(15))
+        };
         assert!((0..900).all(|s| poll(s) == Step::Sample));
         assert_eq!(poll(900), Step::End);
     }

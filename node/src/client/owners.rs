@@ -1,6 +1,10 @@
 //! Assigns keys to live members using rendezvous hashing.
 //!
-//! A member's weight for a key is a hash of the key and the member's id, and the live member with the highest weight owns the key. Members with equal views therefore agree on the owner without communicating, and when a member departs, only its keys are reassigned. The weight is `mix(first 8 bytes of SHA-256(key) XOR first 8 bytes of the id)`, big-endian, where `mix` is the SplitMix64 finaliser.
+//! A member's weight for a key is a hash of the key and the member's id, and the live member with
+//! the highest weight owns the key. Members with equal views therefore agree on the owner without
+//! communicating, and when a member departs, only its keys are reassigned. The weight is `mix(first
+//! 8 bytes of SHA-256(key) XOR first 8 bytes of the id)`, big-endian, where `mix` is the SplitMix64
+//! finaliser.
 
 use super::{Client, Stopped};
 use crate::{proto::Node, types::member::Member};
@@ -8,9 +12,12 @@ use ifrit_core::MemberId;
 use sha2::{Digest, Sha256};
 
 impl Client {
-    /// Returns the live member that owns `key`, which may be this member. Returns `None` if this member has not yet [joined](Client::joined) or no member is live.
+    /// Returns the live member that owns `key`, which may be this member. Returns `None` if this
+    /// member has not yet [joined](Client::joined) or no member is live.
     ///
-    /// Views may differ briefly while a member joins or leaves. The recipient of a request for a key can detect this with [`Client::owns`]. Ownership is not a lock: during a partition, each side has its own owner.
+    /// Views may differ briefly while a member joins or leaves. The recipient of a request for a
+    /// key can detect this with [`Client::owns`]. Ownership is not a lock: during a partition, each
+    /// side has its own owner.
     ///
     /// ```
     /// # use ifrit_node::{RequestError, client::{Client, Context}};
@@ -33,8 +40,13 @@ impl Client {
         Ok(self.owners(key, 1).await?.pop())
     }
 
-    /// Returns the top `count` live members for `key`, starting with the owner. Useful for placing replicas.
-    pub async fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Result<Vec<Member>, Stopped> {
+    /// Returns the top `count` live members for `key`, starting with the owner. Useful for placing
+    /// replicas.
+    pub async fn owners(
+        &self,
+        key: impl AsRef<[u8]>,
+        count: usize,
+    ) -> Result<Vec<Member>, Stopped> {
         let key = hash(key.as_ref());
         self.query(move |node| {
             let view = node.view();
@@ -44,7 +56,8 @@ impl Client {
         .await
     }
 
-    /// Returns `true` if this member is the [owner](Client::owner) of `key` according to its local view. A member owns no keys until it has joined.
+    /// Returns `true` if this member is the [owner](Client::owner) of `key` according to its local
+    /// view. A member owns no keys until it has joined.
     pub async fn owns(&self, key: impl AsRef<[u8]>) -> Result<bool, Stopped> {
         let key = hash(key.as_ref());
         self.query(move |node| rank(node, key, 1).first() == Some(&node.view().me())).await
@@ -66,7 +79,8 @@ fn weight(key: u64, id: &MemberId) -> u64 {
     mixed ^ mixed >> 31
 }
 
-/// Returns the `count` live members with the highest weights, highest first. Runs in O(N · count), at a few nanoseconds per step.
+/// Returns the `count` live members with the highest weights, highest first. Runs in O(N · count),
+/// at a few nanoseconds per step.
 fn rank(node: &Node, key: u64, count: usize) -> Vec<MemberId> {
     // Until it has joined, a member sees only itself and would therefore own every key.
     if !node.view().joined() {

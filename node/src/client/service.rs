@@ -1,7 +1,8 @@
 //! The `Service` trait, which combines all of a member's handlers in one type.
 
 use super::{
-    Broadcast, Broadcasts, Bytes, CODE_NO_HANDLER, Context, MessageStream, WeakClient, context::ClientSlot,
+    Broadcast, Broadcasts, Bytes, CODE_NO_HANDLER, Context, MessageStream, WeakClient,
+    context::ClientSlot,
 };
 use crate::{
     driver::handler::{Handler, HandlerSet, StreamHandler},
@@ -10,12 +11,21 @@ use crate::{
 use futures_util::{FutureExt, future::BoxFuture};
 use std::{future::Future, panic::AssertUnwindSafe, sync::Arc};
 
-/// A member's handlers combined in one type, for use with [`Builder::service`](super::Builder::service). Prefer it to individual handlers (such as [`Builder::on_request`](super::Builder::on_request)) when they would share a lot of state. Methods that are not overridden reject or ignore their input.
+/// A member's handlers combined in one type, for use with
+/// [`Builder::service`](super::Builder::service). Prefer it to individual handlers (such as
+/// [`Builder::on_request`](super::Builder::on_request)) when they would share a lot of state.
+/// Methods that are not overridden reject or ignore their input.
 ///
-/// Calls run concurrently, each in its own task, except that broadcasts are handled one at a time. A panic does not affect other calls, and is reported to the peer if the peer is waiting for a response.
+/// Calls run concurrently, each in its own task, except that broadcasts are handled one at a time.
+/// A panic does not affect other calls, and is reported to the peer if the peer is waiting for a
+/// response.
 pub trait Service: Send + Sync + 'static {
     /// Handles a request. See [`Builder::on_request`](super::Builder::on_request).
-    fn request(&self, context: Context, body: Bytes) -> impl Future<Output = Result<Bytes, Failure>> + Send {
+    fn request(
+        &self,
+        context: Context,
+        body: Bytes,
+    ) -> impl Future<Output = Result<Bytes, Failure>> + Send {
         let _ = (context, body);
         async { Err(Failure::new(CODE_NO_HANDLER, "no request handler is registered")) }
     }
@@ -30,19 +40,25 @@ pub trait Service: Send + Sync + 'static {
         async { Err(Failure::new(CODE_NO_HANDLER, "no gossip handler is registered")) }
     }
 
-    /// Handles a neighbour's reply to this member's gossip. See [`Builder::on_gossip_reply`](super::Builder::on_gossip_reply).
+    /// Handles a neighbour's reply to this member's gossip. See
+    /// [`Builder::on_gossip_reply`](super::Builder::on_gossip_reply).
     fn gossip_reply(&self, context: Context, body: Bytes) -> impl Future<Output = ()> + Send {
         let _ = (context, body);
         async {}
     }
 
     /// Handles a broadcast. See [`Builder::on_broadcast`](super::Builder::on_broadcast).
-    fn broadcast(&self, client: WeakClient, broadcast: Broadcast) -> impl Future<Output = ()> + Send {
+    fn broadcast(
+        &self,
+        client: WeakClient,
+        broadcast: Broadcast,
+    ) -> impl Future<Output = ()> + Send {
         let _ = (client, broadcast);
         async {}
     }
 
-    /// Handles a stream opened by another member. See [`Builder::on_stream`](super::Builder::on_stream).
+    /// Handles a stream opened by another member. See
+    /// [`Builder::on_stream`](super::Builder::on_stream).
     fn stream(&self, context: Context, stream: MessageStream) -> impl Future<Output = ()> + Send {
         let _ = context;
         stream.reset(CODE_NO_HANDLER);
@@ -64,7 +80,8 @@ impl BroadcastHandler {
         Self(Arc::new(move |broadcast| handler(client.client(), broadcast).boxed()))
     }
 
-    /// Calls the handler for each broadcast in turn until the member stops. Panics in the handler are caught.
+    /// Calls the handler for each broadcast in turn until the member stops. Panics in the handler
+    /// are caught.
     pub(super) async fn run(self, mut broadcasts: Broadcasts) {
         while let Some(broadcast) = broadcasts.next().await {
             let handling = async { (self.0)(broadcast).await };
@@ -80,7 +97,8 @@ pub(super) fn handlers<S: Service>(
 ) -> (HandlerSet, BroadcastHandler, StreamHandler) {
     let service = Arc::new(service);
     let share = || Arc::clone(&service);
-    let (request, gossip, replies, broadcasts, streams) = (share(), share(), share(), share(), share());
+    let (request, gossip, replies, broadcasts, streams) =
+        (share(), share(), share(), share(), share());
     let handlers = HandlerSet {
         request: Some(handler(client, move |context, body| {
             let service = request.clone();
@@ -106,7 +124,8 @@ pub(super) fn handlers<S: Service>(
     (handlers, broadcasts, streams)
 }
 
-/// Adapts an application handler, which takes a [`Context`], to the event loop, which passes only the sender's id.
+/// Adapts an application handler, which takes a [`Context`], to the event loop, which passes only
+/// the sender's id.
 pub(super) fn handler<F, Fut, Reply>(client: &ClientSlot, handler: F) -> Handler
 where
     F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -114,7 +133,9 @@ where
     Reply: Into<Bytes>,
 {
     let client = client.clone();
-    Handler::new(move |from, body| handler(client.context(from), body).map(|result| result.map(Into::into)))
+    Handler::new(move |from, body| {
+        handler(client.context(from), body).map(|result| result.map(Into::into))
+    })
 }
 
 /// Adapts an application handler that does not return a response.

@@ -23,9 +23,13 @@ use std::{
 /// Maximum time that [`Client::open_stream`](super::Client::open_stream) waits for a link.
 pub const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A bidirectional message stream to another member. Messages arrive whole and in order. Each direction is closed independently.
+/// A bidirectional message stream to another member. Messages arrive whole and in order. Each
+/// direction is closed independently.
 ///
-/// A receiver that stops reading applies backpressure to the peer's [`StreamSender::send`] and affects nothing else. An idle stream stays open as long as its link, possibly for hours, but does not keep the member running. If a stream is dropped before it has finished, the peer receives [`StreamError::Reset`] with [`CODE_DROPPED`](super::CODE_DROPPED).
+/// A receiver that stops reading applies backpressure to the peer's [`StreamSender::send`] and
+/// affects nothing else. An idle stream stays open as long as its link, possibly for hours, but
+/// does not keep the member running. If a stream is dropped before it has finished, the peer
+/// receives [`StreamError::Reset`] with [`CODE_DROPPED`](super::CODE_DROPPED).
 ///
 /// ```
 /// # use ifrit_node::client::{Client, MemberId, StreamError};
@@ -44,7 +48,10 @@ pub const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// This type also implements [`Stream`] and [`Sink`] for messages.
 ///
 /// # Use as a byte stream
-/// This stream can replace a TCP connection in libraries such as hyper: it implements the `AsyncRead` and `AsyncWrite` traits from `futures` and, with the `tokio` feature, their tokio equivalents. These traits do not preserve message boundaries. Closing finishes the sending direction and waits until the peer has received all data. I/O errors wrap the [`StreamError`].
+/// This stream can replace a TCP connection in libraries such as hyper: it implements the
+/// `AsyncRead` and `AsyncWrite` traits from `futures` and, with the `tokio` feature, their tokio
+/// equivalents. These traits do not preserve message boundaries. Closing finishes the sending
+/// direction and waits until the peer has received all data. I/O errors wrap the [`StreamError`].
 #[derive(Debug)]
 pub struct MessageStream {
     sender: StreamSender,
@@ -56,11 +63,13 @@ pub struct StreamSender {
     half: StreamHalf,
     /// Pending result of the last call to the event loop.
     pending: Option<oneshot::Receiver<Result<(), StreamError>>>,
-    /// The error that prevented complete delivery, if any. Returned by every subsequent [`StreamSender::finish`].
+    /// The error that prevented complete delivery, if any. Returned by every subsequent
+    /// [`StreamSender::finish`].
     failed: Option<StreamError>,
 }
 
-/// The receiving half of a [`MessageStream`]. Implements [`Stream`], which terminates after the first error.
+/// The receiving half of a [`MessageStream`]. Implements [`Stream`], which terminates after the
+/// first error.
 pub struct StreamReceiver {
     half: StreamHalf,
     /// Pending reply to the last call to the event loop.
@@ -105,7 +114,8 @@ impl MessageStream {
         self.receiver.recv().await
     }
 
-    /// Resets both directions. The peer receives [`StreamError::Reset`] with `code`. Codes 0xffff_ff00 and above are reserved for this library.
+    /// Resets both directions. The peer receives [`StreamError::Reset`] with `code`. Codes
+    /// 0xffff_ff00 and above are reserved for this library.
     pub fn reset(self, code: u32) {
         self.sender.reset(code);
         self.receiver.stop(code);
@@ -118,12 +128,16 @@ impl StreamSender {
         self.half.peer()
     }
 
-    /// Sends a message of at most [`STREAM_MESSAGE_MAX`] bytes. Completes once the transport has accepted the whole message, so a slow reader applies backpressure. Only [`StreamSender::finish`] confirms that the peer has received it.
+    /// Sends a message of at most [`STREAM_MESSAGE_MAX`] bytes. Completes once the transport has
+    /// accepted the whole message, so a slow reader applies backpressure. Only
+    /// [`StreamSender::finish`] confirms that the peer has received it.
     ///
-    /// If the future is dropped, the message is sent completely or not at all, and the stream remains usable.
+    /// If the future is dropped, the message is sent completely or not at all, and the stream
+    /// remains usable.
     ///
     /// # Errors
-    /// After [`StreamError::TooLarge`], nothing was sent and the stream remains usable. Any other error closes the stream.
+    /// After [`StreamError::TooLarge`], nothing was sent and the stream remains usable. Any other
+    /// error closes the stream.
     pub async fn send(&mut self, message: impl Into<Bytes>) -> Result<(), StreamError> {
         let message = message.into();
         poll_fn(|cx| self.poll_pending(cx)).await?;
@@ -131,7 +145,8 @@ impl StreamSender {
         poll_fn(|cx| self.poll_pending(cx)).await
     }
 
-    /// Sends raw bytes without a length prefix, for testing how the peer handles malformed messages.
+    /// Sends raw bytes without a length prefix, for testing how the peer handles malformed
+    /// messages.
     #[cfg(feature = "fault-injection")]
     pub async fn send_raw(&mut self, message: Vec<u8>) -> Result<(), StreamError> {
         poll_fn(|cx| self.poll_pending(cx)).await?;
@@ -139,7 +154,9 @@ impl StreamSender {
         poll_fn(|cx| self.poll_pending(cx)).await
     }
 
-    /// Finishes the sending direction. Completes once the peer's transport has received all messages, although its application may not have read them yet. If the future is dropped after the operation has started, the stream still finishes. May be called more than once.
+    /// Finishes the sending direction. Completes once the peer's transport has received all
+    /// messages, although its application may not have read them yet. If the future is dropped
+    /// after the operation has started, the stream still finishes. May be called more than once.
     ///
     /// # Errors
     /// Fails if the peer reset the stream or the link was lost before all data was delivered.
@@ -147,7 +164,8 @@ impl StreamSender {
         poll_fn(|cx| self.poll_finish(cx)).await
     }
 
-    /// Resets the sending direction. The peer receives [`StreamError::Reset`] with `code` and may miss previously sent messages.
+    /// Resets the sending direction. The peer receives [`StreamError::Reset`] with `code` and may
+    /// miss previously sent messages.
     pub fn reset(self, code: u32) {
         self.half.abandon(code);
     }
@@ -160,7 +178,10 @@ impl StreamSender {
         self.call(|done| StreamCall::Send(message, done))
     }
 
-    fn call(&mut self, call: impl FnOnce(StreamReply<()>) -> StreamCall) -> Result<(), StreamError> {
+    fn call(
+        &mut self,
+        call: impl FnOnce(StreamReply<()>) -> StreamCall,
+    ) -> Result<(), StreamError> {
         if !self.half.is_open() {
             return Err(StreamError::Closed);
         }
@@ -201,15 +222,19 @@ impl StreamReceiver {
         self.half.peer()
     }
 
-    /// Waits for the next message. Returns `None` once the peer has finished the stream and all messages have been read. Cancel-safe.
+    /// Waits for the next message. Returns `None` once the peer has finished the stream and all
+    /// messages have been read. Cancel-safe.
     ///
     /// # Errors
-    /// Fails if the peer reset the stream, possibly in the middle of a message ([`StreamError::Truncated`]), if it sent an oversized message, or if the link was lost. Complete messages received earlier are returned first, unless the reset discarded them.
+    /// Fails if the peer reset the stream, possibly in the middle of a message
+    /// ([`StreamError::Truncated`]), if it sent an oversized message, or if the link was lost.
+    /// Complete messages received earlier are returned first, unless the reset discarded them.
     pub async fn recv(&mut self) -> Result<Option<Bytes>, StreamError> {
         poll_fn(|cx| self.poll_recv(cx)).await
     }
 
-    /// Stops receiving. The peer's next [`StreamSender::send`] fails with [`StreamError::Reset`] and `code`.
+    /// Stops receiving. The peer's next [`StreamSender::send`] fails with [`StreamError::Reset`]
+    /// and `code`.
     pub fn stop(self, code: u32) {
         self.half.abandon(code);
     }
@@ -330,12 +355,18 @@ impl Sink<Bytes> for MessageStream {
 
 impl fmt::Debug for StreamSender {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StreamSender").field("id", &self.half.id()).field("peer", &self.peer()).finish()
+        f.debug_struct("StreamSender")
+            .field("id", &self.half.id())
+            .field("peer", &self.peer())
+            .finish()
     }
 }
 
 impl fmt::Debug for StreamReceiver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StreamReceiver").field("id", &self.half.id()).field("peer", &self.peer()).finish()
+        f.debug_struct("StreamReceiver")
+            .field("id", &self.half.id())
+            .field("peer", &self.peer())
+            .finish()
     }
 }

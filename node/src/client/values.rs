@@ -24,7 +24,8 @@ impl Client {
     }
 }
 
-/// Key-value pairs that each member publishes to all members, including those that join later. Returned by [`Client::values`].
+/// Key-value pairs that each member publishes to all members, including those that join later.
+/// Returned by [`Client::values`].
 ///
 /// ```
 /// # use ifrit_node::client::{Client, ClientError};
@@ -39,9 +40,15 @@ impl Client {
 /// }
 /// ```
 ///
-/// Keys are scoped to a member: if two members both set `leader`, both values are visible. A Byzantine member can falsify only its own values. All members converge on the same values, within a second unless the network is busy. Each member's values are seen as a consistent snapshot, never as a mix of old and new.
+/// Keys are scoped to a member: if two members both set `leader`, both values are visible. A
+/// Byzantine member can falsify only its own values. All members converge on the same values,
+/// within a second unless the network is busy. Each member's values are seen as a consistent
+/// snapshot, never as a mix of old and new.
 ///
-/// A member can publish up to [`VALUES_MAX`](ifrit_core::limits::VALUES_MAX) bytes. For larger data, publish a version and serve the data through requests. Changes are cheap locally but create work for every member, so frequent updates are coalesced and propagated less often (R21). Values do not survive a restart.
+/// A member can publish up to [`VALUES_MAX`](ifrit_core::limits::VALUES_MAX) bytes. For larger
+/// data, publish a version and serve the data through requests. Changes are cheap locally but
+/// create work for every member, so frequent updates are coalesced and propagated less often (R21).
+/// Values do not survive a restart.
 #[derive(Clone, Copy, Debug)]
 pub struct Values<'a>(&'a Client);
 
@@ -67,8 +74,17 @@ impl ValueUpdate {
     }
 
     /// Sets a value that is removed after `lifetime`, unless it is set again.
-    pub fn set_with_ttl(&mut self, key: impl Into<String>, value: impl Into<Vec<u8>>, lifetime: Duration) {
-        self.0.push(SetValue { key: key.into(), value: Some(value.into()), lifetime: Some(lifetime) });
+    pub fn set_with_ttl(
+        &mut self,
+        key: impl Into<String>,
+        value: impl Into<Vec<u8>>,
+        lifetime: Duration,
+    ) {
+        self.0.push(SetValue {
+            key: key.into(),
+            value: Some(value.into()),
+            lifetime: Some(lifetime),
+        });
     }
 
     /// Removes a value.
@@ -78,15 +94,24 @@ impl ValueUpdate {
 }
 
 impl Values<'_> {
-    /// Publishes a value, replacing this member's previous value for `key`. Peers receive it once this member has joined.
+    /// Publishes a value, replacing this member's previous value for `key`. Peers receive it once
+    /// this member has joined.
     ///
     /// # Errors
-    /// Fails without making any change if the key is longer than [`VALUE_KEY_MAX`](ifrit_core::limits::VALUE_KEY_MAX), or if this member's values would exceed [`VALUES_MAX`](ifrit_core::limits::VALUES_MAX) bytes in total.
-    pub async fn set(self, key: impl Into<String>, value: impl Into<Vec<u8>>) -> Result<(), ClientError> {
+    /// Fails without making any change if the key is longer than
+    /// [`VALUE_KEY_MAX`](ifrit_core::limits::VALUE_KEY_MAX), or if this member's values would
+    /// exceed [`VALUES_MAX`](ifrit_core::limits::VALUES_MAX) bytes in total.
+    pub async fn set(
+        self,
+        key: impl Into<String>,
+        value: impl Into<Vec<u8>>,
+    ) -> Result<(), ClientError> {
         self.update(|own| own.set(key, value)).await
     }
 
-    /// Publishes a value that is removed after `lifetime` unless it is set again. Refreshing an unchanged value causes no network traffic. If this member crashes, its values disappear once it is marked down.
+    /// Publishes a value that is removed after `lifetime` unless it is set again. Refreshing an
+    /// unchanged value causes no network traffic. If this member crashes, its values disappear once
+    /// it is marked down.
     ///
     /// # Errors
     /// Same as [`Values::set`].
@@ -124,11 +149,14 @@ impl Values<'_> {
         self.0.command(Command::SetValues(update.0)).await
     }
 
-    /// Returns the values of all live members, including this member, whose keys start with `prefix`, sorted by member and key.
+    /// Returns the values of all live members, including this member, whose keys start with
+    /// `prefix`, sorted by member and key.
     pub async fn find(self, prefix: impl Into<String>) -> Result<Vec<Value>, Stopped> {
         let prefix = prefix.into();
-        let found =
-            self.0.query(move |node| collect_values(node, node.view().live_members(), &prefix)).await?;
+        let found = self
+            .0
+            .query(move |node| collect_values(node, node.view().live_members(), &prefix))
+            .await?;
         let value = |member, (key, value)| Value { member, key, value };
         Ok(found
             .into_iter()
@@ -141,12 +169,14 @@ impl Values<'_> {
         self.0.query(move |node| pairs(node, &member, "")).await
     }
 
-    /// Waits until this member has synced with enough peers to have all values that were published before it joined.
+    /// Waits until this member has synced with enough peers to have all values that were published
+    /// before it joined.
     pub async fn complete(self) -> Result<(), Stopped> {
         self.0.wait_for(|view| view.has_all_values()).await
     }
 
-    /// Watches the values of live members whose keys start with `prefix`. The watch first yields all existing values.
+    /// Watches the values of live members whose keys start with `prefix`. The watch first yields
+    /// all existing values.
     ///
     /// ```
     /// # use ifrit_node::client::{Client, Stopped, ValueChange};
@@ -165,7 +195,8 @@ impl Values<'_> {
     /// ```
     pub async fn watch(self, prefix: impl Into<String>) -> Result<ValueWatch, Stopped> {
         let events = self.0.shared.member.events.clone();
-        // Subscribe on the event loop so that no event is missed between the subscription and the first query.
+        // Subscribe on the event loop so that no event is missed between the subscription and the
+        // first query.
         let events = self.0.query(move |_| events.subscribe()).await?;
         Ok(ValueWatch {
             client: self.0.downgrade(),
@@ -188,8 +219,13 @@ fn pairs(node: &Node, member: &MemberId, prefix: &str) -> BTreeMap<String, Bytes
     found.map(|(key, value)| (key.to_owned(), Bytes::copy_from_slice(value))).collect()
 }
 
-/// Returns the values of `members` whose keys start with `prefix`. Members that are not live yield an empty map.
-fn collect_values(node: &Node, members: impl IntoIterator<Item = MemberId>, prefix: &str) -> MemberValues {
+/// Returns the values of `members` whose keys start with `prefix`. Members that are not live yield
+/// an empty map.
+fn collect_values(
+    node: &Node,
+    members: impl IntoIterator<Item = MemberId>,
+    prefix: &str,
+) -> MemberValues {
     let view = node.view();
     let is_live = |id: &MemberId| view.state_of(id).is_some_and(State::is_live);
     let found = |id| (id, if is_live(&id) { pairs(node, &id, prefix) } else { BTreeMap::new() });
@@ -212,7 +248,8 @@ pub enum ValueChange {
 
 /// A stream of value changes, created by [`Values::watch`].
 ///
-/// A slow reader skips values that have since been overwritten, but always converges on the current state. The stream ends when the member stops, and does not keep the member running.
+/// A slow reader skips values that have since been overwritten, but always converges on the current
+/// state. The stream ends when the member stops, and does not keep the member running.
 #[must_use = "a watch does nothing unless polled"]
 pub struct ValueWatch {
     client: WeakClient,
@@ -257,17 +294,23 @@ impl ValueWatch {
                 continue;
             }
             match self.events.poll(cx) {
-                Poll::Ready(Some(Event::Lagged { .. } | Event::Joined { .. })) => self.stale = Stale::All,
+                Poll::Ready(Some(Event::Lagged { .. } | Event::Joined { .. })) => {
+                    self.stale = Stale::All
+                }
                 Poll::Ready(Some(event)) => {
-                    if let (Stale::Members(members), Some(member)) = (&mut self.stale, event.member()) {
+                    if let (Stale::Members(members), Some(member)) =
+                        (&mut self.stale, event.member())
+                    {
                         members.insert(member.id);
                     }
                 }
                 Poll::Ready(None) => return Poll::Ready(None),
-                Poll::Pending => match std::mem::replace(&mut self.stale, Stale::Members(BTreeSet::new())) {
-                    Stale::Members(members) if members.is_empty() => return Poll::Pending,
-                    stale => self.start_query(stale),
-                },
+                Poll::Pending => {
+                    match std::mem::replace(&mut self.stale, Stale::Members(BTreeSet::new())) {
+                        Stale::Members(members) if members.is_empty() => return Poll::Pending,
+                        stale => self.start_query(stale),
+                    }
+                }
             }
         }
     }
@@ -290,7 +333,11 @@ impl ValueWatch {
         let gone = known.keys().filter(|key| !pairs.contains_key(*key)).cloned();
         self.changes.extend(gone.map(|key| ValueChange::Removed { member, key }));
         let new = pairs.iter().filter(|(key, value)| known.get(*key) != Some(*value));
-        let set = |(key, value): (&String, &Bytes)| Value { member, key: key.clone(), value: value.clone() };
+        let set = |(key, value): (&String, &Bytes)| Value {
+            member,
+            key: key.clone(),
+            value: value.clone(),
+        };
         self.changes.extend(new.map(set).map(ValueChange::Set));
         if !pairs.is_empty() {
             self.known.insert(member, pairs);

@@ -19,12 +19,15 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-/// A snapshot of the live members, excluding the local member, and the changes since the previous snapshot.
+/// A snapshot of the live members, excluding the local member, and the changes since the previous
+/// snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Live {
-    /// All other live members. The map is shared with the [`Watch`], which clones it only if a snapshot is still in use when the next change occurs.
+    /// All other live members. The map is shared with the [`Watch`], which clones it only if a
+    /// snapshot is still in use when the next change occurs.
     pub members: Arc<BTreeMap<MemberId, Member>>,
-    /// Changes since the previous snapshot, in order. The first snapshot reports every member as added.
+    /// Changes since the previous snapshot, in order. The first snapshot reports every member as
+    /// added.
     pub changes: Vec<Change>,
 }
 
@@ -41,7 +44,9 @@ pub enum Change {
 
 /// A stream of snapshots of the live members, created by [`Client::watch`].
 ///
-/// The first snapshot is available immediately. Changes that occur between two reads are coalesced, so a slow reader receives fewer snapshots, but never an incorrect one. The stream ends when the member stops, and does not keep the member running.
+/// The first snapshot is available immediately. Changes that occur between two reads are coalesced,
+/// so a slow reader receives fewer snapshots, but never an incorrect one. The stream ends when the
+/// member stops, and does not keep the member running.
 #[must_use = "a watch does nothing unless polled"]
 pub struct Watch {
     me: MemberId,
@@ -74,10 +79,12 @@ impl Client {
     /// ```
     pub async fn watch(&self) -> Result<Watch, Stopped> {
         let events = self.shared.member.events.clone();
-        // Subscribe inside the event loop, so that no event is lost between subscribing and taking the snapshot.
+        // Subscribe inside the event loop, so that no event is lost between subscribing and taking
+        // the snapshot.
         let snapshot = move |node: &crate::proto::Node| (events.subscribe(), live_members(node));
         let (events, members) = self.query(snapshot).await?;
-        let members: BTreeMap<_, _> = members.into_iter().map(|member| (member.id, member)).collect();
+        let members: BTreeMap<_, _> =
+            members.into_iter().map(|member| (member.id, member)).collect();
         let changes = members.values().cloned().map(Change::Added).collect();
         let (me, client, members) = (self.id(), self.downgrade(), Arc::new(members));
         Ok(Watch { me, client, events, members, changes, refresh: None, is_first: true })
@@ -97,7 +104,8 @@ fn all_members(node: &crate::proto::Node) -> Vec<Member> {
 }
 
 impl Watch {
-    /// Waits for the first snapshot or the next change. Returns `None` once the member has stopped. This method is cancel-safe.
+    /// Waits for the first snapshot or the next change. Returns `None` once the member has stopped.
+    /// This method is cancel-safe.
     pub async fn next(&mut self) -> Option<Live> {
         poll_fn(|cx| self.poll(cx)).await
     }
@@ -115,7 +123,8 @@ impl Watch {
             match self.events.poll(cx) {
                 Poll::Ready(Some(Event::Lagged { .. })) => {
                     let client = self.client.clone();
-                    self.refresh = Some(async move { client.upgrade()?.query(all_members).await }.boxed());
+                    self.refresh =
+                        Some(async move { client.upgrade()?.query(all_members).await }.boxed());
                 }
                 Poll::Ready(Some(event)) => {
                     if let Some(member) = event.member() {
@@ -133,7 +142,8 @@ impl Watch {
         }
     }
 
-    /// Applies the member state carried by an event. Every event carries the full state, so the latest one wins regardless of its kind.
+    /// Applies the member state carried by an event. Every event carries the full state, so the
+    /// latest one wins regardless of its kind.
     fn apply(&mut self, member: &Member) {
         // Events are also emitted for the local member when its connectivity degrades or recovers.
         if member.id == self.me {
@@ -160,7 +170,8 @@ impl Watch {
     }
 
     fn replace(&mut self, members: Vec<Member>) {
-        let is_gone = |known: &&Member| members.binary_search_by_key(&known.id, |member| member.id).is_err();
+        let is_gone =
+            |known: &&Member| members.binary_search_by_key(&known.id, |member| member.id).is_err();
         let gone: Vec<Member> = self.members.values().filter(is_gone).cloned().collect();
         for mut member in gone {
             member.state = ifrit_core::view::State::Expired; // removed from the view

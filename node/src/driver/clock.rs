@@ -25,7 +25,8 @@ impl Clock {
         self.origin
     }
 
-    /// Returns the current time. A wall clock before 1970 is clamped to 1970; the problem then surfaces as certificates that are not yet valid.
+    /// Returns the current time. A wall clock before 1970 is clamped to 1970; the problem then
+    /// surfaces as certificates that are not yet valid.
     pub(crate) fn now(&self) -> Now {
         let (now, wall) = (self.read)();
         let wall = wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();

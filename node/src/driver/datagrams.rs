@@ -40,10 +40,18 @@ pub struct ReadBuffer {
 impl ReadBuffer {
     pub(super) fn new() -> Self {
         let buffer = vec![0; COALESCED_BYTES_MAX * READS_PER_SYSCALL].into();
-        Self { buffer, meta: [RecvMeta::default(); READS_PER_SYSCALL], filled: 0, part: 0, consumed: 0 }
+        Self {
+            buffer,
+            meta: [RecvMeta::default(); READS_PER_SYSCALL],
+            filled: 0,
+            part: 0,
+            consumed: 0,
+        }
     }
 
-    /// Appends a datagram sent by `from` to the local address `local`. Returns `true` if the buffer can hold another datagram. Intended for sockets that are not backed by the OS; [`Udp`](super::Udp) reads without copying.
+    /// Appends a datagram sent by `from` to the local address `local`. Returns `true` if the buffer
+    /// can hold another datagram. Intended for sockets that are not backed by the OS;
+    /// [`Udp`](super::Udp) reads without copying.
     ///
     /// # Panics
     /// Panics if the buffer is full.
@@ -59,7 +67,9 @@ impl ReadBuffer {
         self.filled < READS_PER_SYSCALL
     }
 
-    /// Fills the empty buffer using `read`. A short read means that the socket is drained, and is reported as `WouldBlock` so that the runtime clears its readiness without another system call.
+    /// Fills the empty buffer using `read`. A short read means that the socket is drained, and is
+    /// reported as `WouldBlock` so that the runtime clears its readiness without another system
+    /// call.
     pub(super) fn fill(
         &mut self,
         read: impl FnOnce(&mut [IoSliceMut<'_>], &mut [RecvMeta]) -> io::Result<usize>,

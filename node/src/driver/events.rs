@@ -1,4 +1,5 @@
-//! Event delivery to subscribers. Each subscriber has a bounded queue, and a lagging subscriber is notified of how many events it missed.
+//! Event delivery to subscribers. Each subscriber has a bounded queue, and a lagging subscriber is
+//! notified of how many events it missed.
 
 use crate::{limits::Limits, proto::Broadcast, types::event::Event};
 use std::{
@@ -18,7 +19,8 @@ pub(crate) trait Publish: Clone {
 }
 
 impl Publish for Event {
-    /// Events do not count towards the byte limit: their number is bounded, and a member entry is at most 1 kB.
+    /// Events do not count towards the byte limit: their number is bounded, and a member entry is
+    /// at most 1 kB.
     fn bytes(&self) -> usize {
         0
     }

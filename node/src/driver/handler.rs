@@ -26,7 +26,9 @@ const UNLIMITED: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// An async function that maps a sender and a message body to a response.
 #[derive(Clone)]
-pub(crate) struct Handler(Arc<dyn Fn(MemberId, Bytes) -> BoxFuture<'static, HandlerResult> + Send + Sync>);
+pub(crate) struct Handler(
+    Arc<dyn Fn(MemberId, Bytes) -> BoxFuture<'static, HandlerResult> + Send + Sync>,
+);
 
 impl Handler {
     pub(crate) fn new<F, Fut>(handler: F) -> Self
@@ -37,7 +39,8 @@ impl Handler {
         Self(Arc::new(move |from, body| handler(from, body).boxed()))
     }
 
-    /// Calls the handler. A panic is converted into an error; the panic message is not sent, because the caller is remote.
+    /// Calls the handler. A panic is converted into an error; the panic message is not sent,
+    /// because the caller is remote.
     pub(crate) async fn call(self, from: MemberId, body: Bytes) -> HandlerResult {
         let future = async move { (self.0)(from, body).await };
         AssertUnwindSafe(future)
@@ -120,7 +123,8 @@ impl HandlerPool {
         Self { handlers, limits, running: BTreeMap::new(), total: 0 }
     }
 
-    /// Starts a handler that may run for at most `timeout`. Returns a failure immediately if no handler is registered or a concurrency limit is reached.
+    /// Starts a handler that may run for at most `timeout`. Returns a failure immediately if no
+    /// handler is registered or a concurrency limit is reached.
     pub(crate) fn start<R: Runtime>(
         &mut self,
         tasks: &Tasks<R>,
@@ -139,7 +143,10 @@ impl HandlerPool {
         let member_running = self.running.get(&from).copied().unwrap_or(0);
         let available = self.limits.handlers.saturating_sub(self.total);
         if member_running >= fair_share(self.limits.handlers_per_member, available, 2) {
-            return Some((to, Failure::new(CODE_BUSY, "too many concurrent requests: try again later")));
+            return Some((
+                to,
+                Failure::new(CODE_BUSY, "too many concurrent requests: try again later"),
+            ));
         }
         self.running.insert(from, member_running + 1);
         self.total += 1;

@@ -14,7 +14,8 @@ use futures_channel::oneshot;
 use ifrit_core::{Command, MemberId, Mono, Refused, certificate::Certificate};
 use std::{collections::VecDeque, net::SocketAddr, time::Duration};
 
-/// Maximum number of calls queued for the event loop, across all clients. Further callers wait for capacity.
+/// Maximum number of calls queued for the event loop, across all clients. Further callers wait for
+/// capacity.
 pub const CALLS_MAX: usize = 256;
 
 /// Client-side request identifier, used before the node has assigned a request id.
@@ -72,7 +73,8 @@ pub(crate) enum Call {
     },
 }
 
-/// An operation on one half of a stream. Each half has at most one outstanding operation, which bounds the number of queued operations.
+/// An operation on one half of a stream. Each half has at most one outstanding operation, which
+/// bounds the number of queued operations.
 pub(crate) enum StreamCall {
     Send(Bytes, StreamReply<()>),
     /// Sends bytes without a length prefix.
@@ -80,7 +82,8 @@ pub(crate) enum StreamCall {
     SendRaw(Bytes, StreamReply<()>),
     Finish(StreamReply<()>),
     Receive(oneshot::Sender<Batch>),
-    /// The application dropped the half. The error code is sent to the peer, unless the half was already closed.
+    /// The application dropped the half. The error code is sent to the peer, unless the half was
+    /// already closed.
     Release(Side, Option<u32>),
 }
 
@@ -115,7 +118,8 @@ pub(crate) enum TaskResult {
 
 /// A pending save, which also covers the older saves of the same kind that it superseded.
 pub(crate) struct SaveRequest {
-    /// Sequence numbers to confirm to the node. Epoch ceilings accumulate one per block of epochs, so a day-long disk failure costs a few kB. Other kinds of save keep only the newest.
+    /// Sequence numbers to confirm to the node. Epoch ceilings accumulate one per block of epochs,
+    /// so a day-long disk failure costs a few kB. Other kinds of save keep only the newest.
     pub(super) seqs: Vec<u64>,
     pub(super) data: Save,
 }
@@ -153,7 +157,8 @@ pub(crate) struct StreamHalf {
     id: StreamId,
     peer: MemberId,
     side: Side,
-    /// Channel to the event loop. It is unbounded, so the release on drop is never lost, and does not keep the member running.
+    /// Channel to the event loop. It is unbounded, so the release on drop is never lost, and does
+    /// not keep the member running.
     results: Sender<TaskResult>,
     /// Whether the half is still usable.
     is_open: bool,
@@ -163,7 +168,8 @@ pub(crate) struct StreamHalf {
 
 impl StreamHalf {
     pub(super) fn pair(id: StreamId, peer: MemberId, results: &Sender<TaskResult>) -> StreamHalves {
-        let half = |side| Self { id, peer, side, results: results.clone(), is_open: true, code: None };
+        let half =
+            |side| Self { id, peer, side, results: results.clone(), is_open: true, code: None };
         (half(Side::Sending), half(Side::Receiving))
     }
 

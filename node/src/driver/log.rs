@@ -1,6 +1,8 @@
 //! Logging of membership events.
 //!
-//! The info level covers lasting changes (joined, left, down, expired) and accusations against the local member, so a stable network logs nothing. Warnings need an operator's attention. A [`LogThrottle`] rate-limits the lines that peers can trigger at will.
+//! The info level covers lasting changes (joined, left, down, expired) and accusations against the
+//! local member, so a stable network logs nothing. Warnings need an operator's attention. A
+//! [`LogThrottle`] rate-limits the lines that peers can trigger at will.
 
 use crate::{
     limits::log_throttle::LogThrottle,
@@ -20,7 +22,8 @@ pub(super) struct EventLog {
 
 impl EventLog {
     pub(super) fn write(&mut self, event: &Event, now: Instant) {
-        // Remove throttles only when idle, not when their member expires: an expired member may return immediately.
+        // Remove throttles only when idle, not when their member expires: an expired member may
+        // return immediately.
         if self.sweeps.check(now).is_some() {
             self.throttles.retain(|_, throttle| !throttle.is_idle(now));
         }
@@ -56,7 +59,8 @@ impl EventLog {
         }
     }
 
-    /// Returns `None` if the event is throttled. Otherwise returns the number of events suppressed before it, if any.
+    /// Returns `None` if the event is throttled. Otherwise returns the number of events suppressed
+    /// before it, if any.
     fn check_throttle(&mut self, event: &Event, now: Instant) -> Option<Option<NonZeroU64>> {
         match throttle_key(event) {
             Some(member) => self.throttles.entry((event.kind(), member)).or_default().check(now),
@@ -65,7 +69,9 @@ impl EventLog {
     }
 }
 
-/// Returns the throttle key for events that a peer can trigger repeatedly. A throttle is either shared by all members or kept per member, so that a flapping Byzantine member cannot mask events about other members.
+/// Returns the throttle key for events that a peer can trigger repeatedly. A throttle is either
+/// shared by all members or kept per member, so that a flapping Byzantine member cannot mask events
+/// about other members.
 fn throttle_key(event: &Event) -> Option<Option<MemberId>> {
     match event {
         Event::Misbehaviour { .. }
@@ -98,10 +104,19 @@ mod tests {
             Member { id, state: State::Degraded, name: None, addrs: Vec::new(), tags, epoch: 1 }
         };
         let mut logged = |n: u8| log.check_throttle(&Event::Degraded { member: member(n) }, now);
-        assert_eq!([logged(1), logged(1), logged(1), logged(2)], [Some(None), None, None, Some(None)]);
+        assert_eq!(
+            [logged(1), logged(1), logged(1), logged(2)],
+            [Some(None), None, None, Some(None)]
+        );
         log.write(&Event::Expired { member: member(1) }, now);
-        for repeated in [Event::Degraded { member: member(1) }, Event::Expired { member: member(1) }] {
-            assert_eq!(log.check_throttle(&repeated, now), None, "throttles should outlive the member");
+        for repeated in
+            [Event::Degraded { member: member(1) }, Event::Expired { member: member(1) }]
+        {
+            assert_eq!(
+                log.check_throttle(&repeated, now),
+                None,
+                "throttles should outlive the member"
+            );
         }
         log.write(&Event::SeedsUnreachable, now + Duration::from_secs(3600));
         assert!(log.throttles.is_empty(), "idle throttles should be removed");

@@ -7,7 +7,9 @@
 //!   (Runtime)        one timer, a budget per turn     └── DNS lookups, requests to the CA
 //! ```
 //!
-//! The loop works with any runtime: the tokio and smol driver crates differ only in their implementation of [`Runtime`]. The loop never waits for a peer. Work triggered by a peer is done immediately, queued subject to a named limit, or dropped.
+//! The loop works with any runtime: the tokio and smol driver crates differ only in their
+//! implementation of [`Runtime`]. The loop never waits for a peer. Work triggered by a peer is done
+//! immediately, queued subject to a named limit, or dropped.
 
 pub(crate) mod clock;
 mod datagrams;
@@ -69,13 +71,16 @@ use std::{
     time::Duration,
 };
 
-/// Maximum number of datagrams read per turn. With 64 signature checks of 40 µs each, a turn takes about 3 ms.
+/// Maximum number of datagrams read per turn. With 64 signature checks of 40 µs each, a turn takes
+/// about 3 ms.
 const DATAGRAMS_PER_TURN: usize = 64;
-/// Number of datagrams or node outputs handled between clock reads. Handling this many takes a fraction of a millisecond.
+/// Number of datagrams or node outputs handled between clock reads. Handling this many takes a
+/// fraction of a millisecond.
 const DATAGRAMS_PER_CLOCK: usize = 8;
 /// Maximum number of client calls handled per turn.
 const CALLS_PER_TURN: usize = 32;
-/// Maximum number of task results and stream operations handled per turn. The limit is needed because the application may issue another operation as soon as the previous one completes.
+/// Maximum number of task results and stream operations handled per turn. The limit is needed
+/// because the application may issue another operation as soon as the previous one completes.
 const RESULTS_PER_TURN: usize = 256;
 /// Maximum number of node outputs handled per turn.
 const OUTPUTS_PER_TURN: usize = 256;
@@ -89,7 +94,8 @@ pub const LEAVE_MARGIN: Duration = Duration::from_secs(1);
 /// Timeout for stopping, not counting any preceding leave phase. Allows for a slow disk.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Owns a member's node, socket, tasks and pending calls. Dropping the driver wakes all waiting clients.
+/// Owns a member's node, socket, tasks and pending calls. Dropping the driver wakes all waiting
+/// clients.
 pub(crate) struct Driver<R: Runtime> {
     node: Node,
     udp: BufferedSocket<R::Socket>,
@@ -210,14 +216,16 @@ impl<R: Runtime> Driver<R> {
     pub(crate) async fn run(mut self) {
         let mut reason = WakeReason::Ready;
         while !self.turn(reason) {
-            reason = if (self.node_state == NodeState::Busy || self.udp.has_more()) && self.is_alive() {
-                yield_now().await;
-                WakeReason::Ready
-            } else {
-                // With multiple requests in flight, let all ready tasks submit their calls first, so that a single turn handles them all.
-                let is_concurrent = self.requests.len() > 1 || self.handlers.len() > 1;
-                cooperative(self.wait(), is_concurrent).await
-            };
+            reason =
+                if (self.node_state == NodeState::Busy || self.udp.has_more()) && self.is_alive() {
+                    yield_now().await;
+                    WakeReason::Ready
+                } else {
+                    // With multiple requests in flight, let all ready tasks submit their calls
+                    // first, so that a single turn handles them all.
+                    let is_concurrent = self.requests.len() > 1 || self.handlers.len() > 1;
+                    cooperative(self.wait(), is_concurrent).await
+                };
             if matches!(reason, WakeReason::SocketError) {
                 self.tasks.runtime.sleep_until(self.tasks.runtime.now() + SOCKET_ERROR_DELAY).await;
             }
@@ -225,7 +233,8 @@ impl<R: Runtime> Driver<R> {
         let shutdown_waiters = std::mem::take(&mut self.shutdown_waiters);
         let trace = self.trace.take().map(|trace| trace.end(self.node.recorder()));
         let runtime = self.tasks.runtime.clone();
-        // Release the socket and the directory and finish the trace before reporting that shutdown is complete.
+        // Release the socket and the directory and finish the trace before reporting that shutdown
+        // is complete.
         drop(self);
         if let Some(tail) = trace {
             tail.write(&runtime, STOP_TIMEOUT).await;
@@ -239,7 +248,8 @@ impl<R: Runtime> Driver<R> {
         self.clock.now()
     }
 
-    /// Processes input, up to a budget per source, and then the node's output. Returns `true` if this was the last turn.
+    /// Processes input, up to a budget per source, and then the node's output. Returns `true` if
+    /// this was the last turn.
     fn turn(&mut self, reason: WakeReason) -> bool {
         let mut now = self.now();
         self.on_wake(now, reason);
@@ -313,7 +323,9 @@ impl<R: Runtime> Driver<R> {
             if count.is_multiple_of(DATAGRAMS_PER_CLOCK) {
                 now = self.clock.now();
             }
-            if let Err(refused) = self.node.handle(now, Input::Datagram { from, local, ecn: None, bytes }) {
+            if let Err(refused) =
+                self.node.handle(now, Input::Datagram { from, local, ecn: None, bytes })
+            {
                 tracing::debug!(%from, %refused, "node rejected a datagram");
             }
         }
@@ -322,7 +334,10 @@ impl<R: Runtime> Driver<R> {
 
     fn process_calls(&mut self, now: Now) {
         for _ in 0..CALLS_PER_TURN {
-            let Some(call) = self.deferred_call.take().or_else(|| self.calls.try_recv().ok()) else { return };
+            let Some(call) = self.deferred_call.take().or_else(|| self.calls.try_recv().ok())
+            else {
+                return;
+            };
             self.on_call(now, call);
             if self.deferred_call.is_some() {
                 return;
@@ -350,7 +365,9 @@ impl<R: Runtime> Driver<R> {
                 Output::Datagram { to, local, segment, bytes, .. } => {
                     self.udp.send(Path { to, local }, bytes, segment);
                 }
-                Output::Resolve { seed, name } => self.lookups.resolve(&self.tasks, seed, name.to_owned()),
+                Output::Resolve { seed, name } => {
+                    self.lookups.resolve(&self.tasks, seed, name.to_owned())
+                }
                 Output::Persist { seq, what } => {
                     if let Some(seq) = self.persister.save(&self.tasks, seq, what) {
                         self.feed(now, Input::Persisted { seq });
@@ -377,7 +394,8 @@ impl<R: Runtime> Driver<R> {
         match event {
             NodeEvent::Member(notification) => {
                 self.conditions.schedule_check();
-                if let (Notification::RootRotated { .. }, Some(renewer)) = (&notification, &mut self.renewer)
+                if let (Notification::RootRotated { .. }, Some(renewer)) =
+                    (&notification, &mut self.renewer)
                 {
                     renewer.check_soon(now.mono);
                 }
@@ -400,19 +418,36 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    fn start_handler(&mut self, now: Now, kind: HandlerKind, to: RespondTo, from: MemberId, body: Bytes) {
-        if let Some((to, failure)) = self.handlers.start(&self.tasks, kind, to, from, body, Duration::MAX) {
+    fn start_handler(
+        &mut self,
+        now: Now,
+        kind: HandlerKind,
+        to: RespondTo,
+        from: MemberId,
+        body: Bytes,
+    ) {
+        if let Some((to, failure)) =
+            self.handlers.start(&self.tasks, kind, to, from, body, Duration::MAX)
+        {
             self.respond(now, to, Err(failure));
         }
     }
 
-    /// Handles a request addressed to the local member by invoking its handler, as for a remote request.
-    fn handle_local_request(&mut self, now: Now, body: Bytes, timeout: Duration, reply: RequestReply) {
+    /// Handles a request addressed to the local member by invoking its handler, as for a remote
+    /// request.
+    fn handle_local_request(
+        &mut self,
+        now: Now,
+        body: Bytes,
+        timeout: Duration,
+        reply: RequestReply,
+    ) {
         if body.len() > REQUEST_MAX {
             return drop(reply.send(Err(RequestError::TooLarge { limit: REQUEST_MAX })));
         }
         let (to, me) = (RespondTo::Local(reply), self.node.view().me());
-        let rejection = self.handlers.start(&self.tasks, HandlerKind::Request, to, me, body, timeout);
+        let rejection =
+            self.handlers.start(&self.tasks, HandlerKind::Request, to, me, body, timeout);
         if let Some((to, failure)) = rejection {
             self.respond(now, to, Err(failure));
         }
@@ -445,7 +480,8 @@ impl<R: Runtime> Driver<R> {
             }
             TaskResult::Resolved { seed, mut addrs } => {
                 self.lookups.on_finished(&self.tasks);
-                // Drop addresses that the socket cannot reach. Otherwise an IPv4 socket would dial each IPv6 address and wait for it to time out.
+                // Drop addresses that the socket cannot reach. Otherwise an IPv4 socket would dial
+                // each IPv6 address and wait for it to time out.
                 addrs.retain(|addr| self.udp.can_reach(addr));
                 self.feed(now, Input::Resolved { seed, addrs: &addrs });
             }
@@ -473,13 +509,18 @@ impl<R: Runtime> Driver<R> {
             Call::SetSeeds(seeds) => self.node.set_seeds(now, seeds),
             Call::Moved => self.node.local_address_changed(now),
             Call::Request { ticket, to, body, timeout, reply } => match to {
-                // The caller was dropped, and its cancellation may have been lost because the queue was full.
+                // The caller was dropped, and its cancellation may have been lost because the queue
+                // was full.
                 _ if reply.is_canceled() => {}
                 Target::Member(to) if to == self.node.view().me() => {
                     self.handle_local_request(now, body, timeout, reply)
                 }
                 Target::Echo(to) if to == self.node.view().me() => _ = reply.send(Ok((to, body))),
-                _ => self.requests.add(self.node.requests(now).send(to, body, timeout), ticket, reply),
+                _ => self.requests.add(
+                    self.node.requests(now).send(to, body, timeout),
+                    ticket,
+                    reply,
+                ),
             },
             Call::Cancel(ticket) => {
                 if let Some(id) = self.requests.cancel(ticket) {
@@ -498,7 +539,9 @@ impl<R: Runtime> Driver<R> {
                 self.pending_broadcasts.add(body, done);
                 self.pending_broadcasts.send(now, &mut self.node);
             }
-            Call::WaitFor(condition, interval, met) => self.conditions.add(condition, interval, met),
+            Call::WaitFor(condition, interval, met) => {
+                self.conditions.add(condition, interval, met)
+            }
             Call::Shutdown { mode: Shutdown::Leave, done } if self.phase == Phase::Running => {
                 self.leave(now, done)
             }
@@ -535,7 +578,8 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Begins shutting down. `Stop` interrupts a graceful leave and `Abort` interrupts any phase; other requests are ignored.
+    /// Begins shutting down. `Stop` interrupts a graceful leave and `Abort` interrupts any phase;
+    /// other requests are ignored.
     fn begin_shutdown(&mut self, now: Now, mode: Shutdown) {
         match (mode, self.phase) {
             (Shutdown::Abort, _) => self.phase = Phase::Aborted(now.mono + STOP_TIMEOUT),
@@ -564,8 +608,9 @@ impl<R: Runtime> Driver<R> {
                 false
             }
             Phase::Stopping(limit) => {
-                let is_idle =
-                    self.node_state != NodeState::Busy && !self.udp.is_full() && !self.persister.is_busy();
+                let is_idle = self.node_state != NodeState::Busy
+                    && !self.udp.is_full()
+                    && !self.persister.is_busy();
                 is_idle || now >= limit
             }
             Phase::Aborted(limit) => !self.persister.is_busy() || now >= limit,
@@ -579,12 +624,17 @@ impl<R: Runtime> Driver<R> {
             Phase::Aborted(limit) => return Some(limit),
             Phase::Leaving(limit) | Phase::Stopping(limit) => Some(limit),
         };
-        let retry_at = self.deferred_call.as_ref().map(|_| self.now().mono + BACKPRESSURE_RETRY_DELAY);
+        let retry_at =
+            self.deferred_call.as_ref().map(|_| self.now().mono + BACKPRESSURE_RETRY_DELAY);
         let renewer = if self.may_contact_ca() { self.renewer.as_ref() } else { None };
-        let timers =
-            [self.persister.deadline(), self.conditions.deadline(), self.pending_broadcasts.deadline()];
+        let timers = [
+            self.persister.deadline(),
+            self.conditions.deadline(),
+            self.pending_broadcasts.deadline(),
+        ];
         let timers = timers.into_iter().chain([renewer.and_then(CertificateRenewer::deadline)]);
-        let deadlines = [self.node_deadline(), limit, retry_at, self.backlog_until].into_iter().chain(timers);
+        let deadlines =
+            [self.node_deadline(), limit, retry_at, self.backlog_until].into_iter().chain(timers);
         deadlines.flatten().min()
     }
 
@@ -598,7 +648,8 @@ impl<R: Runtime> Driver<R> {
         let socket = self.udp.socket();
         let readable = when(alive, socket.readable()).fuse();
         let writable = when(alive && self.udp.is_full(), socket.writable()).fuse();
-        let calls = when(alive && self.deferred_call.is_none() && !calls_closed, self.calls.next()).fuse();
+        let calls =
+            when(alive && self.deferred_call.is_none() && !calls_closed, self.calls.next()).fuse();
         let results = self.results.next().fuse();
         let alarm = self.alarm.wait().fuse();
         pin_mut!(readable, writable, calls, results, alarm);
@@ -618,7 +669,9 @@ impl<R: Runtime> Drop for Driver<R> {
         if std::thread::panicking() {
             // Include the event that caused the panic.
             self.write_trace();
-            tracing::error!("member stopped after a panic; please report this unless your query caused it");
+            tracing::error!(
+                "member stopped after a panic; please report this unless your query caused it"
+            );
         }
         self.calls.close();
         while let Ok(call) = self.calls.try_recv() {

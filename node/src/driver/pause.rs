@@ -8,10 +8,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Minimum interval between postponements of the alarm. Resetting the timer costs as much as a short turn of the loop, so under load the alarm may fire spuriously up to once per interval instead.
+/// Minimum interval between postponements of the alarm. Resetting the timer costs as much as a
+/// short turn of the loop, so under load the alarm may fire spuriously up to once per interval
+/// instead.
 const POSTPONE_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The event loop's timer. Firing early would wake an idle process needlessly, so the alarm tracks the deadline whether it moves earlier or later.
+/// The event loop's timer. Firing early would wake an idle process needlessly, so the alarm tracks
+/// the deadline whether it moves earlier or later.
 #[derive(Default)]
 pub(crate) struct Alarm {
     sleep: Option<(Instant, BoxFuture<'static, ()>)>,
@@ -25,7 +28,10 @@ impl Alarm {
         match &self.sleep {
             Some((current, _)) if *current == at => return,
             Some((current, _)) if *current < at => {
-                if self.postponed_at.is_some_and(|postponed_at| now < postponed_at + POSTPONE_INTERVAL) {
+                if self
+                    .postponed_at
+                    .is_some_and(|postponed_at| now < postponed_at + POSTPONE_INTERVAL)
+                {
                     return;
                 }
                 self.postponed_at = Some(now);
@@ -50,7 +56,9 @@ pub(crate) async fn when<T>(enabled: bool, future: impl Future<Output = T>) -> T
     if enabled { future.await } else { pending().await }
 }
 
-/// Awaits `future`, yielding to the runtime at least once so that a flood of datagrams cannot starve other tasks. Most runtimes run the most recently woken task next; `always_yield` lets the other ready tasks run first.
+/// Awaits `future`, yielding to the runtime at least once so that a flood of datagrams cannot
+/// starve other tasks. Most runtimes run the most recently woken task next; `always_yield` lets the
+/// other ready tasks run first.
 pub(crate) async fn cooperative<T>(future: impl Future<Output = T>, always_yield: bool) -> T {
     pin_mut!(future);
     let mut waited = false;

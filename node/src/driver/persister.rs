@@ -1,4 +1,5 @@
-//! Persists the node's state. Only one save runs at a time, and only the newest pending save of each kind is kept.
+//! Persists the node's state. Only one save runs at a time, and only the newest pending save of
+//! each kind is kept.
 
 use super::{
     inbox::{FinishedSave, SaveRequest, TaskResult},
@@ -9,7 +10,8 @@ use crate::{proto::Save, store::Store};
 use ifrit_core::Mono;
 use std::{mem, time::Duration};
 
-/// Delay before retrying a failed save. Epochs are reserved minutes in advance, so a full disk does not stop the member immediately.
+/// Delay before retrying a failed save. Epochs are reserved minutes in advance, so a full disk does
+/// not stop the member immediately.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Number of consecutive failures per log line, which amounts to one line per minute.
 const FAILURES_PER_LOG: u64 = 12;
@@ -44,7 +46,12 @@ impl Persister {
     }
 
     /// Queues a save. If there is no store, returns `seq` so that it can be confirmed immediately.
-    pub(crate) fn save<R: Runtime>(&mut self, tasks: &Tasks<R>, seq: Option<u64>, data: Save) -> Option<u64> {
+    pub(crate) fn save<R: Runtime>(
+        &mut self,
+        tasks: &Tasks<R>,
+        seq: Option<u64>,
+        data: Save,
+    ) -> Option<u64> {
         match self.store {
             StoreState::None => return seq,
             StoreState::Lost => return None,
@@ -132,7 +139,9 @@ impl Persister {
         }
     }
 
-    /// Starts the most urgent pending save. Epoch ceilings come first because notes are blocked on them. A new root is saved before the certificate that it issued, which is unusable without the root.
+    /// Starts the most urgent pending save. Epoch ceilings come first because notes are blocked on
+    /// them. A new root is saved before the certificate that it issued, which is unusable without
+    /// the root.
     fn start<R: Runtime>(&mut self, tasks: &Tasks<R>) {
         if !matches!(self.store, StoreState::Idle(_)) {
             return;
@@ -141,7 +150,9 @@ impl Persister {
         let slots = [ceiling, root, certificate, wills, records];
         let next = slots.into_iter().find_map(Option::take);
         let Some(request) = next else { return };
-        let StoreState::Idle(mut store) = mem::replace(&mut self.store, StoreState::Saving) else { return };
+        let StoreState::Idle(mut store) = mem::replace(&mut self.store, StoreState::Saving) else {
+            return;
+        };
         let save = move || {
             let result = store.save(&request.data);
             FinishedSave { store, request, result }
@@ -175,7 +186,10 @@ mod tests {
         for n in 1..=4 {
             assert_eq!(persister.save(&tasks, Some(n), Save::EpochCeiling(n * 1_000)), None);
         }
-        assert!(persister.save(&tasks, Some(5), Save::Records(vec![1])).is_none() && persister.is_busy());
+        assert!(
+            persister.save(&tasks, Some(5), Save::Records(vec![1])).is_none()
+                && persister.is_busy()
+        );
         let mut confirmed = Vec::new();
         while let Ok(result) = done.try_recv() {
             assert!(done.is_empty(), "only one save should be in flight");
@@ -211,17 +225,23 @@ mod tests {
         let (tasks, done) = Tasks::new(ImmediateRuntime);
         let mut persister = Persister::new(Some(Store::open(dir.path()).expect("open store")));
         assert_eq!(persister.save(&tasks, Some(1), Save::EpochCeiling(1_000)), None);
-        let Ok(TaskResult::Saved(Some(saved))) = done.try_recv() else { panic!("expected a finished save") };
+        let Ok(TaskResult::Saved(Some(saved))) = done.try_recv() else {
+            panic!("expected a finished save")
+        };
         let full = std::io::Error::from(std::io::ErrorKind::StorageFull);
         let failed = Err(StoreError::Io { path: dir.path().into(), source: full });
         assert!(
-            persister.on_saved(&tasks, Mono(0), Some(FinishedSave { result: failed, ..saved })).is_empty()
+            persister
+                .on_saved(&tasks, Mono(0), Some(FinishedSave { result: failed, ..saved }))
+                .is_empty()
         );
         assert_eq!(persister.save(&tasks, Some(2), Save::EpochCeiling(2_000)), None);
         persister.retry(&tasks, Mono(0));
         assert!(done.is_empty(), "retry should wait for its deadline");
         persister.retry(&tasks, persister.deadline().expect("retry is scheduled"));
-        let Ok(TaskResult::Saved(saved)) = done.try_recv() else { panic!("expected a retried save") };
+        let Ok(TaskResult::Saved(saved)) = done.try_recv() else {
+            panic!("expected a retried save")
+        };
         assert_eq!(persister.on_saved(&tasks, Mono(0), saved), [1, 2]);
         assert_eq!(persister.deadline(), None);
         drop(persister);

@@ -1,18 +1,20 @@
-//! Keeps a member's certificate valid (R14), and calls the CA regularly for revocations and contacts.
+//! Keeps a member's certificate valid (R14), and calls the CA regularly for revocations and
+//! contacts.
 //!
-//! **Renewal.** A member renews its certificate at a random moment between half and two thirds of its
-//! lifetime. So members that enrolled together do not all come at once, and the CA may be down for a third of
-//! the lifetime. After a failure the member tries again, with growing waits. Existing links keep the old
-//! certificate, new links use the new one.
+//! **Renewal.** A member renews its certificate at a random moment between half and two thirds of
+//! its lifetime. So members that enrolled together do not all come at once, and the CA may be down
+//! for a third of the lifetime. After a failure the member tries again, with growing waits.
+//! Existing links keep the old certificate, new links use the new one.
 //!
-//! When the network gets a new root, a certificate of the old root is renewed at a random moment in the first
-//! half of the time for which the old root is still accepted.
+//! When the network gets a new root, a certificate of the old root is renewed at a random moment in
+//! the first half of the time for which the old root is still accepted.
 //!
-//! **Calls.** The CA names only members that have called lately as contacts for new ones, so each call also
-//! shows that the member is there. The answer brings the revocation list and addresses of other members.
-//! Revocations spread among the members by gossip, so one call per [`CALLS_TOGETHER`] from all members
-//! together is enough. A member that has not joined, or is not confirmed, calls more often, because it needs
-//! other contacts. A member that leaves calls once more, to say so.
+//! **Calls.** The CA names only members that have called lately as contacts for new ones, so each
+//! call also shows that the member is there. The answer brings the revocation list and addresses of
+//! other members. Revocations spread among the members by gossip, so one call per
+//! [`CALLS_TOGETHER`] from all members together is enough. A member that has not joined, or is not
+//! confirmed, calls more often, because it needs other contacts. A member that leaves calls once
+//! more, to say so.
 
 use super::{
     inbox::{CaResponse, TaskResult},
@@ -40,8 +42,8 @@ const SEEK_WAIT_MIN: Duration = Duration::from_secs(10);
 const SEEK_WAIT_MAX: Duration = Duration::from_secs(60);
 /// The time that remembered contacts have to answer before the first call.
 const SEEK_FIRST: Duration = Duration::from_secs(1);
-/// The first wait after a failed renewal, and the longest. Both are shorter if the certificate's lifetime is
-/// short.
+/// The first wait after a failed renewal, and the longest. Both are shorter if the certificate's
+/// lifetime is short.
 const RETRY_MIN: Duration = Duration::from_secs(30);
 const RETRY_MAX: Duration = Duration::from_secs(3600);
 /// How often the certificate's end is compared with the wall clock at least, because clocks jump.
@@ -65,10 +67,11 @@ pub(crate) struct CertificateRenewer {
     /// Address of the CA, `host:port`.
     ca: String,
     identity: Identity,
-    /// When to renew, in 1/1000 of the time between half and two thirds of the certificate's lifetime.
+    /// When to renew, in 1/1000 of the time between half and two thirds of the certificate's
+    /// lifetime.
     moment: u64,
-    /// Replaces that moment after a change of root: when to renew, and how long the certificate was still
-    /// valid when this was drawn.
+    /// Replaces that moment after a change of root: when to renew, and how long the certificate was
+    /// still valid when this was drawn.
     succession: Option<(Wall, Duration)>,
     /// After a failure: the earliest time of the next try, and the wait before it.
     retry: Option<(Mono, Duration)>,
@@ -132,7 +135,11 @@ impl CertificateRenewer {
             let is_settled = view.joined() && !view.unconfirmed();
             let has_answer = !view.joined() && node.counters().transport.links > 0;
             let joins_within = has_answer.then(|| view.params().delta * 4);
-            self.poll(tasks, now, MemberStatus { addr, live: view.live(), is_settled, joins_within });
+            self.poll(
+                tasks,
+                now,
+                MemberStatus { addr, live: view.live(), is_settled, joins_within },
+            );
         }
     }
 
@@ -153,24 +160,28 @@ impl CertificateRenewer {
             CaResponse::CheckIn(answer) => {
                 let Some(news) = self.on_call(answer, node.view().joined()) else { return };
                 self.log_reachability(&news);
-                let list = news.revocations.filter(|list| self.is_news(list, node.view().revocations()));
+                let list =
+                    news.revocations.filter(|list| self.is_news(list, node.view().revocations()));
                 let list = list.map(Command::SetRevocations);
                 let taken = list.map(|command| node.handle(now, Input::Command(command)));
                 if let Some(Err(refused)) = taken {
                     // The next call brings the list again.
                     tracing::warn!(%refused, "the member does not accept the CA's revocation list");
                 }
-                news.contacts.into_iter().for_each(|contacts| self.on_contacts(now, node, contacts));
+                news.contacts
+                    .into_iter()
+                    .for_each(|contacts| self.on_contacts(now, node, contacts));
             }
         }
     }
 
-    /// Handles the CA's contacts. The node gets them if it has no good contacts, or if one of them is
-    /// unknown: that member may be in a part of the network that is cut off from this one.
+    /// Handles the CA's contacts. The node gets them if it has no good contacts, or if one of them
+    /// is unknown: that member may be in a part of the network that is cut off from this one.
     fn on_contacts(&mut self, now: Now, node: &mut Node, contacts: Contacts) {
         let view = node.view();
         let is_alone = !view.joined() || view.live() <= 1;
-        if is_alone && contacts.addrs.is_empty() && contacts.others.is_some_and(|others| others > 0) {
+        if is_alone && contacts.addrs.is_empty() && contacts.others.is_some_and(|others| others > 0)
+        {
             self.log_isolation();
         }
         let known: BTreeSet<SocketAddr> = view.members().flat_map(|member| member.addrs).collect();
@@ -202,16 +213,21 @@ impl CertificateRenewer {
             self.is_asking = true;
             let identity = self.identity.clone();
             let ask = move || Ok(enrol::renew(&ca, &identity, wall)?.identity.certificate);
-            return tasks.blocking(ask, |answer| TaskResult::CaResponded(CaResponse::Certificate(answer)));
+            return tasks
+                .blocking(ask, |answer| TaskResult::CaResponded(CaResponse::Certificate(answer)));
         }
         self.check_at = now.mono + self.next_check(now);
         if self.call_at <= now.mono && std::mem::take(&mut self.is_new) {
             if status.is_settled {
                 // Many members may have started at the same time.
                 self.call_at = now.mono
-                    + spread(usual_wait(status.live).min(FIRST_CHECK_IN_DELAY_MAX / 2), &mut self.rng);
+                    + spread(
+                        usual_wait(status.live).min(FIRST_CHECK_IN_DELAY_MAX / 2),
+                        &mut self.rng,
+                    );
             } else if let Some(wait) = status.joins_within {
-                // New contacts would replace those that answer, and restart the wait for silent ones.
+                // New contacts would replace those that answer, and restart the wait for silent
+                // ones.
                 self.call_at = now.mono + wait;
             }
         }
@@ -226,7 +242,8 @@ impl CertificateRenewer {
         }
     }
 
-    /// Takes over the root and the certificate that the member uses now, in case someone else has renewed it.
+    /// Takes over the root and the certificate that the member uses now, in case someone else has
+    /// renewed it.
     fn update_identity(&mut self, root: &Root, certificate: &[u8]) {
         let same = (*root == self.identity.root, certificate == self.identity.certificate.der());
         if same == (true, true) {
@@ -251,7 +268,11 @@ impl CertificateRenewer {
     }
 
     /// Handles the result of a renewal. Returns the new certificate.
-    fn on_renewal(&mut self, now: Now, answer: Option<Result<Certificate, EnrolError>>) -> Option<Vec<u8>> {
+    fn on_renewal(
+        &mut self,
+        now: Now,
+        answer: Option<Result<Certificate, EnrolError>>,
+    ) -> Option<Vec<u8>> {
         self.is_asking = false;
         let old = &self.identity.certificate;
         match answer {
@@ -268,15 +289,15 @@ impl CertificateRenewer {
         None
     }
 
-    /// The member did not accept the new certificate. Its root may be newer than the member's, so get the
-    /// list of roots too.
+    /// The member did not accept the new certificate. Its root may be newer than the member's, so
+    /// get the list of roots too.
     fn on_refused(&mut self, now: Now, why: &str) {
         self.retry_later(now, why);
         self.call_at = self.call_at.min(now.mono);
     }
 
-    /// Handles the result of a call. A member that has not joined may depend on it, so failures are logged
-    /// louder.
+    /// Handles the result of a call. A member that has not joined may depend on it, so failures are
+    /// logged louder.
     fn on_call(
         &mut self,
         answer: Option<Result<CheckInOutcome, EnrolError>>,
@@ -299,8 +320,10 @@ impl CertificateRenewer {
             }
         } else if self.unreached != Some(addr) {
             self.unreached = Some(addr);
-            let source =
-                news.source.map(|source| format!(" (calls arrive from {source})")).unwrap_or_default();
+            let source = news
+                .source
+                .map(|source| format!(" (calls arrive from {source})"))
+                .unwrap_or_default();
             tracing::warn!(
                 "others are told that this member is at {addr}, and the CA does not reach it there{source}: say with --advertise where UDP \
                  packets reach it, or open port {} in the firewall",
@@ -324,16 +347,18 @@ impl CertificateRenewer {
     /// Whether this list is newer than `held`.
     fn is_news(&self, list: &[u8], held: Option<&Revocations>) -> bool {
         let list = Revocations::parse(list, &self.identity.root.params);
-        list.is_ok_and(|list| held.is_none_or(|held| held.sequence() <= list.sequence() && *held != list))
+        list.is_ok_and(|list| {
+            held.is_none_or(|held| held.sequence() <= list.sequence() && *held != list)
+        })
     }
 
     fn is_renewal_due(&self, now: Now) -> bool {
         self.renewal() <= now.wall && self.retry.is_none_or(|(at, _)| at <= now.mono)
     }
 
-    /// When to renew the certificate. Its lifetime counts from its issue; the certificate itself is valid
-    /// from a little earlier, for slow clocks. After a change of root the lifetime is no measure: most
-    /// certificates are past half of it already, and would be renewed all at once.
+    /// When to renew the certificate. Its lifetime counts from its issue; the certificate itself is
+    /// valid from a little earlier, for slow clocks. After a change of root the lifetime is no
+    /// measure: most certificates are past half of it already, and would be renewed all at once.
     fn renewal(&self) -> Wall {
         let usual = || self.begin() + self.life() / 2 + self.life() * (self.moment as u32) / 6000;
         self.succession.map_or_else(usual, |(at, _)| at)
@@ -347,16 +372,22 @@ impl CertificateRenewer {
 
     /// After a change of root, the time that was left then.
     fn life(&self) -> Duration {
-        self.succession
-            .map_or_else(|| self.identity.certificate.not_after.since(self.begin()), |(_, left)| left)
+        self.succession.map_or_else(
+            || self.identity.certificate.not_after.since(self.begin()),
+            |(_, left)| left,
+        )
     }
 
     fn next_check(&self, now: Now) -> Duration {
         let retry = self.retry.map(|(at, _)| at.since(now.mono));
-        self.renewal().since(now.wall).max(retry.unwrap_or_default()).clamp(Duration::from_millis(100), LOOK)
+        self.renewal()
+            .since(now.wall)
+            .max(retry.unwrap_or_default())
+            .clamp(Duration::from_millis(100), LOOK)
     }
 
-    /// Plans the next try. The wait doubles and is randomised, so that a CA that was down is not flooded.
+    /// Plans the next try. The wait doubles and is randomised, so that a CA that was down is not
+    /// flooded.
     fn retry_later(&mut self, now: Now, why: &str) {
         let first = RETRY_MIN.min(self.life() / 64).max(Duration::from_millis(100));
         // After the end of the certificate there is no hurry any more.
@@ -379,7 +410,8 @@ impl CertificateRenewer {
         }
     }
 
-    /// The wait until the next call. It is announced to the CA, so it holds while the CA is down too.
+    /// The wait until the next call. It is announced to the CA, so it holds while the CA is down
+    /// too.
     fn call_wait(&mut self, status: MemberStatus) -> Duration {
         if status.is_settled {
             return spread(usual_wait(status.live), &mut self.rng);
@@ -418,7 +450,13 @@ mod tests {
 
     fn identity(life: Duration) -> Identity {
         let (begin, end) = (Wall(ISSUED.0 - 86_400_000), ISSUED + LIFE * 100);
-        let ca = Authority::create(generate_key(), NetworkId([1; 32]), &NetworkSpec::default(), begin, end);
+        let ca = Authority::create(
+            generate_key(),
+            NetworkId([1; 32]),
+            &NetworkSpec::default(),
+            begin,
+            end,
+        );
         let (ca, key) = (ca.expect("defaults"), generate_key());
         let allowance = u64::from(ca.root().params.max_clock_skew_s) * 1000;
         let (from, until) = (Wall(ISSUED.0 - allowance), ISSUED + life);
@@ -431,14 +469,22 @@ mod tests {
         CertificateRenewer::new("127.0.0.1:1".into(), identity(life), &RngSeed([seed; 32]), Mono(0))
     }
 
-    /// Its certificate lasts 90 days; after 40 of them another root follows, and the former one is believed for `overlap`.
+    /// Its certificate lasts 90 days; after 40 of them another root follows, and the former one is
+    /// believed for `overlap`.
     fn followed(overlap: Duration, seed: u8) -> CertificateRenewer {
         let (begin, end) = (Wall(ISSUED.0 - 86_400_000), ISSUED + LIFE * 100);
-        let ca = Authority::create(generate_key(), NetworkId([1; 32]), &NetworkSpec::default(), begin, end);
+        let ca = Authority::create(
+            generate_key(),
+            NetworkId([1; 32]),
+            &NetworkSpec::default(),
+            begin,
+            end,
+        );
         let (ca, key) = (ca.expect("defaults"), generate_key());
         let der = ca.issue(&key.public_key(), MemberId([9; 32]), ISSUED, ISSUED + LIFE * 90, 2);
         let identity = Identity::new(ca.root().der(), &der, key).expect("the CA's");
-        let next = ca.successor(generate_key(), begin, end, ISSUED + FOLLOWED + overlap).expect("dates");
+        let next =
+            ca.successor(generate_key(), begin, end, ISSUED + FOLLOWED + overlap).expect("dates");
         let mut renewer =
             CertificateRenewer::new("127.0.0.1:1".into(), identity, &RngSeed([seed; 32]), Mono(0));
         renewer.update_identity(next.root(), &der);
@@ -474,7 +520,8 @@ mod tests {
 
     #[test]
     fn r14_a_certificate_is_renewed_at_a_random_moment_after_half_of_its_life() {
-        let due: Vec<Duration> = (0..20).map(|seed| renewer(LIFE, seed).renewal().since(ISSUED)).collect();
+        let due: Vec<Duration> =
+            (0..20).map(|seed| renewer(LIFE, seed).renewal().since(ISSUED)).collect();
         assert!(due.iter().all(|due| (LIFE / 2..=LIFE * 2 / 3).contains(due)), "{due:?}");
         let (first, last) = (due.iter().min(), due.iter().max());
         assert!(last.zip(first).is_some_and(|(last, first)| *last > *first + LIFE / 12), "{due:?}");
@@ -486,7 +533,8 @@ mod tests {
         renewer.call_at = Mono::NEVER;
         let mut tries = Vec::new();
         while tries.last().is_none_or(|last| *last < LIFE) {
-            let (now, answer) = asked(&mut renewer, tries.last().copied().unwrap_or_default(), settled(1));
+            let (now, answer) =
+                asked(&mut renewer, tries.last().copied().unwrap_or_default(), settled(1));
             let CaResponse::Certificate(answer) = answer else { panic!("nothing else is due") };
             assert_eq!(renewer.on_renewal(at(now), answer), None);
             tries.push(now);
@@ -507,15 +555,20 @@ mod tests {
         let due: Vec<Duration> = due.collect();
         let (first, last) = (due.iter().min(), due.iter().max());
         assert!(due.iter().all(|due| *due <= overlap / 2), "{due:?}");
-        assert!(last.zip(first).is_some_and(|(last, first)| *last > *first + overlap / 4), "{due:?}");
+        assert!(
+            last.zip(first).is_some_and(|(last, first)| *last > *first + overlap / 4),
+            "{due:?}"
+        );
     }
 
     #[test]
-    fn r14_a_renewal_that_fails_is_tried_again_as_often_as_a_short_overlap_wants_and_rarely_after_it() {
+    fn r14_a_renewal_that_fails_is_tried_again_as_often_as_a_short_overlap_wants_and_rarely_after_it()
+     {
         let overlap = Duration::from_secs(60);
         let (mut renewer, mut tries) = (followed(overlap, 1), Vec::new());
         while tries.last().is_none_or(|last| *last < FOLLOWED + overlap + HOUR * 12) {
-            let (now, answer) = asked(&mut renewer, tries.last().copied().unwrap_or(FOLLOWED), settled(1));
+            let (now, answer) =
+                asked(&mut renewer, tries.last().copied().unwrap_or(FOLLOWED), settled(1));
             let CaResponse::Certificate(answer) = answer else { panic!("nothing else is due") };
             assert_eq!(renewer.on_renewal(at(now), answer), None);
             tries.push(now);
@@ -534,7 +587,11 @@ mod tests {
         let shown = renewer.on_renewal(at(HOUR), Some(Ok(later.certificate.clone())));
         assert_eq!(shown.as_deref(), Some(later.certificate.der()));
         let again = renewer.identity.certificate.clone();
-        assert_eq!(renewer.on_renewal(at(HOUR), Some(Ok(again))), None, "the one that it has is none");
+        assert_eq!(
+            renewer.on_renewal(at(HOUR), Some(Ok(again))),
+            None,
+            "the one that it has is none"
+        );
         assert!(renewer.retry.is_some());
     }
 
@@ -555,7 +612,10 @@ mod tests {
     fn members_call_the_ca_at_one_rate_however_many_they_are() {
         for members in [1, 30] {
             let calls = calls(settled(members), 40);
-            assert!(calls[0] <= FIRST_CHECK_IN_DELAY_MAX, "so long a newcomer is believed to be there");
+            assert!(
+                calls[0] <= FIRST_CHECK_IN_DELAY_MAX,
+                "so long a newcomer is believed to be there"
+            );
             let each = calls[39] / 40 / members as u32;
             assert!((CALLS_TOGETHER / 2..CALLS_TOGETHER * 2).contains(&each), "{each:?}");
         }
@@ -580,7 +640,8 @@ mod tests {
     #[test]
     fn a_join_in_progress_postpones_only_the_first_call() {
         let wait = Duration::from_secs(4);
-        let calls = calls(MemberStatus { is_settled: false, joins_within: Some(wait), ..settled(1) }, 2);
+        let calls =
+            calls(MemberStatus { is_settled: false, joins_within: Some(wait), ..settled(1) }, 2);
         assert!((SEEK_FIRST + wait..=SEEK_FIRST * 3 + wait).contains(&calls[0]), "{calls:?}");
         assert!(calls[1] - calls[0] <= SEEK_WAIT_MIN * 3 / 2, "{calls:?}");
     }

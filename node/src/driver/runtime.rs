@@ -16,12 +16,14 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     /// The runtime's UDP socket type.
     type Socket: Socket;
 
-    /// Returns `true` if the runtime is available in the current context. No other method is called before then.
+    /// Returns `true` if the runtime is available in the current context. No other method is called
+    /// before then.
     fn is_running(&self) -> bool {
         true
     }
 
-    /// Binds a UDP socket to `addr`. Port 0 selects a free port. Implementations backed by OS sockets use [`Udp`](super::Udp).
+    /// Binds a UDP socket to `addr`. Port 0 selects a free port. Implementations backed by OS
+    /// sockets use [`Udp`](super::Udp).
     fn bind(&self, addr: SocketAddr) -> io::Result<Self::Socket>;
 
     /// Returns the current monotonic time.
@@ -39,15 +41,18 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     /// Runs `task` in the background until it completes or the runtime shuts down.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
 
-    /// Runs `work` on a thread where blocking is acceptable. Returns `None` if it panicked or the runtime is shutting down.
+    /// Runs `work` on a thread where blocking is acceptable. Returns `None` if it panicked or the
+    /// runtime is shutting down.
     ///
-    /// Once started, the work runs to completion even if the future is dropped. Runtime shutdown waits for it, so that nothing writes to the member's directory afterwards.
+    /// Once started, the work runs to completion even if the future is dropped. Runtime shutdown
+    /// waits for it, so that nothing writes to the member's directory afterwards.
     fn spawn_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = Option<T>> + Send;
 
-    /// Like [`Runtime::spawn_blocking`], but for read-only work that must not delay runtime shutdown. An unresponsive name server can block a lookup for a minute.
+    /// Like [`Runtime::spawn_blocking`], but for read-only work that must not delay runtime
+    /// shutdown. An unresponsive name server can block a lookup for a minute.
     fn spawn_lookup<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -55,7 +60,8 @@ pub trait Runtime: Clone + Send + Sync + 'static {
         self.spawn_blocking(work)
     }
 
-    /// Returns the provider of keys and random numbers. It is backed by the OS, except in the simulator, where it is deterministic.
+    /// Returns the provider of keys and random numbers. It is backed by the OS, except in the
+    /// simulator, where it is deterministic.
     #[doc(hidden)]
     fn crypto(&self) -> Arc<CryptoProvider> {
         Arc::new(proto::provider())
@@ -73,10 +79,12 @@ pub trait Socket: Send + Sync + 'static {
     /// Waits until [`Socket::try_send`] may succeed.
     fn writable(&self) -> impl Future<Output = io::Result<()>> + Send;
 
-    /// Reads as many pending datagrams as fit in the buffer. `WouldBlock` means that the socket is drained, even if some datagrams were read; wait with [`Socket::readable`] before retrying.
+    /// Reads as many pending datagrams as fit in the buffer. `WouldBlock` means that the socket is
+    /// drained, even if some datagrams were read; wait with [`Socket::readable`] before retrying.
     fn try_receive(&mut self, into: &mut ReadBuffer) -> io::Result<()>;
 
-    /// Sends either all of the datagrams or none. After `WouldBlock`, wait with [`Socket::writable`] before retrying.
+    /// Sends either all of the datagrams or none. After `WouldBlock`, wait with
+    /// [`Socket::writable`] before retrying.
     fn try_send(&mut self, datagrams: &Datagrams<'_>) -> io::Result<()>;
 
     /// Returns the maximum number of datagrams that [`Socket::try_send`] accepts per call.

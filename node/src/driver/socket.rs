@@ -10,10 +10,12 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// Maximum number of datagrams queued while the socket is not writable. Further datagrams are tail-dropped, as in a router, and QUIC retransmits their contents.
+/// Maximum number of datagrams queued while the socket is not writable. Further datagrams are
+/// tail-dropped, as in a router, and QUIC retransmits their contents.
 pub(super) const SEND_QUEUE_MAX: usize = 64;
 
-/// The destination and local source address of a datagram. If `local` is `None`, the OS chooses the source address.
+/// The destination and local source address of a datagram. If `local` is `None`, the OS chooses the
+/// source address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Path {
     pub(crate) to: SocketAddr,
@@ -35,7 +37,8 @@ pub(crate) struct BufferedSocket<S> {
 enum Family {
     V4,
     V6,
-    /// Dual-stack: bound to `[::]`, which also reaches IPv4 through mapped addresses (RFC 4291, 2.5.5.2). Mapped addresses are not exposed outside this module.
+    /// Dual-stack: bound to `[::]`, which also reaches IPv4 through mapped addresses (RFC 4291,
+    /// 2.5.5.2). Mapped addresses are not exposed outside this module.
     Both,
 }
 
@@ -67,7 +70,9 @@ impl<S: Socket> BufferedSocket<S> {
         &self.socket
     }
 
-    /// Returns the source address, local address and payload of the next datagram, or `None` if none is available. Errors other than `WouldBlock` relate to a previously sent datagram rather than the socket, so reading resumes in the next turn.
+    /// Returns the source address, local address and payload of the next datagram, or `None` if
+    /// none is available. Errors other than `WouldBlock` relate to a previously sent datagram
+    /// rather than the socket, so reading resumes in the next turn.
     pub(crate) fn receive(&mut self) -> Option<(SocketAddr, Option<IpAddr>, &[u8])> {
         if self.recv_buffer.is_empty() {
             self.recv_buffer.clear();
@@ -92,8 +97,9 @@ impl<S: Socket> BufferedSocket<S> {
                 continue;
             }
             let capacity = SEND_QUEUE_MAX - self.send_queue.len();
-            self.send_queue
-                .extend(batch.chunks(segment).take(capacity).map(|datagram| (path, datagram.to_vec())));
+            self.send_queue.extend(
+                batch.chunks(segment).take(capacity).map(|datagram| (path, datagram.to_vec())),
+            );
         }
     }
 
@@ -112,7 +118,8 @@ impl<S: Socket> BufferedSocket<S> {
         !self.send_queue.is_empty()
     }
 
-    /// Attempts to send a batch, and returns `false` if the socket would block. On other errors (no route, message too long) the datagrams are dropped, which is equivalent to packet loss.
+    /// Attempts to send a batch, and returns `false` if the socket would block. On other errors (no
+    /// route, message too long) the datagrams are dropped, which is equivalent to packet loss.
     fn try_send(&mut self, Path { to, local }: Path, bytes: &[u8], segment: usize) -> bool {
         let to = match to {
             SocketAddr::V4(v4) if self.family == Family::Both => {

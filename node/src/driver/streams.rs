@@ -1,4 +1,5 @@
-//! Connects application tasks that use message streams to the node, and runs handlers for incoming streams.
+//! Connects application tasks that use message streams to the node, and runs handlers for incoming
+//! streams.
 
 use super::{
     handler::StreamHandler,
@@ -8,7 +9,10 @@ use super::{
 };
 use crate::{
     limits::{STREAMS_FROM_PEER, STREAMS_TOTAL, fair_share},
-    proto::{CODE_BUSY, CODE_NO_HANDLER, Node, Received, Sent, Stream, StreamError, StreamEvent, StreamId},
+    proto::{
+        CODE_BUSY, CODE_NO_HANDLER, Node, Received, Sent, Stream, StreamError, StreamEvent,
+        StreamId,
+    },
 };
 use async_channel::Sender;
 use futures_channel::oneshot;
@@ -17,7 +21,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// Maximum size of a batch of received messages. Each handoff to a task costs two task switches.
 const BATCH_BYTES: usize = 64 * 1024;
-/// Per-message overhead counted towards the batch size, so that a batch of empty messages is also bounded.
+/// Per-message overhead counted towards the batch size, so that a batch of empty messages is also
+/// bounded.
 const MESSAGE_OVERHEAD: usize = 4;
 
 /// Pending operations on a stream.
@@ -101,7 +106,8 @@ impl StreamMux {
         self.opening.insert(node.open_stream(now, to, timeout), (to, reply));
     }
 
-    /// Handles a call on one half of a stream. The stream stays registered until both halves are released.
+    /// Handles a call on one half of a stream. The stream stays registered until both halves are
+    /// released.
     pub(crate) fn on_call(&mut self, now: Now, node: &mut Node, id: StreamId, call: StreamCall) {
         let Some(waiters) = self.streams.get_mut(&id) else { return };
         let mut stream = node.stream(now, id);
@@ -170,7 +176,9 @@ impl StreamMux {
                 waiters.on_sent(node.stream(now, id).flush());
             }
             StreamEvent::Delivered { id, result } => {
-                if let Some(done) = self.streams.get_mut(&id).and_then(|waiters| waiters.finish.take()) {
+                if let Some(done) =
+                    self.streams.get_mut(&id).and_then(|waiters| waiters.finish.take())
+                {
                     _ = done.send(result);
                 }
             }
@@ -196,8 +204,14 @@ impl StreamMux {
         StreamHalf::pair(id, peer, &self.results)
     }
 
-    /// Starts the handler for an incoming stream, or returns the error code with which to refuse the stream.
-    fn accept<R: Runtime>(&mut self, tasks: &Tasks<R>, id: StreamId, from: MemberId) -> Result<(), u32> {
+    /// Starts the handler for an incoming stream, or returns the error code with which to refuse
+    /// the stream.
+    fn accept<R: Runtime>(
+        &mut self,
+        tasks: &Tasks<R>,
+        id: StreamId,
+        from: MemberId,
+    ) -> Result<(), u32> {
         let handler = self.handler.clone().ok_or(CODE_NO_HANDLER)?;
         let running = self.running.get(&from).copied().unwrap_or(0);
         if running >= fair_share(STREAMS_FROM_PEER, STREAMS_TOTAL - self.total, 2) {

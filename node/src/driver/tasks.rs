@@ -6,10 +6,12 @@ use async_channel::{Receiver, Sender};
 use std::{collections::BTreeMap, future::Future, net::ToSocketAddrs};
 use tracing::{Instrument, Span};
 
-/// Maximum number of concurrent DNS lookups. If the name server is unresponsive, each lookup blocks a thread.
+/// Maximum number of concurrent DNS lookups. If the name server is unresponsive, each lookup blocks
+/// a thread.
 const LOOKUPS_MAX: usize = 4;
 
-/// Spawns background tasks. Each kind of task has its own limit, so the result channel can be unbounded.
+/// Spawns background tasks. Each kind of task has its own limit, so the result channel can be
+/// unbounded.
 pub(crate) struct Tasks<R> {
     pub(crate) runtime: R,
     pub(crate) results: Sender<TaskResult>,
@@ -21,12 +23,14 @@ impl<R: Runtime> Tasks<R> {
         (Self { runtime, results }, receiver)
     }
 
-    /// Runs `task` in the background, in the current span so that its log lines identify the member.
+    /// Runs `task` in the background, in the current span so that its log lines identify the
+    /// member.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.runtime.spawn(task.in_current_span());
     }
 
-    /// Runs `job` on a blocking thread, maps its output with `finish` and sends the result to the event loop. `finish` receives `None` if the job panicked.
+    /// Runs `job` on a blocking thread, maps its output with `finish` and sends the result to the
+    /// event loop. `finish` receives `None` if the job panicked.
     pub(crate) fn blocking<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
@@ -71,8 +75,11 @@ impl Lookups {
         while self.running < LOOKUPS_MAX {
             let Some((seed, name)) = self.pending.pop_first() else { return };
             self.running += 1;
-            let look_up =
-                move || name.to_socket_addrs().map(|addrs| addrs.map(dialable).collect()).unwrap_or_default();
+            let look_up = move || {
+                name.to_socket_addrs()
+                    .map(|addrs| addrs.map(dialable).collect())
+                    .unwrap_or_default()
+            };
             let (runtime, results) = (tasks.runtime.clone(), tasks.results.clone());
             tasks.spawn(async move {
                 let addrs = runtime.spawn_lookup(in_span(look_up)).await.unwrap_or_default();

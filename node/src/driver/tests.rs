@@ -1,4 +1,5 @@
-//! Tests that shutdown time is bounded when the disk, socket and peers are unresponsive. The runtime's clock advances only while the event loop sleeps.
+//! Tests that shutdown time is bounded when the disk, socket and peers are unresponsive. The
+//! runtime's clock advances only while the event loop sleeps.
 
 use super::*;
 use crate::proto::{
@@ -116,7 +117,8 @@ fn measure_shutdown(mode: Shutdown) -> (Duration, Duration) {
         trace: None,
         delta,
     };
-    // Send a request without a timeout. Its handshake gets stuck because the socket is never writable.
+    // Send a request without a timeout. Its handshake gets stuck because the socket is never
+    // writable.
     let (reply, _response) = oneshot::channel();
     let to = addr(9);
     let request = Call::Request {

@@ -1,4 +1,5 @@
-//! Writes a member's trace to a file on a dedicated thread, so that the event loop never blocks on disk I/O.
+//! Writes a member's trace to a file on a dedicated thread, so that the event loop never blocks on
+//! disk I/O.
 
 use super::{runtime::Runtime, tasks::in_span};
 use crate::store::file;
@@ -13,7 +14,9 @@ use std::{
     time::Duration,
 };
 
-/// Maximum number of chunks queued for the writer thread. Each chunk holds at most [`RECORD_WAITING_MAX`](crate::limits::RECORD_WAITING_MAX) bytes. Further data stays in the recorder, which has the same limit, for a total of 24 MiB.
+/// Maximum number of chunks queued for the writer thread. Each chunk holds at most
+/// [`RECORD_WAITING_MAX`](crate::limits::RECORD_WAITING_MAX) bytes. Further data stays in the
+/// recorder, which has the same limit, for a total of 24 MiB.
 const CHUNKS_MAX: usize = 4;
 
 /// The event loop's handle to the writer thread.
@@ -33,7 +36,8 @@ pub(crate) struct TraceTail {
 }
 
 impl TraceWriter {
-    /// Creates the trace file. This function blocks. If startup fails later, an empty file is left behind, which is reused at the next startup.
+    /// Creates the trace file. This function blocks. If startup fails later, an empty file is left
+    /// behind, which is reused at the next startup.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         Self::start(path.display().to_string(), file::create_private(path)?, File::sync_all)
     }
@@ -44,12 +48,18 @@ impl TraceWriter {
         sync: impl FnOnce(&W) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
         let (chunks, receiver) = sync_channel(CHUNKS_MAX);
-        let writer = thread::Builder::new().name("ifrit-record".into()).spawn(in_span(move || {
-            if let Err(error) = write(&receiver, output, sync) {
-                tracing::error!(%name, %error, "failed to write the trace; recording stopped");
-            }
-        }))?;
-        Ok(Self { chunks: Some(chunks), pending: Vec::new(), writer: Some(writer), has_logged_gap: false })
+        let writer =
+            thread::Builder::new().name("ifrit-record".into()).spawn(in_span(move || {
+                if let Err(error) = write(&receiver, output, sync) {
+                    tracing::error!(%name, %error, "failed to write the trace; recording stopped");
+                }
+            }))?;
+        Ok(Self {
+            chunks: Some(chunks),
+            pending: Vec::new(),
+            writer: Some(writer),
+            has_logged_gap: false,
+        })
     }
 
     /// Forwards new recorder output to the writer thread, if the channel has capacity.
@@ -125,7 +135,8 @@ mod tests {
     use super::*;
     use crate::{pki::verifier::RingVerifier, proto::tests::network};
     use ifrit_core::{
-        Action, Command, Config, Event, Mono, Now, PersistedState, Protocol, RecoveryPolicy, RngSeed, Seeds,
+        Action, Command, Config, Event, Mono, Now, PersistedState, Protocol, RecoveryPolicy,
+        RngSeed, Seeds,
         recorder::{Ended, replay},
     };
     use std::sync::{Arc, Mutex, mpsc};
@@ -186,7 +197,8 @@ mod tests {
         let (permit_tx, permits) = mpsc::sync_channel(1_000);
         let written = Arc::<Mutex<Vec<u8>>>::default();
         let disk = SlowDisk { permits, written: Arc::clone(&written) };
-        let mut trace = TraceWriter::start("slow".into(), disk, |_| Ok(())).expect("spawn writer thread");
+        let mut trace =
+            TraceWriter::start("slow".into(), disk, |_| Ok(())).expect("spawn writer thread");
         let (mut member, mut recorder) = recorded_member(4_000);
         for n in 0..=250 {
             step(&mut member, &mut recorder, n);
@@ -197,8 +209,9 @@ mod tests {
             permit_tx.send(()).expect("channel is open");
         }
         trace.end(Some(&mut recorder)).write_blocking();
-        let replayed = replay(&written.lock().expect("lock is not poisoned"), Arc::new(RingVerifier))
-            .expect("replay matches");
+        let replayed =
+            replay(&written.lock().expect("lock is not poisoned"), Arc::new(RingVerifier))
+                .expect("replay matches");
         assert_eq!(replayed.ended, Ended::Gap);
         assert!((5..100).contains(&replayed.events), "{replayed:?}");
     }
@@ -208,7 +221,8 @@ mod tests {
         let (permit_tx, permits) = mpsc::sync_channel(1_000);
         let written = Arc::<Mutex<Vec<u8>>>::default();
         let disk = SlowDisk { permits, written: Arc::clone(&written) };
-        let mut trace = TraceWriter::start("full".into(), disk, |_| Ok(())).expect("spawn writer thread");
+        let mut trace =
+            TraceWriter::start("full".into(), disk, |_| Ok(())).expect("spawn writer thread");
         let (mut member, mut recorder) = recorded_member(usize::MAX);
         permit_tx.send(()).expect("channel is open");
         drop(permit_tx);
@@ -217,8 +231,9 @@ mod tests {
             trace.write(&mut recorder);
         }
         trace.end(Some(&mut recorder)).write_blocking();
-        let replayed = replay(&written.lock().expect("lock is not poisoned"), Arc::new(RingVerifier))
-            .expect("replay matches");
+        let replayed =
+            replay(&written.lock().expect("lock is not poisoned"), Arc::new(RingVerifier))
+                .expect("replay matches");
         assert_eq!(replayed.ended, Ended::Truncated { mid_record: false });
     }
 
@@ -235,7 +250,11 @@ mod tests {
         assert_eq!((create("new"), create("new")), (None, None), "an empty file should be reused");
         std::fs::write(dir.path().join("full"), b"x").expect("write file");
         assert_eq!(create("full"), Some(io::ErrorKind::AlreadyExists));
-        assert_eq!(create(""), Some(io::ErrorKind::AlreadyExists), "a directory should be rejected");
+        assert_eq!(
+            create(""),
+            Some(io::ErrorKind::AlreadyExists),
+            "a directory should be rejected"
+        );
         assert_eq!(create("no/such"), Some(io::ErrorKind::NotFound));
         assert!(!file::is_accessible_to_others(&dir.path().join("new")));
     }

@@ -1,6 +1,7 @@
 //! Runtime-independent access to OS UDP sockets.
 //!
-//! Where the OS supports GSO and GRO, a single system call sends or receives multiple datagrams for one peer. `quinn-udp` detects this support.
+//! Where the OS supports GSO and GRO, a single system call sends or receives multiple datagrams for
+//! one peer. `quinn-udp` detects this support.
 
 use super::datagrams::{Datagrams, ReadBuffer};
 use quinn_udp::{Transmit, UdpSockRef, UdpSocketState};
@@ -10,10 +11,13 @@ use std::{
     net::{SocketAddr, UdpSocket},
 };
 
-/// Requested size of the send and receive buffers. Bursts during a join arrive faster than a busy event loop can read them. The OS may grant less.
+/// Requested size of the send and receive buffers. Bursts during a join arrive faster than a busy
+/// event loop can read them. The OS may grant less.
 const SOCKET_BUFFER_SIZE: usize = 1024 * 1024;
 
-/// Platform capabilities of a UDP socket. A driver stores this alongside the socket, and uses it to implement [`Socket::try_receive`](super::Socket::try_receive) and [`Socket::try_send`](super::Socket::try_send).
+/// Platform capabilities of a UDP socket. A driver stores this alongside the socket, and uses it to
+/// implement [`Socket::try_receive`](super::Socket::try_receive) and
+/// [`Socket::try_send`](super::Socket::try_send).
 #[derive(Debug)]
 pub struct Udp(UdpSocketState);
 
@@ -35,11 +39,16 @@ impl Udp {
     }
 
     /// Receives a batch of datagrams from the borrowed `socket`.
-    pub fn receive<'s>(&self, socket: impl Into<UdpSockRef<'s>>, into: &mut ReadBuffer) -> io::Result<()> {
+    pub fn receive<'s>(
+        &self,
+        socket: impl Into<UdpSockRef<'s>>,
+        into: &mut ReadBuffer,
+    ) -> io::Result<()> {
         into.fill(|parts, meta| self.0.recv(socket.into(), parts, meta))
     }
 
-    /// Sends a batch of datagrams on the borrowed `socket`. If batching turns out to be unsupported, `quinn-udp` detects it during this call.
+    /// Sends a batch of datagrams on the borrowed `socket`. If batching turns out to be
+    /// unsupported, `quinn-udp` detects it during this call.
     pub fn send<'s>(
         &mut self,
         socket: impl Into<UdpSockRef<'s>> + Copy,
@@ -55,7 +64,9 @@ impl Udp {
             src_ip: local,
         };
         let sent = self.0.try_send(socket.into(), &transmit);
-        // `InvalidInput` is also returned if the source address is no longer assigned or is a broadcast address. `quinn-udp` then assumes an old kernel and permanently disables features, so recreate its state.
+        // `InvalidInput` is also returned if the source address is no longer assigned or is a
+        // broadcast address. `quinn-udp` then assumes an old kernel and permanently disables
+        // features, so recreate its state.
         if local.is_some()
             && sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidInput)
             && let Ok(state) = UdpSocketState::new(socket.into())
@@ -150,7 +161,8 @@ mod tests {
             let mut udp = bind(wildcard, 1_000);
             let port = udp.socket.local_addr().unwrap().port();
             let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
-            // Sending from an address that is not assigned to this host drops that datagram but has no other effect.
+            // Sending from an address that is not assigned to this host drops that datagram but has
+            // no other effect.
             let to = peer.local_addr().unwrap();
             udp.send(Path { to, local: Some([203, 0, 113, 1].into()) }, b"lost", None);
             for target in ["127.0.0.7", "127.0.0.8"] {
@@ -161,7 +173,11 @@ mod tests {
                         break (from, local);
                     }
                 };
-                assert_eq!((to, local), (peer.local_addr().unwrap(), Some(target.ip())), "{wildcard}");
+                assert_eq!(
+                    (to, local),
+                    (peer.local_addr().unwrap(), Some(target.ip())),
+                    "{wildcard}"
+                );
                 udp.send(Path { to, local }, b"answer", None);
                 assert_eq!(peer.recv_from(&mut [0; 9]).unwrap(), (6, target), "{wildcard}");
             }

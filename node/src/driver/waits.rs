@@ -10,7 +10,8 @@ use std::{
     time::Duration,
 };
 
-/// Callers waiting for responses from other members. The node limits the number of requests in flight.
+/// Callers waiting for responses from other members. The node limits the number of requests in
+/// flight.
 #[derive(Default)]
 pub(crate) struct PendingRequests {
     callers: BTreeMap<RequestId, (Ticket, RequestReply)>,
@@ -73,7 +74,12 @@ struct Waiter {
 }
 
 impl Conditions {
-    pub(crate) fn add(&mut self, condition: Condition, interval: Duration, met: oneshot::Sender<()>) {
+    pub(crate) fn add(
+        &mut self,
+        condition: Condition,
+        interval: Duration,
+        met: oneshot::Sender<()>,
+    ) {
         self.waiting.push(Waiter { condition, interval, due: Mono(0), met });
         self.schedule_check();
     }
@@ -109,7 +115,8 @@ impl Conditions {
     }
 }
 
-/// Broadcasts queued until the local member is allowed to send again. Once [`PENDING_BROADCASTS_MAX`] are queued, further calls fail.
+/// Broadcasts queued until the local member is allowed to send again. Once
+/// [`PENDING_BROADCASTS_MAX`] are queued, further calls fail.
 #[derive(Default)]
 pub(crate) struct PendingBroadcasts {
     queue: VecDeque<(Bytes, BroadcastReply)>,
@@ -134,7 +141,8 @@ impl PendingBroadcasts {
         self.due
     }
 
-    /// Sends as many queued broadcasts as allowed, in FIFO order. Discards broadcasts whose callers were dropped.
+    /// Sends as many queued broadcasts as allowed, in FIFO order. Discards broadcasts whose callers
+    /// were dropped.
     pub(crate) fn send(&mut self, now: Now, node: &mut Node) {
         if self.due.is_some_and(|due| due > now.mono) {
             return;

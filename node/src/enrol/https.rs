@@ -1,4 +1,5 @@
-//! Minimal HTTPS client that sends a single request over TLS 1.3 to a server pinned by its root fingerprint.
+//! Minimal HTTPS client that sends a single request over TLS 1.3 to a server pinned by its root
+//! fingerprint.
 
 use super::{DEADLINE, EnrolError};
 use crate::pki::authority::SERVICE_NAME;
@@ -7,7 +8,8 @@ use ifrit_core::{
     crypto::{Hash, hash},
 };
 use rustls::{
-    CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme,
+    CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore,
+    SignatureScheme,
     client::{
         Resumption, WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -26,7 +28,8 @@ use std::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of resolved addresses to try.
 const CONNECT_ATTEMPTS_MAX: usize = 4;
-/// Maximum size of a response, including headers. A full revocation list takes 55 kB in base64, and everything else about 3 kB.
+/// Maximum size of a response, including headers. A full revocation list takes 55 kB in base64, and
+/// everything else about 3 kB.
 const RESPONSE_MAX: usize = 64 * 1024;
 
 /// Sends a `POST` request, and returns the status and body of the response.
@@ -45,7 +48,12 @@ pub(super) fn post(
     exchange(ca, fingerprint, &[head.as_bytes(), body].concat(), now)
 }
 
-fn exchange(ca: &str, fingerprint: &Hash, request: &[u8], now: Wall) -> Result<(u16, Vec<u8>), EnrolError> {
+fn exchange(
+    ca: &str,
+    fingerprint: &Hash,
+    request: &[u8],
+    now: Wall,
+) -> Result<(u16, Vec<u8>), EnrolError> {
     let to_error = |error: io::Error| classify_error(ca, error);
     let mut stream = connect(ca).map_err(to_error)?;
     let mut tls = client(fingerprint, now).map_err(|error| to_error(io::Error::other(error)))?;
@@ -90,7 +98,8 @@ impl Write for TimedStream {
 }
 
 fn connect(ca: &str) -> io::Result<TimedStream> {
-    let mut last_error = io::Error::new(io::ErrorKind::NotFound, "host name did not resolve to any address");
+    let mut last_error =
+        io::Error::new(io::ErrorKind::NotFound, "host name did not resolve to any address");
     for addr in ca.to_socket_addrs()?.take(CONNECT_ATTEMPTS_MAX) {
         match TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT) {
             Ok(stream) => return Ok(TimedStream::new(stream.into(), DEADLINE)),
@@ -103,7 +112,8 @@ fn connect(ca: &str) -> io::Result<TimedStream> {
 fn client(fingerprint: &Hash, now: Wall) -> Result<ClientConnection, rustls::Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let now = UnixTime::since_unix_epoch(Duration::from_millis(now.0));
-    let verifier = Arc::new(PinnedRoot { fingerprint: *fingerprint, now, provider: provider.clone() });
+    let verifier =
+        Arc::new(PinnedRoot { fingerprint: *fingerprint, now, provider: provider.clone() });
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
@@ -114,7 +124,8 @@ fn client(fingerprint: &Hash, now: Wall) -> Result<ClientConnection, rustls::Err
     ClientConnection::new(Arc::new(config), name)
 }
 
-/// Trusts only the root with the given fingerprint, which the server must present, and certificates that webpki validates against that root.
+/// Trusts only the root with the given fingerprint, which the server must present, and certificates
+/// that webpki validates against that root.
 #[derive(Debug)]
 struct PinnedRoot {
     fingerprint: Hash,
@@ -135,10 +146,12 @@ impl ServerCertVerifier for PinnedRoot {
         let root = root.ok_or(CertificateError::UnknownIssuer)?;
         let mut roots = RootCertStore::empty();
         roots.add(root.clone().into_owned())?;
-        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), self.provider.clone())
-            .build()
-            .map_err(|error| rustls::Error::General(error.to_string()))?;
-        // If the root has been rotated, the cross-certificate chains the service's certificate to the pinned root.
+        let verifier =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), self.provider.clone())
+                .build()
+                .map_err(|error| rustls::Error::General(error.to_string()))?;
+        // If the root has been rotated, the cross-certificate chains the service's certificate to
+        // the pinned root.
         verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, self.now)
     }
 
@@ -166,7 +179,8 @@ impl ServerCertVerifier for PinnedRoot {
     }
 }
 
-/// Reads an HTTP response, which must have a `Content-Length`. No other HTTP features are supported.
+/// Reads an HTTP response, which must have a `Content-Length`. No other HTTP features are
+/// supported.
 fn read_response(stream: &mut impl Read) -> io::Result<(u16, Vec<u8>)> {
     let mut bytes = Vec::new();
     let mut chunk = [0; 4096];
@@ -186,10 +200,13 @@ fn read_response(stream: &mut impl Read) -> io::Result<(u16, Vec<u8>)> {
 
 /// Parses an HTTP response. Returns `None` if it is incomplete.
 fn parse_response(bytes: &[u8]) -> io::Result<Option<(u16, Vec<u8>)>> {
-    let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else { return Ok(None) };
+    let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {
+        return Ok(None);
+    };
     let head = std::str::from_utf8(&bytes[..end]).map_err(|_| invalid("invalid HTTP response"))?;
     let mut lines = head.split("\r\n");
-    let status = lines.next().and_then(|line| line.strip_prefix("HTTP/1.")?.get(2..5)?.parse().ok());
+    let status =
+        lines.next().and_then(|line| line.strip_prefix("HTTP/1.")?.get(2..5)?.parse().ok());
     let status = status.ok_or_else(|| invalid("invalid HTTP response"))?;
     let len = lines
         .filter_map(|line| line.split_once(':'))
@@ -242,12 +259,18 @@ mod tests {
     #[test]
     fn response_must_be_complete_and_within_size_limit() {
         let complete = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}rest";
-        assert_eq!(read_response(&mut &complete[..]).expect("valid response"), (200, b"{}".to_vec()));
+        assert_eq!(
+            read_response(&mut &complete[..]).expect("valid response"),
+            (200, b"{}".to_vec())
+        );
         for (bytes, expected) in [
             (&b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n{}"[..], "response is truncated"),
             (b"", "response is truncated"),
             (b"HTTP/1.1 200 OK\r\n\r\n", "missing or invalid Content-Length"),
-            (b"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n", "missing or invalid Content-Length"),
+            (
+                b"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n",
+                "missing or invalid Content-Length",
+            ),
             (b"SSH-2.0\r\n\r\n", "invalid HTTP response"),
             (b"HTTP/1.\xc3\xa4\xc3\xa4\xc3\xa4\r\n\r\n", "invalid HTTP response"),
         ] {

@@ -1,8 +1,11 @@
 //! Enrolment and renewal: obtaining certificates from the CA over HTTPS.
 //!
-//! All functions in this module block on DNS, TCP and disk I/O, subject to a timeout. Drivers call them on blocking threads.
+//! All functions in this module block on DNS, TCP and disk I/O, subject to a timeout. Drivers call
+//! them on blocking threads.
 //!
-//! The CA presents its root certificate in the TLS handshake. The root must match the fingerprint in the invite, and must have issued the service's certificate. No data, and in particular not the invite's secret, is sent until this check has passed.
+//! The CA presents its root certificate in the TLS handshake. The root must match the fingerprint
+//! in the invite, and must have issued the service's certificate. No data, and in particular not
+//! the invite's secret, is sent until this check has passed.
 
 #[expect(
     clippy::disallowed_methods,
@@ -60,17 +63,20 @@ pub struct Enrolment {
 /// The CA's response to a check-in.
 #[derive(Clone, Debug)]
 pub struct CheckInOutcome {
-    /// The latest revocation list as signed by the CA, or `None` if no member has ever been revoked. The core verifies its signature.
+    /// The latest revocation list as signed by the CA, or `None` if no member has ever been
+    /// revoked. The core verifies its signature.
     pub revocations: Option<Vec<u8>>,
     /// Other members to contact, or `None` if the local member has been revoked.
     pub contacts: Option<Contacts>,
     /// The source address of the check-in, as observed by the CA.
     pub source: Option<IpAddr>,
-    /// Whether the CA could reach this member at its advertised address, or `None` if it did not try.
+    /// Whether the CA could reach this member at its advertised address, or `None` if it did not
+    /// try.
     pub is_reachable: Option<bool>,
 }
 
-/// An enrolment error. The generated key remains in the directory, so if the response was lost, retrying with the same invite yields the same certificate.
+/// An enrolment error. The generated key remains in the directory, so if the response was lost,
+/// retrying with the same invite yields the same certificate.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnrolError {
@@ -146,12 +152,15 @@ impl EnrolError {
     }
 }
 
-/// Enrols with `invite`, and saves the key, certificate, root and contacts in the store's directory.
+/// Enrols with `invite`, and saves the key, certificate, root and contacts in the store's
+/// directory.
 ///
-/// `addrs` are the addresses at which peers will reach this member. The CA hands out the first address to members that enrol later.
+/// `addrs` are the addresses at which peers will reach this member. The CA hands out the first
+/// address to members that enrol later.
 ///
 /// # Errors
-/// Returns an [`EnrolError`] on failure. The key remains in the directory and is reused by the next attempt.
+/// Returns an [`EnrolError`] on failure. The key remains in the directory and is reused by the next
+/// attempt.
 pub fn enrol(
     invite: &str,
     store: &mut Store,
@@ -187,7 +196,8 @@ pub(crate) fn load_or_generate_key(store: &Store) -> Result<P256Signer, StoreErr
 /// Requests a certificate for `key` from the invite's CA. Writes nothing to disk.
 ///
 /// # Errors
-/// Returns an [`EnrolError`] if the CA is unreachable, rejects the request or sends an invalid response.
+/// Returns an [`EnrolError`] if the CA is unreachable, rejects the request or sends an invalid
+/// response.
 pub fn request(
     invite: &Invite,
     key: &P256Signer,
@@ -198,18 +208,21 @@ pub fn request(
     request_certificate(&invite.ca, &invite.fingerprint, ENROL_PATH, &body, key, now)
 }
 
-/// Requests a renewed certificate with the same id and key from the CA at `ca` (`host:port`) (R14). Writes
-/// nothing to disk.
+/// Requests a renewed certificate with the same id and key from the CA at `ca` (`host:port`) (R14).
+/// Writes nothing to disk.
 ///
 /// # Errors
-/// Returns an [`EnrolError`] if the CA is unreachable, rejects the request or sends an invalid response.
+/// Returns an [`EnrolError`] if the CA is unreachable, rejects the request or sends an invalid
+/// response.
 pub fn renew(ca: &str, identity: &Identity, now: Wall) -> Result<Enrolment, EnrolError> {
     let csr = Bytes(generate_csr(&identity.signer));
     let body = RenewRequest { certificate: Bytes(identity.certificate.der().to_vec()), csr };
     request_certificate(ca, &identity.root.fingerprint, RENEW_PATH, &body, &identity.signer, now)
 }
 
-/// Checks in with the CA at `ca` (`host:port`), reporting that this member is running, is reachable at `addr` and will check in again within `interval`. The CA hands out such members as contacts to new members.
+/// Checks in with the CA at `ca` (`host:port`), reporting that this member is running, is reachable
+/// at `addr` and will check in again within `interval`. The CA hands out such members as contacts
+/// to new members.
 ///
 /// # Errors
 /// Returns an [`EnrolError`] if the check-in fails.
@@ -223,7 +236,8 @@ pub fn check_in(
     post_check_in(ca, identity, addr, interval.as_secs() + 1, now)
 }
 
-/// Notifies the CA at `ca` (`host:port`) that this member is leaving, so that it is no longer handed out as a contact.
+/// Notifies the CA at `ca` (`host:port`) that this member is leaving, so that it is no longer
+/// handed out as a contact.
 ///
 /// # Errors
 /// Returns an [`EnrolError`] if the request fails.
@@ -243,7 +257,12 @@ fn post_check_in(
     let body = CheckInRequest { certificate, csr, addr, again_s };
     let CheckInResponse { list, contacts, source, is_reached } =
         post_json(ca, &identity.root.fingerprint, CHECK_IN_PATH, &body, now)?;
-    Ok(CheckInOutcome { revocations: list.map(|list| list.0), contacts, source, is_reachable: is_reached })
+    Ok(CheckInOutcome {
+        revocations: list.map(|list| list.0),
+        contacts,
+        source,
+        is_reachable: is_reached,
+    })
 }
 
 /// Returns the body of a successful response, or the error that the CA reported.
@@ -265,8 +284,10 @@ fn post_json<T: DeserializeOwned>(
 ) -> Result<T, EnrolError> {
     let body = serde_json::to_vec(body).expect("request types are always serialisable");
     let response = success_body(ca, https::post(ca, fingerprint, path, &body, now)?)?;
-    let malformed =
-        |error: serde_json::Error| EnrolError::Malformed { ca: ca.to_owned(), what: error.to_string() };
+    let malformed = |error: serde_json::Error| EnrolError::Malformed {
+        ca: ca.to_owned(),
+        what: error.to_string(),
+    };
     serde_json::from_slice(&response).map_err(malformed)
 }
 
@@ -299,6 +320,8 @@ fn error_from_response(response: ErrorResponse) -> EnrolError {
         Code::TooMany => EnrolError::RateLimited,
         Code::NotRenewable => EnrolError::NotRenewable,
         Code::Revoked => EnrolError::Revoked,
-        _ => EnrolError::Refused(response.message.chars().take(200).filter(|c| !c.is_control()).collect()),
+        _ => EnrolError::Refused(
+            response.message.chars().take(200).filter(|c| !c.is_control()).collect(),
+        ),
     }
 }

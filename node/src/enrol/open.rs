@@ -17,7 +17,8 @@ use ifrit_core::{
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 
-/// An error that occurred while joining an open network. Nothing is modified, unless noted otherwise.
+/// An error that occurred while joining an open network. Nothing is modified, unless noted
+/// otherwise.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
@@ -35,13 +36,22 @@ pub enum OpenError {
     Store(#[from] StoreError),
 }
 
-/// Creates an open network from `spec`, valid from ten minutes before `now`. Returns the root and its PEM encoding. The network stops working when the root expires, after [`ROOT_VALIDITY`].
+/// Creates an open network from `spec`, valid from ten minutes before `now`. Returns the root and
+/// its PEM encoding. The network stops working when the root expires, after [`ROOT_VALIDITY`].
 ///
-/// One member creates the network and distributes its root certificate to the other members, which pass it to [`join_open_network`]. No secret or service is involved. **An open network offers no protection against Byzantine members:** a single machine can join as any number of members, and generate keys until it obtains the ring positions it wants. Use it among mutually trusting members, in tests, or to migrate from a library without admission control. See [`ifrit_core::certificate::open_signer`] for the guarantees that remain.
+/// One member creates the network and distributes its root certificate to the other members, which
+/// pass it to [`join_open_network`]. No secret or service is involved. **An open network offers no
+/// protection against Byzantine members:** a single machine can join as any number of members, and
+/// generate keys until it obtains the ring positions it wants. Use it among mutually trusting
+/// members, in tests, or to migrate from a library without admission control. See
+/// [`ifrit_core::certificate::open_signer`] for the guarantees that remain.
 ///
 /// # Errors
 /// Returns [`AuthorityError::Params`] if `spec` cannot be satisfied.
-pub fn create_open_network(spec: &NetworkSpec, now: Wall) -> Result<(Root, String), AuthorityError> {
+pub fn create_open_network(
+    spec: &NetworkSpec,
+    now: Wall,
+) -> Result<(Root, String), AuthorityError> {
     let mut network = NetworkId([0; 32]);
     fill_random(&mut network.0);
     let (begin, end) = (backdated(now, 600), now + ROOT_VALIDITY);
@@ -59,10 +69,12 @@ pub fn join_open_network(root: &[u8]) -> Result<Identity, OpenError> {
     identity_for_key(root, generate_key())
 }
 
-/// Creates an identity in an open network and saves it in the store's directory. Reuses any key left by an interrupted attempt.
+/// Creates an identity in an open network and saves it in the store's directory. Reuses any key
+/// left by an interrupted attempt.
 ///
 /// # Errors
-/// Returns an [`OpenError`] if `root` is invalid, the network is not open or the directory cannot be written.
+/// Returns an [`OpenError`] if `root` is invalid, the network is not open or the directory cannot
+/// be written.
 pub fn join_open_network_in(root: &[u8], store: &Store) -> Result<Identity, OpenError> {
     let key = load_or_generate_key(store)?;
     let identity = identity_for_key(root, key)?;
@@ -72,10 +84,12 @@ pub fn join_open_network_in(root: &[u8], store: &Store) -> Result<Identity, Open
 
 /// Derives the identity for `key`. The result is deterministic.
 fn identity_for_key(root: &[u8], key: P256Signer) -> Result<Identity, OpenError> {
-    let der = CertificateDer::from_pem_slice(root).map_err(|error| OpenError::Pem(error.to_string()))?;
+    let der =
+        CertificateDer::from_pem_slice(root).map_err(|error| OpenError::Pem(error.to_string()))?;
     let root = Root::parse(&der, &RingVerifier)?;
     let network = root.params.id;
-    let authority = Authority::open(open_signer(&network), &der).map_err(|_| OpenError::NotOpen(network))?;
+    let authority =
+        Authority::open(open_signer(&network), &der).map_err(|_| OpenError::NotOpen(network))?;
     let (public, begin, end) = (key.public_key(), root.not_before, root.not_after);
     let certificate = authority.issue(&public, open_id(&public), begin, end, OPEN_SERIAL.into());
     Ok(Identity::new(&der, &certificate, key).expect("certificate was just issued for this key"))

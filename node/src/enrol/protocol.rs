@@ -1,4 +1,5 @@
-//! Messages exchanged between a member and the CA, as JSON over HTTPS. Unknown keys are ignored for forward compatibility.
+//! Messages exchanged between a member and the CA, as JSON over HTTPS. Unknown keys are ignored for
+//! forward compatibility.
 
 use crate::proto::Contacts;
 use data_encoding::BASE64;

@@ -64,7 +64,8 @@ fn enrolment_persists_identity_and_contacts() {
     let (dir, mut store) = empty_store();
     let invite = host.invite(1);
     assert_eq!(invite.members, [addr(1)]);
-    let identity = enrol(&invite.to_string(), &mut store, &[addr(2)], *NOW).expect("failed to enrol");
+    let identity =
+        enrol(&invite.to_string(), &mut store, &[addr(2)], *NOW).expect("failed to enrol");
     assert_eq!(identity.root, host.server.ca().root());
     drop(store);
     let mut store = Store::open(dir.path()).expect("failed to reopen store");
@@ -116,11 +117,16 @@ fn invalid_invites_fail_with_distinct_errors() {
     assert!(matches!(&behind, EnrolError::Clock(text) if text.contains("behind")), "{behind}");
     let ahead = enrol(&good.to_string(), *NOW + ROOT_VALIDITY * 2);
     assert!(matches!(&ahead, EnrolError::Clock(text) if text.contains("ahead")), "{ahead}");
-    assert!(dir.path().join(crate::store::KEY_FILE).exists(), "key should be kept for the next attempt");
-    request(&good, &generate_key(), None, *NOW).expect("failed attempts should not consume the invite");
+    assert!(
+        dir.path().join(crate::store::KEY_FILE).exists(),
+        "key should be kept for the next attempt"
+    );
+    request(&good, &generate_key(), None, *NOW)
+        .expect("failed attempts should not consume the invite");
 }
 
-/// The secret must only be sent to the invite's CA, not to an impostor that presents the genuine root with its own leaf certificate.
+/// The secret must only be sent to the invite's CA, not to an impostor that presents the genuine
+/// root with its own leaf certificate.
 #[test]
 fn impostor_presenting_genuine_root_is_rejected() {
     let host = TestCa::start();
@@ -134,11 +140,13 @@ fn impostor_presenting_genuine_root_is_rejected() {
         let key = rustls_pki_types::PrivatePkcs8KeyDer::from(crate::pki::identity::pkcs8(&key));
         (chain, key.into())
     };
-    let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .map(|builder| builder.with_no_client_auth().with_single_cert(leaf_and_root.0, leaf_and_root.1))
-        .expect("provider should support TLS 1.3")
-        .expect("key should match certificate");
+    let config = rustls::ServerConfig::builder_with_provider(
+        rustls::crypto::ring::default_provider().into(),
+    )
+    .with_protocol_versions(&[&rustls::version::TLS13])
+    .map(|builder| builder.with_no_client_auth().with_single_cert(leaf_and_root.0, leaf_and_root.1))
+    .expect("provider should support TLS 1.3")
+    .expect("key should match certificate");
     let listener = TcpListener::bind("127.0.0.1:0").expect("failed to bind");
     let ca = listener.local_addr().expect("listener is bound").to_string();
     let read = thread::spawn(move || {
@@ -152,7 +160,10 @@ fn impostor_presenting_genuine_root_is_rejected() {
     });
     let error = request(&Invite { ca, ..host.invite(1) }, &generate_key(), None, *NOW)
         .expect_err("impostor should be rejected");
-    assert!(matches!(error, EnrolError::Malformed { .. } | EnrolError::WrongFingerprint { .. }), "{error}");
+    assert!(
+        matches!(error, EnrolError::Malformed { .. } | EnrolError::WrongFingerprint { .. }),
+        "{error}"
+    );
     assert!(
         !matches!(read.join().expect("server thread panicked"), Ok(len) if len > 0),
         "request data was sent to the impostor"
@@ -165,8 +176,9 @@ fn wrong_service_and_unreachable_ca_fail_differently() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("failed to bind");
     let ca = listener.local_addr().expect("listener is bound").to_string();
     let invite = Invite { ca, ..host.invite(1) };
-    let attempt =
-        || request(&invite, &generate_key(), None, *NOW).expect_err("request should fail without a CA");
+    let attempt = || {
+        request(&invite, &generate_key(), None, *NOW).expect_err("request should fail without a CA")
+    };
     let ssh_server = thread::spawn(move || {
         let (mut stream, _) = listener.accept().expect("failed to accept");
         stream.write_all(b"SSH-2.0-OpenSSH_9.9\r\n").expect("failed to write banner");
@@ -184,9 +196,13 @@ fn wrong_service_and_unreachable_ca_fail_differently() {
 #[test]
 fn renewal_keeps_id_and_key_and_rejects_other_ca() {
     let host = TestCa::start();
-    let identity = request(&host.invite(1), &generate_key(), None, *NOW).expect("failed to enrol").identity;
+    let identity =
+        request(&host.invite(1), &generate_key(), None, *NOW).expect("failed to enrol").identity;
     let renewed = renew(host.addr(), &identity, *NOW).expect("failed to renew").identity;
-    assert_eq!((renewed.id(), renewed.certificate.key()), (identity.id(), identity.certificate.key()));
+    assert_eq!(
+        (renewed.id(), renewed.certificate.key()),
+        (identity.id(), identity.certificate.key())
+    );
     let other_ca = TestCa::start();
     let error = renew(other_ca.addr(), &identity, *NOW).expect_err("foreign CA should be rejected");
     assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");
@@ -196,7 +212,8 @@ fn renewal_keeps_id_and_key_and_rejects_other_ca() {
 fn partial_key_from_interrupted_enrolment_is_regenerated() {
     let host = TestCa::start();
     let (dir, mut store) = empty_store();
-    std::fs::write(dir.path().join(crate::store::KEY_FILE), b"-----BEGIN PRIV").expect("failed to write key");
+    std::fs::write(dir.path().join(crate::store::KEY_FILE), b"-----BEGIN PRIV")
+        .expect("failed to write key");
     enrol(&host.invite(1).to_string(), &mut store, &[], *NOW).expect("failed to enrol");
     Identity::load(Path::new(dir.path())).expect("identity should be complete");
 }
@@ -205,16 +222,21 @@ fn partial_key_from_interrupted_enrolment_is_regenerated() {
 fn r14_revoked_member_gets_revocations_but_cannot_renew() {
     let host = TestCa::start();
     let ca = host.server.ca();
-    let identity = request(&host.invite(1), &generate_key(), None, *NOW).expect("failed to enrol").identity;
+    let identity =
+        request(&host.invite(1), &generate_key(), None, *NOW).expect("failed to enrol").identity;
     let fetch_updates =
         || check_in(host.addr(), &identity, Some(addr(1)), HOUR, *NOW).expect("failed to check in");
     let before = fetch_updates();
-    assert!(before.revocations.is_none() && before.contacts.is_some(), "no member has been revoked yet");
+    assert!(
+        before.revocations.is_none() && before.contacts.is_some(),
+        "no member has been revoked yet"
+    );
     let signed = ca.revoke(&identity.id(), "stolen", *NOW).expect("failed to revoke");
     let after = fetch_updates();
     assert_eq!(after.revocations.as_deref(), Some(signed.signed().bytes()));
     assert_eq!(after.contacts, None, "revoked member should get no contacts");
-    let error = renew(host.addr(), &identity, *NOW + HOUR).expect_err("renewal should fail after revocation");
+    let error = renew(host.addr(), &identity, *NOW + HOUR)
+        .expect_err("renewal should fail after revocation");
     assert!(matches!(error, EnrolError::Revoked), "{error}");
     let error = request(&host.invite(1), &identity.signer, None, *NOW)
         .expect_err("enrolment with a revoked key should fail");
@@ -236,15 +258,21 @@ fn r14_renewal_and_enrolment_work_with_former_root_pinned() {
     assert_eq!(rotated.until, *NOW + HOUR);
 
     // Both the identity and the old invite still pin the former root.
-    let updates = check_in(host.addr(), &identity, Some(addr(1)), HOUR, *NOW).expect("failed to check in");
+    let updates =
+        check_in(host.addr(), &identity, Some(addr(1)), HOUR, *NOW).expect("failed to check in");
     assert_eq!(updates.revocations.as_deref(), Some(rotated.list.signed().bytes()));
-    let renewed = renew(host.addr(), &identity, *NOW).expect("renewal should succeed immediately").identity;
+    let renewed =
+        renew(host.addr(), &identity, *NOW).expect("renewal should succeed immediately").identity;
     assert_eq!((renewed.id(), &renewed.root), (identity.id(), &ca.root()));
-    assert!(!renewed.certificate.is_issued_by_former() && renewed.certificate.not_after > *NOW + HOUR);
-    let again = renew(host.addr(), &renewed, *NOW).expect("failed to renew under the new root").identity;
+    assert!(
+        !renewed.certificate.is_issued_by_former() && renewed.certificate.not_after > *NOW + HOUR
+    );
+    let again =
+        renew(host.addr(), &renewed, *NOW).expect("failed to renew under the new root").identity;
     assert_eq!(again.certificate, renewed.certificate, "certificate should not be reissued");
-    let late =
-        request(&old_invite, &generate_key(), None, *NOW).expect("old invite should remain valid").identity;
+    let late = request(&old_invite, &generate_key(), None, *NOW)
+        .expect("old invite should remain valid")
+        .identity;
     assert!(late.root == ca.root() && !late.certificate.is_issued_by_former());
     // Retrying after a lost response does not consume another use of the invite.
     let lost = request(&old_invite, &identity.signer, None, *NOW)
@@ -256,14 +284,22 @@ fn r14_renewal_and_enrolment_work_with_former_root_pinned() {
     assert_eq!(new_invite.fingerprint, ca.root().fingerprint);
     request(&new_invite, &generate_key(), None, *NOW).expect("new invite should be valid");
 
-    // The files on disk stay consistent as long as the new root is written before the new certificate.
-    let write_root =
-        |root: &Root| fs::write(dir.path().join(ROOT_FILE), root_pem(root)).expect("failed to write root");
+    // The files on disk stay consistent as long as the new root is written before the new
+    // certificate.
+    let write_root = |root: &Root| {
+        fs::write(dir.path().join(ROOT_FILE), root_pem(root)).expect("failed to write root")
+    };
     write_root(&renewed.root);
-    let stored = Identity::load(dir.path()).expect("old certificate should load under the new root");
-    assert!(stored.certificate.is_issued_by_former() && stored.certificate.not_after == *NOW + HOUR);
+    let stored =
+        Identity::load(dir.path()).expect("old certificate should load under the new root");
+    assert!(
+        stored.certificate.is_issued_by_former() && stored.certificate.not_after == *NOW + HOUR
+    );
     renewed.save(dir.path()).expect("failed to save identity");
-    assert_eq!(Identity::load(dir.path()).expect("failed to load renewed identity").root, ca.root());
+    assert_eq!(
+        Identity::load(dir.path()).expect("failed to load renewed identity").root,
+        ca.root()
+    );
     write_root(&old_root);
     assert!(
         matches!(Identity::load(dir.path()), Err(IdentityError::Certificate(_))),
@@ -274,7 +310,8 @@ fn r14_renewal_and_enrolment_work_with_former_root_pinned() {
 #[test]
 fn r14_rotated_foreign_ca_is_not_accepted_as_successor() {
     let (host, impostor) = (TestCa::start(), TestCa::start());
-    let identity = request(&host.invite(1), &generate_key(), None, *NOW).expect("failed to enrol").identity;
+    let identity =
+        request(&host.invite(1), &generate_key(), None, *NOW).expect("failed to enrol").identity;
     impostor.server.ca().rotate(HOUR, *NOW).expect("failed to rotate root");
     let error = renew(impostor.addr(), &identity, *NOW).expect_err("foreign CA should be rejected");
     assert!(matches!(error, EnrolError::WrongFingerprint { .. }), "{error}");

@@ -1,6 +1,8 @@
 //! Limits the number of open connections by evicting the oldest idle one.
 //!
-//! Anyone can open connections and then send nothing. At the limit, the limiter therefore evicts a connection from the host with the most connections, but only one that is waiting for its peer: work in progress always completes. A host never displaces a host with fewer connections.
+//! Anyone can open connections and then send nothing. At the limit, the limiter therefore evicts a
+//! connection from the host with the most connections, but only one that is waiting for its peer:
+//! work in progress always completes. A host never displaces a host with fewer connections.
 
 use crate::types::addr::host_of;
 use std::{
@@ -51,7 +53,9 @@ impl ConnectionLimiter {
         Arc::new(Self { max, table: Mutex::default(), changed: Condvar::new() })
     }
 
-    /// Admits a connection from `from`. Returns `None` if the limiter is full and every open connection is busy or belongs to a host with fewer connections. If the connection is later evicted, `close` is called once.
+    /// Admits a connection from `from`. Returns `None` if the limiter is full and every open
+    /// connection is busy or belongs to a host with fewer connections. If the connection is later
+    /// evicted, `close` is called once.
     pub fn admit(
         self: &Arc<Self>,
         from: IpAddr,
@@ -77,7 +81,8 @@ impl ConnectionLimiter {
         Some(ConnectionPermit { limiter: self.clone(), number })
     }
 
-    /// Blocks until all connections have closed. Once `grace` has elapsed, the remaining connections are closed as soon as they are idle.
+    /// Blocks until all connections have closed. Once `grace` has elapsed, the remaining
+    /// connections are closed as soon as they are idle.
     pub fn drain(&self, grace: Duration) {
         let table = self.table();
         let waited = self.changed.wait_timeout_while(table, grace, |table| !table.open.is_empty());
@@ -102,7 +107,8 @@ impl ConnectionLimiter {
 }
 
 impl Table {
-    /// Among hosts with an idle connection, finds the one with the most connections. Returns its address, connection count and oldest idle connection.
+    /// Among hosts with an idle connection, finds the one with the most connections. Returns its
+    /// address, connection count and oldest idle connection.
     fn oldest_idle(&self) -> Option<(IpAddr, usize, u64)> {
         let mut hosts: BTreeMap<IpAddr, (usize, Option<u64>)> = BTreeMap::new();
         for (number, open) in &self.open {
@@ -110,8 +116,9 @@ impl Table {
             *count += 1;
             *oldest = oldest.or((!open.is_busy).then_some(*number));
         }
-        let idle =
-            hosts.into_iter().filter_map(|(host, (count, oldest))| Some((count, Reverse(oldest?), host)));
+        let idle = hosts
+            .into_iter()
+            .filter_map(|(host, (count, oldest))| Some((count, Reverse(oldest?), host)));
         idle.max().map(|(count, Reverse(oldest), host)| (host, count, oldest))
     }
 }
@@ -126,7 +133,8 @@ impl fmt::Debug for Entry {
 }
 
 impl ConnectionPermit {
-    /// Marks the connection as busy, for work that does not wait for the peer. Returns `None` if it has already been evicted.
+    /// Marks the connection as busy, for work that does not wait for the peer. Returns `None` if it
+    /// has already been evicted.
     pub fn mark_busy(&self) -> Option<BusyGuard<'_>> {
         self.limiter.table().open.get_mut(&self.number)?.is_busy = true;
         Some(BusyGuard(self))
@@ -174,7 +182,11 @@ mod tests {
         assert_eq!([&one, &first, &second, &third].map(is_evicted), [false, true, false, false]);
         assert_eq!(limiter.table().open.len(), 4);
         drop(first);
-        assert_eq!(limiter.table().open.len(), 4, "dropping an evicted permit should not free a slot");
+        assert_eq!(
+            limiter.table().open.len(),
+            4,
+            "dropping an evicted permit should not free a slot"
+        );
         let _again = admit(&limiter, host(2));
         assert!(is_evicted(&second) && !is_evicted(&newcomer));
         drop(newcomer);
@@ -209,6 +221,8 @@ mod tests {
         let subnet_addr = |n| IpAddr::from([0x2001, 0xdb8, 0, 1, 0, 0, 0, n]);
         let other = admit(&limiter, host(1));
         let permits: Vec<_> = (0..100).map(|n| admit(&limiter, subnet_addr(n))).collect();
-        assert!(!is_evicted(&other) && permits.iter().filter(|permit| !is_evicted(permit)).count() == 2);
+        assert!(
+            !is_evicted(&other) && permits.iter().filter(|permit| !is_evicted(permit)).count() == 2
+        );
     }
 }

@@ -11,7 +11,8 @@ pub struct LogThrottle {
 }
 
 impl LogThrottle {
-    /// Returns `Some` if a line may be logged now, with the number of lines suppressed since the last one, if any.
+    /// Returns `Some` if a line may be logged now, with the number of lines suppressed since the
+    /// last one, if any.
     pub fn check(&mut self, now: Instant) -> Option<Option<NonZeroU64>> {
         if self.next.is_some_and(|next| now < next) {
             self.suppressed += 1;
@@ -21,7 +22,8 @@ impl LogThrottle {
         Some(NonZeroU64::new(std::mem::take(&mut self.suppressed)))
     }
 
-    /// Returns `true` if the throttle has been unused for long enough to be dropped, along with its count of suppressed lines.
+    /// Returns `true` if the throttle has been unused for long enough to be dropped, along with its
+    /// count of suppressed lines.
     #[cfg(feature = "client")]
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
         self.next.is_none_or(|next| now >= next + LOG_INTERVAL)

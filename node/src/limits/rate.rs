@@ -6,10 +6,12 @@ use ifrit_core::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// Maximum number of tracked clients. Further clients share one bucket, so a flood of addresses uses no additional memory.
+/// Maximum number of tracked clients. Further clients share one bucket, so a flood of addresses
+/// uses no additional memory.
 const SOURCES_MAX: usize = 4096;
 
-/// A rate limiter that allows each client a burst of `burst` requests, refilled at one per `refill`.
+/// A rate limiter that allows each client a burst of `burst` requests, refilled at one per
+/// `refill`.
 #[derive(Debug)]
 pub(crate) struct KeyedRateLimiter<K> {
     limit: RateLimit,

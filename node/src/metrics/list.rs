@@ -1,4 +1,5 @@
-//! Definitions of all metrics. The CLI's METRICS.md is generated from this list, and tests check both against a running member.
+//! Definitions of all metrics. The CLI's METRICS.md is generated from this list, and tests check
+//! both against a running member.
 
 use super::sample::MetricsSample;
 use ifrit_core::view::{RoundTrips, State};
@@ -98,10 +99,15 @@ impl Metric {
 
 /// All metrics, in the order in which they are served.
 pub const METRICS: &[Metric] = &[
-    gauge("build_info", "version,id", "Always 1, labelled with this member's version and id", |s| {
-        let labels = vec![env!("CARGO_PKG_VERSION").to_owned(), s.me.to_string()];
-        vec![Point { labels, value: Value::Number(1.0) }]
-    }),
+    gauge(
+        "build_info",
+        "version,id",
+        "Always 1, labelled with this member's version and id",
+        |s| {
+            let labels = vec![env!("CARGO_PKG_VERSION").to_owned(), s.me.to_string()];
+            vec![Point { labels, value: Value::Number(1.0) }]
+        },
+    ),
     gauge("uptime", "", "Time since this member started", |s| number(s.uptime.as_secs_f64()))
         .with_unit("seconds"),
     gauge("joined", "", "1 if this member has joined the network, 0 otherwise", |s| {
@@ -123,15 +129,21 @@ pub const METRICS: &[Metric] = &[
     gauge("neighbours", "", "Ring neighbours with which this member exchanges updates", |s| {
         number(s.neighbours as f64)
     }),
-    gauge("neighbours_agreeing", "", "Ring neighbours that had the same view at the last ping", |s| {
-        number(s.agreeing as f64)
-    }),
+    gauge(
+        "neighbours_agreeing",
+        "",
+        "Ring neighbours that had the same view at the last ping",
+        |s| number(s.agreeing as f64),
+    ),
     gauge("monitored", "", "Members that this member monitors with pings", |s| {
         number(s.monitored.len() as f64)
     }),
-    gauge("certificate_expiry_timestamp", "", "Expiry of this member's certificate, as Unix time", |s| {
-        number(s.certificate_expiry_s as f64)
-    })
+    gauge(
+        "certificate_expiry_timestamp",
+        "",
+        "Expiry of this member's certificate, as Unix time",
+        |s| number(s.certificate_expiry_s as f64),
+    )
     .with_unit("seconds"),
     gauge(
         "message_delay_bound",
@@ -140,16 +152,21 @@ pub const METRICS: &[Metric] = &[
         |s| number(s.delta.as_secs_f64()),
     )
     .with_unit("seconds"),
-    counter("accusations_made", "", "Accusations signed by this member", |s| count(s.core.accusations)),
+    counter("accusations_made", "", "Accusations signed by this member", |s| {
+        count(s.core.accusations)
+    }),
     counter(
         "accusations_received",
         "outcome",
         "Accusations received; outcomes other than `accepted` and `of_self` are reasons for rejection",
         |s| labelled(s.core.accusations_received.each()),
     ),
-    counter("rebuttals_made", "", "Rebuttals signed by this member in response to accusations", |s| {
-        count(s.core.rebuttals)
-    }),
+    counter(
+        "rebuttals_made",
+        "",
+        "Rebuttals signed by this member in response to accusations",
+        |s| count(s.core.rebuttals),
+    ),
     counter("rebuttals_seen", "", "Rebuttals seen from other members", |s| {
         count(s.core.notifications.rebutted)
     }),
@@ -166,7 +183,9 @@ pub const METRICS: &[Metric] = &[
     counter("events", "kind", "Events, as printed by `ifrit monitor`", |s| {
         labelled(s.core.notifications.each())
     }),
-    counter("links_closed", "reason", "Links closed by this member", |s| labelled(s.core.disconnects.each())),
+    counter("links_closed", "reason", "Links closed by this member", |s| {
+        labelled(s.core.disconnects.each())
+    }),
     counter(
         "self_degraded",
         "",
@@ -178,8 +197,12 @@ pub const METRICS: &[Metric] = &[
         "peer,kind",
         "Protocol violations by peer: the 32 worst offenders, and the rest as `other`",
         |s| {
-            let worst = s.offences.iter().map(|(peer, kind, count)| (peer.to_string(), kind.name(), *count));
-            let others = (s.other_offences > 0).then(|| ("other".to_owned(), "any", s.other_offences));
+            let worst = s
+                .offences
+                .iter()
+                .map(|(peer, kind, count)| (peer.to_string(), kind.name(), *count));
+            let others =
+                (s.other_offences > 0).then(|| ("other".to_owned(), "any", s.other_offences));
             let point = |(peer, kind, count): (String, &str, u64)| Point {
                 labels: vec![peer, kind.to_owned()],
                 value: Value::Count(count),
@@ -211,9 +234,12 @@ pub const METRICS: &[Metric] = &[
             ("refused", s.core.refusals),
         ])
     }),
-    counter("sync_rounds", "", "Anti-entropy rounds, which compare the full view with a neighbour's", |s| {
-        count(s.core.syncs)
-    }),
+    counter(
+        "sync_rounds",
+        "",
+        "Anti-entropy rounds, which compare the full view with a neighbour's",
+        |s| count(s.core.syncs),
+    ),
     counter(
         "event_loop_stalls",
         "",
@@ -246,10 +272,17 @@ pub const METRICS: &[Metric] = &[
         "udp_datagrams",
         "direction",
         "UDP datagrams; IP and UDP headers add 28 or 48 bytes to each",
-        |s| labelled([("sent", s.node.transport.datagrams_out), ("received", s.node.transport.datagrams_in)]),
+        |s| {
+            labelled([
+                ("sent", s.node.transport.datagrams_out),
+                ("received", s.node.transport.datagrams_in),
+            ])
+        },
     ),
     gauge("links", "", "Open links to members", |s| number(s.node.transport.links as f64)),
-    counter("links_lost", "", "Established links that were lost", |s| count(s.node.transport.links_lost)),
+    counter("links_lost", "", "Established links that were lost", |s| {
+        count(s.node.transport.links_lost)
+    }),
     counter("handshakes", "outcome", "Outgoing and incoming handshakes", |s| {
         let n = &s.node;
         labelled([
@@ -304,7 +337,11 @@ mod tests {
         assert_eq!(names.len(), METRICS.len());
         let is_name = |text: &str| text.bytes().all(|c| c.is_ascii_lowercase() || c == b'_');
         for metric in METRICS {
-            assert!(is_name(metric.name) && metric.labels.split(',').all(is_name), "{}", metric.name);
+            assert!(
+                is_name(metric.name) && metric.labels.split(',').all(is_name),
+                "{}",
+                metric.name
+            );
             assert!(
                 ["", "bytes", "seconds"].contains(&metric.unit),
                 "{} should use a base unit",

@@ -1,6 +1,8 @@
 //! Member metrics for Prometheus and other monitoring systems. `ifrit agent` exports the same set.
 //!
-//! [`Client::metrics`](crate::client::Client::metrics) returns a collector to add to your registry. If you run your own event loop, register a [`MetricsSample`], which is also a collector. Other tools can read its [`values`](MetricsSample::values).
+//! [`Client::metrics`](crate::client::Client::metrics) returns a collector to add to your registry.
+//! If you run your own event loop, register a [`MetricsSample`], which is also a collector. Other
+//! tools can read its [`values`](MetricsSample::values).
 
 mod list;
 mod sample;
@@ -43,7 +45,8 @@ impl Collector for MetricsSample {
                 _ => None,
             };
             let stem = metric.stem();
-            let mut family = encoder.encode_descriptor(&stem, metric.help, unit.as_ref(), metric.kind)?;
+            let mut family =
+                encoder.encode_descriptor(&stem, metric.help, unit.as_ref(), metric.kind)?;
             for point in (metric.read)(self) {
                 if point.labels.is_empty() {
                     write(&mut family, metric.kind, &point.value)?;
@@ -72,7 +75,8 @@ fn write(encoder: &mut MetricEncoder<'_>, kind: MetricType, value: &Value) -> fm
 }
 
 impl MetricsSample {
-    /// Returns the values of all metrics. A histogram yields one value per bucket, plus its sum and count.
+    /// Returns the values of all metrics. A histogram yields one value per bucket, plus its sum and
+    /// count.
     pub fn values(&self) -> Vec<MetricValue> {
         let mut values = Vec::new();
         for metric in METRICS {
@@ -94,8 +98,16 @@ impl MetricsSample {
                         let mut cumulative = 0;
                         for (bound, count) in buckets {
                             cumulative += count;
-                            let bound = if bound.is_finite() { bound.to_string() } else { "+Inf".to_owned() };
-                            add("_bucket", &BTreeMap::from([("le".to_owned(), bound)]), cumulative as f64);
+                            let bound = if bound.is_finite() {
+                                bound.to_string()
+                            } else {
+                                "+Inf".to_owned()
+                            };
+                            add(
+                                "_bucket",
+                                &BTreeMap::from([("le".to_owned(), bound)]),
+                                cumulative as f64,
+                            );
                         }
                         add("_sum", &labels, sum);
                         add("_count", &labels, cumulative as f64);

@@ -46,7 +46,8 @@ pub struct MetricsSample {
 }
 
 impl MetricsSample {
-    /// Takes a snapshot of `node`, whose monotonic clock must have started at 0. Runs in O(members).
+    /// Takes a snapshot of `node`, whose monotonic clock must have started at 0. Runs in
+    /// O(members).
     pub fn of(node: &Node, now: Mono) -> Self {
         let view = node.view();
         let me = view.me();
@@ -65,7 +66,11 @@ impl MetricsSample {
             core: node.core_counters(),
             node: node.counters(),
             queues: node.queues(),
-            offences: node.offenders().iter().map(|(peer, kind, count)| (*peer, kind, count)).collect(),
+            offences: node
+                .offenders()
+                .iter()
+                .map(|(peer, kind, count)| (*peer, kind, count))
+                .collect(),
             other_offences: node.offenders().others(),
         }
     }

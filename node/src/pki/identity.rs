@@ -11,7 +11,8 @@ use p256::{SecretKey, pkcs8::EncodePrivateKey};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::{io, path::PathBuf, time::Duration};
 
-/// A member's identity. Construction checks that the root, certificate and key match, but does not check the validity period.
+/// A member's identity. Construction checks that the root, certificate and key match, but does not
+/// check the validity period.
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// The network's root certificate.
@@ -22,7 +23,8 @@ pub struct Identity {
     pub signer: P256Signer,
 }
 
-/// An error loading or validating an identity. Every message names the offending file or suggests a fix.
+/// An error loading or validating an identity. Every message names the offending file or suggests a
+/// fix.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
@@ -47,13 +49,19 @@ pub enum IdentityError {
         what: String,
     },
     /// The certificate was not issued by this root.
-    #[error("the certificate does not match the root: {0}; root.pem and cert.pem must come from the same CA")]
+    #[error(
+        "the certificate does not match the root: {0}; root.pem and cert.pem must come from the same CA"
+    )]
     Certificate(#[from] CertificateError),
     /// The key does not match the certificate.
-    #[error("the key does not match the certificate of {0}: key.pem and cert.pem must be a matching pair")]
+    #[error(
+        "the key does not match the certificate of {0}: key.pem and cert.pem must be a matching pair"
+    )]
     WrongKey(MemberId),
     /// The certificate has expired.
-    #[error("the certificate of {id} expired {ago:?} ago: renew it at the CA, or check this machine's clock")]
+    #[error(
+        "the certificate of {id} expired {ago:?} ago: renew it at the CA, or check this machine's clock"
+    )]
     Expired {
         /// Id of the member.
         id: MemberId,
@@ -71,10 +79,13 @@ pub enum IdentityError {
 }
 
 impl Identity {
-    /// Creates an identity from DER-encoded certificates and a key. `root` is a [bundle](Root::bundle): either the root alone, or the root together with the root it replaced.
+    /// Creates an identity from DER-encoded certificates and a key. `root` is a
+    /// [bundle](Root::bundle): either the root alone, or the root together with the root it
+    /// replaced.
     ///
     /// # Errors
-    /// Returns [`IdentityError::Certificate`] or [`IdentityError::WrongKey`] if the parts are invalid or do not match.
+    /// Returns [`IdentityError::Certificate`] or [`IdentityError::WrongKey`] if the parts are
+    /// invalid or do not match.
     pub fn new(root: &[u8], certificate: &[u8], signer: P256Signer) -> Result<Self, IdentityError> {
         let root = Root::from_bundle(root, &RingVerifier)?;
         let certificate = Certificate::parse(certificate, &root)?;
@@ -92,10 +103,12 @@ impl Identity {
         self.certificate.id
     }
 
-    /// Checks that the certificate is valid at `now`, allowing for the network's maximum clock skew.
+    /// Checks that the certificate is valid at `now`, allowing for the network's maximum clock
+    /// skew.
     ///
     /// # Errors
-    /// Returns [`IdentityError::Expired`] or [`IdentityError::NotYetValid`] if `now` is outside the validity period.
+    /// Returns [`IdentityError::Expired`] or [`IdentityError::NotYetValid`] if `now` is outside the
+    /// validity period.
     pub fn check_dates(&self, now: Wall) -> Result<(), IdentityError> {
         let max_clock_skew = Duration::from_secs(u64::from(self.root.params.max_clock_skew_s));
         if self.certificate.is_current(now, max_clock_skew) {
@@ -111,7 +124,10 @@ impl Identity {
 
     /// Returns the identity in the form used by the core.
     pub fn local(&self) -> LocalIdentity {
-        LocalIdentity { certificate: self.certificate.der().to_vec(), signer: Box::new(self.signer.clone()) }
+        LocalIdentity {
+            certificate: self.certificate.der().to_vec(),
+            signer: Box::new(self.signer.clone()),
+        }
     }
 }
 

@@ -6,7 +6,8 @@ use std::{fmt, net::SocketAddr, str::FromStr};
 
 /// Length of an invite's secret in bytes, enough to make it unguessable.
 pub const SECRET_LEN: usize = 16;
-/// Maximum number of member addresses in an invite. The network's contact count c (R16) may be larger, but the invite must stay short enough to copy.
+/// Maximum number of member addresses in an invite. The network's contact count c (R16) may be
+/// larger, but the invite must stay short enough to copy.
 pub const INVITE_MEMBERS_MAX: usize = 16;
 /// Maximum length of an invite. Longer input is rejected without being parsed.
 pub const INVITE_MAX: usize = 2048;
@@ -15,14 +16,16 @@ const VERSION: &str = "ifrit1";
 const HASH_CHECK: &[u8] = b"ifrit invite check 1";
 const CHECK_LEN: usize = 4;
 
-/// An invite, as printed by `ifrit ca invite` and passed to `ifrit agent --join`. Anyone who has it can become a member.
+/// An invite, as printed by `ifrit ca invite` and passed to `ifrit agent --join`. Anyone who has it
+/// can become a member.
 ///
 /// ```text
 /// ifrit1/192.0.2.1:8300/FINGERPRINT/SECRET[/MEMBER,MEMBER…]/CHECK
 /// ```
 ///
-/// The parts are the CA's address, the SHA-256 of its root certificate (52 characters of base32), the secret (26
-/// characters), addresses of members to contact first, and a checksum of 4 characters that detects copying errors.
+/// The parts are the CA's address, the SHA-256 of its root certificate (52 characters of base32),
+/// the secret (26 characters), addresses of members to contact first, and a checksum of 4
+/// characters that detects copying errors.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Invite {
     /// Address of the CA, as `host:port`.
@@ -79,7 +82,10 @@ impl fmt::Display for Invite {
 /// Omits the secret, which must not appear in logs.
 impl fmt::Debug for Invite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Invite").field("ca", &self.ca).field("members", &self.members).finish_non_exhaustive()
+        f.debug_struct("Invite")
+            .field("ca", &self.ca)
+            .field("members", &self.members)
+            .finish_non_exhaustive()
     }
 }
 

@@ -1,4 +1,5 @@
-//! Keys, certificates and invites. This module performs no I/O: [`store`](crate::store) reads and writes the files.
+//! Keys, certificates and invites. This module performs no I/O: [`store`](crate::store) reads and
+//! writes the files.
 
 pub(crate) mod authority;
 pub(crate) mod identity;

@@ -3,16 +3,20 @@
 use ifrit_core::crypto::{PublicKey, Signature, Verifier};
 use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 
-/// A verifier backed by `ring`, four times as fast as the core's [`P256Verifier`](ifrit_core::crypto::P256Verifier).
+/// A verifier backed by `ring`, four times as fast as the core's
+/// [`P256Verifier`](ifrit_core::crypto::P256Verifier).
 ///
-/// The two verifiers must accept exactly the same signatures, or views would diverge. Both require an uncompressed point on the curve, r and s in range, and a low s.
+/// The two verifiers must accept exactly the same signatures, or views would diverge. Both require
+/// an uncompressed point on the curve, r and s in range, and a low s.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RingVerifier;
 
 impl Verifier for RingVerifier {
     fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> bool {
         signature.is_low_s()
-            && UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &key.0).verify(message, &signature.0).is_ok()
+            && UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &key.0)
+                .verify(message, &signature.0)
+                .is_ok()
     }
 }
 
@@ -36,8 +40,9 @@ mod tests {
 
     /// The order of the P-256 group.
     const ORDER: [u8; 32] = [
-        0xff, 0xff, 0xff, 0xff, 0x00, 0x00, 0x00, 0x00, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xbc,
-        0xe6, 0xfa, 0xad, 0xa7, 0x17, 0x9e, 0x84, 0xf3, 0xb9, 0xca, 0xc2, 0xfc, 0x63, 0x25, 0x51,
+        0xff, 0xff, 0xff, 0xff, 0x00, 0x00, 0x00, 0x00, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
+        0xff, 0xbc, 0xe6, 0xfa, 0xad, 0xa7, 0x17, 0x9e, 0x84, 0xf3, 0xb9, 0xca, 0xc2, 0xfc, 0x63,
+        0x25, 0x51,
     ];
 
     /// Replaces s with n − s, subtracting byte by byte.

@@ -40,10 +40,13 @@ pub enum Input<'a> {
 /// Information about other members, provided by the CA.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Contacts {
-    /// Addresses of up to [`CONTACTS_MAX`](crate::limits::CONTACTS_MAX) members, sampled at random for each response.
+    /// Addresses of up to [`CONTACTS_MAX`](crate::limits::CONTACTS_MAX) members, sampled at random
+    /// for each response.
     #[serde(rename = "contacts")]
     pub addrs: Vec<SocketAddr>,
-    /// Number of other members that have recently checked in with the CA. Zero means that this member is the first to join or the only one left. `None` if the CA has not been queried in this run.
+    /// Number of other members that have recently checked in with the CA. Zero means that this
+    /// member is the first to join or the only one left. `None` if the CA has not been queried in
+    /// this run.
     pub others: Option<u32>,
 }
 
@@ -58,7 +61,8 @@ pub enum Save {
     Certificate(Vec<u8>),
     /// Wills to send to other members if this process exits without leaving gracefully (R25).
     Wills(Wills),
-    /// The [bundle](ifrit_core::certificate::Root::bundle) of the network's successor root. It must be saved before any certificate issued by that root.
+    /// The [bundle](ifrit_core::certificate::Root::bundle) of the network's successor root. It must
+    /// be saved before any certificate issued by that root.
     Root(Vec<u8>),
 }
 
@@ -70,11 +74,13 @@ pub enum Output<'a> {
     Datagram {
         /// Destination address.
         to: SocketAddr,
-        /// Local address to send from. For a response, this is the address on which the request arrived, since the peer accepts responses from no other address.
+        /// Local address to send from. For a response, this is the address on which the request
+        /// arrived, since the peer accepts responses from no other address.
         local: Option<IpAddr>,
         /// The two ECN bits for the IP header.
         ecn: Option<u8>,
-        /// Segment size. If set, `bytes` holds several datagrams of this length, of which the last may be shorter. Use GSO, or send them individually.
+        /// Segment size. If set, `bytes` holds several datagrams of this length, of which the last
+        /// may be shorter. Use GSO, or send them individually.
         segment: Option<usize>,
         /// The payload.
         bytes: &'a [u8],
@@ -88,7 +94,8 @@ pub enum Output<'a> {
     },
     /// Write state to disk.
     Persist {
-        /// Sequence number to confirm with [`Input::Persisted`] once the write is durable, or `None` if the node does not wait for this write.
+        /// Sequence number to confirm with [`Input::Persisted`] once the write is durable, or
+        /// `None` if the node does not wait for this write.
         seq: Option<u64>,
         /// The state to save.
         what: Save,
@@ -110,7 +117,8 @@ pub enum Output<'a> {
 pub enum WaitFor {
     /// No timer is pending, so only an input can create more work.
     Input,
-    /// Work is left for the next turn, because this turn's budget is exhausted or the core refused an input.
+    /// Work is left for the next turn, because this turn's budget is exhausted or the core refused
+    /// an input.
     Backlog,
     /// A protocol timer in the core.
     Core(WaitReason),

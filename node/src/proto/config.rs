@@ -10,13 +10,16 @@ use std::net::SocketAddr;
 pub struct NodeConfig {
     /// The member's identity.
     pub identity: Identity,
-    /// Addresses to advertise to other members; at most [`ADDRS_MAX`](ifrit_core::limits::ADDRS_MAX).
+    /// Addresses to advertise to other members; at most
+    /// [`ADDRS_MAX`](ifrit_core::limits::ADDRS_MAX).
     pub addrs: Vec<SocketAddr>,
-    /// Application-defined bytes that are visible to all members; at most [`TAGS_MAX`](ifrit_core::limits::TAGS_MAX).
+    /// Application-defined bytes that are visible to all members; at most
+    /// [`TAGS_MAX`](ifrit_core::limits::TAGS_MAX).
     pub tags: Vec<u8>,
     /// Members to contact first, as `host:port`; at most [`SEEDS_MAX`].
     pub seeds: Vec<String>,
-    /// Contacts provided by the CA, which fill any remaining seed slots. `None` if there is no CA to query, in which case a member without seeds is the first in its network.
+    /// Contacts provided by the CA, which fill any remaining seed slots. `None` if there is no CA
+    /// to query, in which case a member without seeds is the first in its network.
     pub contacts: Option<Contacts>,
     /// State persisted by a previous run.
     pub stored: PersistedState,

@@ -19,7 +19,9 @@ pub struct Transition {
     pub epoch: Option<u64>,
 }
 
-/// The last [`HISTORY_MAX`] transitions, or as many as [`Limits`](crate::limits::Limits) allows. When the history is full, the oldest entry of the member with the most entries is evicted. A member that flaps or equivocates therefore displaces only its own entries.
+/// The last [`HISTORY_MAX`] transitions, or as many as [`Limits`](crate::limits::Limits) allows.
+/// When the history is full, the oldest entry of the member with the most entries is evicted. A
+/// member that flaps or equivocates therefore displaces only its own entries.
 #[derive(Clone, Debug)]
 pub struct History {
     capacity: usize,
@@ -47,7 +49,8 @@ impl History {
         self.entries.iter()
     }
 
-    /// Returns the transitions of `member`, oldest first. Takes time linear in the length of the history.
+    /// Returns the transitions of `member`, oldest first. Takes time linear in the length of the
+    /// history.
     pub fn for_member(&self, member: MemberId) -> impl DoubleEndedIterator<Item = &Transition> {
         self.iter().filter(move |transition| transition.notice.subject() == Some(member))
     }
@@ -57,7 +60,9 @@ impl History {
         self.next - self.entries.len() as u64
     }
 
-    /// Records `notice` if it is a transition. `epoch` is the epoch of the affected member. Events that any peer can trigger at will (misbehaviour, delays) are not recorded, because an attacker could use them to flush out evidence.
+    /// Records `notice` if it is a transition. `epoch` is the epoch of the affected member. Events
+    /// that any peer can trigger at will (misbehaviour, delays) are not recorded, because an
+    /// attacker could use them to flush out evidence.
     pub(crate) fn record(&mut self, now: Now, notice: &Notification, epoch: Option<u64>) {
         if self.capacity == 0 || !is_transition(notice) {
             return;
@@ -67,16 +72,24 @@ impl History {
         }
         let notice = notice.clone();
         self.adjust_count(notice.subject(), 1);
-        self.entries.push_back(Transition { seq: self.next, at: now.mono, wall: now.wall, notice, epoch });
+        self.entries.push_back(Transition {
+            seq: self.next,
+            at: now.mono,
+            wall: now.wall,
+            notice,
+            epoch,
+        });
         self.next += 1;
     }
 
-    /// Evicts the oldest entry of the member with the most entries. On a tie, prefers the oldest entry overall.
+    /// Evicts the oldest entry of the member with the most entries. On a tie, prefers the oldest
+    /// entry overall.
     fn evict_one(&mut self) {
         let Some(&(max_count, heaviest)) = self.order.last() else { return };
         let subject = |entry: &Transition| entry.notice.subject();
         let first = self.entries.front().map(subject);
-        let is_oldest_heaviest = first.is_some_and(|first| self.counts.get(&first) == Some(&max_count));
+        let is_oldest_heaviest =
+            first.is_some_and(|first| self.counts.get(&first) == Some(&max_count));
         let at = if is_oldest_heaviest {
             Some(0)
         } else {
@@ -150,7 +163,11 @@ mod tests {
             history.record(Now::default(), &up(n), None);
         }
         for _ in 0..3 * HISTORY_MAX {
-            history.record(Now::default(), &Notification::Left { member: MemberId([200; 32]) }, None);
+            history.record(
+                Now::default(),
+                &Notification::Left { member: MemberId([200; 32]) },
+                None,
+            );
             let peer = MemberId([201; 32]);
             history.record(Now::default(), &Notification::Slow { peer, rtt_ms: 1 }, None);
         }

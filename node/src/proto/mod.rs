@@ -1,4 +1,5 @@
-//! A network member as a sans-IO state machine: [`Node::handle`] takes inputs, and [`Node::poll`] returns outputs.
+//! A network member as a sans-IO state machine: [`Node::handle`] takes inputs, and [`Node::poll`]
+//! returns outputs.
 //!
 //! Nothing in this directory uses sockets, files, threads or clocks.
 
@@ -20,9 +21,10 @@ pub(crate) use self::transport::Transport;
 pub use self::{
     api::{Contacts, Input, Output, Save, WaitFor},
     app::{
-        Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER, CODE_PANIC,
-        CODE_TIMEOUT, CODE_TOO_LARGE, Failure, NodeEvent, Received, RequestError, RequestId, RequestToken,
-        Requests, Sent, Stream, StreamError, StreamEvent, StreamId, Target, Verdict,
+        Broadcast, BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER,
+        CODE_PANIC, CODE_TIMEOUT, CODE_TOO_LARGE, Failure, NodeEvent, Received, RequestError,
+        RequestId, RequestToken, Requests, Sent, Stream, StreamError, StreamEvent, StreamId,
+        Target, Verdict,
     },
     config::{NodeConfig, NodeError},
     history::{History, Transition},
@@ -43,8 +45,9 @@ use crate::{
 };
 use bytes::Bytes;
 use ifrit_core::{
-    Config, ConfigError, Event, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol, Refused,
-    RngSeed, WaitReason, crypto::Signature, limits::SEEDS_MAX, recorder::Recorder, records::Note, view::View,
+    Config, ConfigError, Event, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol,
+    Refused, RngSeed, WaitReason, crypto::Signature, limits::SEEDS_MAX, recorder::Recorder,
+    records::Note, view::View,
 };
 use rustls::crypto::CryptoProvider;
 use std::{
@@ -66,7 +69,9 @@ type CoreParts = (Protocol, Option<Box<Recorder>>);
 
 /// A network member, implemented as a state machine that performs no I/O.
 ///
-/// Pass every input to [`Node::handle`], then call [`Node::poll`] until it returns [`Output::Wait`], and wake the node at the returned deadline. Every call takes the current time on both clocks. If the monotonic clock goes backwards, it is treated as not having advanced.
+/// Pass every input to [`Node::handle`], then call [`Node::poll`] until it returns
+/// [`Output::Wait`], and wake the node at the returned deadline. Every call takes the current time
+/// on both clocks. If the monotonic clock goes backwards, it is treated as not having advanced.
 #[derive(Debug)]
 pub struct Node {
     protocol: Protocol,
@@ -86,15 +91,18 @@ pub struct Node {
     core_reason: WaitReason,
     /// Whether the core may have new actions.
     needs_drain: bool,
-    /// Whether the core rejected a link event in this turn, in which case all later events are deferred.
+    /// Whether the core rejected a link event in this turn, in which case all later events are
+    /// deferred.
     is_blocked: bool,
     /// Time at which to retry frames that the core rejected.
     retry_at: Mono,
     /// Remaining work budget for streams in this turn.
     budget: usize,
-    /// Members that the core has disconnected from, but whose link is kept open for pending requests.
+    /// Members that the core has disconnected from, but whose link is kept open for pending
+    /// requests.
     lingering: BTreeSet<MemberId>,
-    /// Members reached through a seed address whose link has not been checked against their advertised addresses yet.
+    /// Members reached through a seed address whose link has not been checked against their
+    /// advertised addresses yet.
     seed_links: BTreeSet<MemberId>,
     /// Whether the core has yet to be notified that the seeds have changed.
     has_new_seeds: bool,
@@ -112,7 +120,8 @@ impl Node {
         Self::with_provider(config, origin, now, Arc::new(provider()))
     }
 
-    /// Like [`Node::new`], but with a custom TLS crypto provider, such as the simulator's deterministic one. The provider must support TLS 1.3 with AES-128-GCM.
+    /// Like [`Node::new`], but with a custom TLS crypto provider, such as the simulator's
+    /// deterministic one. The provider must support TLS 1.3 with AES-128-GCM.
     #[doc(hidden)]
     pub fn with_provider(
         config: NodeConfig,
@@ -125,7 +134,9 @@ impl Node {
         })
     }
 
-    /// Like [`Node::new`], but records the core's run for [`replay`](ifrit_core::recorder::replay). The caller must drain the bytes from [`Node::recorder`] and store them. If more than [`RECORD_WAITING_MAX`] bytes accumulate, the recording ends with a gap.
+    /// Like [`Node::new`], but records the core's run for [`replay`](ifrit_core::recorder::replay).
+    /// The caller must drain the bytes from [`Node::recorder`] and store them. If more than
+    /// [`RECORD_WAITING_MAX`] bytes accumulate, the recording ends with a gap.
     ///
     /// # Errors
     /// Returns a [`NodeError`] if the configuration is invalid.
@@ -140,7 +151,8 @@ impl Node {
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, NodeError> {
         Self::build(config, origin, now, provider, |core, me, stored, seed| {
-            let (protocol, recorder) = Recorder::start(core, me, stored, seed, now, RECORD_WAITING_MAX)?;
+            let (protocol, recorder) =
+                Recorder::start(core, me, stored, seed, now, RECORD_WAITING_MAX)?;
             Ok((protocol, Some(Box::new(recorder))))
         })
     }
@@ -166,9 +178,13 @@ impl Node {
             return Err(NodeError::TooManySeeds);
         }
         let app = App::new(AppSigner::new(&config.identity), &config.limits);
-        let transport =
-            transport::Transport::new(&config.identity, config.seed.child("links"), origin, provider)
-                .map_err(|error| NodeError::Tls(error.to_string()))?;
+        let transport = transport::Transport::new(
+            &config.identity,
+            config.seed.child("links"),
+            origin,
+            provider,
+        )
+        .map_err(|error| NodeError::Tls(error.to_string()))?;
         let seeds = Seeds::new(config.seeds, config.contacts);
         let core = Config {
             root: config.identity.root.clone(),
@@ -207,7 +223,8 @@ impl Node {
         Ok(node)
     }
 
-    /// Registers the addresses of all known members with the transport, which gives their handshakes a separate budget.
+    /// Registers the addresses of all known members with the transport, which gives their
+    /// handshakes a separate budget.
     fn index_member_addrs(&mut self) {
         for member in self.protocol.view().members() {
             self.transport.acceptor().set_member_addrs(member.id, member.addrs);
@@ -217,11 +234,14 @@ impl Node {
     /// Handles one input and begins a new turn.
     ///
     /// # Errors
-    /// Only commands can be rejected, and a rejected command has no effect. After [`Refused::Backpressure`], retry the command once the node has returned [`Output::Wait`].
+    /// Only commands can be rejected, and a rejected command has no effect. After
+    /// [`Refused::Backpressure`], retry the command once the node has returned [`Output::Wait`].
     pub fn handle(&mut self, now: Now, input: Input<'_>) -> Result<(), Refused> {
         let now = self.begin_turn(now);
         match input {
-            Input::Datagram { bytes, .. } if Note::has_header(bytes, self.app.signer().network()) => {
+            Input::Datagram { bytes, .. }
+                if Note::has_header(bytes, self.app.signer().network()) =>
+            {
                 self.transport.counters_mut().datagrams_in += 1;
                 self.transport.counters_mut().bytes_in += bytes.len() as u64;
                 // Datagrams are unreliable anyway, so a rejected will can be dropped.
@@ -238,7 +258,8 @@ impl Node {
         Ok(())
     }
 
-    /// Returns the next output. Call this until it returns [`Output::Wait`], which carries the next deadline.
+    /// Returns the next output. Call this until it returns [`Output::Wait`], which carries the next
+    /// deadline.
     pub fn poll(&mut self, now: Now) -> Output<'_> {
         let now = self.advance(now);
         loop {
@@ -250,7 +271,13 @@ impl Node {
             }
             if let Some(packet) = self.transport.next_packet() {
                 let Packet { to, local, ecn, segment, bytes } = self.packet.insert(packet);
-                return Output::Datagram { to: *to, local: *local, ecn: *ecn, segment: *segment, bytes };
+                return Output::Datagram {
+                    to: *to,
+                    local: *local,
+                    ecn: *ecn,
+                    segment: *segment,
+                    bytes,
+                };
             }
             if !self.step(now) {
                 // Wills come last, so that signing them never delays a rebuttal.
@@ -291,8 +318,11 @@ impl Node {
 
     /// Returns the length and the limit of every queue. Takes O(links) time.
     pub fn queues(&self) -> Vec<Queue> {
-        let core =
-            self.protocol.view().load().each().map(|(name, depth, limit)| Queue { name, depth, limit });
+        let core = self.protocol.view().load().each().map(|(name, depth, limit)| Queue {
+            name,
+            depth,
+            limit,
+        });
         core.into_iter().chain(self.transport.queues()).chain(self.app.queues()).collect()
     }
 
@@ -315,8 +345,9 @@ impl Node {
         self.session(now).requests()
     }
 
-    /// Opens a message stream, and dials the member if there is no link to it. Exactly one [`StreamEvent::Connected`]
-    /// follows, within `timeout`. If the member refuses the stream, the first send or receive fails.
+    /// Opens a message stream, and dials the member if there is no link to it. Exactly one
+    /// [`StreamEvent::Connected`] follows, within `timeout`. If the member refuses the stream, the
+    /// first send or receive fails.
     pub fn open_stream(&mut self, now: Now, to: MemberId, timeout: Duration) -> StreamId {
         self.session(now).open_stream(to, timeout)
     }
@@ -334,17 +365,25 @@ impl Node {
         self.app.session(now, &mut self.transport, &self.protocol, &mut self.offenders)
     }
 
-    /// Signs application data with this member's key. Any member can verify the 64-byte signature with [`Node::verify`]. The data is always signed together with a domain separation prefix (see [`records`](ifrit_core::records)), so it is safe to sign untrusted input.
+    /// Signs application data with this member's key. Any member can verify the 64-byte signature
+    /// with [`Node::verify`]. The data is always signed together with a domain separation prefix
+    /// (see [`records`](ifrit_core::records)), so it is safe to sign untrusted input.
     pub fn sign(&self, bytes: &[u8]) -> Signature {
         self.app.signer().sign(bytes)
     }
 
-    /// Verifies that the application of member `id` signed `bytes`. Costs one signature check and no network traffic.
+    /// Verifies that the application of member `id` signed `bytes`. Costs one signature check and
+    /// no network traffic.
     pub fn verify(&self, id: &MemberId, bytes: &[u8], signature: &Signature) -> Verdict {
         self.app.signer().verify(id, self.view().key(id), bytes, signature)
     }
 
-    /// Broadcasts `body` to all members and returns its sequence number within this run. Each member receives this member's broadcasts once and in order, provided that a path of correct members connects the two. Members that join later or were partitioned receive the broadcasts that are still retained. `body` is limited to [`BROADCAST_MAX`](ifrit_core::limits::BROADCAST_MAX) bytes. The sender receives no event for its own broadcast.
+    /// Broadcasts `body` to all members and returns its sequence number within this run. Each
+    /// member receives this member's broadcasts once and in order, provided that a path of correct
+    /// members connects the two. Members that join later or were partitioned receive the broadcasts
+    /// that are still retained. `body` is limited to
+    /// [`BROADCAST_MAX`](ifrit_core::limits::BROADCAST_MAX) bytes. The sender receives no event for
+    /// its own broadcast.
     ///
     /// # Errors
     /// If an error is returned, nothing was sent.
@@ -352,13 +391,21 @@ impl Node {
         self.session(now).broadcast(body)
     }
 
-    /// Sets the application's gossip payload, or stops gossiping if `content` is `None`. Once per Δ, the payload is sent to the closest live member in each direction on one ring, cycling through the rings. The recipients get [`NodeEvent::Gossip`], and their responses are reported as [`NodeEvent::GossipReply`]. Lost gossip is not retransmitted, and an unresponsive neighbour does not delay gossip to other members.
+    /// Sets the application's gossip payload, or stops gossiping if `content` is `None`. Once per
+    /// Δ, the payload is sent to the closest live member in each direction on one ring, cycling
+    /// through the rings. The recipients get [`NodeEvent::Gossip`], and their responses are
+    /// reported as [`NodeEvent::GossipReply`]. Lost gossip is not retransmitted, and an
+    /// unresponsive neighbour does not delay gossip to other members.
     ///
     /// # Errors
     /// Fails if `content` exceeds [`GOSSIP_MAX`]. The previous payload then remains in effect.
     pub fn set_gossip(&mut self, now: Now, content: Option<Bytes>) -> Result<(), Refused> {
         self.advance(now);
-        if self.app.set_gossip(content) { Ok(()) } else { Err(Refused::TooLarge { limit: GOSSIP_MAX }) }
+        if self.app.set_gossip(content) {
+            Ok(())
+        } else {
+            Err(Refused::TooLarge { limit: GOSSIP_MAX })
+        }
     }
 
     /// Replaces the configured seeds. Only the first [`SEEDS_MAX`] are used.
@@ -367,7 +414,8 @@ impl Node {
         self.on_seeds_changed(now);
     }
 
-    /// Replaces the contacts provided by the CA. Useful while this member has not joined, is [unconfirmed](View::unconfirmed), or does not know one of the contacts.
+    /// Replaces the contacts provided by the CA. Useful while this member has not joined, is
+    /// [unconfirmed](View::unconfirmed), or does not know one of the contacts.
     pub fn set_contacts(&mut self, now: Now, contacts: Contacts) {
         self.seeds.set_contacts(contacts);
         self.on_seeds_changed(now);
@@ -380,22 +428,35 @@ impl Node {
         self.update_seeds(now);
     }
 
-    /// Sends `frame` to a member as if the core had produced it. Returns `false` if there is no link or the lane is full.
+    /// Sends `frame` to a member as if the core had produced it. Returns `false` if there is no
+    /// link or the lane is full.
     ///
-    /// Intended for demonstrations and tests of Byzantine members. Peers cannot trigger this, and an attacker with this member's key could do the same anyway.
+    /// Intended for demonstrations and tests of Byzantine members. Peers cannot trigger this, and
+    /// an attacker with this member's key could do the same anyway.
     #[cfg(any(test, feature = "fault-injection"))]
-    pub fn send_raw(&mut self, now: Now, to: MemberId, lane: ifrit_core::Lane, frame: &[u8]) -> bool {
+    pub fn send_raw(
+        &mut self,
+        now: Now,
+        to: MemberId,
+        lane: ifrit_core::Lane,
+        frame: &[u8],
+    ) -> bool {
         let now = self.advance(now);
         self.transport.has_capacity(&to, lane) && self.transport.send_frame(now, to, lane, frame)
     }
 
-    /// Notifies the node that its local address has changed, because the socket was rebound or the host has moved. Outgoing links survive the change; incoming links are lost and dialled again. To advertise the new address, use [`Command::SetAddrs`](ifrit_core::Command::SetAddrs).
+    /// Notifies the node that its local address has changed, because the socket was rebound or the
+    /// host has moved. Outgoing links survive the change; incoming links are lost and dialled
+    /// again. To advertise the new address, use
+    /// [`Command::SetAddrs`](ifrit_core::Command::SetAddrs).
     pub fn local_address_changed(&mut self, now: Now) {
         let now = self.advance(now);
         self.transport.on_local_address_changed(now);
     }
 
-    /// Closes all links and cancels all requests. The view is saved, so that the next run can find other members without seeds. Call [`Node::poll`] until it returns [`Output::Wait`], then drop the node.
+    /// Closes all links and cancels all requests. The view is saved, so that the next run can find
+    /// other members without seeds. Call [`Node::poll`] until it returns [`Output::Wait`], then
+    /// drop the node.
     pub fn stop(&mut self, now: Now) {
         let now = self.advance(now);
         if !self.stopped {

@@ -1,4 +1,5 @@
-//! Counts protocol violations per peer, so that operators can determine which certificate to revoke.
+//! Counts protocol violations per peer, so that operators can determine which certificate to
+//! revoke.
 
 use crate::limits::OFFENDERS_MAX;
 use ifrit_core::{MemberId, Misbehaviour};
@@ -31,7 +32,9 @@ impl Offence {
     }
 }
 
-/// Violation counts for up to [`OFFENDERS_MAX`] peers. When the table is full, the peer with the fewest violations is evicted and its count is added to [`others`](Self::others). A persistent offender therefore stays listed, however many new offenders appear.
+/// Violation counts for up to [`OFFENDERS_MAX`] peers. When the table is full, the peer with the
+/// fewest violations is evicted and its count is added to [`others`](Self::others). A persistent
+/// offender therefore stays listed, however many new offenders appear.
 #[derive(Clone, Debug, Default)]
 pub struct Offenders {
     peers: BTreeMap<MemberId, BTreeMap<Offence, u64>>,
@@ -41,9 +44,9 @@ pub struct Offenders {
 impl Offenders {
     /// Returns the violation counts of each peer, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = (&MemberId, Offence, u64)> {
-        self.peers
-            .iter()
-            .flat_map(|(peer, counts)| counts.iter().map(move |(offence, count)| (peer, *offence, *count)))
+        self.peers.iter().flat_map(|(peer, counts)| {
+            counts.iter().map(move |(offence, count)| (peer, *offence, *count))
+        })
     }
 
     /// Returns the number of violations by peers that are no longer listed individually.
@@ -86,7 +89,11 @@ mod tests {
             offenders.record(MemberId(id), Offence::Framing);
         }
         assert_eq!(offenders.iter().count(), OFFENDERS_MAX);
-        assert!(offenders.iter().any(|(peer, offence, count)| (*peer, offence, count) == (attacker, bad, 9)));
+        assert!(
+            offenders
+                .iter()
+                .any(|(peer, offence, count)| (*peer, offence, count) == (attacker, bad, 9))
+        );
         let all: u64 = offenders.iter().map(|(.., count)| count).sum();
         assert_eq!(all + offenders.others(), 1_009);
     }

@@ -43,17 +43,21 @@ impl Seeds {
 
     fn rebuild(&mut self) {
         self.generation = self.generation.wrapping_add(1);
-        let contacts = self.contacts.iter().flat_map(|contacts| &contacts.addrs).map(SocketAddr::to_string);
+        let contacts =
+            self.contacts.iter().flat_map(|contacts| &contacts.addrs).map(SocketAddr::to_string);
         let contacts = contacts.filter(|contact| !self.configured.contains(contact));
         let seed = |name| Seed { name, addrs: VecDeque::new(), is_pending: false };
-        self.list = self.configured.iter().cloned().chain(contacts).take(SEEDS_MAX).map(seed).collect();
+        self.list =
+            self.configured.iter().cloned().chain(contacts).take(SEEDS_MAX).map(seed).collect();
     }
 
     /// Returns the seed counts to report to the core.
     pub(super) fn count(&self) -> CoreSeeds {
         let count = self.list.len() as u16;
         let named = CoreSeeds::named(count);
-        self.contacts.as_ref().map_or(named, |contacts| CoreSeeds { count, others: contacts.others })
+        self.contacts
+            .as_ref()
+            .map_or(named, |contacts| CoreSeeds { count, others: contacts.others })
     }
 
     pub(super) fn name(&self, seed: u16) -> &str {
@@ -88,7 +92,9 @@ impl Seeds {
     /// Returns the seed that a token refers to, unless the list has been replaced since.
     pub(super) fn index(&self, token: DialToken) -> Option<u16> {
         match token {
-            DialToken::Seed { generation, index } => (generation == self.generation).then_some(index),
+            DialToken::Seed { generation, index } => {
+                (generation == self.generation).then_some(index)
+            }
             DialToken::Request(_) => None,
         }
     }

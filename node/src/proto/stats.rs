@@ -30,7 +30,8 @@ pub struct TransportCounters {
     pub strays: u64,
     /// Dials started.
     pub dials: u64,
-    /// Dials that failed because of a missing response, a wrong id, or a foreign or expired certificate.
+    /// Dials that failed because of a missing response, a wrong id, or a foreign or expired
+    /// certificate.
     pub dials_failed: u64,
     /// Incoming handshakes that succeeded.
     pub accepts: u64,
@@ -38,7 +39,8 @@ pub struct TransportCounters {
     pub accepts_failed: u64,
     /// Handshakes answered with a QUIC Retry packet.
     pub retries: u64,
-    /// Handshakes refused because of the capacity limit or the rate limit ([`ACCEPTS_BURST`](crate::limits::ACCEPTS_BURST)).
+    /// Handshakes refused because of the capacity limit or the rate limit
+    /// ([`ACCEPTS_BURST`](crate::limits::ACCEPTS_BURST)).
     pub refusals: u64,
     /// Incoming handshakes evicted in favour of other handshakes.
     pub accepts_displaced: u64,
@@ -70,7 +72,8 @@ pub struct TransportCounters {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AppCounters {
-    /// Incoming streams refused because the type was unknown, the sender was not live, or a limit was reached.
+    /// Incoming streams refused because the type was unknown, the sender was not live, or a limit
+    /// was reached.
     pub streams_refused: u64,
     /// Outgoing message streams opened.
     pub streams_out: u64,

@@ -7,8 +7,8 @@ use super::{
 };
 use crate::limits::{REFUSED_RETRY, TURN_WORK, WILL_CONTACTS};
 use ifrit_core::{
-    Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Notification, Now, Persist, Protocol,
-    Refused, limits::FRAME_WORK, recorder::Recorder, records::Note,
+    Action, Command, DisconnectReason, Event, Lane, MemberId, Mono, Notification, Now, Persist,
+    Protocol, Refused, limits::FRAME_WORK, recorder::Recorder, records::Note,
 };
 use std::net::SocketAddr;
 
@@ -20,7 +20,8 @@ enum LinkRequest {
     Ping { to: MemberId, token: u64, bytes: Vec<u8> },
 }
 
-/// Polls the core for its next action, through the recorder if there is one. All actions pass through here.
+/// Polls the core for its next action, through the recorder if there is one. All actions pass
+/// through here.
 fn next_action<'m>(protocol: &'m mut Protocol, recorder: Option<&mut Recorder>) -> Action<'m> {
     match recorder {
         Some(recorder) => recorder.poll_action(protocol),
@@ -29,7 +30,8 @@ fn next_action<'m>(protocol: &'m mut Protocol, recorder: Option<&mut Recorder>) 
 }
 
 impl Node {
-    /// Updates the current time. The monotonic clock never goes backwards; the wall clock is used as is.
+    /// Updates the current time. The monotonic clock never goes backwards; the wall clock is used
+    /// as is.
     pub(super) fn advance(&mut self, now: Now) -> Now {
         self.now = Now { mono: self.now.mono.max(now.mono), wall: now.wall };
         self.now
@@ -52,13 +54,15 @@ impl Node {
         self.migrate_seed_links(now);
         self.update_seeds(now);
         if !self.stopped && self.core_deadline.take_if(|until| *until <= now.mono).is_some() {
-            // `Wake` is never rejected. A single wake-up covers all expired timers, and the core signals if work remains.
+            // `Wake` is never rejected. A single wake-up covers all expired timers, and the core
+            // signals if work remains.
             let _ = self.core(now, Event::Wake);
         }
         now
     }
 
-    /// Passes an event to the core, through the recorder if there is one. All events pass through here.
+    /// Passes an event to the core, through the recorder if there is one. All events pass through
+    /// here.
     pub(super) fn core(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused> {
         self.needs_drain = true;
         match &mut self.recorder {
@@ -73,15 +77,19 @@ impl Node {
             _ => None,
         };
         if certificate.is_some() {
-            // The certificate may be issued by a root that the core has only just learned. That root must be saved and installed first.
+            // The certificate may be issued by a root that the core has only just learned. That
+            // root must be saved and installed first.
             self.drain(now);
         }
         self.core(now, Event::Command(command))?;
         if let Some(der) = certificate {
             self.pending.push_back(PendingOutput::Persist(None, Save::Certificate(der.clone())));
-            // The core accepted the certificate, so the key and id are unchanged. If TLS still rejects it, links keep using the old certificate.
+            // The core accepted the certificate, so the key and id are unchanged. If TLS still
+            // rejects it, links keep using the old certificate.
             let result = self.transport.endpoint().set_certificate(&der);
-            result.map_err(|error| tracing::error!(%error, "TLS rejected the new certificate")).ok();
+            result
+                .map_err(|error| tracing::error!(%error, "TLS rejected the new certificate"))
+                .ok();
         }
         Ok(())
     }
@@ -89,7 +97,9 @@ impl Node {
     /// Reports a changed seed count to the core. Under backpressure, the update stays pending.
     pub(super) fn update_seeds(&mut self, now: Now) {
         let command = Command::SetSeeds(self.seeds.count());
-        if self.has_new_seeds && self.core(now, Event::Command(command)) != Err(Refused::Backpressure) {
+        if self.has_new_seeds
+            && self.core(now, Event::Command(command)) != Err(Refused::Backpressure)
+        {
             self.has_new_seeds = false;
         }
     }
@@ -120,7 +130,8 @@ impl Node {
         }
         let needs_retry = self.is_blocked || self.has_new_seeds;
         let retry = needs_retry.then_some(now.mono + REFUSED_RETRY);
-        let retry = retry.or_else(|| self.transport.lanes().has_deferred().then_some(self.retry_at));
+        let retry =
+            retry.or_else(|| self.transport.lanes().has_deferred().then_some(self.retry_at));
         let retry = retry.map(|at| (at, WaitFor::Backlog));
         let core = self.core_deadline.map(|at| (at, WaitFor::Core(self.core_reason)));
         let links = self.transport.deadline().map(|at| (at, WaitFor::Link));
@@ -189,12 +200,14 @@ impl Node {
         }
         match self.core(now, Event::Command(Command::SetRoot(root.bundle()))) {
             Err(Refused::Backpressure) => Err(Refused::Backpressure),
-            // The core may have learned a different root in the meantime, or the member may be leaving.
+            // The core may have learned a different root in the meantime, or the member may be
+            // leaving.
             _ => Ok(()),
         }
     }
 
-    /// Returns `true` if `event` belongs to a lingering link, which the core already considers closed. A link stops lingering when it goes down or is replaced.
+    /// Returns `true` if `event` belongs to a lingering link, which the core already considers
+    /// closed. A link stops lingering when it goes down or is replaced.
     fn is_from_lingering_link(&mut self, event: &LinkEvent) -> bool {
         match event {
             LinkEvent::Down { member } => self.lingering.remove(member),
@@ -217,7 +230,9 @@ impl Node {
         Ok(())
     }
 
-    /// Once this member has joined, moves each link opened through a seed to an address that the peer advertises, unless it already uses one. A seed address may belong to an attacker that relays to the real member and selectively drops traffic.
+    /// Once this member has joined, moves each link opened through a seed to an address that the
+    /// peer advertises, unless it already uses one. A seed address may belong to an attacker that
+    /// relays to the real member and selectively drops traffic.
     fn migrate_seed_links(&mut self, now: Now) {
         if self.seed_links.is_empty() || !self.protocol.view().joined() {
             return;
@@ -247,14 +262,18 @@ impl Node {
         self.seeds.resolved(seed, addrs);
         if self.try_seed(now, seed) == Err(Refused::Backpressure) {
             // Retry in the next turn by queueing a synthetic dial failure.
-            self.transport.events().push_front(LinkEvent::AddrDown { token: self.seeds.token(seed) });
+            self.transport
+                .events()
+                .push_front(LinkEvent::AddrDown { token: self.seeds.token(seed) });
         }
     }
 
     fn try_seed(&mut self, now: Now, seed: u16) -> Result<(), Refused> {
         if let Some((token, addr)) = self.seeds.next(seed) {
             match self.transport.member_at(addr) {
-                Some(member) => self.transport.events().push_front(LinkEvent::AddrUp { token, member }),
+                Some(member) => {
+                    self.transport.events().push_front(LinkEvent::AddrUp { token, member })
+                }
                 None => self.transport.dial_addr(now, token, addr),
             }
             return Ok(());
@@ -277,7 +296,9 @@ impl Node {
                 Action::Datagram { to, token, bytes } => {
                     requests.push(LinkRequest::Ping { to, token, bytes: bytes.to_vec() })
                 }
-                Action::Frame { to, lane, bytes } => _ = self.transport.send_frame(now, to, lane, bytes),
+                Action::Frame { to, lane, bytes } => {
+                    _ = self.transport.send_frame(now, to, lane, bytes)
+                }
                 Action::Dial { member, addr, is_down } => {
                     if is_down {
                         self.transport.probes().mark_unreachable(addr);
@@ -300,11 +321,13 @@ impl Node {
                 }
                 Action::Notify(notice) => {
                     let member = notice.subject().and_then(|id| self.protocol.view().member(&id));
-                    let epoch = notice.epoch().or_else(|| member.as_ref().map(|member| member.epoch));
+                    let epoch =
+                        notice.epoch().or_else(|| member.as_ref().map(|member| member.epoch));
                     if let Some(id) = notice.subject() {
-                        self.transport
-                            .acceptor()
-                            .set_member_addrs(id, member.map(|member| member.addrs).unwrap_or_default());
+                        self.transport.acceptor().set_member_addrs(
+                            id,
+                            member.map(|member| member.addrs).unwrap_or_default(),
+                        );
                     }
                     if let Notification::Joined { .. } = notice {
                         // Members that were already down produce no notification.
@@ -338,11 +361,14 @@ impl Node {
         let view = self.protocol.view();
         let Some(certificate) = view.certificate(&view.me()) else { return };
         let result = self.transport.endpoint().trust(view.root(), certificate);
-        result.map_err(|error| tracing::error!(%error, "failed to install the new root certificate")).ok();
+        result
+            .map_err(|error| tracing::error!(%error, "failed to install the new root certificate"))
+            .ok();
         self.pending.push_back(PendingOutput::Persist(None, Save::Root(view.root().bundle())));
     }
 
-    /// Returns the wills for the current note, unless they were already returned. A member that has not joined or is leaving needs no wills.
+    /// Returns the wills for the current note, unless they were already returned. A member that has
+    /// not joined or is leaving needs no wills.
     pub(super) fn next_wills(&mut self) -> Option<Wills> {
         let view = self.protocol.view();
         let current = Some((view.epoch(), view.neighbours().take(WILL_CONTACTS).count()));
@@ -376,7 +402,9 @@ impl Node {
                 self.pending.push_back(PendingOutput::Resolve(seed))
             }
             LinkRequest::Seed(_) => {}
-            LinkRequest::Disconnect(member, DisconnectReason::Idle) if self.is_used_by_app(&member) => {
+            LinkRequest::Disconnect(member, DisconnectReason::Idle)
+                if self.is_used_by_app(&member) =>
+            {
                 self.lingering.insert(member);
             }
             LinkRequest::Disconnect(member, reason) => {
@@ -386,16 +414,20 @@ impl Node {
             LinkRequest::Ping { to, token, bytes } => {
                 self.session(now).on_ping(to);
                 if !self.transport.send_ping(now, to, &bytes) {
-                    // A send failure must not count as a missed ping. If the core rejects this event because of backpressure, the ping does count as missed, but other members outvote the local member.
+                    // A send failure must not count as a missed ping. If the core rejects this
+                    // event because of backpressure, the ping does count as missed, but other
+                    // members outvote the local member.
                     let _ = self.core(now, Event::SendFailed { token });
                 }
             }
         }
     }
 
-    /// Reads from streams while the turn's budget lasts. Urgent frames take priority, but may use only half of the budget.
+    /// Reads from streams while the turn's budget lasts. Urgent frames take priority, but may use
+    /// only half of the budget.
     fn read_streams(&mut self, now: Now) -> bool {
-        for (lane, reserved) in [(Lane::Urgent, TURN_WORK / 2), (Lane::Records, 0), (Lane::Sync, 0)] {
+        for (lane, reserved) in [(Lane::Urgent, TURN_WORK / 2), (Lane::Records, 0), (Lane::Sync, 0)]
+        {
             if self.budget > reserved
                 && let Some(frame) = self.transport.next_frame(now, lane)
             {

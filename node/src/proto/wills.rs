@@ -7,7 +7,8 @@ use ifrit_core::{
 };
 use std::net::SocketAddr;
 
-/// The wills that supersede a member's current note. [`Store::save`](crate::store::Store::save) signs and saves them.
+/// The wills that supersede a member's current note. [`Store::save`](crate::store::Store::save)
+/// signs and saves them.
 #[derive(Clone, Debug)]
 pub struct Wills {
     signer: AppSigner,

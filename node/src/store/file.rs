@@ -13,16 +13,19 @@ const PRIVATE_DIR: u32 = 0o700;
 /// Name prefix of temporary files that are still being written.
 const TEMP_PREFIX: &str = ".unfinished-";
 
-/// Atomically replaces the contents of `path` with `bytes`, using mode 0600. Writes a temporary file in the same directory, syncs and renames it, then syncs the directory.
+/// Atomically replaces the contents of `path` with `bytes`, using mode 0600. Writes a temporary
+/// file in the same directory, syncs and renames it, then syncs the directory.
 ///
 /// On error, the old file is left intact and the temporary file is removed.
 pub(crate) fn write_atomic(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(path, bytes, None)
 }
 
-/// Like [`write_atomic`], but first renames the old file to `previous`. Between the two renames, only `previous` exists.
+/// Like [`write_atomic`], but first renames the old file to `previous`. Between the two renames,
+/// only `previous` exists.
 pub(crate) fn replace(path: &Path, bytes: &[u8], previous: Option<&Path>) -> io::Result<()> {
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
+    let dir =
+        path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
     let mut file = tempfile::Builder::new().prefix(TEMP_PREFIX).tempfile_in(dir)?;
     set_mode(file.as_file(), PRIVATE)?;
     file.write_all(bytes)?;
@@ -34,7 +37,8 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], previous: Option<&Path>) -> io:
     sync_dir(dir)
 }
 
-/// Removes temporary files left in `dir` by killed processes. No other process may be writing to `dir`.
+/// Removes temporary files left in `dir` by killed processes. No other process may be writing to
+/// `dir`.
 pub(crate) fn remove_temp_files(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;

@@ -32,7 +32,9 @@ impl Identity {
         Self::new(&root, &certificate, signer)
     }
 
-    /// Writes the root, certificate and key to `dir`, which is created with mode 0700 if missing. Each file is replaced atomically. The certificate is written last, because its presence marks the enrolment as complete.
+    /// Writes the root, certificate and key to `dir`, which is created with mode 0700 if missing.
+    /// Each file is replaced atomically. The certificate is written last, because its presence
+    /// marks the enrolment as complete.
     ///
     /// # Errors
     /// Returns [`IdentityError::Io`] if a write fails. Files that were already written are kept.
@@ -43,7 +45,8 @@ impl Identity {
     }
 }
 
-/// Loads the key in `dir`, if any. This allows an interrupted enrolment to resume with the same key.
+/// Loads the key in `dir`, if any. This allows an interrupted enrolment to resume with the same
+/// key.
 ///
 /// # Errors
 /// Returns [`IdentityError`] if the file is unreadable or invalid. A missing file is not an error.
@@ -55,7 +58,8 @@ pub fn load_existing_key(dir: &Path) -> Result<Option<P256Signer>, IdentityError
     }
 }
 
-/// Loads a network's root certificate from a PEM file such as [`ROOT_FILE`]. After a root rotation, the file also contains the former root and the cross certificate.
+/// Loads a network's root certificate from a PEM file such as [`ROOT_FILE`]. After a root rotation,
+/// the file also contains the former root and the cross certificate.
 ///
 /// # Errors
 /// Returns [`IdentityError`] if the file is missing, unreadable or invalid.
@@ -74,7 +78,8 @@ pub(crate) fn save_root(dir: &Path, bundle: &[u8]) -> Result<(), IdentityError> 
 /// Returns [`IdentityError::Io`] if the write fails. Any existing key is left intact.
 pub fn save_key(key: &P256Signer, dir: &Path) -> Result<(), IdentityError> {
     let path = dir.join(KEY_FILE);
-    file::create_private_dir(dir).map_err(|source| IdentityError::Io { path: dir.into(), source })?;
+    file::create_private_dir(dir)
+        .map_err(|source| IdentityError::Io { path: dir.into(), source })?;
     write(&path, &pem("PRIVATE KEY", &pkcs8(key)))
 }
 
@@ -89,10 +94,12 @@ fn load_key(path: &Path) -> Result<P256Signer, IdentityError> {
     if file::is_accessible_to_others(path) {
         tracing::warn!(path = %path.display(), "private key is accessible to other users: run chmod 600 on it");
     }
-    let der = PrivatePkcs8KeyDer::from_pem_slice(&pem).map_err(|error| damaged(error.to_string()))?;
+    let der =
+        PrivatePkcs8KeyDer::from_pem_slice(&pem).map_err(|error| damaged(error.to_string()))?;
     let secret = SecretKey::from_pkcs8_der(der.secret_pkcs8_der())
         .map_err(|_| damaged("not a PKCS #8 P-256 key".into()))?;
-    P256Signer::from_scalar(&secret.to_bytes().into()).ok_or_else(|| damaged("the key is zero".into()))
+    P256Signer::from_scalar(&secret.to_bytes().into())
+        .ok_or_else(|| damaged("the key is zero".into()))
 }
 
 fn load_certificate(path: &Path) -> Result<Vec<u8>, IdentityError> {

@@ -11,7 +11,9 @@
 //! wills                       notes sent to peers if this process exits (see `publish_will`)
 //! ```
 //!
-//! State files contain a magic number, version, kind, length and SHA-256 checksum. They are replaced atomically, and the previous version is kept. If a file is corrupt, the previous version is used and a [`Warning`] is reported.
+//! State files contain a magic number, version, kind, length and SHA-256 checksum. They are
+//! replaced atomically, and the previous version is kept. If a file is corrupt, the previous
+//! version is used and a [`Warning`] is reported.
 
 pub(crate) mod file;
 mod identity;
@@ -43,7 +45,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Directory format version, stored in the `version` file. Incremented when files are renamed or change meaning. State files are versioned separately.
+/// Directory format version, stored in the `version` file. Incremented when files are renamed or
+/// change meaning. State files are versioned separately.
 const DIRECTORY_VERSION: u32 = 1;
 const VERSION_FILE: &str = "version";
 
@@ -58,7 +61,8 @@ pub struct Store {
     wills: WillFile,
     /// Highest epoch ceiling on disk. Never decreases.
     ceiling: u64,
-    /// Whether this run has written the epoch ceiling. If not, `ceiling` may come from the previous version of the file.
+    /// Whether this run has written the epoch ceiling. If not, `ceiling` may come from the previous
+    /// version of the file.
     is_ceiling_written: bool,
     loaded: SavedState,
     _lock: Lock,
@@ -81,7 +85,8 @@ pub struct SavedState {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Warning {
-    /// The file is corrupt, or an earlier run exited while replacing it. The previous version is used instead.
+    /// The file is corrupt, or an earlier run exited while replacing it. The previous version is
+    /// used instead.
     #[error("{}: {reason}; falling back to the previous version", path.display())]
     PreviousUsed {
         /// Path of the file.
@@ -97,7 +102,8 @@ pub enum Warning {
         /// Description of the problem.
         reason: &'static str,
     },
-    /// The directory is not writable, probably because the disk is full. The member runs with the state that was loaded.
+    /// The directory is not writable, probably because the disk is full. The member runs with the
+    /// state that was loaded.
     #[error("{}: {reason}; relying on the clock to prevent epoch reuse until the file is writable", path.display())]
     NotWritable {
         /// Path of the file.
@@ -113,7 +119,9 @@ fn check_version(dir: &Path) -> Result<(), StoreError> {
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
         // Invalid UTF-8 means that the file is corrupt. It is rewritten later.
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) => {
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) =>
+        {
             return Ok(());
         }
         Err(error) => return Err(StoreError::io(&path)(error)),
@@ -136,7 +144,9 @@ fn loss_consequence(path: &Path) -> &'static str {
     match path.file_name().and_then(|name| name.to_str()) {
         Some("epoch") => "the next epoch depends only on the clock: make sure the clock is correct",
         Some("records") => "the view will be rebuilt from the seeds",
-        Some("ca") => "the certificate cannot be renewed until the CA's address is configured again",
+        Some("ca") => {
+            "the certificate cannot be renewed until the CA's address is configured again"
+        }
         _ => "specify a seed if no member is found",
     }
 }
@@ -189,7 +199,9 @@ impl Store {
     /// Corrupt state is not an error; see [`SavedState::warnings`].
     ///
     /// # Errors
-    /// Returns [`StoreError::Locked`] if another process, or another `Store` in this process, is using the directory, [`StoreError::Newer`] if its format is too new, or [`StoreError::Io`] on I/O failure.
+    /// Returns [`StoreError::Locked`] if another process, or another `Store` in this process, is
+    /// using the directory, [`StoreError::Newer`] if its format is too new, or [`StoreError::Io`]
+    /// on I/O failure.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
         file::create_private_dir(dir).map_err(StoreError::io(dir))?;
         let lock = lock(dir)?;
@@ -220,7 +232,8 @@ impl Store {
         &self.dir
     }
 
-    /// Loads the member's identity. Returns `None` if the member was never enrolled or enrolment was interrupted.
+    /// Loads the member's identity. Returns `None` if the member was never enrolled or enrolment
+    /// was interrupted.
     ///
     /// # Errors
     /// Returns [`StoreError::Identity`] if the files are invalid.
@@ -243,10 +256,15 @@ impl Store {
         self.loaded.ca.as_ref()
     }
 
-    /// Reserves the first epochs for a run that starts at `now`. If you save state concurrently with your event loop, call this before the member sends anything. Otherwise, the member could use an epoch that is not yet on disk, be killed, and restart within a second, before the clock has passed the ceiling. It would then reuse that epoch for a different note (R15).
+    /// Reserves the first epochs for a run that starts at `now`. If you save state concurrently
+    /// with your event loop, call this before the member sends anything. Otherwise, the member
+    /// could use an epoch that is not yet on disk, be killed, and restart within a second, before
+    /// the clock has passed the ceiling. It would then reuse that epoch for a different note (R15).
     ///
     /// # Errors
-    /// Returns [`StoreError::Io`] if the disk is not writable and the clock has not passed every epoch that may have been used. If the clock has passed them, it is enough to prevent epoch reuse, and [`Warning::NotWritable`] is added to [`SavedState::warnings`] instead.
+    /// Returns [`StoreError::Io`] if the disk is not writable and the clock has not passed every
+    /// epoch that may have been used. If the clock has passed them, it is enough to prevent epoch
+    /// reuse, and [`Warning::NotWritable`] is added to [`SavedState::warnings`] instead.
     pub fn reserve(&mut self, now: Wall) -> Result<(), StoreError> {
         let first = self.ceiling.max(now.0);
         match self.save(&Save::EpochCeiling(first.saturating_add(EPOCH_BLOCK))) {
@@ -260,10 +278,12 @@ impl Store {
         }
     }
 
-    /// Durably writes `what` to disk: once this returns, the data survives a system crash. The epoch ceiling never decreases.
+    /// Durably writes `what` to disk: once this returns, the data survives a system crash. The
+    /// epoch ceiling never decreases.
     ///
     /// # Errors
-    /// Returns [`StoreError::Io`] if the write fails. The old state is left intact, and the call can be retried.
+    /// Returns [`StoreError::Io`] if the write fails. The old state is left intact, and the call
+    /// can be retried.
     pub fn save(&mut self, what: &Save) -> Result<(), StoreError> {
         match what {
             Save::EpochCeiling(ceiling) => {
@@ -278,7 +298,9 @@ impl Store {
             Save::Records(records) => self.records.write(records),
             Save::Certificate(der) => Ok(save_certificate(&self.dir, der)?),
             Save::Root(bundle) => Ok(save_root(&self.dir, bundle)?),
-            Save::Wills(wills) => self.wills.save(&self.dir, wills).map_err(StoreError::io(&self.dir)),
+            Save::Wills(wills) => {
+                self.wills.save(&self.dir, wills).map_err(StoreError::io(&self.dir))
+            }
         }
     }
 
@@ -306,13 +328,16 @@ impl Store {
 
     fn read(&mut self) -> Result<(), StoreError> {
         let epoch = self.epoch.read()?;
-        // If the current file was lost, its ceiling was at least one block above that of the previous version.
+        // If the current file was lost, its ceiling was at least one block above that of the
+        // previous version.
         let lost = if matches!(epoch, StateRead::Previous(..)) { EPOCH_BLOCK } else { 0 };
         let ceiling = self.extract_payload(epoch, |store| store.epoch.path.clone());
-        self.ceiling = u64::from_be_bytes(ceiling.try_into().unwrap_or_default()).saturating_add(lost);
+        self.ceiling =
+            u64::from_be_bytes(ceiling.try_into().unwrap_or_default()).saturating_add(lost);
         self.loaded.stored.epoch_ceiling = self.ceiling;
         let records = self.records.read()?;
-        self.loaded.stored.records = self.extract_payload(records, |store| store.records.path.clone());
+        self.loaded.stored.records =
+            self.extract_payload(records, |store| store.records.path.clone());
         let contacts = self.contacts.read()?;
         let contacts = self.extract_payload(contacts, |store| store.contacts.path.clone());
         let lines = String::from_utf8_lossy(&contacts);
@@ -332,7 +357,9 @@ impl Store {
             StateRead::Previous(payload, reason) => {
                 (payload, Some(Warning::PreviousUsed { path: path(self), reason }))
             }
-            StateRead::Damaged(reason) => (Vec::new(), Some(Warning::Lost { path: path(self), reason })),
+            StateRead::Damaged(reason) => {
+                (Vec::new(), Some(Warning::Lost { path: path(self), reason }))
+            }
         };
         if let Some(warning) = &warning {
             tracing::warn!(%warning, "state file is corrupt or missing");
@@ -350,7 +377,9 @@ pub fn check_unused(dir: &Path) -> Result<(), StoreError> {
     if dir.exists() { lock(dir).map(drop) } else { Ok(()) }
 }
 
-/// Guard for the directory lock. It unlocks explicitly on drop, because closing the file is not enough: a child process being spawned by another thread shares the descriptor until it calls `exec`.
+/// Guard for the directory lock. It unlocks explicitly on drop, because closing the file is not
+/// enough: a child process being spawned by another thread shares the descriptor until it calls
+/// `exec`.
 #[derive(Debug)]
 struct Lock(File);
 

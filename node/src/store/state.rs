@@ -9,7 +9,8 @@ use std::{
 
 /// Magic number at the start of every state file.
 const MAGIC: &[u8; 8] = b"ifrit st";
-/// State file format version. Future versions must also keep the checksum in the last [`CHECKSUM_LEN`] bytes, so that a corrupt file is never mistaken for a newer one.
+/// State file format version. Future versions must also keep the checksum in the last
+/// [`CHECKSUM_LEN`] bytes, so that a corrupt file is never mistaken for a newer one.
 const VERSION: u8 = 1;
 /// Length of the header: magic number, version, kind and payload length.
 const HEADER_LEN: usize = 8 + 1 + 1 + 8;
@@ -75,7 +76,9 @@ impl StateFile {
         })
     }
 
-    /// Replaces the file. If the current file is intact, it first becomes the previous version. Between the two renames only the previous version exists, and [`StateFile::read`] falls back to it.
+    /// Replaces the file. If the current file is intact, it first becomes the previous version.
+    /// Between the two renames only the previous version exists, and [`StateFile::read`] falls back
+    /// to it.
     pub(super) fn write(&mut self, payload: &[u8]) -> Result<(), StoreError> {
         let bytes = encode(self.kind, payload);
         let previous = std::mem::take(&mut self.is_intact).then_some(&*self.previous);
@@ -90,7 +93,9 @@ impl StateFile {
     fn read_one(&self, path: &Path) -> Result<Option<Result<Vec<u8>, &'static str>>, StoreError> {
         match fs::read(path) {
             Ok(bytes) => match newer_version(&bytes) {
-                Some(version) => Err(StoreError::Newer { path: path.into(), version: version.into() }),
+                Some(version) => {
+                    Err(StoreError::Newer { path: path.into(), version: version.into() })
+                }
                 None => Ok(Some(decode(self.kind, bytes))),
             },
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -128,8 +133,9 @@ fn decode(kind: Kind, mut bytes: Vec<u8>) -> Result<Vec<u8>, &'static str> {
         return Err("file is corrupt");
     }
     let body = bytes.len() - CHECKSUM_LEN;
-    let len =
-        u64::from_be_bytes(bytes[HEADER_LEN - 8..HEADER_LEN].try_into().expect("slice is 8 bytes long"));
+    let len = u64::from_be_bytes(
+        bytes[HEADER_LEN - 8..HEADER_LEN].try_into().expect("slice is 8 bytes long"),
+    );
     if len > (body - HEADER_LEN) as u64 {
         return Err("file is truncated");
     }

@@ -63,7 +63,9 @@ fn locked_directory_error_includes_pid() {
     let dir = temp_dir();
     let first = open(dir.path());
     let error = Store::open(dir.path()).expect_err("directory should be locked");
-    assert!(matches!(error, StoreError::Locked { pid: Some(pid), .. } if pid == std::process::id()));
+    assert!(
+        matches!(error, StoreError::Locked { pid: Some(pid), .. } if pid == std::process::id())
+    );
     assert!(error.to_string().contains("in use by another process (pid "), "{error}");
     drop(first);
     open(dir.path());
@@ -98,10 +100,11 @@ fn corruption_falls_back_to_previous_version() {
         for damaged in truncations.chain(flips).chain([longer, zeros]) {
             fs::write(&path, &damaged).expect("failed to write file");
             let found = loaded(dir.path());
-            let warned =
-                matches!(&found.warnings[..], [Warning::PreviousUsed { path: of, .. }] if *of == path);
+            let warned = matches!(&found.warnings[..], [Warning::PreviousUsed { path: of, .. }] if *of == path);
             assert!(warned, "{name}: {:?}", found.warnings);
-            assert!(found.warnings[0].to_string().ends_with("falling back to the previous version"));
+            assert!(
+                found.warnings[0].to_string().ends_with("falling back to the previous version")
+            );
             let epoch = if name == "epoch" { 10_000 + EPOCH_BLOCK } else { 20_000 };
             assert_eq!(found.stored.epoch_ceiling, epoch);
             assert_eq!(found.stored.records, vec![if name == "records" { 1 } else { 2 }; 300]);
@@ -144,7 +147,11 @@ fn losing_both_versions_warns_of_consequences() {
     let found = loaded(dir.path());
     assert_eq!(found.stored.epoch_ceiling, 0);
     assert!(matches!(&found.warnings[..], [Warning::Lost { .. }]));
-    assert!(found.warnings[0].to_string().contains("depends only on the clock"), "{}", found.warnings[0]);
+    assert!(
+        found.warnings[0].to_string().contains("depends only on the clock"),
+        "{}",
+        found.warnings[0]
+    );
 }
 
 #[test]
@@ -174,7 +181,8 @@ fn failed_save_keeps_old_state() {
     let dir = temp_dir();
     fill(dir.path());
     let mut store = open(dir.path());
-    // Replace the previous version with a directory, so that the first rename fails even when running as root.
+    // Replace the previous version with a directory, so that the first rename fails even when
+    // running as root.
     fs::remove_file(dir.path().join("records.old")).expect("file should exist");
     fs::create_dir(dir.path().join("records.old")).expect("failed to create directory");
     symlink("x", dir.path().join("records.old/full")).expect("failed to create symlink");
@@ -191,7 +199,8 @@ fn failed_save_keeps_old_state() {
 
 const NOW: Wall = Wall(1_800_000_000_000);
 
-/// Simulates a run that starts at `now` and is killed before saving anything else. Returns its first epoch.
+/// Simulates a run that starts at `now` and is killed before saving anything else. Returns its
+/// first epoch.
 fn start_and_kill(dir: &Path, now: Wall) -> u64 {
     let mut store = open(dir);
     store.reserve(now).expect("failed to reserve epochs");
@@ -204,7 +213,10 @@ fn r15_restart_after_immediate_kill_never_reuses_epoch() {
     // Restart within the same millisecond, after the clock has gone backwards, and a day later.
     let walls = [NOW, NOW, Wall(NOW.0 - 5_000), Wall(NOW.0 + 86_400_000), NOW];
     let first_epochs: Vec<_> = walls.iter().map(|wall| start_and_kill(dir.path(), *wall)).collect();
-    assert!(first_epochs.is_sorted_by(|previous, next| previous + EPOCH_BLOCK <= *next), "{first_epochs:?}");
+    assert!(
+        first_epochs.is_sorted_by(|previous, next| previous + EPOCH_BLOCK <= *next),
+        "{first_epochs:?}"
+    );
     assert_eq!(first_epochs[0], NOW.0);
 }
 
@@ -221,7 +233,9 @@ fn files_are_private_and_stale_temp_files_are_removed() {
     #[cfg(unix)]
     {
         use std::os::unix::fs::PermissionsExt;
-        let mode = |path: &Path| fs::metadata(path).expect("path should exist").permissions().mode() & 0o777;
+        let mode = |path: &Path| {
+            fs::metadata(path).expect("path should exist").permissions().mode() & 0o777
+        };
         assert_eq!(mode(&dir), 0o700);
         for entry in fs::read_dir(&dir).expect("failed to read directory") {
             let path = entry.expect("failed to read directory entry").path();
@@ -254,14 +268,22 @@ fn downgrade_is_rejected_without_modifying_files() {
         }
         let newer = fs::read(&path).expect("failed to read file");
         let error = Store::open(dir.path()).expect_err("newer format should be rejected");
-        assert!(matches!(&error, StoreError::Newer { path: found, version: 2 } if *found == path), "{error}");
+        assert!(
+            matches!(&error, StoreError::Newer { path: found, version: 2 } if *found == path),
+            "{error}"
+        );
         let message = error.to_string();
         assert!(
             message.contains("newer version of Ifrit") && message.contains("run the newer version"),
             "{message}"
         );
-        assert_eq!(fs::read(&path).expect("failed to read file"), newer, "file should not be overwritten");
-        // The directory is still intact for the newer version, and for this version once the file is restored.
+        assert_eq!(
+            fs::read(&path).expect("failed to read file"),
+            newer,
+            "file should not be overwritten"
+        );
+        // The directory is still intact for the newer version, and for this version once the file
+        // is restored.
         fs::write(&path, before).expect("failed to write file");
         assert_eq!(loaded(dir.path()).stored.epoch_ceiling, 20_000);
     }
@@ -278,7 +300,8 @@ fn corrupt_version_file_is_rewritten() {
     }
 }
 
-/// Simulates a full disk, even when running as root, by making the target of the first rename a directory.
+/// Simulates a full disk, even when running as root, by making the target of the first rename a
+/// directory.
 #[cfg(unix)]
 #[test]
 fn full_disk_allows_start_only_if_clock_is_past_ceiling() {

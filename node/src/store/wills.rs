@@ -17,12 +17,15 @@ use std::{
 
 /// Name of the wills file in the member's data directory.
 const FILE: &str = "wills";
-/// Delay before each copy of a will is sent to a contact. The copies are spaced out because packet loss tends to be bursty.
-const SEND_DELAYS: [Duration; 3] = [Duration::ZERO, Duration::from_millis(20), Duration::from_millis(60)];
+/// Delay before each copy of a will is sent to a contact. The copies are spaced out because packet
+/// loss tends to be bursty.
+const SEND_DELAYS: [Duration; 3] =
+    [Duration::ZERO, Duration::from_millis(20), Duration::from_millis(60)];
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Content {
-    /// Id of the process that wrote the file. Keeps these wills from being published for a different process that never became a member.
+    /// Id of the process that wrote the file. Keeps these wills from being published for a
+    /// different process that never became a member.
     pid: u32,
     to: Vec<SocketAddr>,
     wills: ByCause,
@@ -33,7 +36,8 @@ type ByCause = BTreeMap<String, String>;
 
 #[derive(Debug, Default)]
 pub(super) struct WillFile {
-    /// The last note and its signed wills, cached because often only the contacts change between saves.
+    /// The last note and its signed wills, cached because often only the contacts change between
+    /// saves.
     signed: Option<(Note, ByCause)>,
 }
 
@@ -41,17 +45,20 @@ impl WillFile {
     pub(super) fn save(&mut self, dir: &Path, wills: &Wills) -> io::Result<()> {
         let signed = match self.signed.take() {
             Some((note, signed)) if note == *wills.note() => signed,
-            _ => {
-                wills.sign().map(|(cause, will)| (cause.to_string(), HEXLOWER.encode(will.bytes()))).collect()
-            }
+            _ => wills
+                .sign()
+                .map(|(cause, will)| (cause.to_string(), HEXLOWER.encode(will.bytes())))
+                .collect(),
         };
         self.signed = Some((wills.note().clone(), signed.clone()));
-        let content = Content { pid: std::process::id(), to: wills.contacts().to_vec(), wills: signed };
+        let content =
+            Content { pid: std::process::id(), to: wills.contacts().to_vec(), wills: signed };
         file::write_atomic(&dir.join(FILE), &serde_json::to_vec(&content)?)
     }
 }
 
-/// Converts an exit status to a [`Cause`]. Returns `None` on success, since the member has either left gracefully or will restart shortly.
+/// Converts an exit status to a [`Cause`]. Returns `None` on success, since the member has either
+/// left gracefully or will restart shortly.
 pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
     #[cfg(unix)]
     let signal = std::os::unix::process::ExitStatusExt::signal(&status);
@@ -66,9 +73,13 @@ pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
     }
 }
 
-/// Notifies peers that process `pid`, which ran the member in `dir`, has exited. The will is sent to each contact three times, starting immediately, so this blocks for 80 ms.
+/// Notifies peers that process `pid`, which ran the member in `dir`, has exited. The will is sent
+/// to each contact three times, starting immediately, so this blocks for 80 ms.
 ///
-/// A member signs one will for each [`Cause`] in advance and stores them in the `wills` file in its directory, along with the addresses of some peers. Any process that outlives the member can send the matching will without needing the key. `ifrit agent` uses a parent process for this. If your program has its own supervisor, call this function from there:
+/// A member signs one will for each [`Cause`] in advance and stores them in the `wills` file in its
+/// directory, along with the addresses of some peers. Any process that outlives the member can send
+/// the matching will without needing the key. `ifrit agent` uses a parent process for this. If your
+/// program has its own supervisor, call this function from there:
 ///
 /// ```no_run
 /// use ifrit_node::store::{exit_cause, publish_will};
@@ -81,18 +92,29 @@ pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
 /// # Ok::<(), std::io::Error>(())
 /// ```
 ///
-/// A member that is in fact still alive rebuts its will and remains in the network. Anyone who can read the file can still make the member appear down briefly, so the file is kept as private as the key. If nothing outlives the process, because the whole machine or container has stopped, peers detect the failure as they would without a will.
+/// A member that is in fact still alive rebuts its will and remains in the network. Anyone who can
+/// read the file can still make the member appear down briefly, so the file is kept as private as
+/// the key. If nothing outlives the process, because the whole machine or container has stopped,
+/// peers detect the failure as they would without a will.
 ///
 /// # Errors
-/// Fails if the process left no wills because it never joined, if another process is now running this member, or if nothing could be sent.
+/// Fails if the process left no wills because it never joined, if another process is now running
+/// this member, or if nothing could be sent.
 pub fn publish_will(dir: &Path, pid: u32, cause: Cause) -> io::Result<()> {
     let content: Content = serde_json::from_slice(&fs::read(dir.join(FILE))?)?;
     if content.pid != pid {
-        return Err(io::Error::new(io::ErrorKind::NotFound, format!("process {pid} left no wills")));
+        return Err(io::Error::new(
+            io::ErrorKind::NotFound,
+            format!("process {pid} left no wills"),
+        ));
     }
-    // Processes in different containers can have the same id, but the lock holder is certainly alive.
+    // Processes in different containers can have the same id, but the lock holder is certainly
+    // alive.
     if let Err(StoreError::Locked { .. }) = check_unused(dir) {
-        return Err(io::Error::new(io::ErrorKind::ResourceBusy, "another process is running this member"));
+        return Err(io::Error::new(
+            io::ErrorKind::ResourceBusy,
+            "another process is running this member",
+        ));
     }
     let will = content.wills.get(&cause.signed().to_string());
     let will = will.and_then(|will| HEXLOWER.decode(will.as_bytes()).ok());
@@ -133,7 +155,11 @@ mod tests {
         for succeeding in 0..=SEND_DELAYS.len() {
             let mut calls = 0..;
             let result = send_copies(&contacts, |_| {
-                if calls.next() == Some(succeeding) { Ok(()) } else { Err(io::ErrorKind::Other.into()) }
+                if calls.next() == Some(succeeding) {
+                    Ok(())
+                } else {
+                    Err(io::ErrorKind::Other.into())
+                }
             });
             assert_eq!(result.is_ok(), succeeding < SEND_DELAYS.len(), "copy {succeeding}");
         }
@@ -144,8 +170,11 @@ mod tests {
         let dir = tempfile::tempdir().expect("failed to create temp dir");
         let wills = ByCause::from([(Cause::Other.to_string(), "00".to_owned())]);
         let content = Content { pid: 7, to: Vec::new(), wills };
-        fs::write(dir.path().join(FILE), serde_json::to_vec(&content).expect("failed to serialise"))
-            .expect("failed to write file");
+        fs::write(
+            dir.path().join(FILE),
+            serde_json::to_vec(&content).expect("failed to serialise"),
+        )
+        .expect("failed to write file");
         let store = Store::open(dir.path()).expect("failed to open store");
         let result = publish_will(dir.path(), 7, Cause::Other).map_err(|error| error.kind());
         assert_eq!(

@@ -2,7 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// Returns the address that identifies the host of `ip`: the address itself for IPv4, or the /64 prefix for IPv6, since a host usually controls the entire prefix.
+/// Returns the address that identifies the host of `ip`: the address itself for IPv4, or the /64
+/// prefix for IPv6, since a host usually controls the entire prefix.
 pub fn host_of(ip: IpAddr) -> IpAddr {
     match ip.to_canonical() {
         IpAddr::V4(ip) => ip.into(),
@@ -10,7 +11,8 @@ pub fn host_of(ip: IpAddr) -> IpAddr {
     }
 }
 
-/// Replaces an unspecified address (`0.0.0.0` or `[::]`), as used to listen on all interfaces, with the loopback address.
+/// Replaces an unspecified address (`0.0.0.0` or `[::]`), as used to listen on all interfaces, with
+/// the loopback address.
 pub fn dialable(mut addr: SocketAddr) -> SocketAddr {
     match addr.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => addr.set_ip(Ipv4Addr::LOCALHOST.into()),

@@ -11,9 +11,12 @@ use serde::{Deserialize, Serialize};
 use std::{fmt, time::Duration};
 use strum::{IntoStaticStr, VariantNames};
 
-/// An event observed by the local member. Serialises as a JSON object tagged with the key `event`, and displays as a sentence.
+/// An event observed by the local member. Serialises as a JSON object tagged with the key `event`,
+/// and displays as a sentence.
 ///
-/// Events carry a full snapshot of the member, taken when the event is published, so no further lookup is needed. The snapshot's [`state`](Member::state) may be newer than the event: a member that went down and immediately came back is `live` in both events.
+/// Events carry a full snapshot of the member, taken when the event is published, so no further
+/// lookup is needed. The snapshot's [`state`](Member::state) may be newer than the event: a member
+/// that went down and immediately came back is `live` in both events.
 ///
 /// ```
 /// use ifrit_node::Event;
@@ -33,7 +36,8 @@ use strum::{IntoStaticStr, VariantNames};
 pub enum Event {
     /// The local member has joined the network.
     Joined {
-        /// Whether too few contacts have responded to confirm that this is the real network. The member keeps trying other contacts.
+        /// Whether too few contacts have responded to confirm that this is the real network. The
+        /// member keeps trying other contacts.
         unconfirmed: bool,
     },
     /// A member has become live.
@@ -53,7 +57,8 @@ pub enum Event {
         /// The member.
         member: Member,
     },
-    /// The accusations against a live member are no longer valid, although it has not rebutted them.
+    /// The accusations against a live member are no longer valid, although it has not rebutted
+    /// them.
     Cleared {
         /// The member.
         member: Member,
@@ -76,12 +81,14 @@ pub enum Event {
         /// The member.
         member: Member,
     },
-    /// A member was removed because it has been down for a long time or its certificate has expired.
+    /// A member was removed because it has been down for a long time or its certificate has
+    /// expired.
     Expired {
         /// The member.
         member: Member,
     },
-    /// The CA has revoked a member. If it is the local member, stop it: peers no longer communicate with it.
+    /// The CA has revoked a member. If it is the local member, stop it: peers no longer communicate
+    /// with it.
     Revoked {
         /// The member.
         member: Member,
@@ -98,7 +105,8 @@ pub enum Event {
     },
     /// The network has a new root certificate. Members renew their certificates automatically.
     RootRotated {
-        /// Time at which certificates issued by the old root expire, in milliseconds since the Unix epoch.
+        /// Time at which certificates issued by the old root expire, in milliseconds since the Unix
+        /// epoch.
         until_ms: u64,
     },
     /// The local member has been accused. It rebuts the accusation automatically.
@@ -106,14 +114,16 @@ pub enum Event {
         /// The signed accusation.
         evidence: Evidence,
     },
-    /// A member has signed two different notes with the same epoch. Either it is Byzantine, or its directory was restored or copied.
+    /// A member has signed two different notes with the same epoch. Either it is Byzantine, or its
+    /// directory was restored or copied.
     Equivocation {
         /// The member.
         member: Member,
         /// The epoch of both notes.
         epoch: u64,
     },
-    /// A member has signed two different sets of [values](crate::client::Values) with the same sequence number. It is Byzantine, and some members may briefly see the other set.
+    /// A member has signed two different sets of [values](crate::client::Values) with the same
+    /// sequence number. It is Byzantine, and some members may briefly see the other set.
     ValuesEquivocation {
         /// The member.
         member: Member,
@@ -134,7 +144,8 @@ pub enum Event {
     },
     /// The local clock is wrong, according to a majority of the peers queried.
     ClockWrong {
-        /// Milliseconds by which the local clock is behind the peers' clocks; negative if it is ahead.
+        /// Milliseconds by which the local clock is behind the peers' clocks; negative if it is
+        /// ahead.
         behind_ms: i64,
     },
     /// A round-trip time was too high for this network's parameters.
@@ -144,11 +155,13 @@ pub enum Event {
         /// Round-trip time in milliseconds.
         rtt_ms: u32,
     },
-    /// A member is signing notes at a high rate, which causes traffic for every member. Reported at most once every ten minutes.
+    /// A member is signing notes at a high rate, which causes traffic for every member. Reported at
+    /// most once every ten minutes.
     NoteFlood {
         /// The member. This can be the local member, if accusations force it to sign rebuttals.
         member: Member,
-        /// The accusers, if the notes are rebuttals, in which case the member may be a victim. Empty if the accusations were sent only to that member.
+        /// The accusers, if the notes are rebuttals, in which case the member may be a victim.
+        /// Empty if the accusations were sent only to that member.
         accusers: Option<Vec<MemberId>>,
     },
     /// The disk is too slow or full to reserve epochs.
@@ -172,7 +185,8 @@ pub enum Event {
 pub enum DownReason {
     /// The member did not rebut this signed accusation.
     Evidence(Evidence),
-    /// The member's host reported that its process exited (see [`publish_will`](crate::store::publish_will)).
+    /// The member's host reported that its process exited (see
+    /// [`publish_will`](crate::store::publish_will)).
     Cause(Cause),
 }
 
@@ -221,14 +235,20 @@ impl Event {
         Self::at_epoch(notification, view, None)
     }
 
-    /// Like [`Event::new`], but for a past notification. `epoch` is the member's epoch at that time.
-    pub(crate) fn at_epoch(notification: &Notification, view: &View<'_>, epoch: Option<u64>) -> Self {
+    /// Like [`Event::new`], but for a past notification. `epoch` is the member's epoch at that
+    /// time.
+    pub(crate) fn at_epoch(
+        notification: &Notification,
+        view: &View<'_>,
+        epoch: Option<u64>,
+    ) -> Self {
         let member = |id: &MemberId, state| {
             let member = Member::in_view(*id, view, state);
             Member { epoch: epoch.unwrap_or(member.epoch), ..member }
         };
-        let accused =
-            |accusation: &Accusation, state| (member(&accusation.accused, state), accusation.into());
+        let accused = |accusation: &Accusation, state| {
+            (member(&accusation.accused, state), accusation.into())
+        };
         match notification {
             Notification::Joined { unconfirmed } => Self::Joined { unconfirmed: *unconfirmed },
             Notification::Up { member: id, .. } => Self::Up { member: member(id, State::Live) },
@@ -236,8 +256,12 @@ impl Event {
                 let (member, evidence) = accused(accusation, State::Accused);
                 Self::Accused { member, evidence }
             }
-            Notification::Rebutted { member: id, .. } => Self::Rebutted { member: member(id, State::Live) },
-            Notification::Cleared { member: id } => Self::Cleared { member: member(id, State::Live) },
+            Notification::Rebutted { member: id, .. } => {
+                Self::Rebutted { member: member(id, State::Live) }
+            }
+            Notification::Cleared { member: id } => {
+                Self::Cleared { member: member(id, State::Live) }
+            }
             Notification::Down { accusation } => {
                 let (member, evidence) = accused(accusation, State::Down);
                 Self::Down { member, reason: DownReason::Evidence(evidence) }
@@ -245,15 +269,25 @@ impl Event {
             Notification::Died { member: id, cause } => {
                 Self::Down { member: member(id, State::Down), reason: DownReason::Cause(*cause) }
             }
-            Notification::Degraded { member: id } => Self::Degraded { member: member(id, State::Degraded) },
+            Notification::Degraded { member: id } => {
+                Self::Degraded { member: member(id, State::Degraded) }
+            }
             Notification::Left { member: id } => Self::Left { member: member(id, State::Left) },
-            Notification::Expired { member: id } => Self::Expired { member: member(id, State::Expired) },
-            Notification::Revoked { member: id } => Self::Revoked { member: member(id, State::Revoked) },
-            Notification::Updated { member: id, .. } => Self::Updated { member: member(id, State::Live) },
+            Notification::Expired { member: id } => {
+                Self::Expired { member: member(id, State::Expired) }
+            }
+            Notification::Revoked { member: id } => {
+                Self::Revoked { member: member(id, State::Revoked) }
+            }
+            Notification::Updated { member: id, .. } => {
+                Self::Updated { member: member(id, State::Live) }
+            }
             Notification::ValuesChanged { member: id } => {
                 Self::ValuesChanged { member: member(id, State::Expired) }
             }
-            Notification::RootRotated { until: Wall(until_ms) } => Self::RootRotated { until_ms: *until_ms },
+            Notification::RootRotated { until: Wall(until_ms) } => {
+                Self::RootRotated { until_ms: *until_ms }
+            }
             Notification::AccusedMyself { accusation } => {
                 Self::AccusedMyself { evidence: (&**accusation).into() }
             }
@@ -281,7 +315,8 @@ impl Event {
         }
     }
 
-    /// Returns the member that the event is about, or `None` if it concerns the local member or the network as a whole.
+    /// Returns the member that the event is about, or `None` if it concerns the local member or the
+    /// network as a whole.
     pub fn member(&self) -> Option<&Member> {
         match self {
             Self::Up { member }
@@ -335,9 +370,9 @@ impl fmt::Display for Event {
         };
         match self {
             Self::Joined { unconfirmed: false } => f.write_str("this member has joined"),
-            Self::Joined { unconfirmed: true } => {
-                f.write_str("this member has joined, but too few contacts have responded to confirm it")
-            }
+            Self::Joined { unconfirmed: true } => f.write_str(
+                "this member has joined, but too few contacts have responded to confirm it",
+            ),
             Self::Up { member } => write!(f, "{} is up", name(member)),
             Self::Accused { member, evidence } => {
                 write!(f, "{} is accused by {}", name(member), evidence.accuser.short())
@@ -351,11 +386,19 @@ impl fmt::Display for Event {
             Self::Left { member } => write!(f, "{} has left", name(member)),
             Self::Expired { member } => write!(f, "{} has expired", name(member)),
             Self::Revoked { member } => write!(f, "the CA has revoked {}", name(member)),
-            Self::Updated { member } => write!(f, "{} has changed its addresses or tags", name(member)),
-            Self::ValuesChanged { member } => write!(f, "{} has published new values", name(member)),
+            Self::Updated { member } => {
+                write!(f, "{} has changed its addresses or tags", name(member))
+            }
+            Self::ValuesChanged { member } => {
+                write!(f, "{} has published new values", name(member))
+            }
             Self::RootRotated { .. } => f.write_str("the network has a new root certificate"),
             Self::AccusedMyself { evidence } => {
-                write!(f, "{} has accused this member; sending a rebuttal", evidence.accuser.short())
+                write!(
+                    f,
+                    "{} has accused this member; sending a rebuttal",
+                    evidence.accuser.short()
+                )
             }
             Self::Equivocation { member, epoch } => {
                 write!(f, "{} has signed two different notes with epoch {epoch}", name(member))
@@ -398,7 +441,8 @@ impl fmt::Display for Event {
                 let accusers: Vec<_> = accusers.iter().map(MemberId::to_string).collect();
                 write!(f, "{} keeps rebutting accusations", name(member))?;
                 match &accusers[..] {
-                    // The rebuttal flag is only the signer's claim, but accusers may also send accusations to their victim alone.
+                    // The rebuttal flag is only the signer's claim, but accusers may also send
+                    // accusations to their victim alone.
                     [] => write!(
                         f,
                         " that this member has not seen: check its log, and run `ifrit ca revoke {}` only if no accusers are listed there",

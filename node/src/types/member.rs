@@ -8,9 +8,11 @@ use ifrit_core::{
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, net::SocketAddr};
 
-/// A member as seen in the local view. Serialises as a JSON object with these fields, and displays as a sentence.
+/// A member as seen in the local view. Serialises as a JSON object with these fields, and displays
+/// as a sentence.
 ///
-/// The name, addresses and tags are self-reported. Only the [`id`](Self::id) proves the member's identity.
+/// The name, addresses and tags are self-reported. Only the [`id`](Self::id) proves the member's
+/// identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// The member's id, authenticated by its certificate.
@@ -25,7 +27,8 @@ pub struct Member {
     /// The member's tags, by key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
-    /// Epoch of the member's latest note. Increases when the member updates its note, rebuts an accusation or restarts.
+    /// Epoch of the member's latest note. Increases when the member updates its note, rebuts an
+    /// accusation or restarts.
     pub epoch: u64,
 }
 
@@ -42,7 +45,8 @@ impl Member {
         self.tags.get(key).map(String::as_str)
     }
 
-    /// Looks up `id` in `view`. If the member has been removed, returns a placeholder with only `id` and `state` set.
+    /// Looks up `id` in `view`. If the member has been removed, returns a placeholder with only
+    /// `id` and `state` set.
     pub(crate) fn in_view(id: MemberId, view: &View<'_>, state: State) -> Self {
         let placeholder =
             || Self { id, state, name: None, addrs: Vec::new(), tags: BTreeMap::new(), epoch: 0 };

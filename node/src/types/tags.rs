@@ -1,4 +1,5 @@
-//! Member names and tags, encoded as `key=value` lines in the member's note. The core treats them as opaque bytes.
+//! Member names and tags, encoded as `key=value` lines in the member's note. The core treats them
+//! as opaque bytes.
 
 use ifrit_core::limits::TAGS_MAX;
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,12 @@ const NAME_MAX: usize = 64;
 
 /// A member's name and tags, visible to all members.
 ///
-/// A name consists of ASCII letters, digits, `-`, `_` and `.`, and must not start with the id prefix `m-`. Non-ASCII letters are not allowed, because many are confusable with ASCII. Keys use the same characters, except for upper-case letters, and each value is a single word. The total size is limited to [`TAGS_MAX`] bytes. Validation is deferred until use, so errors are returned by [`Builder::start`](crate::client::Builder::start) and [`Client::set_tags`](crate::client::Client::set_tags).
+/// A name consists of ASCII letters, digits, `-`, `_` and `.`, and must not start with the id
+/// prefix `m-`. Non-ASCII letters are not allowed, because many are confusable with ASCII. Keys use
+/// the same characters, except for upper-case letters, and each value is a single word. The total
+/// size is limited to [`TAGS_MAX`] bytes. Validation is deferred until use, so errors are returned
+/// by [`Builder::start`](crate::client::Builder::start) and
+/// [`Client::set_tags`](crate::client::Client::set_tags).
 ///
 /// ```
 /// use ifrit_node::Tags;
@@ -103,7 +109,8 @@ impl Tags {
         }
     }
 
-    /// Decodes the name and tags from a note. Returns `None` if the bytes are in a different format, since an application with its own event loop may send arbitrary bytes.
+    /// Decodes the name and tags from a note. Returns `None` if the bytes are in a different
+    /// format, since an application with its own event loop may send arbitrary bytes.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(bytes).ok()?;
         let pair = |line: &str| {
@@ -126,22 +133,26 @@ fn is_key(text: &str) -> bool {
     is_plain(text) && !text.contains(|c: char| c.is_ascii_uppercase())
 }
 
-/// Returns `true` if `text` is non-empty and contains only ASCII letters, digits, `-`, `_` and `.`, which rules out homoglyphs.
+/// Returns `true` if `text` is non-empty and contains only ASCII letters, digits, `-`, `_` and `.`,
+/// which rules out homoglyphs.
 fn is_plain(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_.".contains(&c))
 }
 
-/// Returns `true` if `text` is a single visible word that cannot control a terminal or pass for another tag or column.
+/// Returns `true` if `text` is a single visible word that cannot control a terminal or pass for
+/// another tag or column.
 fn is_value(text: &str) -> bool {
     !text.is_empty() && !text.contains(|c: char| is_unprintable(c) || c.is_whitespace())
 }
 
-/// Returns `true` if `text` is a valid name. A name must not look like an id, because tools print both in the same position.
+/// Returns `true` if `text` is a valid name. A name must not look like an id, because tools print
+/// both in the same position.
 fn is_name(text: &str) -> bool {
     is_plain(text) && text.len() <= NAME_MAX && !text.to_ascii_lowercase().starts_with("m-")
 }
 
-/// Returns `true` if `c` can control a terminal or is invisible. This covers control and format characters (Unicode categories Cc and Cf) and other characters that render as blank.
+/// Returns `true` if `c` can control a terminal or is invisible. This covers control and format
+/// characters (Unicode categories Cc and Cf) and other characters that render as blank.
 pub fn is_unprintable(c: char) -> bool {
     let is_format = matches!(c,
         '\u{ad}' | '\u{600}'..='\u{605}' | '\u{61c}' | '\u{6dd}' | '\u{70f}' | '\u{890}'..='\u{891}' | '\u{8e2}'
@@ -156,7 +167,8 @@ pub fn is_unprintable(c: char) -> bool {
 
 /// Escapes text received from a peer, so that it is safe to print on one line in a terminal or log.
 pub(crate) fn escaped(text: &str) -> String {
-    let escape = |c: char| if is_unprintable(c) { c.escape_default().collect() } else { String::from(c) };
+    let escape =
+        |c: char| if is_unprintable(c) { c.escape_default().collect() } else { String::from(c) };
     text.chars().map(escape).collect()
 }
 
@@ -174,9 +186,14 @@ mod tests {
 
     #[test]
     fn invalid_tags_are_rejected() {
-        for (key, value) in
-            [("", "x"), ("Role", "x"), ("role", ""), ("role", "a\nb"), ("role", "\u{1b}[2J"), ("name", "x")]
-        {
+        for (key, value) in [
+            ("", "x"),
+            ("Role", "x"),
+            ("role", ""),
+            ("role", "a\nb"),
+            ("role", "\u{1b}[2J"),
+            ("name", "x"),
+        ] {
             assert!(Tags::new().tag(key, value).encode().is_err(), "{key}={value}");
         }
         for foreign in [&b"\xff"[..], b"hello", b"a=\x1b[2J\n"] {
@@ -201,6 +218,9 @@ mod tests {
             assert!(Tags::new().tag("role", invalid).encode().is_err(), "{invalid:?}");
             assert_eq!(Tags::decode(format!("role={invalid}\n").as_bytes()), None, "{invalid:?}");
         }
-        assert_eq!(Tags::new().tag("a", "b".repeat(TAGS_MAX)).encode(), Err(TagError::TooLong(TAGS_MAX + 3)));
+        assert_eq!(
+            Tags::new().tag("a", "b".repeat(TAGS_MAX)).encode(),
+            Err(TagError::TooLong(TAGS_MAX + 3))
+        );
     }
 }

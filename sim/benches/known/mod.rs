@@ -2,8 +2,8 @@
 
 use super::counting;
 use ifrit_core::{
-    Action, Config, Event, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol, RecoveryPolicy,
-    RngSeed, Seeds, Wall,
+    Action, Config, Event, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol,
+    RecoveryPolicy, RngSeed, Seeds, Wall,
     crypto::{Verifier, hash},
     records::{Mask, NoteFields},
 };
@@ -35,7 +35,12 @@ pub(crate) fn fields(pki: &Pki, id: MemberId) -> NoteFields {
 }
 
 /// Creates member 0 from the given saved records.
-pub(crate) fn member(pki: &Pki, verifier: Arc<dyn Verifier>, records: Vec<u8>, seeds: u16) -> Protocol {
+pub(crate) fn member(
+    pki: &Pki,
+    verifier: Arc<dyn Verifier>,
+    records: Vec<u8>,
+    seeds: u16,
+) -> Protocol {
     let me = pki.enrol(0);
     let config = Config {
         root: pki.root().clone(),
@@ -47,7 +52,8 @@ pub(crate) fn member(pki: &Pki, verifier: Arc<dyn Verifier>, records: Vec<u8>, s
     };
     let identity = LocalIdentity { certificate: me.certificate, signer: pki.signer(&me.scalar) };
     let stored = PersistedState { epoch_ceiling: 0, records };
-    Protocol::new(config, identity, stored, RngSeed([3; 32]), now(0)).expect("valid member configuration")
+    Protocol::new(config, identity, stored, RngSeed([3; 32]), now(0))
+        .expect("valid member configuration")
 }
 
 /// Drains all actions, waking the member whenever a timer is due.
@@ -83,14 +89,19 @@ pub(crate) fn footprint(pki: &Pki, count: usize) -> Footprint {
     Footprint { known: member.view().known(), bytes: counting::live() - before, certificate, note }
 }
 
-/// Builds a saved state with `count` members and realistically sized records. A member trusts its own disk, so the certificates are copies of one template with different ids, which avoids generating keys and signatures.
+/// Builds a saved state with `count` members and realistically sized records. A member trusts its
+/// own disk, so the certificates are copies of one template with different ids, which avoids
+/// generating keys and signatures.
 fn saved(pki: &Pki, count: usize) -> (Vec<u8>, usize, usize) {
     let template = pki.enrol(1);
     let mut signer = pki.signer(&template.scalar);
     let name = template.id.base32();
     let named = |window: &[u8]| window == name.as_bytes();
-    let at =
-        template.certificate.windows(name.len()).position(named).expect("certificate contains the member id");
+    let at = template
+        .certificate
+        .windows(name.len())
+        .position(named)
+        .expect("certificate contains the member id");
     let bundle = |index: usize| {
         let id = MemberId(hash(b"known", &[&index.to_be_bytes()]));
         let mut certificate = template.certificate.clone();

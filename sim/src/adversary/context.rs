@@ -1,4 +1,5 @@
-//! Helpers shared by strategies: inspecting the local view, signing and sending records, and filtering outgoing messages.
+//! Helpers shared by strategies: inspecting the local view, signing and sending records, and
+//! filtering outgoing messages.
 
 use crate::{
     wire::{Bundle, read_records, records},
@@ -10,7 +11,8 @@ use ifrit_core::{
     view::MemberView,
 };
 
-/// Maximum number of bundles per frame. A bundle with one accusation is under 2 kB, and a frame holds 64 kB.
+/// Maximum number of bundles per frame. A bundle with one accusation is under 2 kB, and a frame
+/// holds 64 kB.
 pub(crate) const BUNDLES_PER_FRAME: usize = 30;
 
 /// Returns the fields of a member's note, taken from the member's entry in its own view.
@@ -29,7 +31,8 @@ pub(crate) fn note_fields(own: MemberView) -> records::NoteFields {
 
 /// Access to the controlled member's view.
 impl AdversaryCtx<'_> {
-    /// Returns the entry for `id` in the local view, or `None` while the controlled member is sending.
+    /// Returns the entry for `id` in the local view, or `None` while the controlled member is
+    /// sending.
     pub fn sees(&self, id: &MemberId) -> Option<MemberView> {
         self.member?.view().member(id)
     }
@@ -46,24 +49,31 @@ impl AdversaryCtx<'_> {
         Some(Bundle { note: Some(view.note(id)?.to_vec()), ..bundle })
     }
 
-    /// Returns the rings on which the controlled member is the closest live predecessor of `id`, and can therefore validly accuse it.
+    /// Returns the rings on which the controlled member is the closest live predecessor of `id`,
+    /// and can therefore validly accuse it.
     pub fn rings_before(&self, id: &MemberId) -> Vec<u8> {
         let explained = self.member.and_then(|member| member.view().explain(id));
         let monitors = explained.map(|explained| explained.monitors).unwrap_or_default();
-        monitors.into_iter().filter(|(_, monitor)| *monitor == self.id).map(|(ring, _)| ring).collect()
+        monitors
+            .into_iter()
+            .filter(|(_, monitor)| *monitor == self.id)
+            .map(|(ring, _)| ring)
+            .collect()
     }
 }
 
 /// Signing records with the controlled member's key.
 impl AdversaryCtx<'_> {
-    /// Signs an accusation against `accused` at its latest known epoch. Returns `None` if `accused` is unknown.
+    /// Signs an accusation against `accused` at its latest known epoch. Returns `None` if `accused`
+    /// is unknown.
     pub fn accuse(&mut self, accused: MemberId, ring: u8) -> Option<Accusation> {
         let epoch = self.sees(&accused)?.epoch;
         let fields = records::AccusationFields { accused, epoch, ring, accuser: self.id };
         Some(fields.sign(self.params, self.signer))
     }
 
-    /// Signs an accusation against `accused` for every ring on which it would be valid. Returns `None` if there is no such ring.
+    /// Signs an accusation against `accused` for every ring on which it would be valid. Returns
+    /// `None` if there is no such ring.
     pub(super) fn accusations_of(&mut self, accused: MemberId) -> Option<Bundle> {
         let mut bundle = Bundle::of(accused);
         for ring in self.rings_before(&accused) {
@@ -82,13 +92,15 @@ impl AdversaryCtx<'_> {
 
 /// Sending records and dialling peers.
 impl AdversaryCtx<'_> {
-    /// Sends records to `to` on the urgent lane, split into frames that fit the size limit and contain no member twice.
+    /// Sends records to `to` on the urgent lane, split into frames that fit the size limit and
+    /// contain no member twice.
     pub fn send_records(&mut self, to: MemberId, bundles: &[Bundle]) {
         let mut remaining: Vec<&Bundle> = bundles.iter().collect();
         while !remaining.is_empty() {
             let mut page: Vec<Bundle> = Vec::new();
             remaining.retain(|bundle| {
-                let fits = page.len() < BUNDLES_PER_FRAME && page.iter().all(|other| other.id != bundle.id);
+                let fits = page.len() < BUNDLES_PER_FRAME
+                    && page.iter().all(|other| other.id != bundle.id);
                 page.extend(fits.then(|| (*bundle).clone()));
                 !fits
             });
@@ -106,12 +118,14 @@ impl AdversaryCtx<'_> {
     /// Sends each bundle to all peers except the bundle's subject.
     pub(super) fn send_records_to_others(&mut self, bundles: &[Bundle]) {
         for to in self.peers {
-            let others: Vec<_> = bundles.iter().filter(|bundle| bundle.id != *to).cloned().collect();
+            let others: Vec<_> =
+                bundles.iter().filter(|bundle| bundle.id != *to).cloned().collect();
             self.send_records(*to, &others);
         }
     }
 
-    /// Accuses each ring successor not listed in `except` on every ring where the accusation is valid, and sends the accusations to all peers but the accused. Returns the accused members.
+    /// Accuses each ring successor not listed in `except` on every ring where the accusation is
+    /// valid, and sends the accusations to all peers but the accused. Returns the accused members.
     pub(super) fn accuse_successors(&mut self, except: &[MemberId]) -> Vec<MemberId> {
         let mut bundles = Vec::new();
         for accused in self.neighbours().into_iter().filter(|id| !except.contains(id)) {
@@ -130,7 +144,8 @@ impl AdversaryCtx<'_> {
     }
 }
 
-/// Filters for [`Interceptor::on_send`](crate::world::Interceptor::on_send). Each returns `true` if the message can pass unchanged, and otherwise sends the filtered message itself.
+/// Filters for [`Interceptor::on_send`](crate::world::Interceptor::on_send). Each returns `true` if
+/// the message can pass unchanged, and otherwise sends the filtered message itself.
 impl AdversaryCtx<'_> {
     /// Removes the records for which `is_hidden` returns `true`.
     pub(crate) fn send_filtered(
@@ -157,12 +172,17 @@ impl AdversaryCtx<'_> {
     }
 
     /// Removes the accusations signed by the controlled member.
-    pub(super) fn send_without_own_accusations(&mut self, to: MemberId, message: Message<'_>) -> bool {
+    pub(super) fn send_without_own_accusations(
+        &mut self,
+        to: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         let Message::Frame(lane, frame) = message else { return true };
         let Some(mut bundles) = read_records(frame) else { return true };
         let before = bundles.clone();
         let is_own = |bytes: &Vec<u8>| {
-            Accusation::parse(bytes, self.params).is_ok_and(|accusation| accusation.accuser == self.id)
+            Accusation::parse(bytes, self.params)
+                .is_ok_and(|accusation| accusation.accuser == self.id)
         };
         for bundle in &mut bundles {
             bundle.accusations.retain(|bytes| !is_own(bytes));
@@ -175,7 +195,8 @@ impl AdversaryCtx<'_> {
         false
     }
 
-    /// Returns `true` if `message` contains a note from the controlled member. The unmodified core must not see notes that the adversary signed in its name.
+    /// Returns `true` if `message` contains a note from the controlled member. The unmodified core
+    /// must not see notes that the adversary signed in its name.
     pub(crate) fn has_own_note(&self, message: Message<'_>) -> bool {
         let Message::Frame(_, frame) = message else { return false };
         let is_own = |bundle: &Bundle| bundle.id == self.id && bundle.note.is_some();

@@ -35,10 +35,12 @@ impl StrategyInput<'_> {
     /// Parses a rate between 0 and 1 and returns it in ppm.
     pub(super) fn rate(&self, params: &[Param], key: &str) -> Result<u32, String> {
         let value = self.value(params, key);
-        let rate =
-            value.and_then(|value| value.as_float().or_else(|| value.as_integer().map(|whole| whole as f64)));
+        let rate = value.and_then(|value| {
+            value.as_float().or_else(|| value.as_integer().map(|whole| whole as f64))
+        });
         let rate = rate.filter(|rate| (0.0..=1.0).contains(rate));
-        rate.map(|rate| (rate * 1e6) as u32).ok_or_else(|| format!("`{key}` must be between 0 and 1"))
+        rate.map(|rate| (rate * 1e6) as u32)
+            .ok_or_else(|| format!("`{key}` must be between 0 and 1"))
     }
 
     pub(super) fn flag(&self, params: &[Param], key: &str) -> Result<bool, String> {
@@ -46,7 +48,8 @@ impl StrategyInput<'_> {
         value.ok_or_else(|| format!("`{key}` must be true or false"))
     }
 
-    /// Parses a member index and returns that member's id, or `None` if the key is absent and has no default.
+    /// Parses a member index and returns that member's id, or `None` if the key is absent and has
+    /// no default.
     pub(super) fn member(&self, params: &[Param], key: &str) -> Result<Option<MemberId>, String> {
         let Some(value) = self.value(params, key) else { return Ok(None) };
         let number = value.as_integer().and_then(|number| usize::try_from(number).ok());
@@ -75,7 +78,8 @@ mod tests {
     fn strategies_have_unique_names_and_valid_defaults() {
         let (none, ids) = (toml::Table::new(), [MemberId([1; 32]), MemberId([2; 32])]);
         for strategy in STRATEGIES {
-            (strategy.make)(input(&none, &ids)).unwrap_or_else(|error| panic!("{}: {error}", strategy.name));
+            (strategy.make)(input(&none, &ids))
+                .unwrap_or_else(|error| panic!("{}: {error}", strategy.name));
         }
         assert!(
             STRATEGIES.windows(2).all(|pair| pair[0].name < pair[1].name),
@@ -88,9 +92,14 @@ mod tests {
         let ids = [MemberId([1; 32])];
         for strategy in STRATEGIES {
             for (key, _, description) in strategy.params {
-                let wrong: toml::Table = toml::from_str(&format!("{key} = [\"?\"]")).expect("valid TOML");
+                let wrong: toml::Table =
+                    toml::from_str(&format!("{key} = [\"?\"]")).expect("valid TOML");
                 let error = (strategy.make)(input(&wrong, &ids)).expect_err(strategy.name);
-                assert!(error.contains(key) && !description.is_empty(), "{}: {error}", strategy.name);
+                assert!(
+                    error.contains(key) && !description.is_empty(),
+                    "{}: {error}",
+                    strategy.name
+                );
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Placement of Byzantine members around a target on the rings. A real attacker could obtain such positions by chance or by using many identities.
+//! Placement of Byzantine members around a target on the rings. A real attacker could obtain such
+//! positions by chance or by using many identities.
 
 use super::ring_map::RingMap;
 use ifrit_core::{MemberId, params::NetworkParams};
@@ -9,9 +10,11 @@ const INSIDE: &str = "inside";
 /// Placement parameters, accepted by every strategy.
 pub const PLACEMENT_PARAMS: &[&str] = &[AROUND, INSIDE];
 
-/// Returns the indices of `count` Byzantine members placed around the target named in `params`, or `None` if no target is named.
+/// Returns the indices of `count` Byzantine members placed around the target named in `params`, or
+/// `None` if no target is named.
 ///
-/// Each chosen member directly precedes the target on some ring, preferably on only one. If `inside` is set, the target itself is one of the chosen members.
+/// Each chosen member directly precedes the target on some ring, preferably on only one. If
+/// `inside` is set, the target itself is one of the chosen members.
 ///
 /// # Errors
 /// Fails if a parameter is invalid. The message names the offending key.
@@ -39,7 +42,10 @@ pub fn members_around(
     order.sort_unstable();
     let before = count.saturating_sub(usize::from(inside));
     if order.len() < before {
-        return Err(format!("only {} members directly precede `{AROUND}` on some ring", order.len()));
+        return Err(format!(
+            "only {} members directly precede `{AROUND}` on some ring",
+            order.len()
+        ));
     }
     let number = |id: &MemberId| ids.iter().position(|other| other == id);
     let chosen = order[..before].iter().filter_map(|(_, id)| number(id));

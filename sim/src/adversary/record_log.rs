@@ -16,7 +16,9 @@ pub(super) struct RecordLog {
 impl RecordLog {
     /// Stores a bundle, unless the log is full or the bundle's first record is a duplicate.
     pub(super) fn insert(&mut self, bundle: Bundle) {
-        let Some(first) = bundle.note.as_ref().or_else(|| bundle.accusations.first()) else { return };
+        let Some(first) = bundle.note.as_ref().or_else(|| bundle.accusations.first()) else {
+            return;
+        };
         if self.all.len() < RECORDS_MAX && self.seen.insert(first.clone()) {
             self.all.push(bundle);
         }

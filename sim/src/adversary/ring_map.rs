@@ -22,7 +22,11 @@ impl RingMap {
     }
 
     /// Returns the successors of `of` on `ring`, closest first.
-    pub(super) fn after<'a>(&'a self, ring: u8, of: &MemberId) -> impl Iterator<Item = MemberId> + use<'a> {
+    pub(super) fn after<'a>(
+        &'a self,
+        ring: u8,
+        of: &MemberId,
+    ) -> impl Iterator<Item = MemberId> + use<'a> {
         self.rings.successors(&self.ids, ring, of).map(|at| self.ids[at as usize])
     }
 

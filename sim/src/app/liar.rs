@@ -31,7 +31,9 @@ pub(super) async fn run_adversary(
             let (actions, wake_at) = (ctx.actions, ctx.wake_at);
             (interceptor, signer, actions, wake_at)
         });
-        let Ok((next_interceptor, next_signer, actions, Some(wake_at))) = step.await else { return };
+        let Ok((next_interceptor, next_signer, actions, Some(wake_at))) = step.await else {
+            return;
+        };
         interceptor = next_interceptor;
         signer = next_signer;
         for action in actions {

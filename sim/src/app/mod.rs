@@ -1,6 +1,9 @@
-//! Test your own service in virtual time. Your production code runs on a simulated network with packet loss and with members that crash, stall or turn Byzantine.
+//! Test your own service in virtual time. Your production code runs on a simulated network with
+//! packet loss and with members that crash, stall or turn Byzantine.
 //!
-//! Make the function that starts your service generic over [`Runtime`](ifrit_node::driver::Runtime). Pass it `ifrit_tokio::builder()` in production, and let a [`Network`] supply the builder in tests:
+//! Make the function that starts your service generic over
+//! [`Runtime`](ifrit_node::driver::Runtime). Pass it `ifrit_tokio::builder()` in production, and
+//! let a [`Network`] supply the builder in tests:
 //!
 //! ```
 //! use ifrit_node::{client::{Builder, Client, StartError}, driver::Runtime};
@@ -25,20 +28,28 @@
 //! assert_eq!(net.run(members[0].peers()).unwrap().len(), 2);
 //! ```
 //!
-//! Run such a test with many seeds. Failures are deterministic: the same seed always fails in the same way. `sim/examples/shards.rs` uses this approach to find a bug in a sharded service.
+//! Run such a test with many seeds. Failures are deterministic: the same seed always fails in the
+//! same way. `sim/examples/shards.rs` uses this approach to find a bug in a sharded service.
 //!
 //! # Supported APIs
-//! Each member has its own single-threaded tokio runtime, whose clock is driven by the [`Network`]. The following work unchanged:
+//! Each member has its own single-threaded tokio runtime, whose clock is driven by the [`Network`].
+//! The following work unchanged:
 //! - the entire [`Client`] and [`Builder`] API;
-//! - `tokio::spawn`, `tokio::time`, `tokio::sync`, and runtime-independent futures. A crash aborts all tasks on the member's runtime.
+//! - `tokio::spawn`, `tokio::time`, `tokio::sync`, and runtime-independent futures. A crash aborts
+//!   all tasks on the member's runtime.
 //!
 //! The following are unsupported or break determinism:
 //! - sockets other than Ifrit's: `tokio::net` panics;
-//! - `std::time::Instant::now()` and `SystemTime::now()`, which return real time. Use `tokio::time::Instant` and [`Client::now`] instead;
-//! - threads, smol timers, and operating system randomness. `tokio::select!` polls its branches in random order unless you specify `biased;`, and `HashMap` iteration order is also random;
-//! - loops that only await `yield_now`. They never terminate, because time does not advance while a member is busy.
+//! - `std::time::Instant::now()` and `SystemTime::now()`, which return real time. Use
+//!   `tokio::time::Instant` and [`Client::now`] instead;
+//! - threads, smol timers, and operating system randomness. `tokio::select!` polls its branches in
+//!   random order unless you specify `biased;`, and `HashMap` iteration order is also random;
+//! - loops that only await `yield_now`. They never terminate, because time does not advance while a
+//!   member is busy.
 //!
-//! Virtual time advances in steps of 1 ms. One virtual second costs about 5 ms of CPU time per member, and far more with unoptimised dependencies. To optimise them, add this to your `Cargo.toml`:
+//! Virtual time advances in steps of 1 ms. One virtual second costs about 5 ms of CPU time per
+//! member, and far more with unoptimised dependencies. To optimise them, add this to your
+//! `Cargo.toml`:
 //!
 //! ```toml
 //! [profile.dev.package."*"]
@@ -77,10 +88,12 @@ use std::{
 };
 use tokio::runtime::{Builder as Tokio, Runtime as TokioRuntime};
 
-/// Strategies accepted by [`Network::lie`], each described in [`adversary`]. Strategies that modify a member's outgoing messages are unavailable, because real nodes encrypt their traffic.
+/// Strategies accepted by [`Network::lie`], each described in [`adversary`]. Strategies that modify
+/// a member's outgoing messages are unavailable, because real nodes encrypt their traffic.
 pub use crate::world::quic::SENDING_STRATEGIES as LIES;
 
-/// Maximum number of members in a [`Network`]. Larger networks would be too slow with real signatures.
+/// Maximum number of members in a [`Network`]. Larger networks would be too slow with real
+/// signatures.
 pub const MEMBERS_MAX: usize = 256;
 /// Maximum virtual time that [`Network::start`] and [`Network::run`] wait before panicking.
 pub const WAIT_MAX: Duration = Duration::from_secs(600);
@@ -94,7 +107,8 @@ type Program = Rc<dyn Fn(Builder<Virtual>) -> Started>;
 
 /// A simulated network of members that run your service. See the [module documentation](self).
 ///
-/// Members are numbered from 0 in start order. Use this type in a plain `#[test]`, not in an async test.
+/// Members are numbered from 0 in start order. Use this type in a plain `#[test]`, not in an async
+/// test.
 pub struct Network {
     seed: u64,
     rng: CounterRng,
@@ -141,10 +155,13 @@ impl Network {
         }
     }
 
-    /// Starts `count` members that run `program`, and returns their clients once all have started. `program` receives a builder with the identity, address and seeds already set, completes the configuration, and starts the member. It may also spawn tasks that use the client.
+    /// Starts `count` members that run `program`, and returns their clients once all have started.
+    /// `program` receives a builder with the identity, address and seeds already set, completes the
+    /// configuration, and starts the member. It may also spawn tasks that use the client.
     ///
     /// # Panics
-    /// Panics if `program` fails or does not return within [`WAIT_MAX`], or if the network would exceed [`MEMBERS_MAX`] members.
+    /// Panics if `program` fails or does not return within [`WAIT_MAX`], or if the network would
+    /// exceed [`MEMBERS_MAX`] members.
     pub fn start<F, Fut, E>(&mut self, count: usize, program: F) -> Vec<Client>
     where
         F: Fn(Builder<Virtual>) -> Fut + 'static,
@@ -156,7 +173,10 @@ impl Network {
             Box::pin(async move { starting.await.map_err(|error| format!("{error:?}")) })
         });
         let first = self.members.len();
-        assert!(first + count <= MEMBERS_MAX, "network cannot have more than {MEMBERS_MAX} members");
+        assert!(
+            first + count <= MEMBERS_MAX,
+            "network cannot have more than {MEMBERS_MAX} members"
+        );
         for member in first..first + count {
             self.members.push(Machine {
                 program: program.clone(),
@@ -172,7 +192,8 @@ impl Network {
         self.boot(first..first + count)
     }
 
-    /// Restarts a member with the same identity and program, whether or not it has [crashed](Self::crash). Its existing clients remain stopped.
+    /// Restarts a member with the same identity and program, whether or not it has
+    /// [crashed](Self::crash). Its existing clients remain stopped.
     ///
     /// # Panics
     /// Panics under the same conditions as [`Network::start`].
@@ -181,23 +202,27 @@ impl Network {
         self.boot(member..member + 1).remove(0)
     }
 
-    /// Crashes a member as if its process had been killed: its tasks and socket are dropped without notifying any peer.
+    /// Crashes a member as if its process had been killed: its tasks and socket are dropped without
+    /// notifying any peer.
     pub fn crash(&mut self, member: usize) {
         self.members[member].client = None;
         self.members[member].runtime = None;
     }
 
-    /// Suspends all of a member's tasks for the given duration, as on an overloaded machine. Its clock keeps running, and the member is not notified of the pause.
+    /// Suspends all of a member's tasks for the given duration, as on an overloaded machine. Its
+    /// clock keeps running, and the member is not notified of the pause.
     pub fn pause(&mut self, member: usize, duration: Duration) {
         self.members[member].paused_until = self.now() + duration;
     }
 
-    /// Partitions `members` from the rest of the network, replacing any previous partition. Communication within each group is unaffected.
+    /// Partitions `members` from the rest of the network, replacing any previous partition.
+    /// Communication within each group is unaffected.
     pub fn cut(&mut self, members: &[usize]) {
         lock(&self.wire).conditions.partition(&[members.to_vec()], false);
     }
 
-    /// Drops packets from `member` to the members in `towards`, but not in the reverse direction. This models a Byzantine member that communicates selectively.
+    /// Drops packets from `member` to the members in `towards`, but not in the reverse direction.
+    /// This models a Byzantine member that communicates selectively.
     pub fn mute(&mut self, member: usize, towards: &[usize]) {
         let mut wire = lock(&self.wire);
         for other in towards {
@@ -210,7 +235,9 @@ impl Network {
         lock(&self.wire).conditions.heal();
     }
 
-    /// Makes a member Byzantine until it stops. Its protocol layer follows one of the strategies in [`LIES`], using the member's own key, while its application runs normally. To make the application misbehave, [start](Self::start) a member with a different program.
+    /// Makes a member Byzantine until it stops. Its protocol layer follows one of the strategies in
+    /// [`LIES`], using the member's own key, while its application runs normally. To make the
+    /// application misbehave, [start](Self::start) a member with a different program.
     ///
     /// # Panics
     /// Panics if the strategy is not in [`LIES`] or the member is not running.
@@ -220,7 +247,8 @@ impl Network {
             .then(|| adversary::strategy(lie))
             .flatten()
             .expect("strategy must be in LIES");
-        let Machine { runtime: Some(runtime), client: Some(client), .. } = &self.members[member] else {
+        let Machine { runtime: Some(runtime), client: Some(client), .. } = &self.members[member]
+        else {
             panic!("member {member} is not running")
         };
         let ids: Vec<_> = (0..self.members.len()).map(|other| self.pki.enrol(other).id).collect();
@@ -234,7 +262,12 @@ impl Network {
         });
         let signer = self.pki.signer(&self.pki.enrol(member).scalar);
         let interceptor = interceptor.expect("default parameters are valid");
-        runtime.spawn(liar::run_adversary(self.runtime(member), client.clone(), interceptor, signer));
+        runtime.spawn(liar::run_adversary(
+            self.runtime(member),
+            client.clone(),
+            interceptor,
+            signer,
+        ));
     }
 
     /// Sets the packet loss rate, from 0 to 1.
@@ -242,12 +275,14 @@ impl Network {
         lock(&self.wire).conditions.loss_ppm = (rate.clamp(0.0, 1.0) * 1e6) as u32;
     }
 
-    /// Sets the range of one-way latency. Each packet's delay is sampled independently, so packets may be reordered.
+    /// Sets the range of one-way latency. Each packet's delay is sampled independently, so packets
+    /// may be reordered.
     pub fn set_delay(&mut self, min: Duration, max: Duration) {
         lock(&self.wire).conditions.latency = Latency::Uniform(min, max.max(min));
     }
 
-    /// Runs the network until the future `test` completes. Virtual time only advances while the future is pending.
+    /// Runs the network until the future `test` completes. Virtual time only advances while the
+    /// future is pending.
     ///
     /// # Panics
     /// Panics if the future does not complete within [`WAIT_MAX`].
@@ -255,13 +290,17 @@ impl Network {
         let until = self.now() + WAIT_MAX;
         let mut test = pin!(test);
         while self.now() < until {
-            let done = self.test.block_on(async { tokio::time::timeout(TICK, test.as_mut()).await });
+            let done =
+                self.test.block_on(async { tokio::time::timeout(TICK, test.as_mut()).await });
             if let Ok(done) = done {
                 return done;
             }
             self.tick();
         }
-        panic!("seed {}: test future did not complete within {WAIT_MAX:?} of virtual time", self.seed)
+        panic!(
+            "seed {}: test future did not complete within {WAIT_MAX:?} of virtual time",
+            self.seed
+        )
     }
 
     /// Runs the network for `duration` of virtual time.
@@ -278,7 +317,8 @@ impl Network {
         lock(&self.wire).now
     }
 
-    /// Returns a hash of all packets delivered so far. A test produces the same digest for the same seed, unless the code under test is non-deterministic.
+    /// Returns a hash of all packets delivered so far. A test produces the same digest for the same
+    /// seed, unless the code under test is non-deterministic.
     pub fn digest(&self) -> u64 {
         lock(&self.wire).digest
     }
@@ -300,7 +340,9 @@ impl Network {
             let mut clients = Vec::new();
             for (member, starting) in members.clone().zip(starting) {
                 let client = starting.await.unwrap_or_else(|error| Err(error.to_string()));
-                clients.push(client.unwrap_or_else(|error| panic!("seed {seed}: member {member}: {error}")));
+                clients.push(
+                    client.unwrap_or_else(|error| panic!("seed {seed}: member {member}: {error}")),
+                );
             }
             clients
         });
@@ -319,7 +361,8 @@ impl Network {
     fn builder(&mut self, member: usize) -> Builder<Virtual> {
         let now = self.now();
         let credentials = self.pki.enrol(member);
-        let signer = P256Signer::from_scalar(&credentials.scalar).expect("scalar is a valid private key");
+        let signer =
+            P256Signer::from_scalar(&credentials.scalar).expect("scalar is a valid private key");
         let identity = Identity::new(self.pki.root().der(), &credentials.certificate, signer);
         let runtime = self.runtime(member);
         let machine = &mut self.members[member];
@@ -328,11 +371,14 @@ impl Network {
         machine.now = now;
         machine.paused_until = now;
         let addr = machine.addr;
-        // On its first start, a member uses the earlier members as seeds. Member 0 founds the network.
+        // On its first start, a member uses the earlier members as seeds. Member 0 founds the
+        // network.
         let known = if machine.starts == 1 { member } else { self.members.len() };
-        let others = (0..known).filter(|other| *other != member).map(|other| self.members[other].addr);
-        let builder =
-            Builder::new(runtime).identity(identity.expect("CA-issued certificates are valid")).bind(addr);
+        let others =
+            (0..known).filter(|other| *other != member).map(|other| self.members[other].addr);
+        let builder = Builder::new(runtime)
+            .identity(identity.expect("CA-issued certificates are valid"))
+            .bind(addr);
         others.take(SEEDS_MAX).fold(builder, |builder, addr| builder.seed_addr(addr))
     }
 
@@ -364,7 +410,10 @@ impl Network {
 
 impl fmt::Debug for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Network").field("seed", &self.seed).field("now", &self.now()).finish_non_exhaustive()
+        f.debug_struct("Network")
+            .field("seed", &self.seed)
+            .field("now", &self.now())
+            .finish_non_exhaustive()
     }
 }
 

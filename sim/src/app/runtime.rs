@@ -15,7 +15,8 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-/// Probability, in ppm, that a task yields to the member's other ready tasks before being polled. This varies the outcome of races, as on real machines.
+/// Probability, in ppm, that a task yields to the member's other ready tasks before being polled.
+/// This varies the outcome of races, as on real machines.
 const YIELD_PPM: u32 = 250_000;
 
 /// The runtime of a simulated member.

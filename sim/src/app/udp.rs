@@ -28,7 +28,8 @@ pub(super) struct Wire {
     inboxes: BTreeMap<SocketAddr, Inbox>,
     /// In-flight packets, keyed by arrival time and a sequence number that breaks ties.
     in_flight: BTreeMap<(Duration, u64), Packet>,
-    /// Number of packets sent per (source, destination) pair, used as the counter for random decisions.
+    /// Number of packets sent per (source, destination) pair, used as the counter for random
+    /// decisions.
     sent: BTreeMap<(usize, usize), u64>,
     total: u64,
     /// Hash of all delivered packets and their arrival times.
@@ -121,11 +122,17 @@ impl Wire {
             && next.key().0 <= self.now
         {
             let packet = next.remove();
-            let words =
-                packet.bytes.chunks(8).map(|word| word.iter().fold(0, |all, b| all << 8 | u64::from(*b)));
-            let header =
-                [self.now.as_millis() as u64, u64::from(packet.from.port()), u64::from(packet.to.port())];
-            self.digest = header.into_iter().chain(words).fold(self.digest, |state, word| mix(state ^ word));
+            let words = packet
+                .bytes
+                .chunks(8)
+                .map(|word| word.iter().fold(0, |all, b| all << 8 | u64::from(*b)));
+            let header = [
+                self.now.as_millis() as u64,
+                u64::from(packet.from.port()),
+                u64::from(packet.to.port()),
+            ];
+            self.digest =
+                header.into_iter().chain(words).fold(self.digest, |state, word| mix(state ^ word));
             if let Some(inbox) = self.inboxes.get_mut(&packet.to) {
                 inbox.packets.push_back(packet);
                 if let Some(reader) = inbox.reader.take() {
@@ -135,7 +142,8 @@ impl Wire {
         }
     }
 
-    /// Returns `true` if `socket` has packets to read. Otherwise, registers `reader` to be woken when a packet arrives.
+    /// Returns `true` if `socket` has packets to read. Otherwise, registers `reader` to be woken
+    /// when a packet arrives.
     pub(super) fn is_readable(&mut self, socket: &SocketAddr, reader: &Waker) -> bool {
         let Some(inbox) = self.inboxes.get_mut(socket) else { return false };
         if inbox.packets.is_empty() {

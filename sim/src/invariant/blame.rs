@@ -1,4 +1,5 @@
-//! A correct member never reports another correct member for misbehaviour (R10) or for a self-inflicted note flood (R12).
+//! A correct member never reports another correct member for misbehaviour (R10) or for a
+//! self-inflicted note flood (R12).
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
@@ -12,14 +13,20 @@ impl Invariant for Blame {
         "blame"
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, findings: &mut Findings) {
+    fn on_notice(
+        &mut self,
+        snapshot: &Snapshot<'_>,
+        observation: &Observation,
+        findings: &mut Findings,
+    ) {
         let (peer, fault) = match &observation.notice {
             Notification::Misbehaviour { peer, kind } => (peer, format!("{kind:?}")),
             Notification::NoteFlood { member, accusers: None } => (member, "a note flood".into()),
             _ => return,
         };
         let Some(peer) = snapshot.world.find(peer) else { return };
-        if snapshot.truth.facts[peer].correct && snapshot.truth.facts[observation.observer].correct {
+        if snapshot.truth.facts[peer].correct && snapshot.truth.facts[observation.observer].correct
+        {
             findings.violation(
                 Some(peer),
                 format!("{} blames correct member {peer}: {fault}", observation.observer),

@@ -1,4 +1,5 @@
-//! A member's queues and caches stay within their limits, regardless of what its peers send (R11). Checks 64 members per second, round-robin.
+//! A member's queues and caches stay within their limits, regardless of what its peers send (R11).
+//! Checks 64 members per second, round-robin.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;

@@ -13,18 +13,22 @@ fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding>
     let StoredRecords { observer, view, member, .. } = stored;
     let der = view.certificate(member)?;
     let Some(subject) = snapshot.world.find(member) else {
-        let detail = format!("{observer} has {member} in its view, but that member was never enrolled");
+        let detail =
+            format!("{observer} has {member} in its view, but that member was never enrolled");
         return Some(Finding { member: Some(*observer), detail });
     };
     let (network, issued) = (snapshot.world.pki(), snapshot.world.certificate(subject));
     if der == issued {
         return None;
     }
-    let root = if view.root() == network.root() { network.root() } else { network.successor().root() };
+    let root =
+        if view.root() == network.root() { network.root() } else { network.successor().root() };
     let parse = |der| Certificate::parse(der, root).ok();
     let genuine = parse(der).filter(|stored| stored.verify(root, &*network.verifier()));
-    let same = genuine.zip(parse(issued)).is_some_and(|(stored, issued)| stored.key() == issued.key());
-    let detail =
-        || format!("{observer} stores a certificate for {subject} that does not belong to that member");
+    let same =
+        genuine.zip(parse(issued)).is_some_and(|(stored, issued)| stored.key() == issued.key());
+    let detail = || {
+        format!("{observer} stores a certificate for {subject} that does not belong to that member")
+    };
     (!same).then(|| Finding { member: Some(subject), detail: detail() })
 }

@@ -1,4 +1,5 @@
-//! A new member with too few contacts never reports its view as confirmed (R16), because a single Byzantine contact could advertise only its colluders.
+//! A new member with too few contacts never reports its view as confirmed (R16), because a single
+//! Byzantine contact could advertise only its colluders.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
@@ -12,7 +13,12 @@ impl Invariant for Confirmed {
         "confirmed"
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, findings: &mut Findings) {
+    fn on_notice(
+        &mut self,
+        snapshot: &Snapshot<'_>,
+        observation: &Observation,
+        findings: &mut Findings,
+    ) {
         let Notification::Joined { unconfirmed: false } = observation.notice else { return };
         let contacts = snapshot.world.seeds(observation.observer).len();
         let too_few = (1..snapshot.params.contacts).contains(&contacts);

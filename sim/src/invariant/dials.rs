@@ -1,4 +1,5 @@
-//! A member dials each peer at most once every 5 s (R12), apart from dials to seeds, so a Byzantine note cannot direct a flood of packets at one member. Checked every ten seconds.
+//! A member dials each peer at most once every 5 s (R12), apart from dials to seeds, so a Byzantine
+//! note cannot direct a flood of packets at one member. Checked every ten seconds.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
@@ -28,7 +29,8 @@ impl Invariant for Dials {
         for (pair, dials) in snapshot.world.all_dials() {
             let before = self.before.insert(*pair, *dials).unwrap_or(0);
             let (from, to) = *pair;
-            let restarted = snapshot.truth.facts[from].started.is_some_and(|started| started >= self.at);
+            let restarted =
+                snapshot.truth.facts[from].started.is_some_and(|started| started >= self.at);
             if dials - before > allowed && !restarted && snapshot.truth.facts[from].correct {
                 findings.violation(
                     Some(from),

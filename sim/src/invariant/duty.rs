@@ -1,6 +1,11 @@
-//! A down member has [`SUPPORTS`] valid accusations against it. Missing accusations are issued on the first enabled rings that have none (R6), so a single change of neighbours cannot invalidate all the evidence.
+//! A down member has [`SUPPORTS`] valid accusations against it. Missing accusations are issued on
+//! the first enabled rings that have none (R6), so a single change of neighbours cannot invalidate
+//! all the evidence.
 //!
-//! Checks one observer per second, round-robin. The run must have been undisturbed for twice the detection bound, and the crash must be at least that old, because Byzantine members can exit at any time. Both the observer and the accuser must be healthy: a member with a skewed clock rejects current notes (R9) and keeps stale epochs for its peers.
+//! Checks one observer per second, round-robin. The run must have been undisturbed for twice the
+//! detection bound, and the crash must be at least that old, because Byzantine members can exit at
+//! any time. Both the observer and the accuser must be healthy: a member with a skewed clock
+//! rejects current notes (R9) and keeps stale epochs for its peers.
 
 use super::{
     Findings, Invariant,
@@ -37,7 +42,9 @@ impl Invariant for Duty {
             return;
         }
         self.ring_order.fill(snapshot);
-        for observer in snapshot.round_robin(1).filter(|observer| self.is_ready(*observer, snapshot)) {
+        for observer in
+            snapshot.round_robin(1).filter(|observer| self.is_ready(*observer, snapshot))
+        {
             let Some(view) = snapshot.correct_view(observer) else { continue };
             let down = view.suspicions().filter(|suspicion| {
                 suspicion.member.state == State::Down && suspicion.quarantined_until.is_none()
@@ -71,7 +78,8 @@ impl Duty {
         let accused_on: Vec<u8> = valid.map(|stored| stored.accusation.ring).collect();
         let uncovered = suspicion.member.mask.rings().filter(|ring| !accused_on.contains(ring));
         for ring in uncovered.take(SUPPORTS.saturating_sub(accused_on.len())) {
-            let live = |member: &usize| state(snapshot.world, view, *member).is_some_and(State::is_live);
+            let live =
+                |member: &usize| state(snapshot.world, view, *member).is_some_and(State::is_live);
             let Some(closest) = self.ring_order.before(ring, subject).find(live) else { continue };
             if self.is_ready(closest, snapshot) {
                 let detail = format!(

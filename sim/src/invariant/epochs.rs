@@ -1,4 +1,5 @@
-//! Epochs never decrease, either in an observer's view or across a member's own restarts (R12, R15). Checks the views of at most 64 observers, round-robin.
+//! Epochs never decrease, either in an observer's view or across a member's own restarts (R12,
+//! R15). Checks the views of at most 64 observers, round-robin.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
@@ -23,7 +24,8 @@ impl Invariant for Epochs {
     }
 
     fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, _: &mut Findings) {
-        if let Notification::Expired { member } | Notification::Revoked { member } = &observation.notice
+        if let Notification::Expired { member } | Notification::Revoked { member } =
+            &observation.notice
             && let Some((_, stored)) = self.stored.get_mut(&observation.observer)
         {
             stored.remove(&snapshot.world.index(member));
@@ -47,14 +49,22 @@ impl Epochs {
             let (started, epoch) = (snapshot.truth.facts[member].started, view.epoch());
             let repeats = *last_start != started && epoch == *last;
             if epoch < *last || repeats {
-                findings.violation(Some(member), format!("{member}'s own epoch went from {last} to {epoch}"));
+                findings.violation(
+                    Some(member),
+                    format!("{member}'s own epoch went from {last} to {epoch}"),
+                );
             }
             *last_start = started;
             *last = epoch;
         }
     }
 
-    fn check_stored_epochs(&mut self, snapshot: &Snapshot<'_>, observer: usize, findings: &mut Findings) {
+    fn check_stored_epochs(
+        &mut self,
+        snapshot: &Snapshot<'_>,
+        observer: usize,
+        findings: &mut Findings,
+    ) {
         let Some(view) = snapshot.correct_view(observer) else { return };
         let started = snapshot.truth.facts[observer].started;
         let (last_start, stored) = self.stored.entry(observer).or_default();

@@ -1,4 +1,5 @@
-//! Digests are equal if and only if the records and states are equal (R13). Compares two pairs of members with consecutive indices per second.
+//! Digests are equal if and only if the records and states are equal (R13). Compares two pairs of
+//! members with consecutive indices per second.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
@@ -18,14 +19,16 @@ impl Invariant for EqualRoots {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         for a in snapshot.round_robin(PAIRS_PER_SECOND) {
             let b = (a + 1) % snapshot.world.len();
-            let (Some(one), Some(other)) = (snapshot.correct_view(a), snapshot.correct_view(b)) else {
+            let (Some(one), Some(other)) = (snapshot.correct_view(a), snapshot.correct_view(b))
+            else {
                 continue;
             };
             let list = |view: &View<'_>| view.revocations().map(|list| *list.hash());
             let records = records(&one) == records(&other) && list(&one) == list(&other);
             let roots = one.digest() == other.digest();
             if roots != records {
-                let detail = format!("{a} and {b} have equal records: {records}, equal roots: {roots}");
+                let detail =
+                    format!("{a} and {b} have equal records: {records}, equal roots: {roots}");
                 findings.violation(Some(a), detail);
             }
         }
@@ -46,7 +49,8 @@ fn records<'a>(view: &'a View<'_>) -> BTreeMap<MemberId, Record<'a>> {
         note: view.note(id),
         accusations: Vec::new(),
     };
-    let mut all: BTreeMap<_, _> = view.members().map(|member| (member.id, record(&member.id))).collect();
+    let mut all: BTreeMap<_, _> =
+        view.members().map(|member| (member.id, record(&member.id))).collect();
     for suspicion in view.suspicions() {
         let valid = suspicion.accusations.iter().filter(|stored| stored.valid);
         if let Some(record) = all.get_mut(&suspicion.member.id) {

@@ -1,6 +1,9 @@
-//! No correct member reports a correct, running, connected and undisturbed member as down (R17). A pause no longer than the network's patience is not a disturbance and must not cause a removal, whatever Byzantine members send in the meantime (R4).
+//! No correct member reports a correct, running, connected and undisturbed member as down (R17). A
+//! pause no longer than the network's patience is not a disturbance and must not cause a removal,
+//! whatever Byzantine members send in the meantime (R4).
 //!
-//! Each falsely removed member is reported once. [`Excuse`] lists the conditions that excuse a removal; the number of Byzantine members is not among them.
+//! Each falsely removed member is reported once. [`Excuse`] lists the conditions that excuse a
+//! removal; the number of Byzantine members is not among them.
 
 use super::{
     Findings, Invariant,
@@ -25,7 +28,12 @@ impl Invariant for FalseRemoval {
         "false-removal"
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, findings: &mut Findings) {
+    fn on_notice(
+        &mut self,
+        snapshot: &Snapshot<'_>,
+        observation: &Observation,
+        findings: &mut Findings,
+    ) {
         let Notification::Down { accusation } = &observation.notice else { return };
         let (observer, subject) = (observation.observer, snapshot.world.index(&accusation.accused));
         let now = snapshot.now();
@@ -65,7 +73,8 @@ mod tests {
     use ifrit_core::Mono;
     use std::sync::Arc;
 
-    /// Returns the findings when member 1 declares member 2 down on ring 0. `attackers` lists the Byzantine predecessors of member 2 by ring and distance.
+    /// Returns the findings when member 1 declares member 2 down on ring 0. `attackers` lists the
+    /// Byzantine predecessors of member 2 by ring and distance.
     fn findings(attackers: &[(u8, isize)], change: impl FnOnce(&mut GroundTruth)) -> Findings {
         let mut world = World::converged(Setup::new(16, 1).rings(7));
         let mut truth = GroundTruth::new(16, 16, Mono(0), &world.params(), Mono(0));
@@ -111,6 +120,9 @@ mod tests {
         };
         assert_eq!(cut([1, 1]).violations.len(), 1);
         assert_eq!(cut([0, 1]).violations.len(), 0);
-        assert_eq!(findings(&[], |truth| truth.facts[2].disturbed_until = Mono::NEVER).violations.len(), 0);
+        assert_eq!(
+            findings(&[], |truth| truth.facts[2].disturbed_until = Mono::NEVER).violations.len(),
+            0
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! No note in a correct view outlives its lease (R9), measured by the true time and allowing for the observer's clock error.
+//! No note in a correct view outlives its lease (R9), measured by the true time and allowing for
+//! the observer's clock error.
 
 use super::{
     Finding,
@@ -16,9 +17,11 @@ fn check(snapshot: &Snapshot<'_>, stored: &StoredRecords<'_>) -> Option<Finding>
         return None;
     }
     let slack = stored.notified_ago.unwrap_or(max_clock_skew);
-    let note = Note::parse(stored.view.note(&stored.member)?, snapshot.world.pki().params()).ok()?;
+    let note =
+        Note::parse(stored.view.note(&stored.member)?, snapshot.world.pki().params()).ok()?;
     let (own, world) = (snapshot.world.clocks(observer).wall, snapshot.world.wall());
-    let is_expired = note.issued() + snapshot.params.lease + max_clock_skew + slack < own.min(world);
+    let is_expired =
+        note.issued() + snapshot.params.lease + max_clock_skew + slack < own.min(world);
     let detail = || {
         let (owner, issued) = (stored.member, note.issued().0 as i64 - world.0 as i64);
         format!("{observer} stores a note from {owner} dated {issued} ms from now")

@@ -1,4 +1,5 @@
-//! A view's state (valid accusations, down members and running timers) is the least fixpoint of its records (R1, R2, R4). Recomputes the fixpoint for four members per second, round-robin.
+//! A view's state (valid accusations, down members and running timers) is the least fixpoint of its
+//! records (R1, R2, R4). Recomputes the fixpoint for four members per second, round-robin.
 
 use super::{
     Findings, Invariant,
@@ -31,13 +32,16 @@ impl Invariant for LeastFixpoint {
             for suspicion in &suspicions {
                 if let Some(problem) = self.find_inconsistency(snapshot, &view, suspicion) {
                     let subject = snapshot.world.index(&suspicion.member.id);
-                    findings.violation(Some(subject), format!("{observer} on {subject}: {problem}"));
+                    findings
+                        .violation(Some(subject), format!("{observer} on {subject}: {problem}"));
                 }
             }
             let down = down(snapshot, &view);
             let least = self.least_fixpoint(snapshot, &view, &suspicions);
             if down != least {
-                let detail = format!("{observer} considers {down:?} down, but its records support {least:?}");
+                let detail = format!(
+                    "{observer} considers {down:?} down, but its records support {least:?}"
+                );
                 findings.violation(Some(observer), detail);
             }
         }
@@ -49,13 +53,18 @@ fn down(snapshot: &Snapshot<'_>, view: &View<'_>) -> BTreeSet<usize> {
     down.map(|member| snapshot.world.index(&member.id)).collect()
 }
 
-/// Returns `true` if `member` is down because of an accusation. A will (R25) needs no supporting accusation.
+/// Returns `true` if `member` is down because of an accusation. A will (R25) needs no supporting
+/// accusation.
 fn is_down_by_accusation(member: &MemberView) -> bool {
     member.state == State::Down && member.cause.is_none()
 }
 
 impl LeastFixpoint {
-    fn between(&self, snapshot: &Snapshot<'_>, stored: &StoredAccusation) -> impl Iterator<Item = usize> {
+    fn between(
+        &self,
+        snapshot: &Snapshot<'_>,
+        stored: &StoredAccusation,
+    ) -> impl Iterator<Item = usize> {
         let (accuser, accused) = (&stored.accusation.accuser, &stored.accusation.accused);
         self.ring_order.between(
             stored.accusation.ring,
@@ -97,7 +106,9 @@ impl LeastFixpoint {
             .then(|| format!("timer expires at {:?}, expected {timer:?}", suspicion.deadline))
     }
 
-    /// Computes the least set S of down members in which each is either quarantined or has a valid accusation that skips only members that are in S, unknown, or not live for another reason (R2).
+    /// Computes the least set S of down members in which each is either quarantined or has a valid
+    /// accusation that skips only members that are in S, unknown, or not live for another reason
+    /// (R2).
     fn least_fixpoint(
         &self,
         snapshot: &Snapshot<'_>,
@@ -113,10 +124,12 @@ impl LeastFixpoint {
             };
             let is_supported = |suspicion: &&Suspicion| {
                 let mut valid = suspicion.accusations.iter().filter(|stored| stored.valid);
-                let is_quarantined = suspicion.quarantined_until.is_some_and(|until| until != Mono(0));
+                let is_quarantined =
+                    suspicion.quarantined_until.is_some_and(|until| until != Mono(0));
                 is_quarantined || valid.any(|stored| self.between(snapshot, stored).all(supports))
             };
-            let down = suspicions.iter().filter(|suspicion| is_down_by_accusation(&suspicion.member));
+            let down =
+                suspicions.iter().filter(|suspicion| is_down_by_accusation(&suspicion.member));
             let next: BTreeSet<_> = down
                 .filter(is_supported)
                 .map(|suspicion| snapshot.world.index(&suspicion.member.id))

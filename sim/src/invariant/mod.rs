@@ -1,8 +1,11 @@
 //! Invariants that must hold in every run, regardless of the scenario. Each has its own file.
 //!
-//! To add an invariant, create a file with a type that implements [`Invariant`] and add it to [`all`].
+//! To add an invariant, create a file with a type that implements [`Invariant`] and add it to
+//! [`all`].
 //!
-//! An invariant must not rely on the core's own computations: `ring_order` recomputes the rings independently, and `overdue` tracks how long a view has been wrong. Expensive checks cover a few members per virtual second, round-robin; each file's module documentation gives the number.
+//! An invariant must not rely on the core's own computations: `ring_order` recomputes the rings
+//! independently, and `overdue` tracks how long a view has been wrong. Expensive checks cover a few
+//! members per virtual second, round-robin; each file's module documentation gives the number.
 //!
 #![doc = include_str!("checks.md")]
 
@@ -51,10 +54,18 @@ pub trait Invariant: std::fmt::Debug {
     /// Returns the name used in the `violations` field of the JSON output, such as `never-out`.
     fn name(&self) -> &'static str;
 
-    /// Called when an application receives a notification. The snapshot is taken immediately or shortly afterwards.
-    fn on_notice(&mut self, _snapshot: &Snapshot<'_>, _observation: &Observation, _findings: &mut Findings) {}
+    /// Called when an application receives a notification. The snapshot is taken immediately or
+    /// shortly afterwards.
+    fn on_notice(
+        &mut self,
+        _snapshot: &Snapshot<'_>,
+        _observation: &Observation,
+        _findings: &mut Findings,
+    ) {
+    }
 
-    /// Called once per virtual second and once more at the end. Check incrementally where possible, because runs have up to 10⁴ members.
+    /// Called once per virtual second and once more at the end. Check incrementally where possible,
+    /// because runs have up to 10⁴ members.
     fn on_second(&mut self, _snapshot: &Snapshot<'_>, _findings: &mut Findings) {}
 
     /// Called when the run ends.
@@ -131,17 +142,20 @@ impl Snapshot<'_> {
         if self.truth.facts[member].correct { self.view(member) } else { None }
     }
 
-    /// Returns the maximum time for a change to reach all members: the detection bound, doubled if packet loss exceeds 5 %, plus a margin for the final messages.
+    /// Returns the maximum time for a change to reach all members: the detection bound, doubled if
+    /// packet loss exceeds 5 %, plus a margin for the final messages.
     fn bound(&self) -> Duration {
         let lossy = u32::from(self.world.net.conditions.loss_ppm > 50_000);
         self.params.detection * (1 + lossy) + self.params.delta * 4
     }
 
-    /// Returns `true` if all disturbances ended more than twice the detection bound ago and no Byzantine member is still active. All correct members must then have the same records.
+    /// Returns `true` if all disturbances ended more than twice the detection bound ago and no
+    /// Byzantine member is still active. All correct members must then have the same records.
     fn is_settled(&self) -> bool {
         let is_active_attacker =
             |fact: &MemberFacts| !fact.correct && fact.is_running() && fact.left.is_none();
-        let is_calm = (0..self.world.len()).all(|member| !self.truth.is_disturbed(member, self.now()));
+        let is_calm =
+            (0..self.world.len()).all(|member| !self.truth.is_disturbed(member, self.now()));
         self.now() > self.truth.last_disturbance + self.bound() * 2
             && is_calm
             && !self.truth.is_slow(self.now())
@@ -171,7 +185,8 @@ mod tests {
             let world = World::bootstrapped(setup);
             let truth = GroundTruth::new(3, 3, Mono(0), &world.params(), Mono(0));
             let (views, params) = (Views::full(3, world.now()), world.params());
-            let snapshot = Snapshot { world: &world, truth: &truth, views: &views, params: &params };
+            let snapshot =
+                Snapshot { world: &world, truth: &truth, views: &views, params: &params };
             assert!((0..3).all(|member| snapshot.correct_view(member).is_some()));
             assert!((0..3).all(|member| world.own_mask(member).is_some()));
             let certificates: usize = (0..3).map(|member| world.certificate(member).len()).sum();

@@ -1,4 +1,5 @@
-//! A correct, connected member is never absent from the live set of a correct view for longer than the detection bound (R17).
+//! A correct, connected member is never absent from the live set of a correct view for longer than
+//! the detection bound (R17).
 
 use super::{
     Findings, Invariant,
@@ -22,18 +23,21 @@ impl Invariant for NeverOut {
         let now = snapshot.now();
         let mut expected = vec![0u64; snapshot.world.len().div_ceil(64)];
         // A degraded member's timer starts when it recovers.
-        let is_eligible =
-            |subject: &usize| snapshot.truth.is_healthy(*subject, now) && !is_degraded(snapshot, *subject);
+        let is_eligible = |subject: &usize| {
+            snapshot.truth.is_healthy(*subject, now) && !is_degraded(snapshot, *subject)
+        };
         for subject in (0..snapshot.world.len()).filter(is_eligible) {
             expected[subject / 64] |= 1 << (subject % 64);
         }
         let missing = |_, word: usize, row: u64| expected[word] & !row;
-        let connected =
-            |observer, subject| snapshot.truth.connected(observer, subject) && !is_lost(snapshot, subject);
+        let connected = |observer, subject| {
+            snapshot.truth.connected(observer, subject) && !is_lost(snapshot, subject)
+        };
         let overdue = self.overdue.update(snapshot, snapshot.bound(), missing, connected);
         let groups = (!overdue.is_empty()).then(|| Components::of(snapshot));
         for (observer, subject) in overdue {
-            let both_confirmed = is_confirmed(snapshot, observer) && is_confirmed(snapshot, subject);
+            let both_confirmed =
+                is_confirmed(snapshot, observer) && is_confirmed(snapshot, subject);
             if !both_confirmed
                 && groups.as_ref().is_some_and(|groups| groups.are_disconnected(observer, subject))
             {
@@ -50,16 +54,19 @@ impl Invariant for NeverOut {
     }
 }
 
-/// Returns `true` if `member` reports itself as degraded during its probation after a disturbance (R8).
+/// Returns `true` if `member` reports itself as degraded during its probation after a disturbance
+/// (R8).
 fn is_degraded(snapshot: &Snapshot<'_>, member: usize) -> bool {
     let own = || snapshot.world.sees(member, member).map(|view| view.state);
     let fact = &snapshot.truth.facts[member];
     fact.disturbed_until.max(fact.partitioned_until) != Mono(0) && own() == Some(State::Degraded)
 }
 
-/// Returns `true` if the certificate of `member` may have expired, allowing for the maximum clock skew.
+/// Returns `true` if the certificate of `member` may have expired, allowing for the maximum clock
+/// skew.
 fn is_expiring(snapshot: &Snapshot<'_>, member: usize) -> bool {
-    let certificate = Certificate::parse(snapshot.world.certificate(member), snapshot.world.pki().root());
+    let certificate =
+        Certificate::parse(snapshot.world.certificate(member), snapshot.world.pki().root());
     let wall = snapshot.world.wall() + snapshot.params.max_clock_skew;
     certificate.is_ok_and(|certificate| certificate.not_after <= wall)
 }

@@ -1,6 +1,10 @@
-//! Byzantine members cannot force correct members to issue an unbounded number of notes (R3, R12): a correct member issues at most one note every Δ/2, with a burst of four. In an undisturbed run, at most 2·k·N accusations are rebutted in ten minutes: two per ring and correct member, the second of which disables the ring.
+//! Byzantine members cannot force correct members to issue an unbounded number of notes (R3, R12):
+//! a correct member issues at most one note every Δ/2, with a burst of four. In an undisturbed run,
+//! at most 2·k·N accusations are rebutted in ten minutes: two per ring and correct member, the
+//! second of which disables the ring.
 //!
-//! Runs in which a correct member has Byzantine predecessors on more rings than it may disable are skipped, because such a member may have to rebut indefinitely (R17).
+//! Runs in which a correct member has Byzantine predecessors on more rings than it may disable are
+//! skipped, because such a member may have to rebut indefinitely (R17).
 
 use super::{Findings, Invariant, ring_order::RingOrder};
 use crate::world::snapshot::Snapshot;
@@ -37,12 +41,14 @@ impl Invariant for NoteRate {
             *last_start = started;
             *rebuttals = counters.rebuttals;
             let uptime = snapshot.now().since(started.unwrap_or(Mono(0)));
-            let allowed =
-                uptime.as_nanos() / (snapshot.params.delta / 2).as_nanos() + u128::from(NOTE_BUCKET) + 1;
+            let allowed = uptime.as_nanos() / (snapshot.params.delta / 2).as_nanos()
+                + u128::from(NOTE_BUCKET)
+                + 1;
             let notes = counters.signed - counters.accusations;
             if u128::from(notes) > allowed {
-                let detail =
-                    format!("{member} issued {notes} notes in {uptime:?}, exceeding the limit of {allowed}");
+                let detail = format!(
+                    "{member} issued {notes} notes in {uptime:?}, exceeding the limit of {allowed}"
+                );
                 findings.violation(Some(member), detail);
             }
         }
@@ -50,14 +56,16 @@ impl Invariant for NoteRate {
 
     fn on_end(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         let attackers = snapshot.truth.facts.iter().filter(|fact| !fact.correct).count();
-        let calm = snapshot.truth.last_disturbance == Mono(0) && snapshot.world.net.conditions.loss_ppm == 0;
+        let calm = snapshot.truth.last_disturbance == Mono(0)
+            && snapshot.world.net.conditions.loss_ppm == 0;
         if !calm || !can_disable_byzantine_rings(snapshot) {
             return;
         }
         let periods = snapshot.now().0 / RING_DISABLE_MIN.as_nanos() as u64 + 1;
         let correct = snapshot.truth.facts.len() - attackers;
         let allowed = 2 * correct as u64 * u64::from(snapshot.params.rings) * periods;
-        let rebuttals = self.past + self.current.iter().map(|(_, rebuttals)| rebuttals).sum::<u64>();
+        let rebuttals =
+            self.past + self.current.iter().map(|(_, rebuttals)| rebuttals).sum::<u64>();
         if rebuttals > allowed {
             let detail = format!(
                 "{attackers} attackers provoked {rebuttals} rebuttals, exceeding the bound of {allowed}"
@@ -67,11 +75,13 @@ impl Invariant for NoteRate {
     }
 }
 
-/// Returns `true` if every correct member may disable all rings on which its direct predecessor is Byzantine.
+/// Returns `true` if every correct member may disable all rings on which its direct predecessor is
+/// Byzantine.
 pub(super) fn can_disable_byzantine_rings(snapshot: &Snapshot<'_>) -> bool {
     let mut ring_order = RingOrder::default();
     ring_order.fill(snapshot);
-    let mut correct = (0..snapshot.world.len()).filter(|member| snapshot.truth.facts[*member].correct);
+    let mut correct =
+        (0..snapshot.world.len()).filter(|member| snapshot.truth.facts[*member].correct);
     correct.all(|member| {
         let live = snapshot.view(member).map_or(usize::MAX, |view| view.live());
         ring_order.byzantine_predecessors(snapshot, member).len()

@@ -1,4 +1,6 @@
-//! Rules that apply to every certificate and note in a correct view. They are checked whenever an application receives a notification about a note. Because some notes trigger no notification, 100 notes of one observer are also checked per second, round-robin.
+//! Rules that apply to every certificate and note in a correct view. They are checked whenever an
+//! application receives a notification about a note. Because some notes trigger no notification,
+//! 100 notes of one observer are also checked per second, round-robin.
 
 use super::{Finding, Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
@@ -13,7 +15,8 @@ pub(super) struct StoredRecords<'a> {
     pub(super) observer: usize,
     pub(super) view: View<'a>,
     pub(super) member: MemberId,
-    /// Time since the application was notified about the records, or `None` if there was no notification.
+    /// Time since the application was notified about the records, or `None` if there was no
+    /// notification.
     pub(super) notified_ago: Option<Duration>,
 }
 
@@ -36,7 +39,12 @@ impl Invariant for NoteRule {
         self.name
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, findings: &mut Findings) {
+    fn on_notice(
+        &mut self,
+        snapshot: &Snapshot<'_>,
+        observation: &Observation,
+        findings: &mut Findings,
+    ) {
         let (Notification::Up { member, .. }
         | Notification::Rebutted { member, .. }
         | Notification::Updated { member, .. }
@@ -60,7 +68,11 @@ impl Invariant for NoteRule {
             let Some(view) = snapshot.correct_view(observer) else { continue };
             for subject in snapshot.round_robin(NOTES_PER_SECOND) {
                 let member = snapshot.world.id(subject);
-                self.apply(snapshot, &StoredRecords { observer, view, member, notified_ago: None }, findings);
+                self.apply(
+                    snapshot,
+                    &StoredRecords { observer, view, member, notified_ago: None },
+                    findings,
+                );
             }
         }
     }

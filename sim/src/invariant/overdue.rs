@@ -15,7 +15,10 @@ pub(super) struct Overdue {
 }
 
 impl Overdue {
-    /// Updates the mismatched pairs for all healthy, joined observers. `wrong` returns a bitmask of the subjects for which an observer's view is wrong. A pair's timer is reset if either member is disturbed or a partition separates them. Each pair is returned once, when it has been wrong for longer than `bound`.
+    /// Updates the mismatched pairs for all healthy, joined observers. `wrong` returns a bitmask of
+    /// the subjects for which an observer's view is wrong. A pair's timer is reset if either member
+    /// is disturbed or a partition separates them. Each pair is returned once, when it has been
+    /// wrong for longer than `bound`.
     pub(super) fn update(
         &mut self,
         snapshot: &Snapshot<'_>,
@@ -26,7 +29,8 @@ impl Overdue {
         let now = snapshot.now();
         let mut since = BTreeMap::new();
         let mut overdue = Vec::new();
-        for observer in (0..snapshot.world.len()).filter(|observer| is_joined(snapshot, *observer)) {
+        for observer in (0..snapshot.world.len()).filter(|observer| is_joined(snapshot, *observer))
+        {
             for (word, bits) in snapshot.views.row(observer).iter().enumerate() {
                 let mut remaining = wrong(observer, word, *bits);
                 while remaining != 0 && since.len() < PAIRS_MAX {

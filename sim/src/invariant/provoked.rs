@@ -1,19 +1,23 @@
-//! Byzantine members cannot force correct members to send unbounded traffic (R3, R12, R13). See "Traffic that attackers can provoke" in PROTOCOL.md for a breakdown of the bound.
+//! Byzantine members cannot force correct members to send unbounded traffic (R3, R12, R13). See
+//! "Traffic that attackers can provoke" in PROTOCOL.md for a breakdown of the bound.
 //!
-//! Only the bytes that members choose to send are counted, excluding transport headers and acknowledgements. The check applies to undisturbed runs in which no correct member has more than t Byzantine direct predecessors.
+//! Only the bytes that members choose to send are counted, excluding transport headers and
+//! acknowledgements. The check applies to undisturbed runs in which no correct member has more than
+//! t Byzantine direct predecessors.
 
 use super::{Findings, Invariant, note_rate::can_disable_byzantine_rings};
 use crate::world::{Observation, snapshot::Snapshot};
 use ifrit_core::{
     Mono, Notification,
     limits::{
-        NOTE_BUCKET, RESERVE_RATE, RING_DISABLE_MIN, SERVED_BURST, SERVED_BURST_NON_NEIGHBOUR, SERVED_MIN,
-        SERVED_RATE, SERVED_RATE_NON_NEIGHBOUR,
+        NOTE_BUCKET, RESERVE_RATE, RING_DISABLE_MIN, SERVED_BURST, SERVED_BURST_NON_NEIGHBOUR,
+        SERVED_MIN, SERVED_RATE, SERVED_RATE_NON_NEIGHBOUR,
     },
     params::FAN_OUT,
 };
 
-/// Bytes per second that do not depend on the number of Byzantine members: syncs, queries for newer notes from accused members, values, and idle traffic.
+/// Bytes per second that do not depend on the number of Byzantine members: syncs, queries for newer
+/// notes from accused members, values, and idle traffic.
 const BASELINE_RATE: f64 = 5_000.0;
 /// Bytes needed to push a note with maximum-size tags to four members (R7).
 const RECORD_BYTES: f64 = 750.0 * FAN_OUT as f64;
@@ -42,7 +46,8 @@ impl Invariant for Provoked {
     fn on_end(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         let attackers = snapshot.truth.facts.iter().filter(|fact| !fact.correct).count();
         let correct = snapshot.truth.facts.len() - attackers;
-        let calm = snapshot.truth.last_disturbance == Mono(0) && snapshot.world.net.conditions.loss_ppm == 0;
+        let calm = snapshot.truth.last_disturbance == Mono(0)
+            && snapshot.world.net.conditions.loss_ppm == 0;
         if !calm || attackers == 0 {
             return;
         }
@@ -56,18 +61,21 @@ impl Invariant for Provoked {
         let budget = |burst: u64, rate: u64| burst as f64 + span * rate as f64;
         let (sent, records) = totals(snapshot);
 
-        // R13: bytes served to each attacker by its suppliers, its ring neighbours and all other members.
+        // R13: bytes served to each attacker by its suppliers, its ring neighbours and all other
+        // members.
         let [supply, reserve] = [1536, 1024].map(|each| SERVED_MIN.max(each * members as u64));
         let suppliers = if self.has_newcomers { 1.0 } else { per_member(params.contacts as u64) };
         let neighbours = per_member(2 * u64::from(params.rings)).min(1.0);
         let served = suppliers * supply as f64 * (span / 3600.0).ceil()
             + neighbours * budget(SERVED_BURST, SERVED_RATE)
             + budget(SERVED_BURST_NON_NEIGHBOUR, SERVED_RATE_NON_NEIGHBOUR);
-        // R3, R12: each attacker's notes and the rebuttals it provokes, each with an accusation, capped at the number of records actually accepted.
+        // R3, R12: each attacker's notes and the rebuttals it provokes, each with an accusation,
+        // capped at the number of records actually accepted.
         let notes = f64::from(NOTE_BUCKET) + span / params.note_refill().as_secs_f64();
-        let rebuttals = 2.0 * f64::from(params.rings) * (span / RING_DISABLE_MIN.as_secs_f64()).ceil();
-        let records =
-            per_member(records.saturating_sub(before.1)).min(attackers as f64 * 2.0 * (notes + rebuttals));
+        let rebuttals =
+            2.0 * f64::from(params.rings) * (span / RING_DISABLE_MIN.as_secs_f64()).ceil();
+        let records = per_member(records.saturating_sub(before.1))
+            .min(attackers as f64 * 2.0 * (notes + rebuttals));
 
         let shared = span * BASELINE_RATE + budget(reserve, RESERVE_RATE);
         let allowed = shared + attackers as f64 * served + records * RECORD_BYTES;
@@ -83,7 +91,8 @@ impl Invariant for Provoked {
 
 /// Returns the total bytes sent and records accepted by all correct members.
 fn totals(snapshot: &Snapshot<'_>) -> (u64, u64) {
-    let members = (0..snapshot.world.len()).filter(|member| snapshot.correct_view(*member).is_some());
+    let members =
+        (0..snapshot.world.len()).filter(|member| snapshot.correct_view(*member).is_some());
     members.map(|member| snapshot.world.member(member).counters()).fold(
         (0, 0),
         |(bytes, records), counters| {

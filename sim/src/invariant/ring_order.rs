@@ -22,13 +22,19 @@ impl RingOrder {
 
     /// Returns the predecessors of `of` on `ring`, closest first.
     pub(super) fn before(&self, ring: u8, of: usize) -> impl Iterator<Item = usize> {
-        let (order, position) = (&self.order[usize::from(ring)], self.position[usize::from(ring)][of]);
+        let (order, position) =
+            (&self.order[usize::from(ring)], self.position[usize::from(ring)][of]);
         let len = order.len();
         (1..len).map(move |step| order[(position + len - step) % len])
     }
 
     /// Returns the members strictly between `accuser` and `accused`, starting next to `accused`.
-    pub(super) fn between(&self, ring: u8, accuser: usize, accused: usize) -> impl Iterator<Item = usize> {
+    pub(super) fn between(
+        &self,
+        ring: u8,
+        accuser: usize,
+        accused: usize,
+    ) -> impl Iterator<Item = usize> {
         self.before(ring, accused).take_while(move |member| *member != accuser)
     }
 }
@@ -37,17 +43,24 @@ impl RingOrder {
 pub(super) type Row = (u8, Vec<usize>);
 
 impl RingOrder {
-    /// Returns the rings on which Byzantine members directly precede `of`. As in R1, members that may legitimately be down are skipped.
+    /// Returns the rings on which Byzantine members directly precede `of`. As in R1, members that
+    /// may legitimately be down are skipped.
     pub(super) fn byzantine_predecessors(&self, snapshot: &Snapshot<'_>, of: usize) -> Vec<Row> {
         let facts = &snapshot.truth.facts;
         let is_byzantine = |member: &usize| !facts[*member].correct;
         let is_eligible = |member: &usize| {
             let is_running = facts[*member].is_running() && facts[*member].left.is_none();
-            let is_in = is_running && is_byzantine(member) || snapshot.truth.is_well(*member, snapshot.now());
+            let is_in = is_running && is_byzantine(member)
+                || snapshot.truth.is_well(*member, snapshot.now());
             is_in && snapshot.truth.connected(*member, of)
         };
-        let row = |ring| (ring, self.before(ring, of).filter(is_eligible).take_while(is_byzantine).collect());
-        (0..snapshot.params.rings).map(row).filter(|(_, attackers): &Row| !attackers.is_empty()).collect()
+        let row = |ring| {
+            (ring, self.before(ring, of).filter(is_eligible).take_while(is_byzantine).collect())
+        };
+        (0..snapshot.params.rings)
+            .map(row)
+            .filter(|(_, attackers): &Row| !attackers.is_empty())
+            .collect()
     }
 }
 
@@ -64,7 +77,12 @@ pub(super) fn state(world: &World, view: &View<'_>, member: usize) -> Option<Sta
     view.state_of(&world.id(member))
 }
 
-/// Returns `true` if no member in `between` is live in `view`, which makes the accuser the closest predecessor (R1).
-pub(super) fn is_clear(world: &World, view: &View<'_>, mut between: impl Iterator<Item = usize>) -> bool {
+/// Returns `true` if no member in `between` is live in `view`, which makes the accuser the closest
+/// predecessor (R1).
+pub(super) fn is_clear(
+    world: &World,
+    view: &View<'_>,
+    mut between: impl Iterator<Item = usize>,
+) -> bool {
     between.all(|member| state(world, view, member).is_none_or(State::is_out))
 }

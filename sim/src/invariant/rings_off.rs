@@ -1,6 +1,10 @@
-//! A correct member disables a ring only in response to an accusation that it must rebut (R3). Such an accusation targets the member's current epoch on that ring, and skips only members that are not live in the accused's view, are themselves accused (validly or not), or have recently started or changed state.
+//! A correct member disables a ring only in response to an accusation that it must rebut (R3). Such
+//! an accusation targets the member's current epoch on that ring, and skips only members that are
+//! not live in the accused's view, are themselves accused (validly or not), or have recently
+//! started or changed state.
 //!
-//! The condition is checked when the accusation arrives, and then every second until a newer note supersedes the accusation.
+//! The condition is checked when the accusation arrives, and then every second until a newer note
+//! supersedes the accusation.
 
 use super::{
     Findings, Invariant,
@@ -18,7 +22,8 @@ use std::{
     sync::Arc,
 };
 
-/// An accusation, the time at which it first required a rebuttal, and the accused's epoch when it arrived. Only the next note may disable the accusation's ring.
+/// An accusation, the time at which it first required a rebuttal, and the accused's epoch when it
+/// arrived. Only the next note may disable the accusation's ring.
 type TrackedAccusation = (Arc<Accusation>, Option<Mono>, u64);
 
 #[derive(Debug, Default)]
@@ -28,7 +33,8 @@ pub(super) struct RingsOff {
     tracked: BTreeMap<usize, Vec<TrackedAccusation>>,
     /// Each member's mask at the last check.
     masks: BTreeMap<usize, Mask>,
-    /// Members that may have been accused on any number of rings before the run. Their first mask change needs no justification.
+    /// Members that may have been accused on any number of rings before the run. Their first mask
+    /// change needs no justification.
     early: BTreeSet<usize>,
     /// Time at which each member's state last changed, or may have changed, in some view.
     changed_at: BTreeMap<usize, Mono>,
@@ -75,7 +81,8 @@ impl Invariant for RingsOff {
         for (member, tracked) in &self.tracked {
             let epoch = snapshot.view(*member).map_or(0, |view| view.epoch());
             if tracked.iter().any(|(_, _, before)| *before < epoch) {
-                // A new note also clears parked accusations. These may have been valid in other views without triggering a notification, so the member's state may have changed.
+                // A new note also clears parked accusations. These may have been valid in other
+                // views without triggering a notification, so the member's state may have changed.
                 self.changed_at.insert(*member, snapshot.now());
             }
         }
@@ -91,7 +98,8 @@ impl Invariant for RingsOff {
                 }
                 mask
             });
-            if !self.tracked.contains_key(&member) && mask == before || !snapshot.truth.facts[member].correct
+            if !self.tracked.contains_key(&member) && mask == before
+                || !snapshot.truth.facts[member].correct
             {
                 continue;
             }
@@ -103,13 +111,16 @@ impl Invariant for RingsOff {
                 }
             }
             for ring in before.rings().filter(|ring| !mask.enabled(*ring)) {
-                let excused = tracked.iter().any(|(entry, seen, _)| entry.ring == ring && seen.is_some());
+                let excused =
+                    tracked.iter().any(|(entry, seen, _)| entry.ring == ring && seen.is_some());
                 if !excused && !is_early {
                     let on_ring = tracked.iter().filter(|(entry, ..)| entry.ring == ring);
-                    let skipped =
-                        |accuser: usize| (accuser, self.ring_order.between(ring, accuser, member).collect());
-                    let skipped: Vec<(usize, Vec<usize>)> =
-                        on_ring.map(|(entry, ..)| skipped(snapshot.world.index(&entry.accuser))).collect();
+                    let skipped = |accuser: usize| {
+                        (accuser, self.ring_order.between(ring, accuser, member).collect())
+                    };
+                    let skipped: Vec<(usize, Vec<usize>)> = on_ring
+                        .map(|(entry, ..)| skipped(snapshot.world.index(&entry.accuser)))
+                        .collect();
                     let detail = format!(
                         "{member} disabled ring {ring} without cause; accusers and skipped members: {skipped:?}"
                     );
@@ -124,20 +135,30 @@ impl Invariant for RingsOff {
 }
 
 impl RingsOff {
-    fn requires_rebuttal(&self, snapshot: &Snapshot<'_>, accused: usize, accusation: &Accusation) -> bool {
+    fn requires_rebuttal(
+        &self,
+        snapshot: &Snapshot<'_>,
+        accused: usize,
+        accusation: &Accusation,
+    ) -> bool {
         let Some(view) = snapshot.view(accused) else { return true };
         let changed_recently = |member: usize| {
             let changed_at = self.changed_at.get(&member).copied().unwrap_or(Mono(0));
             let fact = &snapshot.truth.facts[member];
-            let is_new = fact.started.is_some_and(|started| snapshot.now().since(started) < snapshot.bound());
-            // R3 allows two rebuttal timeouts or a note's propagation time. Events are observed up to a second late.
+            let is_new = fact
+                .started
+                .is_some_and(|started| snapshot.now().since(started) < snapshot.bound());
+            // R3 allows two rebuttal timeouts or a note's propagation time. Events are observed up
+            // to a second late.
             let window = (snapshot.params.rebuttal_timeout * 2).max(snapshot.params.note_spread)
                 + Duration::from_secs(1);
             let is_accused = || {
                 let suspicion = view.suspicion(&snapshot.world.id(member));
                 suspicion.is_some_and(|suspicion| !suspicion.accusations.is_empty())
             };
-            is_new || is_accused() || changed_at != Mono(0) && snapshot.now().since(changed_at) <= window
+            is_new
+                || is_accused()
+                || changed_at != Mono(0) && snapshot.now().since(changed_at) <= window
         };
         let accuser = snapshot.world.index(&accusation.accuser);
         let mut between = self.ring_order.between(accusation.ring, accuser, accused);

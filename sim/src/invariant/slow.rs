@@ -1,4 +1,5 @@
-//! A member reports when all of its pings take longer than Δ/2 (R4). Without this report, there would be no indication of why members go down.
+//! A member reports when all of its pings take longer than Δ/2 (R4). Without this report, there
+//! would be no indication of why members go down.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
@@ -35,10 +36,12 @@ impl Invariant for Slow {
         }
         let all = 0..snapshot.world.len();
         for member in all.filter(|member| snapshot.truth.is_healthy(*member, snapshot.now())) {
-            let is_established =
-                snapshot.truth.facts[member].started.is_some_and(|at| at + snapshot.bound() < snapshot.now());
-            let is_pinging =
-                snapshot.view(member).is_some_and(|view| view.joined() && view.monitored().next().is_some());
+            let is_established = snapshot.truth.facts[member]
+                .started
+                .is_some_and(|at| at + snapshot.bound() < snapshot.now());
+            let is_pinging = snapshot
+                .view(member)
+                .is_some_and(|view| view.joined() && view.monitored().next().is_some());
             if is_established
                 && is_pinging
                 && self.reported.get(&member).is_none_or(|reported| *reported < since)

@@ -1,10 +1,12 @@
-//! An idle member does not repeatedly request an immediate wakeup, which would consume an entire CPU core.
+//! An idle member does not repeatedly request an immediate wakeup, which would consume an entire
+//! CPU core.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;
 use std::collections::BTreeSet;
 
-/// Number of consecutive idle wakeups that indicates a busy loop. Two can occur legitimately if two deadlines are close together.
+/// Number of consecutive idle wakeups that indicates a busy loop. Two can occur legitimately if two
+/// deadlines are close together.
 const SPIN_THRESHOLD: u32 = 20;
 
 #[derive(Debug, Default)]
@@ -18,8 +20,12 @@ impl Invariant for Spin {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings) {
         for member in 0..snapshot.world.len() {
             let wakeups = snapshot.world.idle_wakeups(member);
-            if wakeups >= SPIN_THRESHOLD && snapshot.truth.facts[member].correct && self.0.insert(member) {
-                let detail = format!("{member} requested {wakeups} consecutive wakeups with nothing to do");
+            if wakeups >= SPIN_THRESHOLD
+                && snapshot.truth.facts[member].correct
+                && self.0.insert(member)
+            {
+                let detail =
+                    format!("{member} requested {wakeups} consecutive wakeups with nothing to do");
                 findings.violation(Some(member), detail);
             }
         }

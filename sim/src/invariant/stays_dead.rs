@@ -1,4 +1,5 @@
-//! Once a crashed member is down in every view, it is not reported as up unless it signs a new note (R6, R16). This also applies to observers that start later.
+//! Once a crashed member is down in every view, it is not reported as up unless it signs a new note
+//! (R6, R16). This also applies to observers that start later.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::Snapshot};
@@ -16,8 +17,14 @@ impl Invariant for StaysDead {
         "stays-dead"
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, findings: &mut Findings) {
-        let (Notification::Up { member, .. } | Notification::Rebutted { member, .. }) = &observation.notice
+    fn on_notice(
+        &mut self,
+        snapshot: &Snapshot<'_>,
+        observation: &Observation,
+        findings: &mut Findings,
+    ) {
+        let (Notification::Up { member, .. } | Notification::Rebutted { member, .. }) =
+            &observation.notice
         else {
             return;
         };
@@ -30,7 +37,10 @@ impl Invariant for StaysDead {
             self.dead.remove(&subject);
             findings.violation(
                 Some(subject),
-                format!("{} reports it as up after it was down in every view", observation.observer),
+                format!(
+                    "{} reports it as up after it was down in every view",
+                    observation.observer
+                ),
             );
         }
     }
@@ -38,15 +48,20 @@ impl Invariant for StaysDead {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, _: &mut Findings) {
         let facts = &snapshot.truth.facts;
         for (subject, fact) in facts.iter().enumerate().filter(|(_, fact)| fact.correct) {
-            let Some(crashed) = fact.crashed.filter(|at| self.dead.get(&subject) != Some(at)) else {
+            let Some(crashed) = fact.crashed.filter(|at| self.dead.get(&subject) != Some(at))
+            else {
                 continue;
             };
-            // Require the member's last note, because an older note may belong to an earlier incarnation.
+            // Require the member's last note, because an older note may belong to an earlier
+            // incarnation.
             let is_down = |observer: usize| {
                 let entry = snapshot.world.sees(observer, subject);
-                entry.is_some_and(|entry| entry.state == State::Down && entry.epoch >= fact.last_epoch)
+                entry.is_some_and(|entry| {
+                    entry.state == State::Down && entry.epoch >= fact.last_epoch
+                })
             };
-            let mut observers = (0..facts.len()).filter(|observer| facts[*observer].is_present()).peekable();
+            let mut observers =
+                (0..facts.len()).filter(|observer| facts[*observer].is_present()).peekable();
             if observers.peek().is_some() && observers.all(is_down) {
                 self.dead.insert(subject, crashed);
             }

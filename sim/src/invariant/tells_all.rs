@@ -1,4 +1,5 @@
-//! An application can reconstruct the live view from its notifications. The stats and reports rely on this. Checks one observer per second, round-robin.
+//! An application can reconstruct the live view from its notifications. The stats and reports rely
+//! on this. Checks one observer per second, round-robin.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::Snapshot;

@@ -1,4 +1,6 @@
-//! Every accusation that a correct member reports and still considers valid is indeed valid in that member's view: it comes from the closest predecessor on an enabled ring (R1). In runs with more than 1,000 members, about 1,000 observers are checked.
+//! Every accusation that a correct member reports and still considers valid is indeed valid in that
+//! member's view: it comes from the closest predecessor on an enabled ring (R1). In runs with more
+//! than 1,000 members, about 1,000 observers are checked.
 
 use super::{
     Findings, Invariant,
@@ -17,8 +19,14 @@ impl Invariant for ValidAccusations {
         "valid-accusations"
     }
 
-    fn on_notice(&mut self, snapshot: &Snapshot<'_>, observation: &Observation, findings: &mut Findings) {
-        let (Notification::Accused { accusation } | Notification::Down { accusation }) = &observation.notice
+    fn on_notice(
+        &mut self,
+        snapshot: &Snapshot<'_>,
+        observation: &Observation,
+        findings: &mut Findings,
+    ) {
+        let (Notification::Accused { accusation } | Notification::Down { accusation }) =
+            &observation.notice
         else {
             return;
         };
@@ -34,7 +42,8 @@ impl Invariant for ValidAccusations {
         if suspicion.accusations.iter().find(is_still_valid).is_none() {
             return; // the accusation has since been dropped
         }
-        let (accuser, accused) = (world.index(&accusation.accuser), world.index(&accusation.accused));
+        let (accuser, accused) =
+            (world.index(&accusation.accuser), world.index(&accusation.accused));
         let (ring, observer) = (accusation.ring, observation.observer);
         let mut blame = |reason: &str| {
             let detail = format!(

@@ -34,7 +34,11 @@ pub(super) fn convergence(trace: &Trace) -> Markup {
     let moments = faults().any(|band| band.until_s == Some(band.from_s));
     let low = levels(samples, |sample| sample.view.min.into());
     let high = levels(samples, |sample| sample.view.max.into());
-    let from = if views.from > 0.0 { format!(" (axis starts at {:.0})", views.from) } else { String::new() };
+    let from = if views.from > 0.0 {
+        format!(" (axis starts at {:.0})", views.from)
+    } else {
+        String::new()
+    };
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label=(alt_text(trace, most)) {
             (lanes.draw(20.0, &[(top, middle), (below, bottom)]))
@@ -80,10 +84,13 @@ fn alt_text(trace: &Trace, most: u64) -> String {
     )
 }
 
-/// Returns a scale that starts at 0 if view sizes vary widely, and otherwise covers only their range.
+/// Returns a scale that starts at 0 if view sizes vary widely, and otherwise covers only their
+/// range.
 fn view_scale(samples: &[Sample], bottom: f64, top: f64) -> Scale {
-    let low = samples.iter().map(|sample| sample.view.min.min(sample.expected.min)).min().unwrap_or(0);
-    let high = samples.iter().map(|sample| sample.view.max.max(sample.expected.max)).max().unwrap_or(1);
+    let low =
+        samples.iter().map(|sample| sample.view.min.min(sample.expected.min)).min().unwrap_or(0);
+    let high =
+        samples.iter().map(|sample| sample.view.max.max(sample.expected.max)).max().unwrap_or(1);
     let (low, high) = (f64::from(low), f64::from(high.max(1)));
     let margin = nice((high * 0.03).max(1.0));
     let from = if low < high * 0.6 { 0.0 } else { ((low - margin) / margin).floor() * margin };
@@ -99,7 +106,8 @@ pub(super) fn traffic(trace: &Trace) -> Markup {
     let end = samples.last().map_or(0.0, |sample| sample.at_s);
     let rates_of = |of: fn(&Sample) -> f64| samples.iter().map(of).filter(|rate| *rate > 0.0);
     let most = rates_of(|sample| sample.bytes.max).fold(10.0, f64::max);
-    let scale = log_scale(rates_of(|sample| sample.bytes.mean).fold(most, f64::min), most, bottom, top);
+    let scale =
+        log_scale(rates_of(|sample| sample.bytes.mean).fold(most, f64::min), most, bottom, top);
     let at = |bytes: f64| bytes.max(1.0).log10();
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label="Bytes sent per second per correct member, over time" {
@@ -115,7 +123,8 @@ pub(super) fn traffic(trace: &Trace) -> Markup {
     }
 }
 
-/// Returns a logarithmic scale, because traffic during a disturbance can be a thousand times the idle rate.
+/// Returns a logarithmic scale, because traffic during a disturbance can be a thousand times the
+/// idle rate.
 pub(super) fn log_scale(least: f64, most: f64, bottom: f64, top: f64) -> Scale {
     let (from, to) = (least.max(1.0).log10().floor(), most.max(10.0).log10().ceil());
     Scale { from, to: to.max(from + 1.0), start: bottom, end: top }
@@ -174,10 +183,17 @@ pub(super) fn steps(points: &[(f64, f64)], end: f64, time: Scale, scale: Scale) 
 }
 
 /// Returns the SVG path of the area between two step lines.
-pub(super) fn area(low: &[(f64, f64)], high: &[(f64, f64)], end: f64, time: Scale, scale: Scale) -> String {
+pub(super) fn area(
+    low: &[(f64, f64)],
+    high: &[(f64, f64)],
+    end: f64,
+    time: Scale,
+    scale: Scale,
+) -> String {
     let mut path = steps(high, end, time, scale);
     for (at, value) in low.iter().rev() {
-        write!(path, "V{}H{}", scale.at(*value), time.at(*at)).expect("writing to a String cannot fail");
+        write!(path, "V{}H{}", scale.at(*value), time.at(*at))
+            .expect("writing to a String cannot fail");
     }
     if !path.is_empty() {
         path.push('Z');

@@ -85,7 +85,8 @@ fn map(trace: &Trace, heat: &HeatMap, title: &str, of: &str) -> Markup {
     }
 }
 
-/// Returns one SVG path per colour step, covering all its cells. Cells adjacent in time are merged into one rectangle.
+/// Returns one SVG path per colour step, covering all its cells. Cells adjacent in time are merged
+/// into one rectangle.
 fn paths(heat: &HeatMap, time: Scale, members: Scale) -> [String; STEPS] {
     let mut paths: [String; STEPS] = Default::default();
     for (row, cells) in heat.cells.iter().enumerate() {
@@ -127,7 +128,8 @@ fn matrix(trace: &Trace) -> Markup {
     let long = SIDE / cells as f64;
     let at = |member: usize| ((MARGIN + (member / each) as f64 * long) * 10.0).round() / 10.0;
     let place = Scale { from: 0.0, to: members as f64, start: MARGIN, end: MARGIN + SIDE };
-    // Draw the least significant edges first, so that the most significant stays visible in a shared cell.
+    // Draw the least significant edges first, so that the most significant stays visible in a
+    // shared cell.
     let mut drawn: Vec<_> = trace.edges.iter().collect();
     drawn.sort_by_key(|edge| (edge.downs > 0, edge.count));
     let name = |edge: &Edge| if edge.downs > 0 { "fatal" } else { "answered" };

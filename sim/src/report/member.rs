@@ -1,4 +1,5 @@
-//! HTML report for a single real member, built by replaying a trace recorded with `ifrit agent --record`.
+//! HTML report for a single real member, built by replaying a trace recorded with `ifrit agent
+//! --record`.
 
 use super::{
     curves::{area, key, log_scale, steps},
@@ -31,7 +32,8 @@ pub fn is_member_trace(file: &[u8]) -> bool {
 /// Renders the HTML report for a recorded member.
 ///
 /// # Errors
-/// Fails if the file is not a member trace. A damaged trace or a divergent replay is reported on the page instead.
+/// Fails if the file is not a member trace. A damaged trace or a divergent replay is reported on
+/// the page instead.
 pub fn member_page(trace: &[u8], verifier: Arc<dyn Verifier>) -> Result<String, ReplayError> {
     let mut watched = ReplayStats::default();
     let replayed = replay_observed(trace, verifier, &mut watched);
@@ -65,7 +67,8 @@ struct Bucket {
 }
 
 impl ReplayStats {
-    /// Returns the bucket for `now`. Skipped buckets repeat the previous bucket's gauges, with no traffic.
+    /// Returns the bucket for `now`. Skipped buckets repeat the previous bucket's gauges, with no
+    /// traffic.
     fn bucket(&mut self, now: Now) -> &mut Bucket {
         if self.bucket_s == 0 {
             self.start = now.mono;
@@ -77,7 +80,8 @@ impl ReplayStats {
             self.bucket_s *= 2;
         }
         let at = (second / self.bucket_s) as usize;
-        let quiet = Bucket { received: 0, sent: 0, ..self.buckets.last().copied().unwrap_or_default() };
+        let quiet =
+            Bucket { received: 0, sent: 0, ..self.buckets.last().copied().unwrap_or_default() };
         if self.buckets.len() <= at {
             self.buckets.resize(at + 1, quiet);
         }
@@ -139,16 +143,23 @@ impl ReplayObserver for ReplayStats {
 fn describe(notice: &Notification) -> (&'static str, String) {
     let charge = |accusation: &Accusation| {
         let (accuser, accused) = (accusation.accuser.short(), accusation.accused.short());
-        format!("{accuser} accuses {accused} on ring {}, epoch {}", accusation.ring, accusation.epoch)
+        format!(
+            "{accuser} accuses {accused} on ring {}, epoch {}",
+            accusation.ring, accusation.epoch
+        )
     };
     match notice {
         Notification::Joined { unconfirmed: false } => ("joins", "joined the network".into()),
         Notification::Joined { unconfirmed: true } => {
             ("joins", "joined the network with too few contacts (unconfirmed)".into())
         }
-        Notification::Up { member, .. } => ("members that came up", format!("{} is live", member.short())),
+        Notification::Up { member, .. } => {
+            ("members that came up", format!("{} is live", member.short()))
+        }
         Notification::Accused { accusation } => ("accusations stored", charge(accusation)),
-        Notification::AccusedMyself { accusation } => ("accusations against this member", charge(accusation)),
+        Notification::AccusedMyself { accusation } => {
+            ("accusations against this member", charge(accusation))
+        }
         Notification::Rebutted { member, .. } => {
             ("rebuttals by other members", format!("{} sent a rebuttal", member.short()))
         }
@@ -217,9 +228,12 @@ fn time_scale(long: f64) -> Scale {
 
 fn views(watched: &ReplayStats, long: f64) -> Markup {
     let (top, bottom) = (34.0, 34.0 + PLOT);
-    let most = watched.buckets.iter().map(|bucket| bucket.known.max(bucket.links)).max().unwrap_or(1);
-    let (time, scale) =
-        (time_scale(long), Scale { from: 0.0, to: nice(most.max(1) as f64 * 1.02), start: bottom, end: top });
+    let most =
+        watched.buckets.iter().map(|bucket| bucket.known.max(bucket.links)).max().unwrap_or(1);
+    let (time, scale) = (
+        time_scale(long),
+        Scale { from: 0.0, to: nice(most.max(1) as f64 * 1.02), start: bottom, end: top },
+    );
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (bottom + 42.0) } role="img" aria-label="Live members, known members and links over time" {
             (time::axis(time, top, bottom))
@@ -236,8 +250,11 @@ fn views(watched: &ReplayStats, long: f64) -> Markup {
 fn traffic(watched: &ReplayStats, long: f64) -> Markup {
     let (top, bottom) = (34.0, 34.0 + PLOT);
     let rate = |bytes: u64| bytes as f64 / watched.bucket_s.max(1) as f64;
-    let all: Vec<_> =
-        watched.buckets.iter().flat_map(|bucket| [rate(bucket.sent), rate(bucket.received)]).collect();
+    let all: Vec<_> = watched
+        .buckets
+        .iter()
+        .flat_map(|bucket| [rate(bucket.sent), rate(bucket.received)])
+        .collect();
     let most = all.iter().copied().fold(10.0, f64::max);
     let least = all.iter().copied().filter(|rate| *rate > 0.0).fold(most, f64::min);
     let (time, scale) = (time_scale(long), log_scale(least, most, bottom, top));
@@ -270,6 +287,9 @@ mod tests {
         assert_eq!((watched.buckets.len(), watched.bucket_s), (6, 1));
         watched.bucket(at(18_000_000_000)).live = 9;
         assert!(watched.buckets.len() <= BUCKETS_MAX && watched.bucket_s >= 30_000_000);
-        assert_eq!((watched.buckets[0].sent, watched.buckets[watched.buckets.len() - 1].live), (7, 9));
+        assert_eq!(
+            (watched.buckets[0].sent, watched.buckets[watched.buckets.len() - 1].live),
+            (7, 9)
+        );
     }
 }

@@ -1,6 +1,8 @@
 //! Human-readable reports: an HTML page with charts, and a terminal summary.
 //!
-//! A page is a single self-contained file without scripts. It follows the reader's light or dark colour scheme, and never conveys information by colour alone. The `maud` templates escape all text from scenarios and traces. Charts are inline SVG, so one style sheet serves both schemes.
+//! A page is a single self-contained file without scripts. It follows the reader's light or dark
+//! colour scheme, and never conveys information by colour alone. The `maud` templates escape all
+//! text from scenarios and traces. Charts are inline SVG, so one style sheet serves both schemes.
 
 mod curves;
 mod grid;

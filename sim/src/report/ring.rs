@@ -9,11 +9,13 @@ use std::{collections::BTreeMap, f64::consts::TAU};
 
 const SIZE: f64 = 500.0;
 const RADIUS: f64 = 208.0;
-/// Maximum number of chords drawn. Chords that led to a removal take priority, then the most frequent.
+/// Maximum number of chords drawn. Chords that led to a removal take priority, then the most
+/// frequent.
 const CHORDS: usize = 400;
 /// Maximum ring size at which every member is labelled with its index.
 const SMALL: usize = 40;
-/// Maximum number of labels on larger rings, where only Byzantine, degraded and non-running members are labelled. More would overlap.
+/// Maximum number of labels on larger rings, where only Byzantine, degraded and non-running members
+/// are labelled. More would overlap.
 const NUMBERS: usize = 60;
 /// Length of arc occupied by a label.
 const NUMBER: f64 = 13.0;
@@ -44,7 +46,8 @@ const CLASSES: [(&str, &str); 7] = [
 
 /// Renders the ring diagrams and their legend.
 pub(super) fn diagrams(trace: &Trace) -> Markup {
-    let summaries: BTreeMap<_, _> = trace.members.iter().map(|summary| (summary.member, summary)).collect();
+    let summaries: BTreeMap<_, _> =
+        trace.members.iter().map(|summary| (summary.member, summary)).collect();
     let used = |class: &str| summaries.values().any(|summary| self::class(summary) == class);
     html! {
         div.pair { @for ring in &trace.rings { (diagram(trace, ring, &summaries)) } }
@@ -80,9 +83,11 @@ fn diagram(trace: &Trace, ring: &Ring, summaries: &BTreeMap<usize, &MemberSummar
     let specials = summaries.values().filter(|summary| is_special(summary)).count();
     let wants_number = |member: &usize| {
         ring.order.len() <= SMALL
-            || specials <= NUMBERS && summaries.get(member).is_some_and(|summary| is_special(summary))
+            || specials <= NUMBERS
+                && summaries.get(member).is_some_and(|summary| is_special(summary))
     };
-    // If two labels would overlap, only the first is drawn. The marker's tooltip still shows the index.
+    // If two labels would overlap, only the first is drawn. The marker's tooltip still shows the
+    // index.
     let apart = (NUMBER * count / (TAU * RADIUS)).ceil() as usize;
     let mut numbered: Vec<usize> = Vec::new();
     for place in (0..ring.order.len()).filter(|place| wants_number(&ring.order[*place])) {

@@ -11,7 +11,8 @@ pub(super) struct Scale {
 }
 
 impl Scale {
-    /// Returns the coordinate of a value, rounded to a tenth of a pixel. Out-of-range values are clamped.
+    /// Returns the coordinate of a value, rounded to a tenth of a pixel. Out-of-range values are
+    /// clamped.
     pub(super) fn at(&self, value: f64) -> f64 {
         let share = ((value - self.from) / (self.to - self.from)).clamp(0.0, 1.0);
         ((self.start + share * (self.end - self.start)) * 10.0).round() / 10.0
@@ -21,7 +22,10 @@ impl Scale {
     pub(super) fn ticks(&self, wanted: usize) -> Vec<f64> {
         let step = nice((self.to - self.from) / wanted as f64);
         let first = (self.from / step).ceil() as i64;
-        (first..).map(|n| n as f64 * step).take_while(|value| *value <= self.to + step * 1e-6).collect()
+        (first..)
+            .map(|n| n as f64 * step)
+            .take_while(|value| *value <= self.to + step * 1e-6)
+            .collect()
     }
 }
 

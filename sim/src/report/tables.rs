@@ -147,7 +147,10 @@ fn rows(trace: &Trace) -> Vec<(&'static str, String)> {
         ("correct running members reported down", numbers::count(outcome.held_out.reports)),
         ("longest exclusion, averaged over all views", numbers::seconds(outcome.held_out.worst_s)),
         ("state changes among healthy members", numbers::count(outcome.transitions.healthy)),
-        ("state changes of one disturbed member", numbers::count(outcome.transitions.disturbed_max)),
+        (
+            "state changes of one disturbed member",
+            numbers::count(outcome.transitions.disturbed_max),
+        ),
         ("crash detected by first member", seconds(outcome.detection.first_s)),
         ("crash detected by 50 %", seconds(outcome.detection.p50_s)),
         ("crash detected by 99 %", seconds(outcome.detection.p99_s)),

@@ -1,4 +1,5 @@
-//! Terminal summary of a run. At most 80 columns wide, it starts with the verdict and ends with the command that reproduces the run.
+//! Terminal summary of a run. At most 80 columns wide, it starts with the verdict and ends with the
+//! command that reproduces the run.
 
 use super::words;
 use crate::{
@@ -29,7 +30,8 @@ const WORST: usize = 3;
 const NAMED: usize = 3;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// Returns a short, coloured summary of the run. Print it with `anstream`, which strips colours when writing to a file.
+/// Returns a short, coloured summary of the run. Print it with `anstream`, which strips colours
+/// when writing to a file.
 pub fn report_summary(trace: &Trace) -> String {
     let mut lines = vec![verdict(trace), String::new()];
     lines.extend(trace.expectations.iter().map(expectation));
@@ -50,7 +52,8 @@ pub fn report_summary(trace: &Trace) -> String {
 
 /// Returns a one-line summary of the excused removals, if there were any.
 pub fn excused_removals(counts: &BTreeMap<Excuse, u64>) -> Option<String> {
-    let reasons: Vec<_> = counts.iter().map(|(excuse, count)| format!("{excuse} {count}")).collect();
+    let reasons: Vec<_> =
+        counts.iter().map(|(excuse, count)| format!("{excuse} {count}")).collect();
     (!reasons.is_empty()).then(|| format!("excused removals: {}", reasons.join(" · ")))
 }
 
@@ -60,7 +63,8 @@ fn paint(style: Style, text: impl Display) -> String {
 
 /// Escapes control characters, so that text from a file cannot control the terminal.
 fn escape(text: &str) -> String {
-    let safe = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
+    let safe =
+        |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
     text.chars().map(safe).collect()
 }
 
@@ -75,7 +79,8 @@ fn truncate(text: &str, width: usize) -> String {
 fn verdict(trace: &Trace) -> String {
     let (header, outcome) = (&trace.header, &trace.outcome);
     let verdict = if outcome.passed() { paint(GOOD, "✓ PASS") } else { paint(BAD, "✗ FAIL") };
-    let took = format!("{} in {}", numbers::seconds(header.until_s), numbers::seconds(outcome.wall_s));
+    let took =
+        format!("{} in {}", numbers::seconds(header.until_s), numbers::seconds(outcome.wall_s));
     let rest = format!("seed {} · {} · {took}", header.seed, numbers::members(header.members));
     let name = truncate(&header.name, WIDTH.saturating_sub(12 + rest.chars().count()));
     format!("{verdict}  {}  {rest}", paint(BOLD, name))
@@ -94,7 +99,8 @@ fn expectation(expectation: &Expectation) -> String {
 fn timeline(trace: &Trace) -> Vec<String> {
     let columns = columns(trace);
     let most = trace.samples.iter().map(|sample| sample.wrong).max().unwrap_or(0);
-    let mut lines: Vec<_> = trace.bands.iter().take(EVENTS).map(|band| event(trace, band)).collect();
+    let mut lines: Vec<_> =
+        trace.bands.iter().take(EVENTS).map(|band| event(trace, band)).collect();
     if trace.bands.len() > EVENTS {
         let more = numbers::plural(trace.bands.len() - EVENTS, "more event");
         lines.push(paint(DIM, format!("{:LEFT$}… and {more}", "")));
@@ -115,7 +121,10 @@ fn timeline(trace: &Trace) -> Vec<String> {
     } else {
         format!("peak of {}", numbers::plural(most as usize, "wrong pair"))
     };
-    lines.push(format!("{:LEFT$}final view size: {size}, expected: {}; {at_worst}", "", sizes.expected));
+    lines.push(format!(
+        "{:LEFT$}final view size: {size}, expected: {}; {at_worst}",
+        "", sizes.expected
+    ));
     lines
 }
 
@@ -179,7 +188,8 @@ fn event(trace: &Trace, band: &Band) -> String {
     } else {
         format!(" ({})", numbers::member_list(&band.members, band.struck))
     };
-    let words = escape(&format!("{} {}{whom}", band.label, numbers::time_range(band.from_s, until)));
+    let words =
+        escape(&format!("{} {}{whom}", band.label, numbers::time_range(band.from_s, until)));
     let style = if band.kind == "lie" { BAD } else { FAULT };
     let last = if is_moment { from } else { to };
     let (left, right) = (LEFT + from, WIDTH - (LEFT + last) - 2);
@@ -198,7 +208,8 @@ fn violations(violations: &[Violation], style: Style, sign: &str, what: &str) ->
     if violations.is_empty() {
         return Vec::new();
     }
-    let mut lines = vec![paint(style, format!("{sign} {}", numbers::plural(violations.len(), what)))];
+    let mut lines =
+        vec![paint(style, format!("{sign} {}", numbers::plural(violations.len(), what)))];
     for violation in violations.iter().take(VIOLATIONS) {
         let about = violation.member.map_or(String::new(), |member| format!("member {member}: "));
         let text = format!(
@@ -216,24 +227,37 @@ fn violations(violations: &[Violation], style: Style, sign: &str, what: &str) ->
     lines
 }
 
-/// Lists falsely removed members, followed by members whose views were wrong for longer than the median.
+/// Lists falsely removed members, followed by members whose views were wrong for longer than the
+/// median.
 fn worst(trace: &Trace) -> Vec<String> {
-    let wronged =
-        trace.removals.iter().filter(|removal| removal.was == SubjectState::Healthy).map(|removal| {
-            let (by, first) = (numbers::members(removal.observers), numbers::seconds(removal.first_s.into()));
+    let wronged = trace.removals.iter().filter(|removal| removal.was == SubjectState::Healthy).map(
+        |removal| {
+            let (by, first) =
+                (numbers::members(removal.observers), numbers::seconds(removal.first_s.into()));
             let why = format!("accused by {} on ring {}", removal.accuser, removal.ring);
-            format!("  member {}: falsely removed by {by}, first at {first}, {why}", removal.subject)
-        });
+            format!(
+                "  member {}: falsely removed by {by}, first at {first}, {why}",
+                removal.subject
+            )
+        },
+    );
     let mut spans: Vec<_> = trace.members.iter().map(|summary| summary.wrong_s).collect();
     spans.sort_unstable();
     let usual = spans.get(spans.len() / 2).copied().unwrap_or(0);
-    let mut blind: Vec<_> = trace.members.iter().filter(|summary| summary.wrong_s > usual).collect();
+    let mut blind: Vec<_> =
+        trace.members.iter().filter(|summary| summary.wrong_s > usual).collect();
     blind.sort_by_key(|summary| std::cmp::Reverse(summary.wrong_s));
     let view = |summary: &&MemberSummary| {
-        format!("  member {}: view was wrong for {} s (median: {usual} s)", summary.member, summary.wrong_s)
+        format!(
+            "  member {}: view was wrong for {} s (median: {usual} s)",
+            summary.member, summary.wrong_s
+        )
     };
-    let lines: Vec<_> =
-        wronged.chain(blind.iter().map(view)).take(WORST).map(|line| truncate(&line, WIDTH)).collect();
+    let lines: Vec<_> = wronged
+        .chain(blind.iter().map(view))
+        .take(WORST)
+        .map(|line| truncate(&line, WIDTH))
+        .collect();
     if lines.is_empty() {
         return lines;
     }
@@ -247,7 +271,10 @@ fn stats(trace: &Trace) -> String {
         Some(all) => format!(" · crash detected by all in {}", numbers::seconds(all)),
         None => String::new(),
     };
-    let sent =
-        format!("{}/s sent per member, max {}/s", numbers::bytes(bytes.mean), numbers::bytes(bytes.max));
+    let sent = format!(
+        "{}/s sent per member, max {}/s",
+        numbers::bytes(bytes.mean),
+        numbers::bytes(bytes.max)
+    );
     format!("{}{detection}", sent)
 }

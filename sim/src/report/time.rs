@@ -45,7 +45,12 @@ pub(super) fn name(time: Scale, bottom: f64, name: &str) -> Markup {
 }
 
 /// Renders the value axis on the left, with horizontal grid lines.
-pub(super) fn values(scale: Scale, time: Scale, name: &str, label: impl Fn(f64) -> String) -> Markup {
+pub(super) fn values(
+    scale: Scale,
+    time: Scale,
+    name: &str,
+    label: impl Fn(f64) -> String,
+) -> Markup {
     html! {
         @for tick in scale.ticks(4) {
             @let y = scale.at(tick);
@@ -134,7 +139,8 @@ impl<'a> Lanes<'a> {
     }
 }
 
-/// Draws the vertical line that marks the start or end of an event, from its lane through all plots.
+/// Draws the vertical line that marks the start or end of an event, from its lane through all
+/// plots.
 fn edges(class: &str, x: f64, from: f64, plots: &[(f64, f64)]) -> Markup {
     html! {
         @for (at, (top, bottom)) in plots.iter().enumerate() {

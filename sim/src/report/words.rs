@@ -70,13 +70,15 @@ fn event(band: &Band, end: f64) -> Sentence {
         0 => String::new(),
         struck => format!(": {}", numbers::member_list(&band.members, struck)),
     };
-    let what = if band.kind == "lie" { format!("adversary {}", band.label) } else { band.label.clone() };
+    let what =
+        if band.kind == "lie" { format!("adversary {}", band.label) } else { band.label.clone() };
     Sentence { when: numbers::time_range(band.from_s, until), what: format!("{what}{whom}.") }
 }
 
 fn accused(trace: &Trace) -> String {
-    let sum =
-        |of: fn(&crate::trace::Edge) -> u32| trace.edges.iter().map(|edge| u64::from(of(edge))).sum::<u64>();
+    let sum = |of: fn(&crate::trace::Edge) -> u32| {
+        trace.edges.iter().map(|edge| u64::from(of(edge))).sum::<u64>()
+    };
     let (count, rebutted) = (sum(|edge| edge.count), sum(|edge| edge.rebutted));
     if count == 0 {
         return "No member was accused.".into();
@@ -127,11 +129,16 @@ fn views(trace: &Trace) -> String {
     let outcome = &trace.outcome;
     let view = &outcome.view;
     let sizes = match (view.min, view.max) {
-        (min, max) if min == max => format!("every correct member sees {}", numbers::members(max as usize)),
+        (min, max) if min == max => {
+            format!("every correct member sees {}", numbers::members(max as usize))
+        }
         (min, max) => format!("correct members see {min} to {}", numbers::members(max as usize)),
     };
-    let last =
-        trace.bands.iter().map(|band| band.until_s.unwrap_or(trace.header.until_s)).fold(0.0, f64::max);
+    let last = trace
+        .bands
+        .iter()
+        .map(|band| band.until_s.unwrap_or(trace.header.until_s))
+        .fold(0.0, f64::max);
     let right = match outcome.converged_at_s {
         None => "some views are still wrong".to_owned(),
         Some(0.0) => "no view was ever wrong".to_owned(),

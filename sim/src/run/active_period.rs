@@ -1,4 +1,5 @@
-//! A Byzantine member that applies its strategy only during a given period, and otherwise follows the protocol.
+//! A Byzantine member that applies its strategy only during a given period, and otherwise follows
+//! the protocol.
 
 use crate::world::interceptor::{AdversaryCtx, Interceptor, Message};
 use core::time::Duration;
@@ -29,7 +30,12 @@ impl Interceptor for ActivePeriod {
         !self.is_open(ctx) || self.inner.on_send(ctx, to, message)
     }
 
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, from: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        from: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         !self.is_open(ctx) || self.inner.on_receive(ctx, from, message)
     }
 

@@ -1,4 +1,5 @@
-//! Ongoing disturbances: loss, latency, pauses, partitions and clock skew. Disturbances may overlap.
+//! Ongoing disturbances: loss, latency, pauses, partitions and clock skew. Disturbances may
+//! overlap.
 
 use crate::{
     scenario::ppm,
@@ -10,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug)]
 pub(super) struct Disturbance {
-    /// The members that count as disturbed. `None` denotes a network-wide disturbance, for which no member counts as disturbed.
+    /// The members that count as disturbed. `None` denotes a network-wide disturbance, for which no
+    /// member counts as disturbed.
     pub(super) members: Option<Vec<usize>>,
     pub(super) kind: DisturbanceKind,
     /// End time, or [`Mono::NEVER`] if no end is scheduled.
@@ -40,12 +42,14 @@ pub(super) struct Disturbances {
     delta: Duration,
     active: BTreeMap<u64, Disturbance>,
     begun: u64,
-    /// Per member, the end times of its last disturbance and of the last partition that included it.
+    /// Per member, the end times of its last disturbance and of the last partition that included
+    /// it.
     ended: Vec<(Mono, Mono)>,
     partition: Option<u64>,
     /// Members whose clocks differ from other clocks by more than the maximum clock skew.
     skewed: BTreeSet<usize>,
-    /// Per member, whether its view and its state in other views are exempt from checks. See [`Expected`](crate::Expected).
+    /// Per member, whether its view and its state in other views are exempt from checks. See
+    /// [`Expected`](crate::Expected).
     pub(super) exempt: Vec<bool>,
 }
 
@@ -85,17 +89,22 @@ impl Disturbances {
         Some(disturbance)
     }
 
-    /// Returns the ids of the active disturbances of a given kind that affect `member`, or any member if `None`.
+    /// Returns the ids of the active disturbances of a given kind that affect `member`, or any
+    /// member if `None`.
     pub(super) fn find_active(
         &self,
         member: Option<usize>,
         is_kind: impl Fn(&DisturbanceKind) -> bool,
     ) -> Vec<u64> {
         let concerns = |disturbance: &Disturbance| {
-            member.is_none_or(|member| disturbance.members.iter().flatten().any(|other| *other == member))
+            member.is_none_or(|member| {
+                disturbance.members.iter().flatten().any(|other| *other == member)
+            })
         };
-        let found =
-            self.active.iter().filter(|(_, disturbance)| is_kind(&disturbance.kind) && concerns(disturbance));
+        let found = self
+            .active
+            .iter()
+            .filter(|(_, disturbance)| is_kind(&disturbance.kind) && concerns(disturbance));
         found.map(|(number, _)| *number).collect()
     }
 
@@ -151,8 +160,10 @@ impl Disturbances {
             self.exempt[*member] = true;
             truth.facts[*member].disturbed_until = Mono::NEVER;
         }
-        for disturbance in
-            self.active.values().filter(|disturbance| !matches!(disturbance.kind, DisturbanceKind::Skew(_)))
+        for disturbance in self
+            .active
+            .values()
+            .filter(|disturbance| !matches!(disturbance.kind, DisturbanceKind::Skew(_)))
         {
             for member in disturbance.members.iter().flatten() {
                 let fact = &mut truth.facts[*member];
@@ -166,34 +177,44 @@ impl Disturbances {
         }
     }
 
-    /// Returns the members whose clocks violate the protocol's assumptions: they differ by more than the maximum clock skew from the true time or from another clock that is within bounds. Smaller clock errors do not excuse a violation.
+    /// Returns the members whose clocks violate the protocol's assumptions: they differ by more
+    /// than the maximum clock skew from the true time or from another clock that is within bounds.
+    /// Smaller clock errors do not excuse a violation.
     fn skewed_members(&self) -> BTreeSet<usize> {
         let skews = self.active.values().filter_map(|disturbance| match disturbance.kind {
             DisturbanceKind::Skew(ahead) => Some((disturbance.members.iter().flatten(), ahead)),
             _ => None,
         });
-        let clocks: Vec<_> =
-            skews.flat_map(|(members, ahead)| members.map(move |member| (*member, ahead))).collect();
+        let clocks: Vec<_> = skews
+            .flat_map(|(members, ahead)| members.map(move |member| (*member, ahead)))
+            .collect();
         let near = || {
-            clocks.iter().map(|(_, ahead)| *ahead).filter(|ahead| ahead.unsigned_abs() <= self.max_clock_skew)
+            clocks
+                .iter()
+                .map(|(_, ahead)| *ahead)
+                .filter(|ahead| ahead.unsigned_abs() <= self.max_clock_skew)
         };
         let (first, last) = (near().min().unwrap_or(0).min(0), near().max().unwrap_or(0).max(0));
-        let is_far = |ahead: i64| ahead.abs_diff(first).max(ahead.abs_diff(last)) > self.max_clock_skew;
+        let is_far =
+            |ahead: i64| ahead.abs_diff(first).max(ahead.abs_diff(last)) > self.max_clock_skew;
         clocks.iter().filter(|(_, ahead)| is_far(*ahead)).map(|(member, _)| *member).collect()
     }
 
     /// Applies the most recent partition, which overrides any earlier partitions.
     fn apply_partition(&mut self, world: &mut World, truth: &mut GroundTruth) {
-        let latest = self.active.iter().rev().find_map(|(number, disturbance)| match &disturbance.kind {
-            DisturbanceKind::Partition { groups, oneway } => Some((*number, groups, *oneway)),
-            _ => None,
-        });
+        let latest =
+            self.active.iter().rev().find_map(|(number, disturbance)| match &disturbance.kind {
+                DisturbanceKind::Partition { groups, oneway } => Some((*number, groups, *oneway)),
+                _ => None,
+            });
         let number = latest.map(|(number, ..)| number);
         if number == self.partition {
             return;
         }
         self.partition = number;
-        truth.past_partitions.push((world.now(), truth.facts.iter().map(|fact| fact.group).collect()));
+        truth
+            .past_partitions
+            .push((world.now(), truth.facts.iter().map(|fact| fact.group).collect()));
         world.heal();
         for fact in &mut truth.facts {
             fact.group = 0;

@@ -12,7 +12,8 @@ pub(super) struct Extra {
     pub(super) until: Duration,
     /// Time at which the last disturbance ends.
     pub(super) calm: Duration,
-    /// Longest time for which a crash has gone undetected by a healthy member at the end of the run.
+    /// Longest time for which a crash has gone undetected by a healthy member at the end of the
+    /// run.
     pub(super) unnoticed: Option<Duration>,
     /// Mean bytes sent per member, divided by the total size of all certificates and notes.
     pub(super) bytes_per_records: f64,
@@ -33,11 +34,16 @@ pub struct Expectation {
 }
 
 /// Sets the verdict of the run, and records each unmet expectation as a violation.
-pub(super) fn evaluate(expect: &Expect, mut outcome: Outcome, extra: Extra) -> (Outcome, Vec<Expectation>) {
+pub(super) fn evaluate(
+    expect: &Expect,
+    mut outcome: Outcome,
+    extra: Extra,
+) -> (Outcome, Vec<Expectation>) {
     let expectations = compare(expect, &outcome, extra);
     let missed: Vec<_> = expectations.iter().filter(|expectation| !expectation.holds).collect();
-    let excused =
-        |name: &String| expect.violations.contains(name) || expect.violations_allowed.contains(name);
+    let excused = |name: &String| {
+        expect.violations.contains(name) || expect.violations_allowed.contains(name)
+    };
     let bad = outcome.violations.iter().any(|violation| !excused(&violation.invariant));
     outcome.verdict = if bad || !missed.is_empty() { Verdict::Fail } else { Verdict::Pass };
     outcome.violations.extend(missed.into_iter().map(|expectation| Violation {
@@ -69,14 +75,19 @@ fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation>
     check("false_removals_min", holds, removed);
     let all = outcome.detection.all_s;
     let within = |most: Duration| format!("≤ {} s", most.as_secs_f64());
-    let detected =
-        |most: Duration| extra.unnoticed.is_none() && all.is_some_and(|all| all <= most.as_secs_f64());
+    let detected = |most: Duration| {
+        extra.unnoticed.is_none() && all.is_some_and(|all| all <= most.as_secs_f64())
+    };
     let found = match (extra.unnoticed, all) {
         (Some(waited), _) => format!("not by all after {} s", round(waited.as_secs_f64())),
         (None, Some(all)) => format!("after {all} s"),
         (None, None) => "not by all, or no member crashed".into(),
     };
-    check("detected_by_all", expect.detected_by_all.map(|most| (detected(most), within(most))), found);
+    check(
+        "detected_by_all",
+        expect.detected_by_all.map(|most| (detected(most), within(most))),
+        found,
+    );
     let late = outcome.converged_at_s.map(|at| round(at - extra.calm.as_secs_f64()));
     let found = match late {
         None => "some view is wrong at the end".into(),
@@ -100,8 +111,9 @@ fn compare(expect: &Expect, outcome: &Outcome, extra: Extra) -> Vec<Expectation>
         .view_min
         .map(|least| (view.min as f64 >= share(least), format!("≥ {} %", round(least * 100.0))));
     check("view_min", holds, found.clone());
-    let holds =
-        expect.view_max.map(|most| (view.max as f64 <= share(most), format!("≤ {} %", round(most * 100.0))));
+    let holds = expect
+        .view_max
+        .map(|most| (view.max as f64 <= share(most), format!("≤ {} %", round(most * 100.0))));
     check("view_max", holds, found);
     let healthy = outcome.transitions.healthy;
     check(

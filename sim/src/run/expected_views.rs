@@ -2,19 +2,29 @@
 //!
 //! A view is accurate if its live members are exactly the members that should be live:
 //!
-//! - **Checked views** are those of correct, running members, except members that are leaving or *exempt*. A member is exempt while it is paused, has its own packet loss or latency, has an expired certificate, or has a clock that is off by more than the maximum clock skew.
-//! - **Running** members should be live, including Byzantine members: a responsive member must not be hidden. A member that has left or crashed should not be live. Views are therefore wrong from a crash until its detection, which `converged_at` reports.
+//! - **Checked views** are those of correct, running members, except members that are leaving or
+//!   *exempt*. A member is exempt while it is paused, has its own packet loss or latency, has an
+//!   expired certificate, or has a clock that is off by more than the maximum clock skew.
+//! - **Running** members should be live, including Byzantine members: a responsive member must not
+//!   be hidden. A member that has left or crashed should not be live. Views are therefore wrong
+//!   from a crash until its detection, which `converged_at` reports.
 //! - **Exempt** members may be in any state. Afterwards they should be live again.
-//! - **During a partition**, only the members on the observer's side should be live. If the partition is one-way, members on other sides may be in any state, since they can receive but not respond.
-//! - **Revoked** members should not be live wherever the revocation list is known. On a side without the list they may be in any state.
-//! - A member with an **expired certificate** is exempt from then on, and should not be live after twice the maximum clock skew.
+//! - **During a partition**, only the members on the observer's side should be live. If the
+//!   partition is one-way, members on other sides may be in any state, since they can receive but
+//!   not respond.
+//! - **Revoked** members should not be live wherever the revocation list is known. On a side
+//!   without the list they may be in any state.
+//! - A member with an **expired certificate** is exempt from then on, and should not be live after
+//!   twice the maximum clock skew.
 //!
-//! Statistics about healthy members use [`GroundTruth::is_disturbed`], which remains `true` for some time after an exemption ends.
+//! Statistics about healthy members use [`GroundTruth::is_disturbed`], which remains `true` for
+//! some time after an exemption ends.
 
 use crate::world::snapshot::{GroundTruth, Views};
 use ifrit_core::Mono;
 
-/// Tracks which views are accurate, that is, whose live members are exactly those that should be live.
+/// Tracks which views are accurate, that is, whose live members are exactly those that should be
+/// live.
 #[derive(Debug)]
 pub struct Expected {
     /// The expected view on each side of the partition.
@@ -76,12 +86,19 @@ impl Expected {
     }
 
     /// Rechecks every view after the ground truth has changed.
-    pub(super) fn recompute(&mut self, truth: &GroundTruth, exempt: &[bool], views: &Views, now: Mono) {
+    pub(super) fn recompute(
+        &mut self,
+        truth: &GroundTruth,
+        exempt: &[bool],
+        views: &Views,
+        now: Mono,
+    ) {
         self.touch(now);
         let sides = truth.facts.iter().map(|fact| fact.group).max().unwrap_or(0);
         self.sides = (0..=sides).map(|side| Side::new(side, truth, exempt)).collect();
         for (member, fact) in truth.facts.iter().enumerate() {
-            let observes = fact.correct && fact.is_running() && fact.left.is_none() && !exempt[member];
+            let observes =
+                fact.correct && fact.is_running() && fact.left.is_none() && !exempt[member];
             self.observes[member] = observes.then_some(fact.group);
             self.wrong[member] =
                 if observes { self.sides[fact.group as usize].wrong(views.row(member)) } else { 0 };
@@ -99,8 +116,10 @@ impl Expected {
         let right = has(&side.live, subject) == live;
         self.touch(now);
         let was_wrong = self.wrong[observer] > 0;
-        self.wrong[observer] = if right { self.wrong[observer] - 1 } else { self.wrong[observer] + 1 };
-        self.wrong_views = self.wrong_views + usize::from(self.wrong[observer] > 0) - usize::from(was_wrong);
+        self.wrong[observer] =
+            if right { self.wrong[observer] - 1 } else { self.wrong[observer] + 1 };
+        self.wrong_views =
+            self.wrong_views + usize::from(self.wrong[observer] > 0) - usize::from(was_wrong);
     }
 
     /// Advances `last_wrong` to `now` if any view is wrong. Must be called before every change.
@@ -110,12 +129,14 @@ impl Expected {
         }
     }
 
-    /// Returns the last time at which any view was wrong: `Mono(0)` if none ever was, or `None` if a view is still wrong.
+    /// Returns the last time at which any view was wrong: `Mono(0)` if none ever was, or `None` if
+    /// a view is still wrong.
     pub(super) fn converged_at(&self) -> Option<Mono> {
         (self.wrong_views == 0).then_some(self.last_wrong)
     }
 
-    /// Returns two bitsets: the members that `observer` should see as live, and the members whose state is checked. Returns `None` if the observer's view is not checked.
+    /// Returns two bitsets: the members that `observer` should see as live, and the members whose
+    /// state is checked. Returns `None` if the observer's view is not checked.
     pub fn of(&self, observer: usize) -> Option<(&[u64], &[u64])> {
         let side = &self.sides[self.observes[observer]? as usize];
         Some((&side.live, &side.matters))
@@ -123,8 +144,10 @@ impl Expected {
 
     /// Returns the expected view size. During a partition, this is the size of the largest side.
     pub(super) fn size(&self) -> u64 {
-        let sizes =
-            self.sides.iter().map(|side| side.live.iter().map(|word| u64::from(word.count_ones())).sum());
+        let sizes = self
+            .sides
+            .iter()
+            .map(|side| side.live.iter().map(|word| u64::from(word.count_ones())).sum());
         sizes.max().unwrap_or(0)
     }
 }

@@ -1,4 +1,5 @@
-//! Measures how long correct, running members did not see each other as live, excluding only time spent partitioned.
+//! Measures how long correct, running members did not see each other as live, excluding only time
+//! spent partitioned.
 
 use super::outcome::{HeldOut, round};
 use crate::world::snapshot::Snapshot;
@@ -28,7 +29,13 @@ impl HeldOutCounter {
     }
 
     /// Records that `observer` declared `subject` down based on a note with the given epoch.
-    pub(super) fn down(&mut self, snapshot: &Snapshot<'_>, observer: usize, subject: usize, epoch: u64) {
+    pub(super) fn down(
+        &mut self,
+        snapshot: &Snapshot<'_>,
+        observer: usize,
+        subject: usize,
+        epoch: u64,
+    ) {
         let is_wrong = is_present(snapshot, observer) && is_present(snapshot, subject);
         let is_current_incarnation = epoch >= snapshot.truth.facts[subject].first_epoch;
         if is_wrong && is_current_incarnation && snapshot.truth.connected(observer, subject) {
@@ -45,8 +52,10 @@ impl HeldOutCounter {
         let joined = |member: &usize| {
             snapshot.world.running_member(*member).is_some_and(|member| member.view().joined())
         };
-        let present: Vec<_> =
-            (0..snapshot.world.len()).filter(|member| is_present(snapshot, *member)).filter(joined).collect();
+        let present: Vec<_> = (0..snapshot.world.len())
+            .filter(|member| is_present(snapshot, *member))
+            .filter(joined)
+            .collect();
         let mut sides: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
         for member in &present {
             let words = || vec![0; snapshot.world.len().div_ceil(64)];
@@ -55,10 +64,13 @@ impl HeldOutCounter {
         }
         for observer in &present {
             let side = &sides[&snapshot.truth.facts[*observer].group];
-            for (word, (live, present)) in snapshot.views.row(*observer).iter().zip(side).enumerate() {
+            for (word, (live, present)) in
+                snapshot.views.row(*observer).iter().zip(side).enumerate()
+            {
                 let mut out = present & !live;
                 while out != 0 {
-                    *self.seconds.entry(word * 64 + out.trailing_zeros() as usize).or_default() += 1;
+                    *self.seconds.entry(word * 64 + out.trailing_zeros() as usize).or_default() +=
+                        1;
                     out &= out - 1;
                 }
             }

@@ -1,4 +1,5 @@
-//! Measures the cost of a run: wall-clock time, CPU time and memory. These are the only statistics that differ between identical runs.
+//! Measures the cost of a run: wall-clock time, CPU time and memory. These are the only statistics
+//! that differ between identical runs.
 
 use std::{fs, time::Instant};
 
@@ -24,12 +25,14 @@ impl Meter {
     }
 }
 
-/// Returns this thread's CPU time in nanoseconds, which Linux reports as the first field of `schedstat`.
+/// Returns this thread's CPU time in nanoseconds, which Linux reports as the first field of
+/// `schedstat`.
 fn thread_cpu_ns() -> Option<u64> {
     fs::read_to_string("/proc/thread-self/schedstat").ok()?.split(' ').next()?.parse().ok()
 }
 
-/// Returns the peak resident set size of this process in bytes, or `None` if the system does not report it.
+/// Returns the peak resident set size of this process in bytes, or `None` if the system does not
+/// report it.
 pub(super) fn peak_rss_bytes() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;

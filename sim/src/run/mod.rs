@@ -6,7 +6,8 @@
 //!                   └──► GroundTruth ──────┴────────────────┴──► invariants ────┘
 //! ```
 //!
-//! Views are tracked from application notifications, so a run never queries every pair of members. A timeline entry costs N²/64 word operations, and a notification takes constant time.
+//! Views are tracked from application notifications, so a run never queries every pair of members.
+//! A timeline entry costs N²/64 word operations, and a notification takes constant time.
 
 mod active_period;
 mod disturbances;
@@ -23,7 +24,8 @@ mod timeline;
 pub use expectations::Expectation;
 pub use expected_views::Expected;
 pub use outcome::{
-    Detection, FalseRemovals, HeldOut, Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes, Violation,
+    Detection, FalseRemovals, HeldOut, Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes,
+    Violation,
 };
 
 use crate::{
@@ -39,7 +41,8 @@ pub trait Listener {
     /// Called when the run starts.
     fn on_start(&mut self, _snapshot: &Snapshot<'_>) {}
 
-    /// Called after a timeline entry is applied to the given members. The list is empty if the entry affects all members.
+    /// Called after a timeline entry is applied to the given members. The list is empty if the
+    /// entry affects all members.
     fn on_action(&mut self, _snapshot: &Snapshot<'_>, _what: &Action, _members: &[usize]) {}
 
     /// Called when an application receives a notification. The views already reflect it.
@@ -68,7 +71,8 @@ impl std::fmt::Debug for Options<'_> {
 /// Runs `scenario` with the given seed.
 ///
 /// # Errors
-/// Fails if the scenario cannot run, for example because a strategy rejects its parameters or a selector matches too few members. The error includes the line number.
+/// Fails if the scenario cannot run, for example because a strategy rejects its parameters or a
+/// selector matches too few members. The error includes the line number.
 pub fn run<'a>(scenario: &'a Scenario, seed: u64, options: Options<'a>) -> Result<Outcome, Error> {
     runner::Runner::new(scenario, seed, options)?.run()
 }

@@ -1,4 +1,5 @@
-//! The outcome of a run, which `--json` prints as a single line. Keys may be added, but existing keys never change.
+//! The outcome of a run, which `--json` prints as a single line. Keys may be added, but existing
+//! keys never change.
 
 use crate::world::snapshot::Excuse;
 use serde::{Deserialize, Serialize};
@@ -25,11 +26,14 @@ pub struct Outcome {
     pub excused: Vec<Violation>,
     /// Final view sizes of correct, running members.
     pub view: ViewSizes,
-    /// Last time at which a correct member's view was wrong: 0 if none ever was, `null` if a view is still wrong.
+    /// Last time at which a correct member's view was wrong: 0 if none ever was, `null` if a view
+    /// is still wrong.
     pub converged_at_s: Option<f64>,
-    /// Correct, healthy members that a correct member declared down based on a note from their current incarnation.
+    /// Correct, healthy members that a correct member declared down based on a note from their
+    /// current incarnation.
     pub false_removals: FalseRemovals,
-    /// Number of times a correct, running member declared another down while no guarantee applied, by reason.
+    /// Number of times a correct, running member declared another down while no guarantee applied,
+    /// by reason.
     #[serde(default)]
     pub excused_removals: BTreeMap<Excuse, u64>,
     /// Correct, running members, disturbed or not, that other members did not see as live.
@@ -49,7 +53,8 @@ pub struct Outcome {
     pub wall_s: f64,
     /// Peak resident set size of the process.
     pub peak_rss_bytes: Option<u64>,
-    /// Hash of everything except CPU time, wall-clock time and memory. Identical runs have the same digest.
+    /// Hash of everything except CPU time, wall-clock time and memory. Identical runs have the same
+    /// digest.
     pub digest: String,
 }
 
@@ -98,7 +103,8 @@ pub struct FalseRemovals {
     pub members: u64,
 }
 
-/// Correct, running members that other correct members did not see as live, although no partition separated them.
+/// Correct, running members that other correct members did not see as live, although no partition
+/// separated them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct HeldOut {
     /// Number of times an observer declared a correct, running member down.
@@ -116,11 +122,13 @@ pub struct HeldOut {
 pub struct Transitions {
     /// Total number of transitions over all pairs of healthy members.
     pub healthy: u64,
-    /// Largest number of transitions that one correct observer saw for one disturbed member. Going down and coming back counts as 2.
+    /// Largest number of transitions that one correct observer saw for one disturbed member. Going
+    /// down and coming back counts as 2.
     pub disturbed_max: u64,
 }
 
-/// Seconds from a crash to its detection, over all pairs of crashed member and healthy observer. The fields are `null` if no member crashed.
+/// Seconds from a crash to its detection, over all pairs of crashed member and healthy observer.
+/// The fields are `null` if no member crashed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Detection {
     /// Fastest detection time.
@@ -163,13 +171,15 @@ impl Outcome {
         serde_json::to_string(self).expect("plain data always serialises")
     }
 
-    /// Computes the digest from this outcome, excluding resource usage, and from `actions`, the digest of all member actions.
+    /// Computes the digest from this outcome, excluding resource usage, and from `actions`, the
+    /// digest of all member actions.
     pub(super) fn seal(mut self, actions: u64) -> Self {
         let mut bare = self.clone();
         bare.cpu_us_per_member_per_s = None;
         bare.wall_s = 0.0;
         bare.peak_rss_bytes = None;
-        let hash = Sha256::new().chain_update(actions.to_be_bytes()).chain_update(bare.line()).finalize();
+        let hash =
+            Sha256::new().chain_update(actions.to_be_bytes()).chain_update(bare.line()).finalize();
         self.digest = hash[..16].iter().map(|byte| format!("{byte:02x}")).collect();
         self
     }

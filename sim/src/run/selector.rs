@@ -27,7 +27,9 @@ impl Chooser {
         self.taken[member] = false;
     }
 
-    /// Returns the members that `selector` selects, in ascending order. The sample from `pool` is determined by the seed and `place`, which holds the index of the scenario table and its occurrence number. Fractions are relative to `all`.
+    /// Returns the members that `selector` selects, in ascending order. The sample from `pool` is
+    /// determined by the seed and `place`, which holds the index of the scenario table and its
+    /// occurrence number. Fractions are relative to `all`.
     ///
     /// # Errors
     /// Fails if the pool is too small or a listed member does not exist.
@@ -60,8 +62,14 @@ impl Chooser {
         Ok(chosen)
     }
 
-    /// Returns the `count` members of `pool` with the lowest hashes, or the whole pool if it is smaller.
-    pub(super) fn sample(&self, (table, turn): (usize, u64), pool: &[usize], count: usize) -> Vec<usize> {
+    /// Returns the `count` members of `pool` with the lowest hashes, or the whole pool if it is
+    /// smaller.
+    pub(super) fn sample(
+        &self,
+        (table, turn): (usize, u64),
+        pool: &[usize],
+        count: usize,
+    ) -> Vec<usize> {
         let mut ranked: Vec<_> = pool
             .iter()
             .map(|member| (self.rng.bits(Decision::Choice, table, *member, turn), *member))
@@ -83,7 +91,9 @@ mod tests {
     fn selection_is_determined_by_seed_and_table() {
         let pool: Vec<_> = (0..100).collect();
         let drawn = |seed, place| {
-            chooser(seed).choose(&Selector::Count(5), place, &pool, 100).expect("pool is large enough")
+            chooser(seed)
+                .choose(&Selector::Count(5), place, &pool, 100)
+                .expect("pool is large enough")
         };
         assert_eq!(drawn(1, (0, 0)), drawn(1, (0, 0)));
         assert_ne!(drawn(1, (0, 0)), drawn(2, (0, 0)));

@@ -15,12 +15,14 @@ pub(super) struct Stats {
     removed: Views,
     removals: FalseRemovals,
     excused: BTreeMap<Excuse, u64>,
-    /// Per observer, the subjects that it has seen as live since both started. The first sighting does not count as a state change.
+    /// Per observer, the subjects that it has seen as live since both started. The first sighting
+    /// does not count as a state change.
     met: Views,
     /// Per observer, the subjects that it stopped seeing as live while they were disturbed.
     gone: Views,
     healthy: u64,
-    /// Per member, the time at which it joined after its last start. A member does not declare peers down until it has joined.
+    /// Per member, the time at which it joined after its last start. A member does not declare
+    /// peers down until it has joined.
     joined: Vec<Option<Mono>>,
     /// Number of state changes, by disturbed subject and observer.
     disturbed: BTreeMap<usize, Vec<u16>>,
@@ -76,7 +78,8 @@ impl Stats {
         }
     }
 
-    /// Records a process start. The restart is not a first sighting for observers that still see the previous incarnation as live.
+    /// Records a process start. The restart is not a first sighting for observers that still see
+    /// the previous incarnation as live.
     pub(super) fn on_start(&mut self, member: usize, views: &Views, now: Mono) {
         self.joined[member] = None;
         self.crashes.remove(&member);
@@ -115,7 +118,9 @@ impl Stats {
         }
     }
 
-    /// Records that `observer` declared `subject` down based on a note with the given epoch. If the note is from an earlier incarnation, the removal is legitimate and `observer` has yet to see the current incarnation.
+    /// Records that `observer` declared `subject` down based on a note with the given epoch. If the
+    /// note is from an earlier incarnation, the removal is legitimate and `observer` has yet to see
+    /// the current incarnation.
     pub(super) fn down(
         &mut self,
         observer: usize,
@@ -149,15 +154,20 @@ impl Stats {
             self.record_detection(observer, subject, truth, now);
         }
         // Records from an earlier incarnation are irrelevant to the current incarnation.
-        let first_sight =
-            if live { self.met.set(observer, subject, true, now) } else { !self.met.live(observer, subject) };
+        let first_sight = if live {
+            self.met.set(observer, subject, true, now)
+        } else {
+            !self.met.live(observer, subject)
+        };
         let fact = &truth.facts[observer];
         if first_sight || !fact.correct || !fact.is_running() || fact.left.is_some() {
             return;
         }
-        // If a member went down while disturbed, attribute its return to the same disturbance, however late it is.
+        // If a member went down while disturbed, attribute its return to the same disturbance,
+        // however late it is.
         let returns =
-            self.gone.set(observer, subject, !live && truth.is_disturbed(subject, now), now) && live;
+            self.gone.set(observer, subject, !live && truth.is_disturbed(subject, now), now)
+                && live;
         let disturbed = truth.is_disturbed(subject, now) || returns;
         if truth.is_healthy(observer, now) && truth.is_healthy(subject, now) && !returns {
             self.healthy += 1;
@@ -167,10 +177,17 @@ impl Stats {
         }
     }
 
-    fn record_detection(&mut self, observer: usize, subject: usize, truth: &GroundTruth, now: Mono) {
+    fn record_detection(
+        &mut self,
+        observer: usize,
+        subject: usize,
+        truth: &GroundTruth,
+        now: Mono,
+    ) {
         let Some(crash) = self.crashes.get_mut(&subject) else { return };
         if core::mem::take(&mut crash.waiting[observer]) && truth.is_healthy(observer, now) {
-            self.detected.extend(self.joined[observer].map(|joined| now.since(crash.at.max(joined))));
+            self.detected
+                .extend(self.joined[observer].map(|joined| now.since(crash.at.max(joined))));
         }
     }
 
@@ -193,7 +210,8 @@ impl Stats {
         waiting.map(|(_, waited)| waited).max()
     }
 
-    /// Returns the healthy, joined members that have not detected `crash`, each with the time elapsed since the crash or since it joined, whichever is later.
+    /// Returns the healthy, joined members that have not detected `crash`, each with the time
+    /// elapsed since the crash or since it joined, whichever is later.
     fn waiting(
         &self,
         crash: &Crash,
@@ -211,8 +229,10 @@ impl Stats {
     }
 
     pub(super) fn false_removals(&self, members: usize) -> FalseRemovals {
-        let removed = |subject: &usize| (0..members).any(|observer| self.removed.live(observer, *subject));
-        let members = if self.removals.pairs == 0 { 0 } else { (0..members).filter(removed).count() as u64 };
+        let removed =
+            |subject: &usize| (0..members).any(|observer| self.removed.live(observer, *subject));
+        let members =
+            if self.removals.pairs == 0 { 0 } else { (0..members).filter(removed).count() as u64 };
         FalseRemovals { members, ..self.removals }
     }
 
@@ -236,11 +256,13 @@ impl Stats {
         }
     }
 
-    /// Returns the send rates of correct members in bytes per second, and the mean number of bytes they sent.
+    /// Returns the send rates of correct members in bytes per second, and the mean number of bytes
+    /// they sent.
     pub(super) fn traffic(&self, truth: &GroundTruth, world: &World) -> (Rates, f64) {
-        let correct = self.before.iter().enumerate().filter(|(member, _)| truth.facts[*member].correct);
-        let sent =
-            correct.map(|(member, (sent, ran))| (world.sent(member) - sent, world.uptime(member) - *ran));
+        let correct =
+            self.before.iter().enumerate().filter(|(member, _)| truth.facts[*member].correct);
+        let sent = correct
+            .map(|(member, (sent, ran))| (world.sent(member) - sent, world.uptime(member) - *ran));
         let sent = sent.filter(|(_, ran)| !ran.is_zero());
         let sent: Vec<_> = sent.map(|(bytes, ran)| (bytes as f64, ran.as_secs_f64())).collect();
         let mut rates: Vec<_> = sent.iter().map(|(bytes, ran)| bytes / ran).collect();
@@ -268,8 +290,13 @@ mod tests {
     #[test]
     fn detection_time_starts_at_later_of_crash_and_join() {
         let at = |seconds| Mono(0) + Duration::from_secs(seconds);
-        let mut truth =
-            GroundTruth::new(3, 3, at(0), &World::converged(crate::Setup::new(3, 1)).params(), at(0));
+        let mut truth = GroundTruth::new(
+            3,
+            3,
+            at(0),
+            &World::converged(crate::Setup::new(3, 1)).params(),
+            at(0),
+        );
         let (views, mut stats) = (Views::full(3, at(0)), Stats::new(3));
         stats.on_join(0, at(1));
         truth.facts[2].crashed = Some(at(10));

@@ -46,7 +46,8 @@ pub(super) fn newcomers(scenario: &Scenario, occurrences: &[Occurrence]) -> usiz
 /// Returns the time at which the last timeline disturbance or time-limited adversary ends.
 pub(super) fn last_disturbance(scenario: &Scenario, occurrences: &[Occurrence]) -> Duration {
     let ends = occurrences.iter().map(|occurrence| match &scenario.at[occurrence.entry].action {
-        // Certificate expiry is a separate disturbance that the runner schedules. It lasts until peers may drop the member.
+        // Certificate expiry is a separate disturbance that the runner schedules. It lasts until
+        // peers may drop the member.
         Action::Certificate { .. } => occurrence.t,
         action => occurrence.t + action.span().unwrap_or_default(),
     });
@@ -79,8 +80,13 @@ mod tests {
     #[test]
     fn repeating_entry_matches_rate_and_time_window() {
         let s = Duration::from_secs;
-        let at =
-            At { t: s(10), every: Some(s(2)), until: Some(s(2010)), action: Action::Heal {}, line: Line(0) };
+        let at = At {
+            t: s(10),
+            every: Some(s(2)),
+            until: Some(s(2010)),
+            action: Action::Heal {},
+            line: Line(0),
+        };
         let times = occurrence_times(&at, 0, s(9999), CounterRng::new(1));
         assert!((900..1100).contains(&times.len()), "{}", times.len());
         assert!(times.is_sorted() && times[0] > s(10) && times[times.len() - 1] < s(2010));
@@ -89,6 +95,9 @@ mod tests {
             occurrence_times(&at, 1, s(9999), CounterRng::new(1)),
             "entries are sampled independently"
         );
-        assert_eq!(occurrence_times(&At { every: None, ..at }, 0, s(9999), CounterRng::new(1)), [s(10)]);
+        assert_eq!(
+            occurrence_times(&At { every: None, ..at }, 0, s(9999), CounterRng::new(1)),
+            [s(10)]
+        );
     }
 }

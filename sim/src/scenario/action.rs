@@ -113,7 +113,8 @@ pub enum Action {
     },
     /// Rotates the CA's root and issues certificates under the new root to the selected members.
     Rotate(Selector),
-    /// Makes an on-path attacker without a key delay, replay and forge the packets of the selected members.
+    /// Makes an on-path attacker without a key delay, replay and forge the packets of the selected
+    /// members.
     Tamper(Selector),
     /// Makes members publish a new value that replaces their previous value.
     Publish {
@@ -151,7 +152,9 @@ impl Action {
     pub fn span(&self) -> Option<Duration> {
         match self {
             Self::Pause { span, .. } => Some(*span),
-            Self::Latency { span, .. } | Self::Loss { span, .. } | Self::Partition { span, .. } => *span,
+            Self::Latency { span, .. } | Self::Loss { span, .. } | Self::Partition { span, .. } => {
+                *span
+            }
             Self::Certificate { valid, .. } => Some(*valid),
             _ => None,
         }

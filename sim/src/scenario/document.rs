@@ -56,12 +56,14 @@ impl<'a> Document<'a> {
         }
     }
 
-    /// Rejects shapes that serde would accept: a list in place of a struct, and a table in place of a unit variant.
+    /// Rejects shapes that serde would accept: a list in place of a struct, and a table in place of
+    /// a unit variant.
     ///
     /// `lists` and `strings` are the names of the keys that have these types.
     pub(super) fn check_shapes(&self, lists: &[&str], strings: &[&str]) -> Result<(), Error> {
         let root = self.root.get_ref().iter();
-        let mut pending: Vec<_> = root.map(|(name, value)| (name.to_string(), value.get_ref())).collect();
+        let mut pending: Vec<_> =
+            root.map(|(name, value)| (name.to_string(), value.get_ref())).collect();
         while let Some((key, value)) = pending.pop() {
             let name = key.rsplit('.').next().unwrap_or(&key);
             match value {
@@ -71,12 +73,17 @@ impl<'a> Document<'a> {
                     return Err(self.error(&key, "must be a string"));
                 }
                 DeValue::Table(table) => {
-                    pending
-                        .extend(table.iter().map(|(name, value)| (format!("{key}.{name}"), value.get_ref())));
+                    pending.extend(
+                        table
+                            .iter()
+                            .map(|(name, value)| (format!("{key}.{name}"), value.get_ref())),
+                    );
                 }
                 DeValue::Array(list) if lists.contains(&name) => {
                     pending.extend(
-                        list.iter().enumerate().map(|(i, value)| (format!("{key}[{i}]"), value.get_ref())),
+                        list.iter()
+                            .enumerate()
+                            .map(|(i, value)| (format!("{key}[{i}]"), value.get_ref())),
                     );
                 }
                 DeValue::Array(_) => return Err(self.error(&key, "must not be a list")),
@@ -95,16 +102,22 @@ impl<'a> Document<'a> {
 
     /// Adds the offending key and a suggestion to serde's message.
     ///
-    /// serde exposes the unknown name and the alternatives only as text: ``unknown field `a`, expected `b` or `c` ``.
+    /// serde exposes the unknown name and the alternatives only as text: ``unknown field `a`,
+    /// expected `b` or `c` ``.
     fn explain(&self, path: &str, message: &str) -> Error {
         let quoted: Vec<_> = message.split('`').skip(1).step_by(2).collect();
-        let child = |name| if path.is_empty() { String::from(name) } else { format!("{path}.{name}") };
+        let child =
+            |name| if path.is_empty() { String::from(name) } else { format!("{path}.{name}") };
         // toml checks the keys of struct variants itself, and words the error differently.
         if let Some(rest) = message.strip_prefix("unexpected keys in table: ")
             && let Some((unknown, known)) = rest.split_once(", available keys: ")
         {
             let name = unknown.split(", ").next().unwrap_or(unknown);
-            return self.unknown_key(&child(name), name, &known.split_terminator(", ").collect::<Vec<_>>());
+            return self.unknown_key(
+                &child(name),
+                name,
+                &known.split_terminator(", ").collect::<Vec<_>>(),
+            );
         }
         match (message.split(" `").next(), &quoted[..]) {
             (Some("missing field"), [name]) => self.error(&child(*name), "is missing"),
@@ -133,7 +146,12 @@ impl<'a> Document<'a> {
     }
 
     pub(super) fn error(&self, key: &str, reason: impl Into<String>) -> Error {
-        Error { file: self.file.into(), line: self.line(key).0, key: key.into(), reason: reason.into() }
+        Error {
+            file: self.file.into(),
+            line: self.line(key).0,
+            key: key.into(),
+            reason: reason.into(),
+        }
     }
 
     /// Returns the line of `key`, or of its nearest ancestor if the key is absent.
@@ -153,10 +171,12 @@ impl<'a> Document<'a> {
                     array.and_then(|array: &[_]| array.get(index)).ok_or(offset)?;
                 // An entry of an array of tables starts at its first key, not at its header.
                 let keys = element.get_ref().as_table().into_iter().flat_map(DeTable::keys);
-                offset = keys.map(|key| key.span().start).min().unwrap_or_else(|| element.span().start);
+                offset =
+                    keys.map(|key| key.span().start).min().unwrap_or_else(|| element.span().start);
                 element.get_ref()
             } else {
-                let (name, value) = table.and_then(|table| table.get_key_value(segment)).ok_or(offset)?;
+                let (name, value) =
+                    table.and_then(|table| table.get_key_value(segment)).ok_or(offset)?;
                 offset = name.span().start;
                 value.get_ref()
             };
@@ -174,7 +194,9 @@ fn line_at(text: &str, offset: usize) -> usize {
 /// Suggests the known name that is closest to `name`, or lists all known names if none is close.
 fn suggestion(name: &str, known: &[&str]) -> String {
     match known.iter().map(|known| (strsim::osa_distance(name, known), known)).min() {
-        Some((distance, nearest)) if distance <= 1 + name.len() / 4 => format!("did you mean `{nearest}`?"),
+        Some((distance, nearest)) if distance <= 1 + name.len() / 4 => {
+            format!("did you mean `{nearest}`?")
+        }
         Some(_) => format!("expected one of: {}", known.join(", ")),
         None => "expected an empty table".into(),
     }

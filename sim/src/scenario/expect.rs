@@ -4,8 +4,8 @@ use super::value;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// The expectations of a scenario. Every key is optional. If an expectation is not met, the run fails with
-/// `expect.KEY`.
+/// The expectations of a scenario. Every key is optional. If an expectation is not met, the run
+/// fails with `expect.KEY`.
 ///
 /// | key | is met if |
 /// |---|---|

@@ -1,6 +1,9 @@
 //! Scenario files, which describe the members, the events of a run and the expected results.
 //!
-//! A scenario is a TOML file with `format = 1`. Unknown keys are rejected, and every error reports the file, line and key. Durations have units: `"500ms"`, `"5s"`, `"2m"`. `t`, `from` and `until` are relative to the start of the run. With `start = "converged"`, all views are complete at that point.
+//! A scenario is a TOML file with `format = 1`. Unknown keys are rejected, and every error reports
+//! the file, line and key. Durations have units: `"500ms"`, `"5s"`, `"2m"`. `t`, `from` and `until`
+//! are relative to the start of the run. With `start = "converged"`, all views are complete at that
+//! point.
 //!
 //! | key | default | meaning |
 //! |---|---|---|
@@ -43,7 +46,11 @@
 //!
 //! Without `for`, a disturbance lasts until the end of the run.
 //!
-//! A SELECTOR is `{ count = 3 }`, `{ fraction = 0.2 }` or `{ ids = [3, 7] }`. The first two forms sample from the correct, running members that have not been selected yet; the sample is determined by the seed and the table. A fraction is relative to all running members and selects at least one. A restarted member can be sampled again. New members are numbered from `members` upwards in join order, so `ids` can refer to them, even in an `[[adversary]]` table.
+//! A SELECTOR is `{ count = 3 }`, `{ fraction = 0.2 }` or `{ ids = [3, 7] }`. The first two forms
+//! sample from the correct, running members that have not been selected yet; the sample is
+//! determined by the seed and the table. A fraction is relative to all running members and selects
+//! at least one. A restarted member can be sampled again. New members are numbered from `members`
+//! upwards in join order, so `ids` can refer to them, even in an `[[adversary]]` table.
 
 mod action;
 mod document;
@@ -169,7 +176,8 @@ pub struct LinkConditions {
     /// Fraction of packets lost.
     #[serde(deserialize_with = "value::fraction")]
     pub loss: f64,
-    /// Fraction of packets duplicated. QUIC drops duplicates, so this only matters with `stack = "node"`.
+    /// Fraction of packets duplicated. QUIC drops duplicates, so this only matters with `stack =
+    /// "node"`.
     #[serde(deserialize_with = "value::fraction")]
     pub duplicate: f64,
     /// Fraction of packets delayed so that later packets overtake them.
@@ -224,7 +232,8 @@ impl PartialEq for Line {
 }
 
 impl Scenario {
-    /// Reads and validates a scenario file. `members` overrides the member count in the file. The path `generated:SEED` denotes a randomly generated scenario.
+    /// Reads and validates a scenario file. `members` overrides the member count in the file. The
+    /// path `generated:SEED` denotes a randomly generated scenario.
     ///
     /// # Errors
     /// Fails if the file cannot be read or is invalid.
@@ -257,7 +266,8 @@ impl Scenario {
         validate::parse(file, text, members)
     }
 
-    /// Serialises the scenario as TOML. Comments are lost, lists are expanded, and defaults are written explicitly.
+    /// Serialises the scenario as TOML. Comments are lost, lists are expanded, and defaults are
+    /// written explicitly.
     ///
     /// # Panics
     /// Never panics: serialising this type cannot fail.
@@ -270,7 +280,8 @@ impl Scenario {
         let params = &self.network_params;
         let default = NetworkSpec::default();
         let ppm = |rate: Option<f64>, default| rate.map_or(default, self::ppm);
-        let members = params.members.unwrap_or_else(|| u32::try_from(self.members).unwrap_or(u32::MAX));
+        let members =
+            params.members.unwrap_or_else(|| u32::try_from(self.members).unwrap_or(u32::MAX));
         NetworkSpec {
             members,
             byzantine_ppm: ppm(params.p_byz, default.byzantine_ppm),

@@ -15,13 +15,18 @@ pub struct ShrinkResult {
     pub scenario: Scenario,
     /// Number of runs used.
     pub runs: usize,
-    /// Whether every further change would make the scenario pass. If `false`, the run limit was reached first.
+    /// Whether every further change would make the scenario pass. If `false`, the run limit was
+    /// reached first.
     pub is_minimal: bool,
 }
 
-/// Shrinks `scenario`, which fails with `failures`, using at most `runs` runs. `fails` runs a candidate and returns its failures, or none if it cannot run. `on_progress` is called with each accepted change and the resulting scenario.
+/// Shrinks `scenario`, which fails with `failures`, using at most `runs` runs. `fails` runs a
+/// candidate and returns its failures, or none if it cannot run. `on_progress` is called with each
+/// accepted change and the resulting scenario.
 ///
-/// Large changes are tried first: a shorter run, fewer timeline entries, more reliable links, fewer adversaries, fewer members, and finally smaller values. A change is accepted if the scenario still reproduces one of the original failures. This repeats until no change is accepted.
+/// Large changes are tried first: a shorter run, fewer timeline entries, more reliable links, fewer
+/// adversaries, fewer members, and finally smaller values. A change is accepted if the scenario
+/// still reproduces one of the original failures. This repeats until no change is accepted.
 pub fn shrink(
     scenario: Scenario,
     failures: &Failures,
@@ -58,7 +63,8 @@ pub fn shrink(
 
 type Candidates = Vec<(String, Scenario)>;
 
-const PASSES: &[fn(&Scenario) -> Candidates] = &[end, timeline, links, adversaries, members, numbers];
+const PASSES: &[fn(&Scenario) -> Candidates] =
+    &[end, timeline, links, adversaries, members, numbers];
 
 /// Returns a copy of the scenario with `change` applied, or `None` if the change has no effect.
 fn changed(from: &Scenario, change: impl FnOnce(&mut Scenario)) -> Option<Scenario> {
@@ -116,7 +122,9 @@ fn members(scenario: &Scenario) -> Candidates {
         (scenario.network_spec().rings.is_none_or(|now| rings < now))
             .then(|| Some((format!("rings beyond {rings}"), changed(scenario, params)?)))?
     };
-    let sizes = [all / 4, all / 2, all * 3 / 4, all.saturating_sub(1)].into_iter().filter(|fewer| *fewer > 0);
+    let sizes = [all / 4, all / 2, all * 3 / 4, all.saturating_sub(1)]
+        .into_iter()
+        .filter(|fewer| *fewer > 0);
     sizes.filter_map(fewer).chain([1, 3, 5, 7, 11].into_iter().filter_map(fewer_rings)).collect()
 }
 
@@ -138,7 +146,8 @@ fn numbers(scenario: &Scenario) -> Candidates {
                 .map(|to| (format!("the delay {what}"), to)),
         );
         candidates.extend(
-            changed(scenario, |to| to.at[entry].every = None).map(|to| (format!("repetition {what}"), to)),
+            changed(scenario, |to| to.at[entry].every = None)
+                .map(|to| (format!("repetition {what}"), to)),
         );
     }
     for entry in 0..scenario.adversary.len() {
@@ -181,7 +190,11 @@ fn earlier(at: Duration) -> Duration {
 fn halve(span: Option<&mut Duration>) {
     if let Some(span) = span {
         let whole = Duration::from_secs(span.as_secs() / 2);
-        *span = if whole.is_zero() { Duration::from_millis(span.as_millis() as u64 / 2) } else { whole };
+        *span = if whole.is_zero() {
+            Duration::from_millis(span.as_millis() as u64 / 2)
+        } else {
+            whole
+        };
     }
 }
 
@@ -207,9 +220,9 @@ fn selector(action: &mut Action) -> Option<&mut Selector> {
 fn span(action: &mut Action) -> Option<&mut Duration> {
     match action {
         Action::Pause { span, .. } => Some(span),
-        Action::Latency { span, .. } | Action::Loss { span, .. } | Action::Partition { span, .. } => {
-            span.as_mut()
-        }
+        Action::Latency { span, .. }
+        | Action::Loss { span, .. }
+        | Action::Partition { span, .. } => span.as_mut(),
         _ => None,
     }
 }
@@ -249,13 +262,17 @@ mod tests {
         names.iter().map(|name| (*name).to_owned()).collect()
     }
 
-    /// A synthetic failure that requires a crash of two members, a false accuser, five members, and 12 s of run time after the crash.
+    /// A synthetic failure that requires a crash of two members, a false accuser, five members, and
+    /// 12 s of run time after the crash.
     fn fails(scenario: &Scenario) -> Failures {
-        let crash = scenario.at.iter().find(|at| matches!(at.action, Action::Crash(Selector::Count(2..))));
+        let crash =
+            scenario.at.iter().find(|at| matches!(at.action, Action::Crash(Selector::Count(2..))));
         let liar = scenario.adversary.iter().any(|entry| entry.strategy == "false-accuser");
         match crash {
             Some(crash)
-                if liar && scenario.members >= 5 && scenario.until >= crash.t + Duration::from_secs(12) =>
+                if liar
+                    && scenario.members >= 5
+                    && scenario.until >= crash.t + Duration::from_secs(12) =>
             {
                 failures(&["some-invariant"])
             }
@@ -267,10 +284,16 @@ mod tests {
     fn shrinking_removes_everything_irrelevant_to_failure() {
         let scenario = Scenario::parse("big.toml", TEXT, None).unwrap();
         let mut changes = 0;
-        let shrunk = shrink(scenario, &failures(&["some-invariant"]), 1000, fails, |_, _| changes += 1);
+        let shrunk =
+            shrink(scenario, &failures(&["some-invariant"]), 1000, fails, |_, _| changes += 1);
         let small = &shrunk.scenario;
         assert!(shrunk.is_minimal && changes > 5, "{changes}");
-        assert_eq!((small.members, small.at.len(), small.adversary.len()), (5, 1, 1), "{}", small.to_toml());
+        assert_eq!(
+            (small.members, small.at.len(), small.adversary.len()),
+            (5, 1, 1),
+            "{}",
+            small.to_toml()
+        );
         assert_eq!(small.adversary[0].members, Selector::Count(1));
         assert!(matches!(small.at[0].action, Action::Crash(Selector::Count(2))));
         assert_eq!((small.links.loss, small.network_params.rings), (0.0, Some(1)));

@@ -13,7 +13,8 @@ use serde::Deserialize;
 const MEMBERS_MAX: usize = 1 << 20;
 
 /// Keys whose values are lists.
-const LISTS: &[&str] = &["seeds", "adversary", "at", "groups", "ids", "violations", "violations_allowed"];
+const LISTS: &[&str] =
+    &["seeds", "adversary", "at", "groups", "ids", "violations", "violations_allowed"];
 /// Keys whose values name an enum variant.
 const STRINGS: &[&str] = &["start", "preset", "crypto", "stack", "contacts", "kind"];
 
@@ -28,14 +29,17 @@ pub(super) fn parse(file: &str, text: &str, members: Option<usize>) -> Result<Sc
     if document.deserialize::<Version>()?.format != 1 {
         return Err(document.error("format", "this program reads format 1"));
     }
-    let mut scenario = match (document.deserialize::<Scenario>(), document.check_shapes(LISTS, STRINGS)) {
-        // A misspelt key also looks like a wrong shape, but serde's error has the suggestion.
-        (Err(error), Err(shape)) if error.key == shape.key && error.reason.starts_with("unknown key") => {
-            return Err(error);
-        }
-        (_, Err(error)) | (Err(error), _) => return Err(error),
-        (Ok(scenario), Ok(())) => scenario,
-    };
+    let mut scenario =
+        match (document.deserialize::<Scenario>(), document.check_shapes(LISTS, STRINGS)) {
+            // A misspelt key also looks like a wrong shape, but serde's error has the suggestion.
+            (Err(error), Err(shape))
+                if error.key == shape.key && error.reason.starts_with("unknown key") =>
+            {
+                return Err(error);
+            }
+            (_, Err(error)) | (Err(error), _) => return Err(error),
+            (Ok(scenario), Ok(())) => scenario,
+        };
     if !(1..=MEMBERS_MAX).contains(&scenario.members)
         || members.is_some_and(|n| !(1..=MEMBERS_MAX).contains(&n))
     {
@@ -92,7 +96,11 @@ impl Validator<'_> {
     fn adversary(&self, key: &str, adversary: &Adversary) -> Result<(), Error> {
         let Some(strategy) = adversary::strategy(&adversary.strategy) else {
             let known: Vec<_> = STRATEGIES.iter().map(|strategy| strategy.name).collect();
-            return Err(self.document.unknown_value(&format!("{key}.strategy"), &adversary.strategy, &known));
+            return Err(self.document.unknown_value(
+                &format!("{key}.strategy"),
+                &adversary.strategy,
+                &known,
+            ));
         };
         let mut known: Vec<_> = strategy.params.iter().map(|(name, ..)| *name).collect();
         known.retain(|name| !PLACEMENT_PARAMS.contains(name));
@@ -121,18 +129,21 @@ impl Validator<'_> {
             | Action::Leave(selector)
             | Action::Rotate(selector)
             | Action::Tamper(selector) => self.selector(key, selector),
-            Action::Join { count, .. } => self.at_most(&format!("{key}.count"), *count, MEMBERS_MAX),
-            Action::Heal {} | Action::Latency { members: None, .. } | Action::Loss { members: None, .. } => {
-                Ok(())
+            Action::Join { count, .. } => {
+                self.at_most(&format!("{key}.count"), *count, MEMBERS_MAX)
             }
+            Action::Heal {}
+            | Action::Latency { members: None, .. }
+            | Action::Loss { members: None, .. } => Ok(()),
             Action::Pause { members, .. }
             | Action::Skew { members, .. }
             | Action::Certificate { members, .. }
             | Action::Latency { members: Some(members), .. }
             | Action::Loss { members: Some(members), .. } => field("members", members),
-            Action::Partition { groups, .. } => {
-                groups.iter().enumerate().try_for_each(|(i, group)| field(&format!("groups[{i}]"), group))
-            }
+            Action::Partition { groups, .. } => groups
+                .iter()
+                .enumerate()
+                .try_for_each(|(i, group)| field(&format!("groups[{i}]"), group)),
             Action::Revoke { members, to } => {
                 field("members", members)?;
                 to.as_ref().map_or(Ok(()), |to| field("to", to))
@@ -162,12 +173,15 @@ impl Validator<'_> {
 
     fn selector(&self, key: &str, selector: &Selector) -> Result<(), Error> {
         match selector {
-            Selector::Count(count) => self.at_most(&format!("{key}.count"), *count, self.scenario.members),
+            Selector::Count(count) => {
+                self.at_most(&format!("{key}.count"), *count, self.scenario.members)
+            }
             Selector::Fraction(_) => Ok(()),
             Selector::Ids(ids) => {
                 let last = self.member_count() - 1;
                 let Some(i) = ids.iter().position(|id| *id > last) else { return Ok(()) };
-                let reason = format!("there is no member {}: members are numbered 0 to {last}", ids[i]);
+                let reason =
+                    format!("there is no member {}: members are numbered 0 to {last}", ids[i]);
                 Err(self.document.error(&format!("{key}.ids[{i}]"), reason))
             }
         }

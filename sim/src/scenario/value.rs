@@ -34,15 +34,19 @@ pub(super) mod duration {
         value: &(impl Copy + Into<Option<Duration>>),
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        (*value).into().map(|value| humantime::format_duration(value).to_string()).serialize(serializer)
+        (*value)
+            .into()
+            .map(|value| humantime::format_duration(value).to_string())
+            .serialize(serializer)
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: From<Duration>>(
         deserializer: D,
     ) -> Result<T, D::Error> {
         let expected = r#"a duration in quotes, such as "500ms", "5s" or "2m""#;
-        deserializer
-            .deserialize_str(Parsed(expected, |text| humantime::parse_duration(text).ok().map(T::from)))
+        deserializer.deserialize_str(Parsed(expected, |text| {
+            humantime::parse_duration(text).ok().map(T::from)
+        }))
     }
 }
 
@@ -57,16 +61,22 @@ pub(super) mod signed_ms {
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
-        deserializer.deserialize_str(Parsed(r#"a duration in quotes, such as "5s" or "-2m""#, |text| {
-            let (sign, magnitude) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
-            let ms = i64::try_from(humantime::parse_duration(magnitude).ok()?.as_millis()).ok()?;
-            Some(sign * ms)
-        }))
+        deserializer.deserialize_str(Parsed(
+            r#"a duration in quotes, such as "5s" or "-2m""#,
+            |text| {
+                let (sign, magnitude) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
+                let ms =
+                    i64::try_from(humantime::parse_duration(magnitude).ok()?.as_millis()).ok()?;
+                Some(sign * ms)
+            },
+        ))
     }
 }
 
 /// Deserialises a number from 0 to 1.
-pub(super) fn fraction<'de, D: Deserializer<'de>, T: From<f64>>(deserializer: D) -> Result<T, D::Error> {
+pub(super) fn fraction<'de, D: Deserializer<'de>, T: From<f64>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
     match f64::deserialize(deserializer)? {
         value @ 0.0..=1.0 => Ok(value.into()),
         value => Err(de::Error::custom(format!("must be a number from 0 to 1, not {value}"))),
@@ -74,7 +84,9 @@ pub(super) fn fraction<'de, D: Deserializer<'de>, T: From<f64>>(deserializer: D)
 }
 
 /// Deserialises a finite, non-negative number.
-pub(super) fn non_negative<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
+pub(super) fn non_negative<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<f64>, D::Error> {
     match f64::deserialize(deserializer)? {
         value @ 0.0..=f64::MAX => Ok(Some(value)),
         value => Err(de::Error::custom(format!("must be a non-negative number, not {value}"))),
@@ -103,10 +115,14 @@ pub(super) mod seeds {
         count: u64,
     }
 
-    pub(crate) fn serialize<S: Serializer>(seeds: &[u64], serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(
+        seeds: &[u64],
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
         match seeds {
             [from, ..]
-                if seeds.len() > 8 && seeds.iter().copied().eq((*from..=u64::MAX).take(seeds.len())) =>
+                if seeds.len() > 8
+                    && seeds.iter().copied().eq((*from..=u64::MAX).take(seeds.len())) =>
             {
                 Range { from: *from, count: seeds.len() as u64 }.serialize(serializer)
             }
@@ -114,7 +130,9 @@ pub(super) mod seeds {
         }
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u64>, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Vec<u64>, D::Error> {
         deserializer.deserialize_any(ListOrRange)
     }
 
@@ -135,9 +153,13 @@ pub(super) mod seeds {
         fn visit_map<A: de::MapAccess<'de>>(self, table: A) -> Result<Vec<u64>, A::Error> {
             let Range { from, count } = Range::deserialize(MapAccessDeserializer::new(table))?;
             if count > COUNT_MAX {
-                return Err(de::Error::custom(format!("count {count} exceeds the maximum of {COUNT_MAX}")));
+                return Err(de::Error::custom(format!(
+                    "count {count} exceeds the maximum of {COUNT_MAX}"
+                )));
             }
-            let end = from.checked_add(count).ok_or_else(|| de::Error::custom("seeds must be below 2⁶⁴"))?;
+            let end = from
+                .checked_add(count)
+                .ok_or_else(|| de::Error::custom("seeds must be below 2⁶⁴"))?;
             Ok((from..end).collect())
         }
     }
@@ -170,17 +192,24 @@ pub(super) mod latency {
     #[serde(transparent)]
     struct Span(#[serde(with = "duration")] Duration);
 
-    pub(crate) fn serialize<S: Serializer>(latency: &Latency, serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(
+        latency: &Latency,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
         let (kind, spans) = match *latency {
             Latency::Fixed(value) => (Kind::Fixed, [None, None, None, Some(value)]),
             Latency::Uniform(min, max) => (Kind::Uniform, [Some(min), None, Some(max), None]),
-            Latency::Exponential { min, mean, max } => (Kind::Exp, [Some(min), Some(mean), Some(max), None]),
+            Latency::Exponential { min, mean, max } => {
+                (Kind::Exp, [Some(min), Some(mean), Some(max), None])
+            }
         };
         let [min, mean, max, value] = spans.map(|span| span.map(Span));
         Table { kind, min, mean, max, value }.serialize(serializer)
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Latency, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Latency, D::Error> {
         let Table { kind, min, mean, max, value } = Table::deserialize(deserializer)?;
         let spans = [min, mean, max, value].map(|span| span.map(|span| span.0));
         let latency = match (kind, spans) {

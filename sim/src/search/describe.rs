@@ -7,12 +7,14 @@ use super::{
 use crate::testing::{Transcript, letter};
 use std::fmt::Write as _;
 
-/// Runs a plan and describes it: the ring order, each step, and the resulting removal, if any. If `all` is set, also includes each member's observations.
+/// Runs a plan and describes it: the ring order, each step, and the resulting removal, if any. If
+/// `all` is set, also includes each member's observations.
 pub fn show(plan: &Plan, all: bool) -> (String, Option<Harm>) {
     let mut playout = Playout::new(plan, &mut Networks::new());
     let mut text = setting(plan, &playout);
     for (at, step) in plan.steps.iter().enumerate() {
-        writeln!(text, "{}. {}", at + 1, sentence(&playout, *step)).expect("writing to a String cannot fail");
+        writeln!(text, "{}. {}", at + 1, sentence(&playout, *step))
+            .expect("writing to a String cannot fail");
     }
     let mut transcript = Transcript::new(&playout.world, "Member observations", "");
     while playout.advance() {
@@ -20,7 +22,8 @@ pub fn show(plan: &Plan, all: bool) -> (String, Option<Harm>) {
     }
     transcript.update(&playout.world);
     if all {
-        writeln!(text, "\n{}", transcript.finish(&playout.world)).expect("writing to a String cannot fail");
+        writeln!(text, "\n{}", transcript.finish(&playout.world))
+            .expect("writing to a String cannot fail");
     }
     let harm = playout.result.harm;
     match &harm {
@@ -70,7 +73,8 @@ fn setting(plan: &Plan, playout: &Playout<'_>) -> String {
         percent => format!(" {percent} % of all packets are lost."),
     };
     let byzantine = if roles.liars.len() == 1 { "is Byzantine" } else { "are Byzantine" };
-    let row = roles.liars.iter().rev().chain([&roles.victim]).map(|member| letter(*member).to_string());
+    let row =
+        roles.liars.iter().rev().chain([&roles.victim]).map(|member| letter(*member).to_string());
     format!(
         "{members} members, {} rings, Δ = {} ms. {} {byzantine}. On ring {ring}, {} are consecutive. {clocks}{loss}\n",
         params.rings,
@@ -85,9 +89,15 @@ fn sentence(playout: &Playout<'_>, step: Step) -> String {
         Kind::Note => note(playout, step),
         Kind::Accuse => accuse(playout, step),
         Kind::Replay => {
-            format!("{} replays an old note to {}", speaker(playout, step), recipients(playout, step))
+            format!(
+                "{} replays an old note to {}",
+                speaker(playout, step),
+                recipients(playout, step)
+            )
         }
-        Kind::Silence => format!("{} stops sending to {}", speaker(playout, step), recipients(playout, step)),
+        Kind::Silence => {
+            format!("{} stops sending to {}", speaker(playout, step), recipients(playout, step))
+        }
         Kind::Crash => format!("{} crashes", bystander(playout, step)),
         Kind::CutOff if step[plan::NEAR] > 1 => {
             format!(
@@ -190,8 +200,13 @@ fn accuse(playout: &Playout<'_>, step: Step) -> String {
     match playout.accused(step)[..] {
         [] => format!("{accuser} accuses no member"),
         [(accused, ring)] => {
-            format!("{accuser} accuses {} on ring {ring} and sends the accusation to {to}", letter(accused))
+            format!(
+                "{accuser} accuses {} on ring {ring} and sends the accusation to {to}",
+                letter(accused)
+            )
         }
-        _ => format!("{accuser} accuses every correct member it can, on every ring, and notifies {to}"),
+        _ => format!(
+            "{accuser} accuses every correct member it can, on every ring, and notifies {to}"
+        ),
     }
 }

@@ -1,4 +1,5 @@
-//! Attack search: explores the messages that a few Byzantine members can send until a correct member is removed.
+//! Attack search: explores the messages that a few Byzantine members can send until a correct
+//! member is removed.
 //!
 //! ```text
 //!   seed ──► Plan (random or mutated) ─────────► play: a small world with the real core ──► Harm? ──► shrink, describe
@@ -6,11 +7,20 @@
 //!               └────────── plans with the highest score ◄─┘
 //! ```
 //!
-//! * A [`Plan`] describes one run: members, rings, clocks, loss, and up to ten *steps*. In a step, a Byzantine member signs a note (live, degraded or leaving, with any epoch, date and mask), accuses a member, replays an old record, or goes silent. It can send one message to the victim's side and a different message to all other members, once or repeatedly. Other steps crash, isolate or add members.
-//! * `roles` determines which members are Byzantine and which are covered by the guarantee: correct members with at most t Byzantine predecessors on k = 2t + 1 rings. Only the removal of a covered member that is running and connected counts.
-//! * `play` runs a plan and assigns it a *score*, based on the age of accusations that the victim has no reason to rebut. [`Search`] mutates the highest-scoring plans, which lets it find multi-step attacks.
+//! * A [`Plan`] describes one run: members, rings, clocks, loss, and up to ten *steps*. In a step,
+//!   a Byzantine member signs a note (live, degraded or leaving, with any epoch, date and mask),
+//!   accuses a member, replays an old record, or goes silent. It can send one message to the
+//!   victim's side and a different message to all other members, once or repeatedly. Other steps
+//!   crash, isolate or add members.
+//! * `roles` determines which members are Byzantine and which are covered by the guarantee: correct
+//!   members with at most t Byzantine predecessors on k = 2t + 1 rings. Only the removal of a
+//!   covered member that is running and connected counts.
+//! * `play` runs a plan and assigns it a *score*, based on the age of accusations that the victim
+//!   has no reason to rebut. [`Search`] mutates the highest-scoring plans, which lets it find
+//!   multi-step attacks.
 //!
-//! A search is determined by its seed. Run a search with `ifrit-sim search --for 1h --seed 7`, and reproduce a counterexample with `ifrit-sim search --show PLAN`.
+//! A search is determined by its seed. Run a search with `ifrit-sim search --for 1h --seed 7`, and
+//! reproduce a counterexample with `ifrit-sim search --show PLAN`.
 
 mod describe;
 mod plan;
@@ -24,9 +34,11 @@ pub use play::Harm;
 use crate::rng::{Rng, mix};
 use play::Networks;
 
-/// Number of plans kept for mutation. A larger population is more diverse, but each plan is mutated less often.
+/// Number of plans kept for mutation. A larger population is more diverse, but each plan is mutated
+/// less often.
 const POPULATION_MAX: usize = 64;
-/// Number of runs without a counterexample after which the population is discarded, to escape local optima.
+/// Number of runs without a counterexample after which the population is discarded, to escape local
+/// optima.
 const GENERATION: u64 = 6_000;
 
 /// The state of an attack search.
@@ -43,7 +55,13 @@ pub struct Search {
 impl Search {
     /// Starts a search.
     pub fn new(seed: u64, exclude: Exclude) -> Self {
-        Self { rng: Rng(mix(seed)), exclude, population: Vec::new(), runs: 0, networks: Networks::new() }
+        Self {
+            rng: Rng(mix(seed)),
+            exclude,
+            population: Vec::new(),
+            runs: 0,
+            networks: Networks::new(),
+        }
     }
 
     /// Returns the number of plans run so far.
@@ -79,7 +97,8 @@ impl Search {
         let mut plan = Plan::random(&mut self.rng);
         if !fresh {
             let [one, two, other] = [(); 3].map(|()| self.rng.below(POPULATION_MAX));
-            let (one, two, other) = (&self.population[one], &self.population[two], &self.population[other]);
+            let (one, two, other) =
+                (&self.population[one], &self.population[two], &self.population[other]);
             plan.clone_from(if one.0 > two.0 { &one.1 } else { &two.1 });
             plan.mutate(&mut self.rng, &other.1);
         }

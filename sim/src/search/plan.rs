@@ -1,6 +1,8 @@
 //! Plans, which encode the runs of a search as small integers.
 //!
-//! A plan has *genes* for the world and for each step. A gene is an index into a short table whose first entry is the simplest, so lower genes give a simpler plan. In text form, each gene is one digit (0 to 9, then a to z), and steps are separated by dots: `39007000.0012100003.6100000000`.
+//! A plan has *genes* for the world and for each step. A gene is an index into a short table whose
+//! first entry is the simplest, so lower genes give a simpler plan. In text form, each gene is one
+//! digit (0 to 9, then a to z), and steps are separated by dots: `39007000.0012100003.6100000000`.
 
 use crate::rng::Rng;
 use core::{fmt, str::FromStr};
@@ -25,7 +27,8 @@ pub(super) const SPREAD: usize = 5;
 pub(super) const WHOSE: usize = 6;
 pub(super) const LOSS: usize = 7;
 
-/// Member and ring counts. Small worlds run fast, and many rings yield many different orderings of a few members.
+/// Member and ring counts. Small worlds run fast, and many rings yield many different orderings of
+/// a few members.
 pub(super) const SIZES: [(usize, u8); 5] = [(6, 7), (6, 9), (7, 7), (8, 9), (10, 9)];
 /// Skew between correct clocks, in milliseconds. The network allows 600 s.
 pub(super) const SPREADS: [i64; 5] = [0, 3_000, 30_000, 250_000, 560_000];
@@ -38,12 +41,12 @@ pub(super) const STEP: [u8; 10] = [
     6,  // WHO: the acting or affected member
     4,  // NEAR: the message sent to the target group
     4,  // FAR: the message sent to all other members
-    3,  // GROUP: the target group (the victim, the victim and its ring neighbours, or every second member)
-    5,  // EPOCH of a note, target of an accusation, or age of a replayed record
-    5,  // DATE of a note, or ring of an accusation
-    4,  // MORE: the mask of a note, and the number of notes
+    3, // GROUP: the target group (the victim, the victim and its ring neighbours, or every second member)
+    5, // EPOCH of a note, target of an accusation, or age of a replayed record
+    5, // DATE of a note, or ring of an accusation
+    4, // MORE: the mask of a note, and the number of notes
     10, // FIRST: time of the first occurrence
-    5,  // EVERY: repetition period
+    5, // EVERY: repetition period
 ];
 pub(super) const KIND: usize = 0;
 pub(super) const WHO: usize = 1;
@@ -56,7 +59,8 @@ pub(super) const MORE: usize = 7;
 pub(super) const FIRST: usize = 8;
 pub(super) const EVERY: usize = 9;
 
-/// Time of a step's first occurrence, in eighths of Δ. Most values are small, because long runs are slow. The last exceeds the 4Δ for which members keep track of a peer's state change.
+/// Time of a step's first occurrence, in eighths of Δ. Most values are small, because long runs are
+/// slow. The last exceeds the 4Δ for which members keep track of a peer's state change.
 pub(super) const FIRSTS: [u32; 10] = [0, 0, 0, 0, 1, 2, 4, 8, 16, 40];
 /// Repetition period of a step, in eighths of Δ. 0 means that the step does not repeat.
 pub(super) const PERIODS: [u32; 5] = [0, 8, 4, 2, 1];
@@ -87,7 +91,8 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// Decodes a gene. Several values map to the same kind, so that most steps are notes and accusations.
+    /// Decodes a gene. Several values map to the same kind, so that most steps are notes and
+    /// accusations.
     pub(super) fn of(gene: u8) -> Self {
         match gene {
             0..=5 => Self::Note,
@@ -110,7 +115,8 @@ pub struct Exclude {
     pub faults: bool,
 }
 
-/// The description of one run: a small world, its disturbances, and the actions of its Byzantine members.
+/// The description of one run: a small world, its disturbances, and the actions of its Byzantine
+/// members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     pub(super) world: [u8; WORLD.len()],
@@ -124,7 +130,10 @@ fn random_genes<const N: usize>(rng: &mut Rng, tables: [u8; N]) -> [u8; N] {
 impl Plan {
     pub(super) fn random(rng: &mut Rng) -> Self {
         let count = 1 + rng.below(4);
-        Self { world: random_genes(rng, WORLD), steps: (0..count).map(|_| random_genes(rng, STEP)).collect() }
+        Self {
+            world: random_genes(rng, WORLD),
+            steps: (0..count).map(|_| random_genes(rng, STEP)).collect(),
+        }
     }
 
     /// Mutates some genes at random, possibly copying a step from `other`.
@@ -161,8 +170,9 @@ impl Plan {
         }
         if exclude.faults {
             self.world[LOSS] = 0;
-            self.steps
-                .retain(|step| !matches!(Kind::of(step[KIND]), Kind::Crash | Kind::CutOff | Kind::Join));
+            self.steps.retain(|step| {
+                !matches!(Kind::of(step[KIND]), Kind::Crash | Kind::CutOff | Kind::Join)
+            });
         }
     }
 
@@ -182,7 +192,9 @@ impl Plan {
                 keep(&|plan| plan.world[gene] = lower);
             }
         }
-        for (at, gene) in (0..self.steps.len()).flat_map(|at| (0..STEP.len()).map(move |gene| (at, gene))) {
+        for (at, gene) in
+            (0..self.steps.len()).flat_map(|at| (0..STEP.len()).map(move |gene| (at, gene)))
+        {
             for lower in 0..self.steps[at][gene] {
                 keep(&|plan| plan.steps[at][gene] = lower);
             }

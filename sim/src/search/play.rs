@@ -24,7 +24,8 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// Maximum length of a run, in multiples of Δ. The last step starts after 5Δ, and a rebuttal may take 2Δ.
+/// Maximum length of a run, in multiples of Δ. The last step starts after 5Δ, and a rebuttal may
+/// take 2Δ.
 const END: u32 = 12;
 /// Time without a score improvement after which a run ends early, in multiples of Δ.
 const STALL_LIMIT: u32 = 2;
@@ -87,7 +88,9 @@ pub(super) struct Playout<'a> {
 /// The peers to which a Byzantine member sends nothing.
 type Muted = Arc<Mutex<BTreeSet<MemberId>>>;
 
-/// Filters the traffic of a Byzantine member's unmodified core. The core pings and gossips, but sends no records about Byzantine members, forwards no accusations, and receives no records about itself.
+/// Filters the traffic of a Byzantine member's unmodified core. The core pings and gossips, but
+/// sends no records about Byzantine members, forwards no accusations, and receives no records about
+/// itself.
 #[derive(Debug)]
 struct CoreFilter {
     colluders: Arc<Vec<MemberId>>,
@@ -96,12 +99,18 @@ struct CoreFilter {
 
 impl Interceptor for CoreFilter {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
-        let hides = |bundle: &Bundle| self.colluders.contains(&bundle.id) || !bundle.accusations.is_empty();
+        let hides =
+            |bundle: &Bundle| self.colluders.contains(&bundle.id) || !bundle.accusations.is_empty();
         !self.silent.lock().expect("mutex is not poisoned").contains(&to)
             && ctx.send_filtered(to, message, hides)
     }
 
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        _: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         !ctx.has_own_note(message)
     }
 }
@@ -129,14 +138,18 @@ impl<'a> Playout<'a> {
             let muted = Muted::default();
             world.corrupt(
                 *liar,
-                Box::new(CoreFilter { colluders: Arc::clone(&colluders), silent: Arc::clone(&muted) }),
+                Box::new(CoreFilter {
+                    colluders: Arc::clone(&colluders),
+                    silent: Arc::clone(&muted),
+                }),
             );
             silent.insert(*liar, muted);
         }
         let (delta, start) = (world.params().rebuttal_timeout / 2, world.now());
         let first = |step: &Step| Some(start + delta / 8 * FIRSTS[usize::from(step[plan::FIRST])]);
         let view = world.member(roles.victim).view();
-        let note = |id: &MemberId| Some(Bundle { note: Some(view.note(id)?.to_vec()), ..Bundle::of(*id) });
+        let note =
+            |id: &MemberId| Some(Bundle { note: Some(view.note(id)?.to_vec()), ..Bundle::of(*id) });
         let epoch = |liar: &usize| Some((*liar, view.member(&ids[*liar])?.epoch));
         Self {
             due: plan.steps.iter().map(first).collect(),
@@ -201,14 +214,17 @@ impl<'a> Playout<'a> {
             Kind::CutOff if again => self.world.heal(),
             Kind::CutOff => {
                 let with = if step[plan::NEAR] > 1 { self.roles.liars.first() } else { None };
-                let group = with.copied().into_iter().chain([self.roles.bystander(step[plan::WHO])]);
+                let group =
+                    with.copied().into_iter().chain([self.roles.bystander(step[plan::WHO])]);
                 self.world.partition(&[group.collect()], false);
             }
             Kind::Join => {
-                let before =
-                    self.plan.steps[..at].iter().filter(|step| Kind::of(step[plan::KIND]) == Kind::Join);
+                let before = self.plan.steps[..at]
+                    .iter()
+                    .filter(|step| Kind::of(step[plan::KIND]) == Kind::Join);
                 let newcomer = self.roles.liars.len() + self.roles.correct.len() + before.count();
-                self.world.set_seeds(newcomer, self.roles.covered.iter().copied().take(3).collect());
+                self.world
+                    .set_seeds(newcomer, self.roles.covered.iter().copied().take(3).collect());
                 self.world.start(newcomer);
             }
         }
@@ -285,7 +301,8 @@ impl<'a> Playout<'a> {
             fields.epoch = epoch;
             fields.degraded = claim == 2;
             fields.leaving = claim == 3;
-            let (rings, off) = (self.roles.rings.len(), self.roles.rings.len().saturating_sub(1) / 2);
+            let (rings, off) =
+                (self.roles.rings.len(), self.roles.rings.len().saturating_sub(1) / 2);
             let off = match step[plan::MORE] {
                 1 => 0..off,
                 2 => rings - off..rings,
@@ -301,7 +318,8 @@ impl<'a> Playout<'a> {
         if is_new { bundle.certificate(self.world.certificate(liar)) } else { bundle }
     }
 
-    /// Returns the minimum epoch (timestamp) for a note: either 0, or a time so close to a validity limit that correct members may disagree on whether the note is valid.
+    /// Returns the minimum epoch (timestamp) for a note: either 0, or a time so close to a validity
+    /// limit that correct members may disagree on whether the note is valid.
     fn date(&self, gene: u8) -> u64 {
         let params = self.world.params();
         let half = (SPREADS[usize::from(self.plan.world[plan::SPREAD])] / 2).max(500);
@@ -316,12 +334,15 @@ impl<'a> Playout<'a> {
         self.world.wall().0.saturating_add_signed(off)
     }
 
-    /// Returns the members that the step accuses, each with a ring on which the accusation can be valid.
+    /// Returns the members that the step accuses, each with a ring on which the accusation can be
+    /// valid.
     pub(super) fn accused(&self, step: Step) -> Vec<(usize, u8)> {
         let accuser = self.speaker(step);
         let one = |accused: usize| {
             let rings = self.roles.reach(accuser, accused);
-            rings.get(usize::from(step[plan::DATE]) % rings.len().max(1)).map(|ring| (accused, *ring))
+            rings
+                .get(usize::from(step[plan::DATE]) % rings.len().max(1))
+                .map(|ring| (accused, *ring))
         };
         let other = |step: usize| {
             let at = self.roles.liars.iter().position(|liar| *liar == accuser).unwrap_or(0);
@@ -331,8 +352,9 @@ impl<'a> Playout<'a> {
             0 => one(self.roles.victim),
             1 => {
                 let all = self.roles.correct.iter().copied();
-                let on_all =
-                    |accused| self.roles.reach(accuser, accused).into_iter().map(move |ring| (accused, ring));
+                let on_all = |accused| {
+                    self.roles.reach(accuser, accused).into_iter().map(move |ring| (accused, ring))
+                };
                 return all.flat_map(on_all).collect();
             }
             2 => other(1),
@@ -390,10 +412,13 @@ impl<'a> Playout<'a> {
 
     /// Returns how close the run is to a removal, in thousandths of the rebuttal timeout.
     ///
-    /// Old accusations that the victim has no reason to rebut, because its own view differs, score highest. Accusations that the victim will rebut score less, as does the time during which a Byzantine member could have made an accusation.
+    /// Old accusations that the victim has no reason to rebut, because its own view differs, score
+    /// highest. Accusations that the victim will rebut score less, as does the time during which a
+    /// Byzantine member could have made an accusation.
     fn score(&self, observers: &[usize]) -> u32 {
         let timeout = self.world.params().rebuttal_timeout;
-        let share = |span: Duration| (span.as_micros() * 1000 / timeout.as_micros()).min(1000) as u32;
+        let share =
+            |span: Duration| (span.as_micros() * 1000 / timeout.as_micros()).min(1000) as u32;
         let states = |judge: &usize| -> Vec<Option<State>> {
             let view = self.world.member(*judge).view();
             self.ids.iter().map(|id| view.state_of(id)).collect()
@@ -401,8 +426,11 @@ impl<'a> Playout<'a> {
         let seen: Vec<Vec<Option<State>>> = observers.iter().map(states).collect();
         let (mut unrebutted, mut late, mut possible) = (0, 0, 0);
         for (observer, by) in observers.iter().zip(&seen) {
-            let (view, now) = (self.world.member(*observer).view(), self.world.clocks(*observer).mono);
-            for (subject, own) in observers.iter().zip(&seen).filter(|(subject, _)| *subject != observer) {
+            let (view, now) =
+                (self.world.member(*observer).view(), self.world.clocks(*observer).mono);
+            for (subject, own) in
+                observers.iter().zip(&seen).filter(|(subject, _)| *subject != observer)
+            {
                 if by[*subject] == Some(State::Accused) {
                     for stored in view
                         .suspicion(&self.ids[*subject])
@@ -411,7 +439,8 @@ impl<'a> Playout<'a> {
                     {
                         let rebuts = self.may_rebut(*subject, &stored.accusation, own);
                         let worst = if rebuts { &mut late } else { &mut unrebutted };
-                        *worst = (*worst).max(stored.since.map_or(0, |since| share(now.since(since))));
+                        *worst =
+                            (*worst).max(stored.since.map_or(0, |since| share(now.since(since))));
                     }
                 }
                 for ring in &self.roles.rings {
@@ -419,13 +448,14 @@ impl<'a> Playout<'a> {
                     let skipped: Vec<usize> = skipped.collect();
                     let blind = skipped.iter().any(|member| own[*member] == Some(State::Live));
                     let next = before(ring, *subject).nth(skipped.len());
-                    if !next
-                        .is_some_and(|next| self.roles.is_byzantine(next) && (blind || own[next].is_none()))
-                    {
+                    if !next.is_some_and(|next| {
+                        self.roles.is_byzantine(next) && (blind || own[next].is_none())
+                    }) {
                         continue;
                     }
                     let rests_on = skipped.into_iter().chain(next);
-                    let since = rests_on.filter_map(|member| Some(view.member(&self.ids[member])?.since));
+                    let since =
+                        rests_on.filter_map(|member| Some(view.member(&self.ids[member])?.since));
                     let since = since.max().unwrap_or(now);
                     possible = possible.max(share(now.since(since)));
                 }
@@ -434,7 +464,8 @@ impl<'a> Playout<'a> {
         unrebutted * 4 + late + possible
     }
 
-    /// Returns `true` if the accused has a reason to rebut: in its `own` view, no member between it and the accuser is live and unaccused.
+    /// Returns `true` if the accused has a reason to rebut: in its `own` view, no member between it
+    /// and the accuser is live and unaccused.
     fn may_rebut(&self, accused: usize, accusation: &Accusation, own: &[Option<State>]) -> bool {
         let accuser = self.world.index(&accusation.accuser);
         let mut between = before(&self.roles.rings[usize::from(accusation.ring)], accused)
@@ -448,7 +479,8 @@ fn is_out(state: Option<State>) -> bool {
     !state.is_some_and(State::is_live)
 }
 
-/// Skews some correct clocks, all in the same direction, so that no two differ by more than the plan allows.
+/// Skews some correct clocks, all in the same direction, so that no two differ by more than the
+/// plan allows.
 fn set_clocks(plan: &Plan, roles: &Roles, world: &mut World) {
     let off = SPREADS[usize::from(plan.world[plan::SPREAD])];
     let half: Vec<usize> =

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 pub(super) struct Roles {
     /// Per ring, the members in ring order, including those that join later.
     pub(super) rings: Vec<Vec<usize>>,
-    /// The initial Byzantine members, ordered backwards from the victim's direct predecessor on the plan's ring.
+    /// The initial Byzantine members, ordered backwards from the victim's direct predecessor on the
+    /// plan's ring.
     pub(super) liars: Vec<usize>,
     /// Byzantine members that join later.
     pub(super) fresh: Vec<usize>,
@@ -30,10 +31,12 @@ impl Roles {
         let liars: Vec<usize> =
             before(ring, victim).filter(|member| *member < members).take(liar_count).collect();
         let correct: Vec<usize> = (0..members).filter(|member| !liars.contains(member)).collect();
-        let fresh = (0..).zip(newcomers).filter(|(_, lies)| **lies).map(|(at, _)| members + at).collect();
+        let fresh =
+            (0..).zip(newcomers).filter(|(_, lies)| **lies).map(|(at, _)| members + at).collect();
         let mut roles = Self { rings, liars, fresh, victim, correct, covered: BTreeSet::new() };
-        let disturbed =
-            roles.disturbed(plan).chain((members..world.len()).filter(|new| !roles.is_byzantine(*new)));
+        let disturbed = roles
+            .disturbed(plan)
+            .chain((members..world.len()).filter(|new| !roles.is_byzantine(*new)));
         roles.covered = roles.cover(disturbed.collect(), usize::from(world.params().tolerance));
         roles
     }
@@ -51,11 +54,14 @@ impl Roles {
 
     /// Returns the correct members that the plan crashes or cuts off.
     fn disturbed<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = usize> + 'a {
-        let hit = |step: &&plan::Step| matches!(Kind::of(step[plan::KIND]), Kind::Crash | Kind::CutOff);
+        let hit =
+            |step: &&plan::Step| matches!(Kind::of(step[plan::KIND]), Kind::Crash | Kind::CutOff);
         plan.steps.iter().filter(hit).map(|step| self.bystander(step[plan::WHO]))
     }
 
-    /// Returns the members covered by the guarantee that a member with at most t Byzantine predecessors is not removed. The search for predecessors skips members that may be absent and uncovered members, which may be removed.
+    /// Returns the members covered by the guarantee that a member with at most t Byzantine
+    /// predecessors is not removed. The search for predecessors skips members that may be absent
+    /// and uncovered members, which may be removed.
     fn cover(&self, mut away: BTreeSet<usize>, tolerance: usize) -> BTreeSet<usize> {
         loop {
             let has_byzantine_predecessor = |ring: &&Vec<usize>, member: usize| {
@@ -64,10 +70,12 @@ impl Roles {
                     .is_some_and(|other| self.is_byzantine(other))
             };
             let exposed = |member: &usize| {
-                self.rings.iter().filter(|ring| has_byzantine_predecessor(ring, *member)).count() > tolerance
+                self.rings.iter().filter(|ring| has_byzantine_predecessor(ring, *member)).count()
+                    > tolerance
             };
             let steady = self.correct.iter().copied().filter(|member| !away.contains(member));
-            let (uncovered, covered): (BTreeSet<usize>, BTreeSet<usize>) = steady.partition(exposed);
+            let (uncovered, covered): (BTreeSet<usize>, BTreeSet<usize>) =
+                steady.partition(exposed);
             if uncovered.is_empty() {
                 return covered;
             }
@@ -75,7 +83,8 @@ impl Roles {
         }
     }
 
-    /// Returns the rings on which only Byzantine and absent members separate `accuser` from `accused`.
+    /// Returns the rings on which only Byzantine and absent members separate `accuser` from
+    /// `accused`.
     pub(super) fn reach(&self, accuser: usize, accused: usize) -> Vec<u8> {
         let is_next = |ring: &Vec<usize>| {
             let solid = |other: &usize| *other == accuser || self.covered.contains(other);
@@ -96,12 +105,14 @@ impl Roles {
 
 /// Iterates backwards over all other members of a ring, starting directly before `member`.
 pub(super) fn before(ring: &[usize], member: usize) -> impl Iterator<Item = usize> + '_ {
-    let place = ring.iter().position(|other| *other == member).expect("every member is on every ring");
+    let place =
+        ring.iter().position(|other| *other == member).expect("every member is on every ring");
     ring[..place].iter().rev().chain(ring[place + 1..].iter().rev()).copied()
 }
 
 /// Iterates over all other members of a ring, starting directly after `member`.
 fn after(ring: &[usize], member: usize) -> impl Iterator<Item = usize> + '_ {
-    let place = ring.iter().position(|other| *other == member).expect("every member is on every ring");
+    let place =
+        ring.iter().position(|other| *other == member).expect("every member is on every ring");
     ring[place + 1..].iter().chain(&ring[..place]).copied()
 }

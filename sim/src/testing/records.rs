@@ -11,17 +11,28 @@ use ifrit_core::{
 };
 
 impl World {
-    /// Signs an accusation by `accuser` against `accused`, using the epoch in the accuser's view, or 0 if it has none. Marks `accuser` as Byzantine.
+    /// Signs an accusation by `accuser` against `accused`, using the epoch in the accuser's view,
+    /// or 0 if it has none. Marks `accuser` as Byzantine.
     pub fn accuse(&mut self, accuser: usize, accused: usize, ring: u8) -> Accusation {
         self.mark_byzantine(accuser);
         let epoch = self.sees(accuser, accused).map_or(0, |view| view.epoch);
-        let fields =
-            records::AccusationFields { accused: self.id(accused), epoch, ring, accuser: self.id(accuser) };
+        let fields = records::AccusationFields {
+            accused: self.id(accused),
+            epoch,
+            ring,
+            accuser: self.id(accuser),
+        };
         self.pki().accuse(&self.scalar(accuser), fields)
     }
 
-    /// Signs a copy of the current note of `member`, after adding `above` to its epoch and applying `change`.
-    pub fn note(&self, member: usize, above: u64, change: impl FnOnce(&mut records::NoteFields)) -> Note {
+    /// Signs a copy of the current note of `member`, after adding `above` to its epoch and applying
+    /// `change`.
+    pub fn note(
+        &self,
+        member: usize,
+        above: u64,
+        change: impl FnOnce(&mut records::NoteFields),
+    ) -> Note {
         let seen = self.sees(member, member).expect("member is in its own view");
         let mut fields = note_fields(seen);
         fields.epoch += above;

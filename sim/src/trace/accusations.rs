@@ -59,12 +59,15 @@ impl Rings {
     }
 
     fn list(self) -> Vec<u8> {
-        (0..=u8::MAX).filter(|ring| self.0[usize::from(ring / 64)] >> (ring % 64) & 1 == 1).collect()
+        (0..=u8::MAX)
+            .filter(|ring| self.0[usize::from(ring / 64)] >> (ring % 64) & 1 == 1)
+            .collect()
     }
 }
 
 impl AccusationLog {
-    /// Records an accusation that a correct member has accepted as valid or received against itself.
+    /// Records an accusation that a correct member has accepted as valid or received against
+    /// itself.
     pub(super) fn accused(&mut self, accusation: AccusationKey, at: Mono) {
         if let Some(pair) = self.pair(accusation, at) {
             pair.accuse(accusation, at);
@@ -132,7 +135,8 @@ impl Pair {
     fn accuse(&mut self, accusation: AccusationKey, at: Mono) {
         self.rebut(accusation.epoch);
         self.epoch = self.epoch.max(accusation.epoch);
-        // An accusation with an older epoch has already been counted, and merely reached this member late.
+        // An accusation with an older epoch has already been counted, and merely reached this
+        // member late.
         if accusation.epoch == self.epoch && self.open.insert(accusation.ring) {
             self.count += 1;
             self.last = at;
@@ -208,6 +212,9 @@ mod tests {
         accusations.down(accusation(TRACKED_MAX - 1, 7, 1, 0), Mono(0));
         let mut left_out = Vec::new();
         let edges = accusations.finish(&mut left_out);
-        assert_eq!((edges.len(), edges[0].accuser, left_out.len()), (EDGES_MAX, TRACKED_MAX - 1, 2));
+        assert_eq!(
+            (edges.len(), edges[0].accuser, left_out.len()),
+            (EDGES_MAX, TRACKED_MAX - 1, 2)
+        );
     }
 }

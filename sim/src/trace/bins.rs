@@ -1,8 +1,10 @@
-//! A time series with a bounded number of bins. Adjacent bins are merged when the limit is exceeded.
+//! A time series with a bounded number of bins. Adjacent bins are merged when the limit is
+//! exceeded.
 
 /// A value that can be merged with others in the same bin.
 pub(super) trait Merge {
-    /// Merges a later value into `self`. The two values cover `own` and `later_s` seconds respectively.
+    /// Merges a later value into `self`. The two values cover `own` and `later_s` seconds
+    /// respectively.
     fn merge(&mut self, later: &Self, own: u64, later_s: u64);
 }
 
@@ -39,7 +41,8 @@ impl<T: Merge> Bins<T> {
         }
     }
 
-    /// Merges adjacent bins in pairs. The bin count is odd, so the last, partially filled bin is left unmerged.
+    /// Merges adjacent bins in pairs. The bin count is odd, so the last, partially filled bin is
+    /// left unmerged.
     fn halve(&mut self) {
         let mut bins = core::mem::take(&mut self.bins).into_iter();
         while let Some(mut bin) = bins.next() {

@@ -63,7 +63,9 @@ mod tests {
 
     #[test]
     fn single_view_error_is_visible_at_any_run_size() {
-        for (members, seconds) in [(1, 1), (7, 240), (100, 241), (101, 482), (1000, 3600), (10_000, 961)] {
+        for (members, seconds) in
+            [(1, 1), (7, 240), (100, 241), (101, 482), (1000, 3600), (10_000, 961)]
+        {
             let mut map = HeatMapBuilder::new(members);
             let wrong_second = seconds / 3;
             for second in 0..seconds {
@@ -72,7 +74,10 @@ mod tests {
                 map.push(&wrong);
             }
             let heat = map.finish();
-            assert!(heat.cells.len() <= ROWS && heat.cells[0].len() <= COLUMNS, "{members} {seconds}");
+            assert!(
+                heat.cells.len() <= ROWS && heat.cells[0].len() <= COLUMNS,
+                "{members} {seconds}"
+            );
             let columns = (seconds as f64 / heat.column_s).ceil();
             assert_eq!(
                 heat.cells[0].len() as f64,

@@ -39,7 +39,8 @@ impl Trace {
         out.write_all(b"\n")
     }
 
-    /// Parses a trace written by [`Trace::write`]. The result is safe to render: all referenced members exist, and all tables are complete.
+    /// Parses a trace written by [`Trace::write`]. The result is safe to render: all referenced
+    /// members exist, and all tables are complete.
     ///
     /// # Errors
     /// Fails if the text is not a valid trace.
@@ -58,14 +59,26 @@ impl Trace {
 
     fn check(&self) -> Result<(), String> {
         let members = self.header.members;
-        check_indices("bands", members, self.bands.iter().flat_map(|band| band.members.iter().copied()))?;
-        check_indices("edges", members, self.edges.iter().flat_map(|edge| [edge.accuser, edge.accused]))?;
+        check_indices(
+            "bands",
+            members,
+            self.bands.iter().flat_map(|band| band.members.iter().copied()),
+        )?;
+        check_indices(
+            "edges",
+            members,
+            self.edges.iter().flat_map(|edge| [edge.accuser, edge.accused]),
+        )?;
         check_indices(
             "outs",
             members,
             self.removals.iter().flat_map(|out| [out.subject, out.observer, out.accuser]),
         )?;
-        check_indices("rings", members, self.rings.iter().flat_map(|ring| ring.order.iter().copied()))?;
+        check_indices(
+            "rings",
+            members,
+            self.rings.iter().flat_map(|ring| ring.order.iter().copied()),
+        )?;
         check_indices("members", members, self.members.iter().map(|summary| summary.member))?;
         if !self.samples.is_sorted_by(|a, b| a.at_s < b.at_s) {
             return Err("samples are not in chronological order".into());
@@ -78,7 +91,11 @@ impl Trace {
     }
 }
 
-fn check_indices(key: &str, members: usize, mut indices: impl Iterator<Item = usize>) -> Result<(), String> {
+fn check_indices(
+    key: &str,
+    members: usize,
+    mut indices: impl Iterator<Item = usize>,
+) -> Result<(), String> {
     match indices.find(|member| *member >= members) {
         Some(member) => Err(format!("{key} refers to member {member} of {members}")),
         None => Ok(()),

@@ -34,7 +34,8 @@ pub(super) fn label(action: &Action, members: usize) -> String {
     }
 }
 
-/// Returns `true` if a timeline entry without a duration stays in effect until the run ends or another entry ends it.
+/// Returns `true` if a timeline entry without a duration stays in effect until the run ends or
+/// another entry ends it.
 pub(super) fn is_ongoing(action: &Action) -> bool {
     match action {
         Action::Skew { by_ms, .. } => *by_ms != 0,

@@ -1,10 +1,14 @@
-//! The trace of a run: everything that a report shows, and everything that [`rerun`] needs to verify that a rerun is identical.
+//! The trace of a run: everything that a report shows, and everything that [`rerun`] needs to
+//! verify that a rerun is identical.
 //!
 //! ```text
 //!   run ── notifications, seconds ──► TraceRecorder ──► Trace ── JSON ──► report, replay
 //! ```
 //!
-//! A trace is a single JSON object that stays small for any run. Data that grows with the number of members or with time is binned, and data that grows with the number of member pairs is capped. [`Trace::left_out`] lists the omissions. Member lists are sorted by index, and times are in seconds of virtual time.
+//! A trace is a single JSON object that stays small for any run. Data that grows with the number of
+//! members or with time is binned, and data that grows with the number of member pairs is capped.
+//! [`Trace::left_out`] lists the omissions. Member lists are sorted by index, and times are in
+//! seconds of virtual time.
 
 mod accusations;
 mod bins;
@@ -103,7 +107,8 @@ pub struct Band {
     pub label: String,
     /// Start time.
     pub from_s: f64,
-    /// End time: `null` if the band lasted until the end of the run, and equal to `from_s` if it was instantaneous.
+    /// End time: `null` if the band lasted until the end of the run, and equal to `from_s` if it
+    /// was instantaneous.
     pub until_s: Option<f64>,
     /// Up to [`BAND_MEMBERS`] of the affected members. Empty if all members were affected.
     pub members: Vec<usize>,
@@ -152,7 +157,8 @@ pub struct Edge {
     pub accuser: usize,
     /// The accused member.
     pub accused: usize,
-    /// Number of distinct accusations (by epoch and ring) that a correct member considered valid or that the accused had to rebut.
+    /// Number of distinct accusations (by epoch and ring) that a correct member considered valid or
+    /// that the accused had to rebut.
     pub count: u32,
     /// Number of accusations rebutted by a newer note of the accused.
     pub rebutted: u32,
@@ -166,7 +172,8 @@ pub struct Edge {
     pub rings: Vec<u8>,
 }
 
-/// A whole number of milliseconds, serialised as seconds so that it is both exact and short in JSON.
+/// A whole number of milliseconds, serialised as seconds so that it is both exact and short in
+/// JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "f64", into = "f64")]
 pub struct Seconds(pub u64);
@@ -221,7 +228,8 @@ pub enum SubjectState {
     Healthy,
     /// Correct and running, but cut off from the observer.
     Apart,
-    /// Correct and running, but the member or the observer was disturbed by a pause, packet loss or clock skew.
+    /// Correct and running, but the member or the observer was disturbed by a pause, packet loss or
+    /// clock skew.
     Disturbed,
     /// Byzantine.
     Liar,
@@ -237,7 +245,8 @@ pub struct HeatMap {
     pub members_per_row: usize,
     /// Width of a column in seconds.
     pub column_s: f64,
-    /// Peak fraction of incorrect view entries in each interval, per mille and rounded up, indexed by row and then by column.
+    /// Peak fraction of incorrect view entries in each interval, per mille and rounded up, indexed
+    /// by row and then by column.
     pub cells: Vec<Vec<u16>>,
 }
 

@@ -1,8 +1,9 @@
-//! Records the trace of a run, at constant cost per notification plus one comparison of all views per virtual second.
+//! Records the trace of a run, at constant cost per notification plus one comparison of all views
+//! per virtual second.
 
 use super::{
-    BAND_MEMBERS, Band, FORMAT, FinalState, Header, MemberSummary, Ring, Sample, Seconds, SubjectState,
-    TRACE, Trace,
+    BAND_MEMBERS, Band, FORMAT, FinalState, Header, MemberSummary, Ring, Sample, Seconds,
+    SubjectState, TRACE, Trace,
     accusations::{AccusationKey, AccusationLog},
     bins::Bins,
     heat_map::HeatMapBuilder,
@@ -28,7 +29,8 @@ const RINGS: u8 = 2;
 /// Maximum number of member summaries in a trace. Members with unusual behaviour take priority.
 const SUMMARIES: usize = 1_000;
 
-/// A [`Listener`](crate::Listener) that records a run; [`finish`](Self::finish) turns it into a trace.
+/// A [`Listener`](crate::Listener) that records a run; [`finish`](Self::finish) turns it into a
+/// trace.
 #[derive(Debug)]
 pub struct TraceRecorder {
     header: Header,
@@ -44,7 +46,8 @@ pub struct TraceRecorder {
     subjects: HeatMapBuilder,
     strategies: BTreeMap<usize, String>,
     counts: Vec<MemberCounts>,
-    /// Per member, the number of view errors in the current second as observer (`wrong`) and as subject (`wronged`).
+    /// Per member, the number of view errors in the current second as observer (`wrong`) and as
+    /// subject (`wronged`).
     wrong: Vec<u32>,
     wronged: Vec<u32>,
     expectations: Vec<Expectation>,
@@ -64,8 +67,14 @@ struct MemberCounts {
 }
 
 impl TraceRecorder {
-    /// Creates a recorder for a run of `scenario`, whose file contains `text`. `members_override` is the value of `--members`.
-    pub fn new(scenario: &Scenario, text: &str, seed: u64, members_override: Option<usize>) -> Self {
+    /// Creates a recorder for a run of `scenario`, whose file contains `text`. `members_override`
+    /// is the value of `--members`.
+    pub fn new(
+        scenario: &Scenario,
+        text: &str,
+        seed: u64,
+        members_override: Option<usize>,
+    ) -> Self {
         let header = Header {
             name: scenario.name.clone(),
             path: scenario.file.clone(),
@@ -106,7 +115,11 @@ impl TraceRecorder {
         let mut left_out = self.left_out;
         self.bands.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
         if self.bands.len() > BANDS {
-            left_out.push(format!("the last {} of {} events", self.bands.len() - BANDS, self.bands.len()));
+            left_out.push(format!(
+                "the last {} of {} events",
+                self.bands.len() - BANDS,
+                self.bands.len()
+            ));
             self.bands.truncate(BANDS);
         }
         let (samples, every) = self.samples.finish();
@@ -116,7 +129,9 @@ impl TraceRecorder {
         let (observers, subjects) = (self.observers.finish(), self.subjects.finish());
         if observers.members_per_row > 1 {
             let each = observers.members_per_row;
-            left_out.push(format!("per-member detail in the heat maps: each row covers {each} members"));
+            left_out.push(format!(
+                "per-member detail in the heat maps: each row covers {each} members"
+            ));
         }
         Trace {
             trace: TRACE.into(),
@@ -136,7 +151,14 @@ impl TraceRecorder {
         }
     }
 
-    fn band(&mut self, kind: &str, label: String, from_s: f64, until_s: Option<f64>, members: &[usize]) {
+    fn band(
+        &mut self,
+        kind: &str,
+        label: String,
+        from_s: f64,
+        until_s: Option<f64>,
+        members: &[usize],
+    ) {
         self.bands.push(Band {
             kind: kind.into(),
             label,
@@ -149,7 +171,8 @@ impl TraceRecorder {
 
     /// Ends all open bands of the given kind, or only those that affect exactly `members`.
     fn close(&mut self, kind: &str, now_s: f64, members: Option<&[usize]>) {
-        let is_open = |band: &&mut Band| band.kind == kind && band.until_s.is_none_or(|until| until > now_s);
+        let is_open =
+            |band: &&mut Band| band.kind == kind && band.until_s.is_none_or(|until| until > now_s);
         let is_selected = |band: &&mut Band| members.is_none_or(|members| band.members == members);
         for band in self.bands.iter_mut().filter(is_open).filter(is_selected) {
             band.until_s = Some(now_s);
@@ -164,7 +187,8 @@ impl TraceRecorder {
         Mono(at.0.saturating_sub(self.origin.0))
     }
 
-    /// Compares the views of `observers` with the expected views. Returns the actual and expected sizes.
+    /// Compares the views of `observers` with the expected views. Returns the actual and expected
+    /// sizes.
     fn compare(
         &mut self,
         views: &Views,
@@ -194,7 +218,8 @@ impl TraceRecorder {
 
 impl Listener for TraceRecorder {
     fn on_adversary(&mut self, adversary: &Adversary, liars: &[usize]) {
-        let (from, until) = (adversary.from.as_secs_f64(), adversary.until.map(|until| until.as_secs_f64()));
+        let (from, until) =
+            (adversary.from.as_secs_f64(), adversary.until.map(|until| until.as_secs_f64()));
         self.band("lie", adversary.strategy.clone(), from, until, liars);
         self.strategies.extend(liars.iter().map(|liar| (*liar, adversary.strategy.clone())));
     }
@@ -211,7 +236,8 @@ impl Listener for TraceRecorder {
         self.header.detection_s = params.detection.as_secs_f64();
         self.observers = HeatMapBuilder::new(members);
         self.subjects = HeatMapBuilder::new(members);
-        let count = |member| MemberCounts { sent: snapshot.world.sent(member), ..MemberCounts::default() };
+        let count =
+            |member| MemberCounts { sent: snapshot.world.sent(member), ..MemberCounts::default() };
         self.counts = (0..members).map(count).collect();
         self.wrong = vec![0; members];
         self.wronged = vec![0; members];
@@ -260,7 +286,9 @@ impl Listener for TraceRecorder {
             | Notification::Up { member, epoch } => {
                 self.accusations.rebutted(snapshot.world.index(member), *epoch);
             }
-            Notification::Degraded { member } => self.counts[snapshot.world.index(member)].degraded = true,
+            Notification::Degraded { member } => {
+                self.counts[snapshot.world.index(member)].degraded = true
+            }
             _ => {}
         }
     }
@@ -312,7 +340,12 @@ impl Listener for TraceRecorder {
     }
 }
 
-fn subject_state(truth: &GroundTruth, observer: usize, key: &AccusationKey, at: Mono) -> SubjectState {
+fn subject_state(
+    truth: &GroundTruth,
+    observer: usize,
+    key: &AccusationKey,
+    at: Mono,
+) -> SubjectState {
     let fact = &truth.facts[key.accused];
     if !fact.correct {
         SubjectState::Liar
@@ -320,7 +353,9 @@ fn subject_state(truth: &GroundTruth, observer: usize, key: &AccusationKey, at: 
         SubjectState::Gone
     } else if !truth.connected(observer, key.accused) {
         SubjectState::Apart
-    } else if truth.removal(observer, key.accused, key.epoch, at) == crate::world::snapshot::Removal::False {
+    } else if truth.removal(observer, key.accused, key.epoch, at)
+        == crate::world::snapshot::Removal::False
+    {
         SubjectState::Healthy
     } else {
         SubjectState::Disturbed

@@ -1,4 +1,5 @@
-//! Records which members were declared down, by which observers, and whether each removal was justified.
+//! Records which members were declared down, by which observers, and whether each removal was
+//! justified.
 
 use super::{Removal, Seconds, SubjectState, accusations::AccusationKey};
 use std::collections::BTreeMap;
@@ -18,7 +19,13 @@ struct RemovalEntry {
 
 impl RemovalLog {
     /// Records that `observer` declared a member down because of the given accusation.
-    pub(super) fn down(&mut self, observer: usize, key: AccusationKey, was: SubjectState, at: Seconds) {
+    pub(super) fn down(
+        &mut self,
+        observer: usize,
+        key: AccusationKey,
+        was: SubjectState,
+        at: Seconds,
+    ) {
         let AccusationKey { accuser, accused, epoch, ring } = key;
         let first = || RemovalEntry {
             removal: Removal {
@@ -48,8 +55,9 @@ impl RemovalLog {
         if let Some(rest @ 1..) = self.0.len().checked_sub(REMOVALS_MAX) {
             left_out.push(format!("{rest} of {} removed members", self.0.len()));
         }
-        let count =
-            |entry: &RemovalEntry| entry.observers.iter().map(|word| word.count_ones() as usize).sum();
+        let count = |entry: &RemovalEntry| {
+            entry.observers.iter().map(|word| word.count_ones() as usize).sum()
+        };
         self.0
             .into_values()
             .take(REMOVALS_MAX)
@@ -74,7 +82,13 @@ mod tests {
         let reported: Vec<_> = removals
             .iter()
             .map(|removal| {
-                (removal.was, removal.observers, removal.accuser, removal.first_s.0, removal.last_s.0)
+                (
+                    removal.was,
+                    removal.observers,
+                    removal.accuser,
+                    removal.first_s.0,
+                    removal.last_s.0,
+                )
             })
             .collect();
         assert_eq!(

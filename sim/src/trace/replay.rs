@@ -1,6 +1,7 @@
 //! Replays a simulated run from its trace, comparing the digests second by second.
 //!
-//! Traces of real members (`ifrit agent --record`) are handled by the core. See [`ifrit_core::recorder`].
+//! Traces of real members (`ifrit agent --record`) are handled by the core. See
+//! [`ifrit_core::recorder`].
 
 use crate::{
     run::{self, Expected, Listener, Options, Outcome},
@@ -46,7 +47,11 @@ pub struct Difference {
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [then, now] = self.views;
-        writeln!(f, "this run differs from the recorded one between {} and {} s", self.after_s, self.at_s)?;
+        writeln!(
+            f,
+            "this run differs from the recorded one between {} and {} s",
+            self.after_s, self.at_s
+        )?;
         writeln!(
             f,
             "  live views at {} s: {} to {} recorded, {} to {} replayed",
@@ -75,7 +80,10 @@ pub fn rerun(trace: &Trace) -> Result<ReplayResult, Error> {
     let differs = trace.samples.get(equal).map(|sample| Difference {
         after_s: equal.checked_sub(1).map_or(0.0, |last| trace.samples[last].at_s),
         at_s: sample.at_s,
-        views: [(sample.view.min, sample.view.max), seconds.at(sample.at_s).map_or((0, 0), |now| now.views)],
+        views: [
+            (sample.view.min, sample.view.max),
+            seconds.at(sample.at_s).map_or((0, 0), |now| now.views),
+        ],
         version: header.version.clone(),
     });
     Ok(ReplayResult { equal, differs, outcome })
@@ -109,8 +117,10 @@ impl Listener for DigestLog {
     fn on_second(&mut self, snapshot: &Snapshot<'_>, _: &Expected) {
         let facts = snapshot.truth.facts.iter().enumerate();
         let observers = facts.filter(|(_, fact)| fact.correct && fact.is_running());
-        let sizes: Vec<_> = observers.map(|(member, _)| snapshot.views.count(member) as u32).collect();
-        let views = (sizes.iter().min().copied().unwrap_or(0), sizes.iter().max().copied().unwrap_or(0));
+        let sizes: Vec<_> =
+            observers.map(|(member, _)| snapshot.views.count(member) as u32).collect();
+        let views =
+            (sizes.iter().min().copied().unwrap_or(0), sizes.iter().max().copied().unwrap_or(0));
         let at_s = snapshot.now().since(self.origin).as_millis() as f64 / 1000.0;
         self.seen.push(DigestSample { at_s, digest: snapshot.world.digest(), views });
     }

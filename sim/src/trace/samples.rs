@@ -30,7 +30,9 @@ impl Merge for Sample {
 
 /// Returns the minimum, mean and maximum of `counts`, or all zeros if it is empty.
 pub(super) fn spread(counts: &[u32]) -> Spread {
-    let (Some(min), Some(max)) = (counts.iter().min(), counts.iter().max()) else { return Spread::default() };
+    let (Some(min), Some(max)) = (counts.iter().min(), counts.iter().max()) else {
+        return Spread::default();
+    };
     let sum: u64 = counts.iter().map(|count| u64::from(*count)).sum();
     Spread { min: *min, mean: round(sum as f64 / counts.len() as f64), max: *max }
 }
@@ -77,16 +79,27 @@ mod tests {
             }
             let (kept, every) = samples.finish();
             assert!(kept.len() <= SAMPLES_MAX && kept.len() as u64 * every >= seconds, "{seconds}");
-            assert_eq!(kept.len() as u64, seconds.div_ceil(every), "{seconds}: samples cover the whole run");
+            assert_eq!(
+                kept.len() as u64,
+                seconds.div_ceil(every),
+                "{seconds}: samples cover the whole run"
+            );
             let last = kept.last().unwrap();
-            assert_eq!((last.at_s, last.digest.as_str()), (seconds as f64, seconds.to_string().as_str()));
+            assert_eq!(
+                (last.at_s, last.digest.as_str()),
+                (seconds as f64, seconds.to_string().as_str())
+            );
             let mut before = 0;
             for (at, sample) in kept.iter().enumerate() {
                 let end = ((at as u64 + 1) * every).min(seconds);
                 assert_eq!(sample.at_s, end as f64, "{seconds}: sample {at} of {every} s");
                 assert_eq!((sample.view.min, sample.view.max), (before as u32 + 1, end as u32));
                 let mean = (before + 1 + end) as f64 / 2.0;
-                assert!((sample.view.mean - mean).abs() < 1e-6, "{seconds}: {} {mean}", sample.view.mean);
+                assert!(
+                    (sample.view.mean - mean).abs() < 1e-6,
+                    "{seconds}: {} {mean}",
+                    sample.view.mean
+                );
                 before = end;
             }
         }

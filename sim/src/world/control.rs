@@ -13,8 +13,8 @@ use super::{
 use crate::rng::Decision;
 use core::time::Duration;
 use ifrit_core::{
-    Command, Config, Event, LocalIdentity, Mono, Now, PersistedState, RecoveryPolicy, RngSeed, Seeds,
-    SetValue, crypto::P256Signer, internals::SharedView,
+    Command, Config, Event, LocalIdentity, Mono, Now, PersistedState, RecoveryPolicy, RngSeed,
+    Seeds, SetValue, crypto::P256Signer, internals::SharedView,
 };
 use ifrit_node::{Node, NodeConfig, NodeEvent, limits::Limits, pki::Identity};
 
@@ -23,7 +23,8 @@ const LEAVE_DELAY: Duration = Duration::from_secs(2);
 
 /// Process control.
 impl World {
-    /// Starts a stopped member from its persisted state. The member exits immediately if its persisted state shows that it is revoked.
+    /// Starts a stopped member from its persisted state. The member exits immediately if its
+    /// persisted state shows that it is revoked.
     pub fn start(&mut self, node: usize) {
         if self.schedule.is_stopped(node) {
             let stored = self.disk(node);
@@ -64,7 +65,12 @@ impl World {
     }
 
     /// Returns the initial state for a core starting at the current time.
-    pub(super) fn process_init(&self, node: usize, stored: PersistedState, view: SharedView) -> ProcessInit {
+    pub(super) fn process_init(
+        &self,
+        node: usize,
+        stored: PersistedState,
+        view: SharedView,
+    ) -> ProcessInit {
         let Process { credentials, addr, seeds, clock, .. } = &self.processes[node];
         ProcessInit {
             index: node,
@@ -82,7 +88,11 @@ impl World {
             },
             stored,
             view,
-            seed: RngSeed(self.rng.bytes(Decision::Run, node, u64::from(self.schedule.incarnation(node)))),
+            seed: RngSeed(self.rng.bytes(
+                Decision::Run,
+                node,
+                u64::from(self.schedule.incarnation(node)),
+            )),
             now: clock.at(self.now()),
         }
     }
@@ -142,7 +152,8 @@ impl World {
         self.processes[node].disk.read(&self.id(node))
     }
 
-    /// Makes a member leave gracefully, and runs the world until its process exits two seconds later.
+    /// Makes a member leave gracefully, and runs the world until its process exits two seconds
+    /// later.
     pub fn leave(&mut self, node: usize) {
         self.start_leaving(node);
         self.run_for(LEAVE_DELAY);
@@ -155,7 +166,8 @@ impl World {
         self.schedule.enqueue(node, self.now() + LEAVE_DELAY, EventKind::Stop);
     }
 
-    /// Pauses a member's machine for `span`. Incoming events are queued. The clocks keep running, so the first event after resuming is an overdue wake-up.
+    /// Pauses a member's machine for `span`. Incoming events are queued. The clocks keep running,
+    /// so the first event after resuming is an overdue wake-up.
     pub fn pause(&mut self, node: usize, span: Duration) {
         if self.schedule.is_running(node) {
             self.schedule.pause(node);
@@ -184,8 +196,13 @@ impl World {
         }
     }
 
-    /// Calls `act` on a full node, as its application would. Returns `None` if the node is not running.
-    pub fn with_node<T>(&mut self, index: usize, act: impl FnOnce(&mut Node, Now) -> T) -> Option<T> {
+    /// Calls `act` on a full node, as its application would. Returns `None` if the node is not
+    /// running.
+    pub fn with_node<T>(
+        &mut self,
+        index: usize,
+        act: impl FnOnce(&mut Node, Now) -> T,
+    ) -> Option<T> {
         let now = self.clocks(index);
         let Some(Program::Quic(quic)) = &mut self.processes[index].program else { return None };
         let result = quic.with(|node| act(node, now));
@@ -193,7 +210,8 @@ impl World {
         Some(result)
     }
 
-    /// Returns the events that a full node's application has received since the last call, excluding membership updates.
+    /// Returns the events that a full node's application has received since the last call,
+    /// excluding membership updates.
     pub fn take_node_events(&mut self, index: usize) -> Vec<NodeEvent> {
         match &mut self.processes[index].program {
             Some(Program::Quic(quic)) => quic.take_events(),
@@ -227,7 +245,8 @@ impl World {
         self.net.conditions.heal();
     }
 
-    /// Sets the offset of a member's wall clock from world time. Negative values set the clock back.
+    /// Sets the offset of a member's wall clock from world time. Negative values set the clock
+    /// back.
     pub fn skew(&mut self, node: usize, ahead_ms: i64) {
         self.processes[node].clock.ahead_ms = ahead_ms;
     }
@@ -237,7 +256,8 @@ impl World {
         self.processes[node].seeds = seeds;
     }
 
-    /// Renews a member's certificate so that it expires after `valid`, according to the world's wall clock.
+    /// Renews a member's certificate so that it expires after `valid`, according to the world's
+    /// wall clock.
     pub fn renew_certificate(&mut self, node: usize, valid: Duration) {
         let now = self.wall();
         let certificate = self.pki.renew(&self.scalar(node), self.id(node), now, now + valid);
@@ -245,9 +265,11 @@ impl World {
         self.command(node, Command::SetCertificate(certificate)).ok();
     }
 
-    /// Gives a member a certificate issued under the CA's next root. After a restart, the member reverts to its previous certificate.
+    /// Gives a member a certificate issued under the CA's next root. After a restart, the member
+    /// reverts to its previous certificate.
     pub(crate) fn certify_by_successor(&mut self, node: usize) {
-        let certificate = self.pki.renew_by_successor(&self.scalar(node), self.id(node), self.wall());
+        let certificate =
+            self.pki.renew_by_successor(&self.scalar(node), self.id(node), self.wall());
         self.command(node, Command::SetCertificate(certificate)).ok();
     }
 }
@@ -263,7 +285,8 @@ impl World {
         self.schedule.enqueue_for_any_incarnation(node, self.now(), EventKind::AdversaryWake);
     }
 
-    /// Places an on-path attacker in front of a member. The attacker has no key, and delays, replays and forges the packets of full nodes.
+    /// Places an on-path attacker in front of a member. The attacker has no key, and delays,
+    /// replays and forges the packets of full nodes.
     pub fn tamper_with(&mut self, node: usize) {
         self.net.tamperer.add_victim(node);
     }
@@ -278,7 +301,8 @@ impl World {
         self.processes[node].adversary.as_ref().map(|adversary| adversary.stats).unwrap_or_default()
     }
 
-    /// Returns the adversaries that have crashed their own processes since the last call, with the crash times.
+    /// Returns the adversaries that have crashed their own processes since the last call, with the
+    /// crash times.
     pub fn take_crashed_adversaries(&mut self) -> Vec<(Mono, usize)> {
         core::mem::take(&mut self.crashed_adversaries)
     }

@@ -1,8 +1,15 @@
 //! Worlds that start in a converged state, as if they had been running for a long time.
 //!
-//! All members of a converged world have the same records. A single view is therefore built from every member's first note, and all members start from it simultaneously, copying only the parts that they change. They join through contacts in that view, as after a restart, and connect to their ring neighbours. This takes less than a virtual second, and [`World::now`] returns the time at which it finished.
+//! All members of a converged world have the same records. A single view is therefore built from
+//! every member's first note, and all members start from it simultaneously, copying only the parts
+//! that they change. They join through contacts in that view, as after a restart, and connect to
+//! their ring neighbours. This takes less than a virtual second, and [`World::now`] returns the
+//! time at which it finished.
 //!
-//! A converged world differs from a bootstrapped world in three ways. All monotonic clocks are equal, because the view's timestamps come from a single clock. Each member's seed is a random peer rather than the first member. Applications receive no notifications that the other members are up.
+//! A converged world differs from a bootstrapped world in three ways. All monotonic clocks are
+//! equal, because the view's timestamps come from a single clock. Each member's seed is a random
+//! peer rather than the first member. Applications receive no notifications that the other members
+//! are up.
 
 use super::{
     START_SPREAD, Setup, World,
@@ -23,9 +30,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl World {
-    /// Creates a world in which all members except newcomers are running, all views are equal and complete, and ring neighbours are linked. World time is not 0 on return.
+    /// Creates a world in which all members except newcomers are running, all views are equal and
+    /// complete, and ring neighbours are linked. World time is not 0 on return.
     ///
-    /// Members do not join individually unless they are full nodes. Use [`World::bootstrapped`] to simulate the joins.
+    /// Members do not join individually unless they are full nodes. Use [`World::bootstrapped`] to
+    /// simulate the joins.
     ///
     /// # Panics
     /// Panics if connecting takes more than a virtual minute.
@@ -53,13 +62,15 @@ impl World {
             self.processes[node].disk = disk;
             self.start_with(node, PersistedState::default(), &view);
         }
-        let took =
-            self.run_until_condition(CONNECT_TIMEOUT, |world| world.has_converged() && world.all_linked());
+        let took = self.run_until_condition(CONNECT_TIMEOUT, |world| {
+            world.has_converged() && world.all_linked()
+        });
         assert!(took.is_some(), "not connected after {CONNECT_TIMEOUT:?}:\n{}", self.explain());
         self
     }
 
-    /// Creates a world in which all members except newcomers have started and joined, and all views are equal and complete.
+    /// Creates a world in which all members except newcomers have started and joined, and all views
+    /// are equal and complete.
     ///
     /// # Panics
     /// Panics if convergence takes more than two virtual minutes.
@@ -76,11 +87,13 @@ impl World {
         (others > 0).then(|| at + usize::from(at >= node))
     }
 
-    /// Builds a view from the notes that all members would issue if they started now. Their epochs and signatures are determined by the keys and clocks.
+    /// Builds a view from the notes that all members would issue if they started now. Their epochs
+    /// and signatures are determined by the keys and clocks.
     fn first_view(&self) -> SharedView {
         let records: Vec<(&[u8], Vec<u8>)> = (0..self.setup.members)
             .filter_map(|node| {
-                let init = self.process_init(node, PersistedState::default(), self.empty_view.clone());
+                let init =
+                    self.process_init(node, PersistedState::default(), self.empty_view.clone());
                 let machine = (self.setup.spawn)(init)?;
                 let note = member_of(&*machine)?.view().note(&self.id(node))?.to_vec();
                 Some((self.certificate(node), note))

@@ -9,26 +9,40 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The CPU time available to members.
 ///
-/// Unless a scenario sets `cpu`, work takes no time. If it does, each member is a single-threaded process. The duration of an event is computed from its work counters and the costs in this file, never measured, so runs are reproducible. While an event is being handled, everything else waits, including the member's own timers, and outgoing messages leave only when it completes. An adversary's work is free and runs alongside its member's, because attackers may have better machines.
+/// Unless a scenario sets `cpu`, work takes no time. If it does, each member is a single-threaded
+/// process. The duration of an event is computed from its work counters and the costs in this file,
+/// never measured, so runs are reproducible. While an event is being handled, everything else
+/// waits, including the member's own timers, and outgoing messages leave only when it completes. An
+/// adversary's work is free and runs alongside its member's, because attackers may have better
+/// machines.
 ///
-/// - **Ordering.** With `stack = "node"`, packets are queued in arrival order and production code does the rest. With the bare core, frames are handled after all other events, higher-priority lanes first and round-robin between the peers of a lane, as a well-behaved driver would do.
-/// - **Limits.** A socket buffers `SOCKET_CAPACITY` packets and drops any excess. Frames are queued at the sender, as in QUIC.
+/// - **Ordering.** With `stack = "node"`, packets are queued in arrival order and production code
+///   does the rest. With the bare core, frames are handled after all other events, higher-priority
+///   lanes first and round-robin between the peers of a lane, as a well-behaved driver would do.
+/// - **Limits.** A socket buffers `SOCKET_CAPACITY` packets and drops any excess. Frames are queued
+///   at the sender, as in QUIC.
 ///
-/// The model is disabled by default. An idle member uses 0.2 % of a core, so nearly all runs would give the same results but take longer.
+/// The model is disabled by default. An idle member uses 0.2 % of a core, so nearly all runs would
+/// give the same results but take longer.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Cpu {
-    /// Each member gets this fraction of a core, which must be positive. As with a Linux CPU limit, a member runs at full speed until it has used its quota for a 100 ms period, and is then throttled.
+    /// Each member gets this fraction of a core, which must be positive. As with a Linux CPU limit,
+    /// a member runs at full speed until it has used its quota for a 100 ms period, and is then
+    /// throttled.
     Share(f64),
     /// All members share one machine with this many cores.
     Cores(usize),
 }
 
-// Costs in nanoseconds. All except START and WAKE are measured by `cargo bench -p ifrit-sim --bench cpu`.
+// Costs in nanoseconds. All except START and WAKE are measured by `cargo bench -p ifrit-sim --bench
+// cpu`.
 
 /// Cost of starting a process, measured until `ifrit agent` logs "started".
 pub(super) const START: u64 = 6_000_000;
-/// Cost of resuming a process with cold caches after it slept or yielded its core. According to `/proc/PID/schedstat`, an idle agent in a 64-member network uses 100 ms of CPU time per minute while handling 18 wake-ups and packets per second.
+/// Cost of resuming a process with cold caches after it slept or yielded its core. According to
+/// `/proc/PID/schedstat`, an idle agent in a 64-member network uses 100 ms of CPU time per minute
+/// while handling 18 wake-ups and packets per second.
 const WAKE: u64 = 90_000;
 /// Cost of receiving a UDP packet: system call, QUIC processing and decryption.
 pub(super) const PACKET_IN: u64 = 8_000;
@@ -47,7 +61,8 @@ const UNIT: u64 = 20;
 const SLICE: u64 = 3_000_000;
 /// The period of a CPU quota: the default of `cpu.cfs_period_us`.
 const QUOTA_PERIOD: Duration = Duration::from_millis(100);
-/// Number of UDP packets that a socket can buffer: full-size packets in 416 kB, Linux's limit for unprivileged users.
+/// Number of UDP packets that a socket can buffer: full-size packets in 416 kB, Linux's limit for
+/// unprivileged users.
 const SOCKET_CAPACITY: usize = 180;
 
 /// Returns the total cost of a core's work so far, excluding the fixed cost per event.
@@ -126,7 +141,8 @@ struct CurrentEvent {
 #[derive(Debug)]
 pub(super) struct Processors {
     cpu: Cpu,
-    /// Time at which each core of the shared machine becomes free. Empty if each member has its own core.
+    /// Time at which each core of the shared machine becomes free. Empty if each member has its own
+    /// core.
     cores: Vec<Mono>,
     processes: Vec<ProcessQueue>,
     /// Members with queued events, ordered by the time at which they can run.
@@ -139,9 +155,18 @@ pub(super) struct Processors {
 
 impl Processors {
     pub(super) fn new(cpu: Cpu, members: usize) -> Self {
-        let cores = if let Cpu::Cores(cores) = cpu { vec![Mono(0); cores.max(1)] } else { Vec::new() };
+        let cores =
+            if let Cpu::Cores(cores) = cpu { vec![Mono(0); cores.max(1)] } else { Vec::new() };
         let processes = (0..members).map(|_| ProcessQueue::default()).collect();
-        Self { cpu, cores, processes, ready: BTreeSet::new(), sequence: 0, planned: None, working: None }
+        Self {
+            cpu,
+            cores,
+            processes,
+            ready: BTreeSet::new(),
+            sequence: 0,
+            planned: None,
+            working: None,
+        }
     }
 
     pub(super) fn enqueue(&mut self, event: SimEvent, now: Mono) {
@@ -162,7 +187,8 @@ impl Processors {
         self.processes[node].packets > 0
     }
 
-    /// Returns the start time and `ready` entry of the next member to run. Up to one busy member per core may precede it in `ready`.
+    /// Returns the start time and `ready` entry of the next member to run. Up to one busy member
+    /// per core may precede it in `ready`.
     fn next(&self) -> Option<(Mono, (Mono, usize))> {
         let free = self.cores.iter().min().copied().unwrap_or(Mono(0));
         let first = self.ready.iter().take(self.cores.len() + 1);
@@ -202,7 +228,8 @@ impl Processors {
         }
     }
 
-    /// Returns the time at which the next queued event can be handled, or `None` if nothing is queued or an earlier poll is already scheduled.
+    /// Returns the time at which the next queued event can be handled, or `None` if nothing is
+    /// queued or an earlier poll is already scheduled.
     pub(super) fn plan(&mut self) -> Option<Mono> {
         let (at, _) = self.next()?;
         let is_earlier = self.planned.is_none_or(|planned| at < planned);
@@ -221,8 +248,8 @@ impl Processors {
         process.worked += work;
         working.spent += work;
         if let Cpu::Share(share) = self.cpu {
-            process.paid =
-                process.paid.max(working.began) + Duration::from_nanos((work as f64 / share) as u64);
+            process.paid = process.paid.max(working.began)
+                + Duration::from_nanos((work as f64 / share) as u64);
             let throttled = process.paid.since(working.began + QUOTA_PERIOD);
             working.spent = working.spent.max(throttled.as_nanos() as u64);
         }
@@ -258,7 +285,8 @@ mod tests {
         EventKind::Link(LinkEvent::Redeliver { link: Link { peer, generation: 1 }, lane })
     }
 
-    /// Handles events at a cost of 1 ms each, and returns (time in ms, member, frame sender) for every event.
+    /// Handles events at a cost of 1 ms each, and returns (time in ms, member, frame sender) for
+    /// every event.
     fn serve(processors: &mut Processors, ms: u64) -> Vec<(u64, usize, usize)> {
         let mut served = Vec::new();
         for now in (0..ms * 1_000_000).step_by(100_000) {
@@ -276,13 +304,19 @@ mod tests {
     #[test]
     fn frames_are_served_last_in_round_robin_order() {
         let mut processors = Processors::new(Cpu::Share(1.0), 1);
-        let frames =
-            [(5, Lane::Sync), (6, Lane::Records), (6, Lane::Records), (7, Lane::Records), (8, Lane::Urgent)];
+        let frames = [
+            (5, Lane::Sync),
+            (6, Lane::Records),
+            (6, Lane::Records),
+            (7, Lane::Records),
+            (8, Lane::Urgent),
+        ];
         for (peer, lane) in frames {
             processors.enqueue(event(0, frame(peer, lane)), Mono(0));
         }
         processors.enqueue(event(0, EventKind::Wake), Mono(0));
-        let served: Vec<_> = serve(&mut processors, 10).into_iter().map(|(ms, _, peer)| (ms, peer)).collect();
+        let served: Vec<_> =
+            serve(&mut processors, 10).into_iter().map(|(ms, _, peer)| (ms, peer)).collect();
         assert_eq!(served, [(0, 99), (1, 8), (2, 6), (3, 7), (4, 6), (5, 5)]);
     }
 
@@ -296,7 +330,10 @@ mod tests {
             for node in 0..3 {
                 processors.enqueue(event(node, EventKind::Wake), Mono(0));
             }
-            serve(&mut processors, 40).into_iter().map(|(ms, node, _)| (ms, node)).collect::<Vec<_>>()
+            serve(&mut processors, 40)
+                .into_iter()
+                .map(|(ms, node, _)| (ms, node))
+                .collect::<Vec<_>>()
         };
         let mut processors = Processors::new(Cpu::Share(0.1), 1);
         for _ in 0..13 {

@@ -28,7 +28,8 @@ pub(super) enum DiskWrite {
 }
 
 impl DiskWrite {
-    /// Creates the write that the core requested. Returns `None` if a test state machine asks to persist records.
+    /// Creates the write that the core requested. Returns `None` if a test state machine asks to
+    /// persist records.
     pub(super) fn new(request: Persist, member: Option<&Protocol>) -> Option<Self> {
         match request {
             Persist::EpochCeiling(ceiling) => Some(Self::EpochCeiling(ceiling)),

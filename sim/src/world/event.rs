@@ -5,7 +5,8 @@ use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{Lane, MemberId, Mono};
 use std::rc::Rc;
 
-/// An event for one process. A large world queues millions of events, so rare, large payloads are boxed.
+/// An event for one process. A large world queues millions of events, so rare, large payloads are
+/// boxed.
 #[derive(Debug)]
 pub(super) struct SimEvent {
     /// Index of the member.
@@ -152,7 +153,8 @@ pub(super) struct Dial {
 }
 
 impl EventKind {
-    /// Returns `true` if the event occupies the socket buffer. Frames on simulated links have their own queues.
+    /// Returns `true` if the event occupies the socket buffer. Frames on simulated links have their
+    /// own queues.
     pub(super) fn is_packet(&self) -> bool {
         matches!(self, Self::Udp { .. })
             || matches!(self, Self::Link(LinkEvent::Packet { .. })) && self.frame().is_none()
@@ -162,7 +164,10 @@ impl EventKind {
     pub(super) fn frame(&self) -> Option<(Lane, usize)> {
         match self {
             Self::Link(
-                LinkEvent::Packet { link, packet: Packet { payload: Payload::Frame { lane, .. }, .. } }
+                LinkEvent::Packet {
+                    link,
+                    packet: Packet { payload: Payload::Frame { lane, .. }, .. },
+                }
                 | LinkEvent::Redeliver { link, lane },
             ) => Some((*lane, link.peer)),
             _ => None,

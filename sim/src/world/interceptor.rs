@@ -1,4 +1,5 @@
-//! Interceptors make a member Byzantine by sitting between its unmodified core and the network. An interceptor has only that member's key.
+//! Interceptors make a member Byzantine by sitting between its unmodified core and the network. An
+//! interceptor has only that member's key.
 
 use ifrit_core::{Lane, MemberId, Mono, Now, Protocol, crypto::Signer, params::NetworkParams};
 use std::{fmt, time::Duration};
@@ -12,15 +13,26 @@ pub enum Message<'a> {
     Frame(Lane, &'a [u8]),
 }
 
-/// A hook that observes all of a member's traffic and can also act on its own. Every method may send through the [`AdversaryCtx`].
+/// A hook that observes all of a member's traffic and can also act on its own. Every method may
+/// send through the [`AdversaryCtx`].
 pub trait Interceptor: fmt::Debug + Send {
     /// Called when the member sends a message. Return `false` to drop it.
-    fn on_send(&mut self, _ctx: &mut AdversaryCtx<'_>, _to: MemberId, _message: Message<'_>) -> bool {
+    fn on_send(
+        &mut self,
+        _ctx: &mut AdversaryCtx<'_>,
+        _to: MemberId,
+        _message: Message<'_>,
+    ) -> bool {
         true
     }
 
     /// Called when a message arrives. Return `false` to hide it from the member.
-    fn on_receive(&mut self, _ctx: &mut AdversaryCtx<'_>, _from: MemberId, _message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        _ctx: &mut AdversaryCtx<'_>,
+        _from: MemberId,
+        _message: Message<'_>,
+    ) -> bool {
         true
     }
 
@@ -80,7 +92,8 @@ pub(crate) enum AdversaryAction {
     Effect(Effect),
 }
 
-/// A change to the member's environment, applied after the member has finished handling the current event.
+/// A change to the member's environment, applied after the member has finished handling the current
+/// event.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Effect {
     Dial(MemberId),

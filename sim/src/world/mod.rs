@@ -96,12 +96,14 @@ pub struct Setup {
     pub spawn: Spawn,
     /// Whether members run as bare cores or as full nodes.
     pub stack: Stack,
-    /// Whether identical records and hash trees are shared between members. Only affects memory use and speed.
+    /// Whether identical records and hash trees are shared between members. Only affects memory use
+    /// and speed.
     pub is_sharing: bool,
 }
 
 impl Setup {
-    /// Creates a setup with the defaults: LAN preset, enough rings for 10 % Byzantine members, one-way latency of 0.5 to 5 ms, no loss, and ideal signatures.
+    /// Creates a setup with the defaults: LAN preset, enough rings for 10 % Byzantine members,
+    /// one-way latency of 0.5 to 5 ms, no loss, and ideal signatures.
     pub fn new(members: usize, seed: u64) -> Self {
         let expected = u32::try_from(members).expect("at most 2³² members");
         Self {
@@ -199,7 +201,8 @@ impl World {
         Self::with_pki(Arc::new(pki), setup)
     }
 
-    /// Like [`new`](Self::new), but reuses the keys and certificates of an earlier world with the same spec, signature scheme and seed. Generating them takes longer than a short run.
+    /// Like [`new`](Self::new), but reuses the keys and certificates of an earlier world with the
+    /// same spec, signature scheme and seed. Generating them takes longer than a short run.
     pub fn with_pki(pki: Arc<Pki>, setup: Setup) -> Self {
         let is_ideal = setup.stack == Stack::Node && setup.crypto == Crypto::Ideal;
         assert!(!is_ideal, "full nodes require real signatures");
@@ -233,7 +236,8 @@ impl World {
         world
     }
 
-    /// Creates a world in which all members except newcomers start within 200 ms. No member has joined yet.
+    /// Creates a world in which all members except newcomers start within 200 ms. No member has
+    /// joined yet.
     pub fn bootstrap(setup: Setup) -> Self {
         let mut world = Self::new(setup);
         world.schedule.enqueue(0, Mono(0), EventKind::Start);
@@ -277,7 +281,8 @@ impl World {
         self.schedule.advance_to(at);
     }
 
-    /// Runs until `at` or until an application receives a notification. Returns `true` if `at` was reached.
+    /// Runs until `at` or until an application receives a notification. Returns `true` if `at` was
+    /// reached.
     pub fn run_until_notified(&mut self, at: Mono) -> bool {
         while self.observations.is_empty() {
             let Some(event) = self.schedule.pop(at) else {
@@ -294,7 +299,8 @@ impl World {
         self.run_until(self.now() + span);
     }
 
-    /// Runs until `condition` holds, polling it every 50 ms. Returns the elapsed time, or `None` if `limit` is reached first.
+    /// Runs until `condition` holds, polling it every 50 ms. Returns the elapsed time, or `None` if
+    /// `limit` is reached first.
     pub fn run_until_condition(
         &mut self,
         limit: Duration,
@@ -389,13 +395,15 @@ impl World {
         order
     }
 
-    /// Returns the member `steps` positions after `of` on `ring`, or before it if `steps` is negative.
+    /// Returns the member `steps` positions after `of` on `ring`, or before it if `steps` is
+    /// negative.
     ///
     /// # Panics
     /// Panics if there is no such member.
     pub fn along(&self, ring: u8, of: usize, steps: isize) -> usize {
         let order = self.ring(ring);
-        let place = order.iter().position(|node| *node == of).expect("every member is on every ring");
+        let place =
+            order.iter().position(|node| *node == of).expect("every member is on every ring");
         order[(place as isize + steps).rem_euclid(order.len() as isize) as usize]
     }
 
@@ -471,7 +479,8 @@ impl World {
         &self.observations[first..]
     }
 
-    /// Removes and returns the notifications received since the last call, so that they do not accumulate.
+    /// Removes and returns the notifications received since the last call, so that they do not
+    /// accumulate.
     pub fn take_observations(&mut self) -> Vec<Observation> {
         core::mem::take(&mut self.observations)
     }
@@ -481,7 +490,8 @@ impl World {
         self.messages.get_or_insert_default();
     }
 
-    /// Returns the messages sent at or after `since`. Empty unless [`World::record_messages`] has been called.
+    /// Returns the messages sent at or after `since`. Empty unless [`World::record_messages`] has
+    /// been called.
     pub fn messages_since(&self, since: Mono) -> &[SentMessage] {
         let messages = self.messages.as_deref().unwrap_or_default();
         &messages[messages.partition_point(|message| message.at < since)..]
@@ -512,7 +522,8 @@ impl World {
         self.schedule.cpu_time(index)
     }
 
-    /// Returns the longest streak of wake-ups in which a member did nothing but request another immediate wake-up.
+    /// Returns the longest streak of wake-ups in which a member did nothing but request another
+    /// immediate wake-up.
     pub fn idle_wakeups(&self, index: usize) -> u32 {
         self.processes[index].idle_wakeups.longest()
     }
@@ -521,7 +532,8 @@ impl World {
     pub fn records_bytes(&self) -> u64 {
         let size = |node: usize| {
             let member = self.running_member(node);
-            let note = member.map_or(0, |member| member.view().note(&self.id(node)).map_or(0, <[u8]>::len));
+            let note = member
+                .map_or(0, |member| member.view().note(&self.id(node)).map_or(0, <[u8]>::len));
             (self.certificate(node).len() + note) as u64
         };
         self.running().into_iter().map(size).sum()
@@ -536,7 +548,8 @@ impl Digest {
         let mut state = words.iter().fold(self.0, |state, word| mix(state ^ word));
         let mut chunks = bytes.chunks_exact(8);
         for chunk in chunks.by_ref() {
-            state = mix(state ^ u64::from_le_bytes(chunk.try_into().expect("chunk is 8 bytes long")));
+            state =
+                mix(state ^ u64::from_le_bytes(chunk.try_into().expect("chunk is 8 bytes long")));
         }
         let mut last = [0; 8];
         last[..chunks.remainder().len()].copy_from_slice(chunks.remainder());

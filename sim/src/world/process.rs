@@ -60,7 +60,8 @@ pub(super) struct WakeTimer {
 }
 
 impl WakeTimer {
-    /// Sets the deadline. Returns the time to enqueue, unless an early enough wake-up is already queued.
+    /// Sets the deadline. Returns the time to enqueue, unless an early enough wake-up is already
+    /// queued.
     pub(super) fn set(&mut self, due: Option<Mono>) -> Option<Mono> {
         self.due = due;
         self.queue()
@@ -72,7 +73,8 @@ impl WakeTimer {
         is_earlier.then(|| *self.queued.insert(due))
     }
 
-    /// Handles a dequeued wake-up. If the deadline has moved in the meantime, returns the time to enqueue instead.
+    /// Handles a dequeued wake-up. If the deadline has moved in the meantime, returns the time to
+    /// enqueue instead.
     pub(super) fn fired(&mut self, now: Mono) -> Option<Mono> {
         // A wake-up that expired while the process was paused is handled late.
         if self.queued.is_some_and(|queued| queued <= now) {

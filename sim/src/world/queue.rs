@@ -3,12 +3,16 @@
 use ifrit_core::Mono;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Length of a time slot in nanoseconds. Shorter than most packet latencies, so few events are scheduled into the current slot.
+/// Length of a time slot in nanoseconds. Shorter than most packet latencies, so few events are
+/// scheduled into the current slot.
 const SLOT: u64 = 1 << 18;
 
-/// Scheduled events, ordered by time. Events scheduled for the same instant keep their insertion order.
+/// Scheduled events, ordered by time. Events scheduled for the same instant keep their insertion
+/// order.
 ///
-/// A large world has a million pending events, and a binary heap would incur scattered memory accesses for each. Instead, events are appended to their time slot, which is sorted when it becomes current.
+/// A large world has a million pending events, and a binary heap would incur scattered memory
+/// accesses for each. Instead, events are appended to their time slot, which is sorted when it
+/// becomes current.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     /// Index of the current slot. `soon` contains all events up to the end of that slot, sorted.

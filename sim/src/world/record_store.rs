@@ -1,4 +1,5 @@
-//! Interns records and hash tree parts, so that each is stored once regardless of how many members have it.
+//! Interns records and hash tree parts, so that each is stored once regardless of how many members
+//! have it.
 
 use ifrit_core::{
     certificate::Certificate,
@@ -44,7 +45,8 @@ impl<T: PartialEq> Table<T> {
         table.insert(key, Arc::downgrade(new));
     }
 
-    /// Interns `new`. Two records with the same hash may differ in their signatures, in which case both are kept.
+    /// Interns `new`. Two records with the same hash may differ in their signatures, in which case
+    /// both are kept.
     fn intern(&self, hash: Hash, new: T) -> Arc<T> {
         let key = u64::from_le_bytes(hash[..8].try_into().expect("slice is 8 bytes long"));
         self.find(key, &new).unwrap_or_else(|| {

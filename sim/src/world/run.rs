@@ -17,17 +17,21 @@ use ifrit_core::{Action, Command, Event, Lane, MemberId, Mono, Notification, Ref
 use ifrit_node::Input;
 use std::rc::Rc;
 
-/// Minimum delay before a member with more pending work is woken again: roughly the cost of 64 signature checks.
+/// Minimum delay before a member with more pending work is woken again: roughly the cost of 64
+/// signature checks.
 const TURN: Duration = Duration::from_micros(500);
 
 /// Event delivery.
 impl World {
-    /// Handles a due event. If CPU time is limited, the event is queued until its process is scheduled.
+    /// Handles a due event. If CPU time is limited, the event is queued until its process is
+    /// scheduled.
     pub(super) fn handle(&mut self, event: SimEvent) {
         match self.schedule.admit(event) {
             Admission::Handle(event) => return self.dispatch(event),
             Admission::Drop(SimEvent {
-                node, kind: EventKind::Link(LinkEvent::Packet { link, .. }), ..
+                node,
+                kind: EventKind::Link(LinkEvent::Packet { link, .. }),
+                ..
             }) => {
                 return self.net.drop_at_socket(&mut self.schedule, node, link);
             }
@@ -82,7 +86,9 @@ impl World {
                 net.unblock(node, link, lane);
                 self.deliver_frames(node, link, lane, None);
             }
-            LinkEvent::Probe { link, ping, attempt } => net.probe(schedule, node, link, ping, attempt),
+            LinkEvent::Probe { link, ping, attempt } => {
+                net.probe(schedule, node, link, ping, attempt)
+            }
             LinkEvent::Written { link, lane } => {
                 if let Some(bytes) = net.take_written(node, link, lane) {
                     let member = self.id(link.peer);
@@ -133,7 +139,8 @@ impl World {
     /// Records whether a woken member made progress or merely requested another immediate wake-up.
     fn count_idle_wakeup(&mut self, node: usize, has_acted: bool) {
         let is_idle = !has_acted && self.processes[node].timer.is_due(self.now() + TURN);
-        let counters = if is_idle { self.running_member(node).map(|member| member.counters()) } else { None };
+        let counters =
+            if is_idle { self.running_member(node).map(|member| member.counters()) } else { None };
         self.processes[node].idle_wakeups.count(counters);
     }
 
@@ -167,10 +174,11 @@ impl World {
                     self.deliver_event(node, alive);
                 }
                 let adversary = self.processes[node].adversary.as_ref();
-                let read_delay =
-                    adversary.map_or(Duration::ZERO, |adversary| adversary.interceptor.read_delay());
+                let read_delay = adversary
+                    .map_or(Duration::ZERO, |adversary| adversary.interceptor.read_delay());
                 let frame = (lane, sequence, bytes);
-                let next = self.net.receive_frame(&mut self.schedule, node, link, frame, read_delay);
+                let next =
+                    self.net.receive_frame(&mut self.schedule, node, link, frame, read_delay);
                 self.deliver_frames(node, link, lane, next);
             }
         }
@@ -185,7 +193,13 @@ impl World {
         let mut next = first.or_else(|| self.net.next_frame(node, link, lane));
         while let Some(bytes) = next {
             let result = self.try_deliver_event(node, Event::Frame { from, lane, bytes: &bytes });
-            self.net.frame_handled(&mut self.schedule, node, link, lane, result.is_err().then_some(bytes));
+            self.net.frame_handled(
+                &mut self.schedule,
+                node,
+                link,
+                lane,
+                result.is_err().then_some(bytes),
+            );
             next = self.net.next_frame(node, link, lane);
         }
     }
@@ -241,7 +255,8 @@ impl World {
     /// Delivers an event that the member must accept.
     ///
     /// # Panics
-    /// Panics if the member rejects the event. This indicates a bug in the core, since all actions from the previous event have been executed.
+    /// Panics if the member rejects the event. This indicates a bug in the core, since all actions
+    /// from the previous event have been executed.
     pub(super) fn deliver_event(&mut self, node: usize, event: Event<'_>) {
         if let Err(refused) = self.try_deliver_event(node, event.clone()) {
             panic!("member {node} rejected {event:?}: {refused}");
@@ -249,7 +264,11 @@ impl World {
     }
 
     /// Delivers an event to a member and executes the resulting actions.
-    pub(super) fn try_deliver_event(&mut self, node: usize, event: Event<'_>) -> Result<(), Refused> {
+    pub(super) fn try_deliver_event(
+        &mut self,
+        node: usize,
+        event: Event<'_>,
+    ) -> Result<(), Refused> {
         if self.setup.stack == Stack::Node {
             return match event {
                 Event::Wake => self.deliver_quic_input(node, Input::Wake),
@@ -267,7 +286,8 @@ impl World {
         let result = machine.handle(now, event);
         self.schedule.charge(cpu::EVENT);
         if self.schedule.is_cpu_limited() {
-            let work = self.running_member(node).map_or(0, |member| cpu::core_work(&member.counters()));
+            let work =
+                self.running_member(node).map_or(0, |member| cpu::core_work(&member.counters()));
             self.schedule.charge_total(node, work);
         }
         self.drain_actions(node);
@@ -354,7 +374,14 @@ impl World {
         }
     }
 
-    fn send_udp(&mut self, node: usize, to: SocketAddr, ecn: Option<u8>, bytes: &[u8], number: u64) {
+    fn send_udp(
+        &mut self,
+        node: usize,
+        to: SocketAddr,
+        ecn: Option<u8>,
+        bytes: &[u8],
+        number: u64,
+    ) {
         self.digest.add(&[self.now().0, 10, node as u64], bytes);
         let count = u64::from(self.schedule.incarnation(node)) << 40 | number;
         let to = self.by_addr.get(&to).copied();
@@ -369,8 +396,11 @@ impl World {
         let (passes, injected) =
             self.net.tamperer.on_packet((from, to), self.schedule.is_running(to), bytes, bits);
         for packet in injected {
-            let udp =
-                EventKind::Udp { from: self.processes[packet.from].addr, ecn: None, bytes: packet.bytes };
+            let udp = EventKind::Udp {
+                from: self.processes[packet.from].addr,
+                ecn: None,
+                bytes: packet.bytes,
+            };
             self.schedule.enqueue_for_any_incarnation(packet.to, self.now() + packet.delay, udp);
         }
         passes
@@ -388,7 +418,11 @@ impl World {
     fn write_to_disk(&mut self, node: usize, seq: u64, write: impl FnOnce() -> Option<DiskWrite>) {
         if let Some(latency) = self.setup.disk {
             let at = self.now() + latency;
-            self.schedule.enqueue(node, at, EventKind::Persisted { seq, write: write().map(Box::new) });
+            self.schedule.enqueue(
+                node,
+                at,
+                EventKind::Persisted { seq, write: write().map(Box::new) },
+            );
         }
     }
 
@@ -432,8 +466,9 @@ impl World {
     }
 
     fn digest_action(&mut self, kind: u64, node: usize, subject: Option<&MemberId>, bytes: &[u8]) {
-        let subject = subject
-            .map_or(u64::MAX, |id| u64::from_le_bytes(id.0[..8].try_into().expect("slice is 8 bytes long")));
+        let subject = subject.map_or(u64::MAX, |id| {
+            u64::from_le_bytes(id.0[..8].try_into().expect("slice is 8 bytes long"))
+        });
         self.digest.add(&[self.now().0, kind, node as u64, subject], bytes);
     }
 
@@ -480,8 +515,11 @@ impl World {
             Stack::Core => self.try_deliver_event(to, Event::Will { bytes: will }).ok(),
             Stack::Node => {
                 let from = self.processes[to].addr;
-                self.deliver_quic_input(to, Input::Datagram { from, local: None, ecn: None, bytes: will })
-                    .ok()
+                self.deliver_quic_input(
+                    to,
+                    Input::Datagram { from, local: None, ecn: None, bytes: will },
+                )
+                .ok()
             }
         };
     }
@@ -500,8 +538,10 @@ impl World {
 
     fn dial_seed(&mut self, node: usize, seed: u16) {
         let target = self.processes[node].seeds.get(usize::from(seed)).copied();
-        let dial =
-            Dial { seed: Some(seed), ..Dial::new(target.filter(|target| *target != node), None, true) };
+        let dial = Dial {
+            seed: Some(seed),
+            ..Dial::new(target.filter(|target| *target != node), None, true)
+        };
         match target {
             Some(_) => self.net.dial(&mut self.schedule, node, dial),
             None => Net::fail_dial(&mut self.schedule, node, dial),
@@ -525,7 +565,8 @@ impl World {
             Event::Frame { from, lane, bytes } => (from, Message::Frame(lane, bytes)),
             _ => return true,
         };
-        let passes = self.with_adversary(node, |adversary, ctx| adversary.on_receive(ctx, from, message));
+        let passes =
+            self.with_adversary(node, |adversary, ctx| adversary.on_receive(ctx, from, message));
         if !passes && let Some(adversary) = &mut self.processes[node].adversary {
             adversary.stats.hidden += 1;
         }
@@ -534,7 +575,8 @@ impl World {
 
     /// Returns `true` unless the process's adversary withholds the outgoing message.
     fn allows_outbound(&mut self, node: usize, to: MemberId, message: Message<'_>) -> bool {
-        let passes = self.with_adversary(node, |adversary, ctx| adversary.on_send(ctx, to, message));
+        let passes =
+            self.with_adversary(node, |adversary, ctx| adversary.on_send(ctx, to, message));
         if !passes && let Some(adversary) = &mut self.processes[node].adversary {
             adversary.stats.withheld += 1;
         }
@@ -548,7 +590,8 @@ impl World {
         });
     }
 
-    /// Calls `call` on the process's adversary and executes its actions. Returns `true` if there is no adversary.
+    /// Calls `call` on the process's adversary and executes its actions. Returns `true` if there is
+    /// no adversary.
     fn with_adversary(
         &mut self,
         node: usize,
@@ -583,7 +626,9 @@ impl World {
         if let Some(adversary) = &mut self.processes[node].adversary {
             match action {
                 AdversaryAction::Effect(_) => adversary.stats.effects += 1,
-                AdversaryAction::Datagram(..) | AdversaryAction::Frame(..) => adversary.stats.sent += 1,
+                AdversaryAction::Datagram(..) | AdversaryAction::Frame(..) => {
+                    adversary.stats.sent += 1
+                }
             }
         }
         match action {

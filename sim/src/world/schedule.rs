@@ -114,23 +114,23 @@ impl Schedule {
         matches!(self.incarnations[node].state, ProcessState::Stopped)
     }
 
-    /// Returns the event if the process must handle it now. Returns `None` if it belongs to an earlier incarnation, is deferred by a pause, or does not apply in the process's current state.
+    /// Returns the event if the process must handle it now. Returns `None` if it belongs to an
+    /// earlier incarnation, is deferred by a pause, or does not apply in the process's current
+    /// state.
     pub(super) fn deliver(&mut self, event: SimEvent) -> Option<EventKind> {
         let incarnation = &mut self.incarnations[event.node];
         if event.life.is_some_and(|number| number != incarnation.number) {
             return None;
         }
         match (&mut incarnation.state, &event.kind) {
-            (ProcessState::Stopped, EventKind::Start) | (ProcessState::Paused(_), EventKind::Resume) => {
-                Some(event.kind)
-            }
+            (ProcessState::Stopped, EventKind::Start)
+            | (ProcessState::Paused(_), EventKind::Resume) => Some(event.kind),
             (ProcessState::Paused(backlog), _) => {
                 backlog.push_back(event);
                 None
             }
-            (ProcessState::Stopped, _) | (ProcessState::Running, EventKind::Start | EventKind::Resume) => {
-                None
-            }
+            (ProcessState::Stopped, _)
+            | (ProcessState::Running, EventKind::Start | EventKind::Resume) => None,
             (ProcessState::Running, _) => Some(event.kind),
         }
     }
@@ -153,12 +153,17 @@ impl Schedule {
         match event.kind {
             EventKind::CpuFree => cpu.clear_plan(),
             // These events are external to the process.
-            EventKind::AdversaryWake | EventKind::Effect(_) | EventKind::Stop | EventKind::Resume => {
+            EventKind::AdversaryWake
+            | EventKind::Effect(_)
+            | EventKind::Stop
+            | EventKind::Resume => {
                 return Admission::Handle(event);
             }
             EventKind::Start => cpu.enqueue(event, self.now),
             _ if !is_running => return Admission::Handle(event),
-            _ if event.kind.is_packet() && cpu.is_socket_full(event.node) => return Admission::Drop(event),
+            _ if event.kind.is_packet() && cpu.is_socket_full(event.node) => {
+                return Admission::Drop(event);
+            }
             _ => cpu.enqueue(event, self.now),
         }
         Admission::Wait
@@ -189,14 +194,16 @@ impl Schedule {
         }
     }
 
-    /// Charges the current member for the increase in the cumulative work `total` of `node` since the previous call.
+    /// Charges the current member for the increase in the cumulative work `total` of `node` since
+    /// the previous call.
     pub(super) fn charge_total(&mut self, node: usize, total: u64) {
         if let Some(cpu) = &mut self.cpu {
             cpu.charge_total(node, total);
         }
     }
 
-    /// Returns the time spent on the current event so far. Outgoing packets are delayed by this amount.
+    /// Returns the time spent on the current event so far. Outgoing packets are delayed by this
+    /// amount.
     pub(super) fn spent(&self) -> Duration {
         self.cpu.as_ref().map_or(Duration::ZERO, |cpu| cpu.spent())
     }

@@ -1,8 +1,9 @@
-//! The program that a process runs on simulated links: the core, or a test state machine with the same contract.
+//! The program that a process runs on simulated links: the core, or a test state machine with the
+//! same contract.
 
 use ifrit_core::{
-    Action, Config, ConfigError, Event, LocalIdentity, Now, PersistedState, Protocol, Refused, RngSeed,
-    internals::SharedView,
+    Action, Config, ConfigError, Event, LocalIdentity, Now, PersistedState, Protocol, Refused,
+    RngSeed, internals::SharedView,
 };
 use std::{any::Any, fmt};
 
@@ -17,7 +18,8 @@ pub struct ProcessInit {
     pub identity: LocalIdentity,
     /// The state loaded from disk.
     pub stored: PersistedState,
-    /// The initial view, which interns records. Empty except in a [converged](crate::World::converged) world.
+    /// The initial view, which interns records. Empty except in a
+    /// [converged](crate::World::converged) world.
     pub view: SharedView,
     /// The RNG seed, which differs on every start.
     pub seed: RngSeed,
@@ -31,7 +33,8 @@ pub trait StateMachine: fmt::Debug {
     fn handle(&mut self, now: Now, event: Event<'_>) -> Result<(), Refused>;
     /// See [`Protocol::poll_action`].
     fn poll_action(&mut self) -> Action<'_>;
-    /// Returns the state for downcasting in tests. The world tries to downcast it to a [`Protocol`].
+    /// Returns the state for downcasting in tests. The world tries to downcast it to a
+    /// [`Protocol`].
     fn as_any(&self) -> &dyn Any;
 }
 
@@ -56,7 +59,8 @@ pub(super) fn member_of(machine: &dyn StateMachine) -> Option<&Protocol> {
 /// Starts a state machine. Returns `None` if the process exits immediately.
 pub type Spawn = fn(ProcessInit) -> Option<Box<dyn StateMachine>>;
 
-/// Starts a real member. Returns `None` if its persisted state shows that the CA has revoked it (R14).
+/// Starts a real member. Returns `None` if its persisted state shows that the CA has revoked it
+/// (R14).
 ///
 /// # Panics
 /// Panics if the core rejects the generated configuration for any other reason.

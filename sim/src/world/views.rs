@@ -32,7 +32,9 @@ impl World {
     /// Returns `subject`'s values as stored by `observer`.
     pub fn values(&self, observer: usize, subject: usize) -> BTreeMap<String, Vec<u8>> {
         let view = self.member(observer).view();
-        view.values(&self.id(subject)).map(|(key, value)| (key.to_owned(), value.to_vec())).collect()
+        view.values(&self.id(subject))
+            .map(|(key, value)| (key.to_owned(), value.to_vec()))
+            .collect()
     }
 
     /// Returns `true` if all correct members have `subject`'s current values.
@@ -50,15 +52,20 @@ impl World {
     /// Returns the members that are live in `observer`'s view.
     pub fn live_view(&self, observer: usize) -> BTreeSet<usize> {
         let view = self.member(observer).view();
-        view.members().filter(|member| member.state.is_live()).map(|member| self.index(&member.id)).collect()
+        view.members()
+            .filter(|member| member.state.is_live())
+            .map(|member| self.index(&member.id))
+            .collect()
     }
 
-    /// Returns `true` if all members of `group` have joined and have identical views in which exactly `group` is live.
+    /// Returns `true` if all members of `group` have joined and have identical views in which
+    /// exactly `group` is live.
     pub fn agree(&self, group: &[usize]) -> bool {
         self.have_view(group, group)
     }
 
-    /// Returns `true` if all running correct members have joined and have identical views in which exactly the running members are live.
+    /// Returns `true` if all running correct members have joined and have identical views in which
+    /// exactly the running members are live.
     pub fn has_converged(&self) -> bool {
         self.have_view(&self.correct(), &self.running())
     }
@@ -70,10 +77,12 @@ impl World {
             let view = self.member(*node).view();
             view.joined() && view.live() == live.len() && view.digest() == digest
         };
-        observers.iter().all(is_matching) && self.live_view(*first) == live.iter().copied().collect()
+        observers.iter().all(is_matching)
+            && self.live_view(*first) == live.iter().copied().collect()
     }
 
-    /// Runs until the world has [converged](Self::has_converged), then checks each view member by member.
+    /// Runs until the world has [converged](Self::has_converged), then checks each view member by
+    /// member.
     ///
     /// # Panics
     /// Panics with a summary of each view if convergence takes longer than `limit`.
@@ -119,7 +128,8 @@ impl World {
         text
     }
 
-    /// Returns (time, observer, subject) for each removal of a correct member by another correct member at or after `since`. Only members that are still running are included.
+    /// Returns (time, observer, subject) for each removal of a correct member by another correct
+    /// member at or after `since`. Only members that are still running are included.
     pub fn removals(&self, since: Mono) -> Vec<(Mono, usize, usize)> {
         let correct: BTreeSet<_> = self.correct().into_iter().collect();
         let downs = self.observations_since(since).iter().filter_map(|seen| match &seen.notice {
@@ -129,7 +139,9 @@ impl World {
             _ => None,
         });
         downs
-            .filter(|(_, observer, subject)| correct.contains(observer) && correct.contains(subject))
+            .filter(|(_, observer, subject)| {
+                correct.contains(observer) && correct.contains(subject)
+            })
             .collect()
     }
 }

@@ -1,6 +1,12 @@
-//! Tests the checks themselves: every planted bug must be caught, and a sweep must reach every mark.
+//! Tests the checks themselves: every planted bug must be caught, and a sweep must reach every
+//! mark.
 //!
-//! Only built with `--cfg ifrit_bug`, which `.ci/bug-rustc` sets: `RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/bug-rustc cargo test -p ifrit-sim --test bugs -- --nocapture`. Debug assertions are disabled, so the bugs must be caught by invariants and expectations. `scripts` covers the bugs that no scenario triggers by chance. If the listed scenarios miss a bug, the first test tries 32 generated seeds (or `EXPLORE=N`), because any change to the core alters the random runs.
+//! Only built with `--cfg ifrit_bug`, which `.ci/bug-rustc` sets:
+//! `RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/bug-rustc cargo test -p ifrit-sim --test bugs -- --nocapture`.
+//! Debug assertions are disabled, so the bugs must be caught by invariants and expectations.
+//! `scripts` covers the bugs that no scenario triggers by chance. If the listed scenarios miss a
+//! bug, the first test tries 32 generated seeds (or `EXPLORE=N`), because any change to the core
+//! alters the random runs.
 #![cfg(ifrit_bug)]
 
 mod list;
@@ -33,12 +39,12 @@ fn lock_globals() -> MutexGuard<'static, ()> {
 fn outcomes(name: &str) -> impl Iterator<Item = Outcome> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/bugs").join(name);
     let is_file = scenario::generated_seed(name).is_none();
-    let scenario =
-        Scenario::read(if is_file { &path } else { Path::new(name) }, None).expect("scenario is valid");
+    let scenario = Scenario::read(if is_file { &path } else { Path::new(name) }, None)
+        .expect("scenario is valid");
     let seeds = scenario.seeds.clone();
-    seeds
-        .into_iter()
-        .map(move |seed| ifrit_sim::run(&scenario, seed, Options::default()).expect("scenario can be run"))
+    seeds.into_iter().map(move |seed| {
+        ifrit_sim::run(&scenario, seed, Options::default()).expect("scenario can be run")
+    })
 }
 
 /// Returns the first violation, if any.
@@ -86,10 +92,16 @@ fn every_planted_bug_is_caught() {
             broken.extend(script().err().map(|reason| format!("{name}: {reason}")));
             continue;
         }
-        let listed =
-            list::SCENARIOS.iter().filter(|(listed, _)| *listed == bug).flat_map(|(_, names)| names.iter());
-        let names = listed.map(|name| (*name).to_owned()).chain((0..more).map(scenario::generated_name));
-        match names.into_iter().find_map(|name| Some((with_bug(bug, || caught_by(outcomes(&name)))?, name))) {
+        let listed = list::SCENARIOS
+            .iter()
+            .filter(|(listed, _)| *listed == bug)
+            .flat_map(|(_, names)| names.iter());
+        let names =
+            listed.map(|name| (*name).to_owned()).chain((0..more).map(scenario::generated_name));
+        match names
+            .into_iter()
+            .find_map(|name| Some((with_bug(bug, || caught_by(outcomes(&name)))?, name)))
+        {
             Some((reason, name)) => {
                 println!(
                     "{:20} {name:22} {}",
@@ -111,7 +123,8 @@ fn every_planted_bug_is_caught() {
     assert_eq!(missed, [], "some bugs were not caught");
 }
 
-/// Checks that the sweep exercises every rule. The CI sweep uses the same seeds. If only a few seeds reach a mark, extend `scenario::generate`.
+/// Checks that the sweep exercises every rule. The CI sweep uses the same seeds. If only a few
+/// seeds reach a mark, extend `scenario::generate`.
 #[test]
 fn sweep_of_256_seeds_reaches_every_mark() {
     const SEEDS: u64 = 256;
@@ -129,18 +142,24 @@ fn sweep_of_256_seeds_reaches_every_mark() {
             *seeds += u64::from(take_count(*mark) > 0);
         }
     }
-    // Members normally rebut before their quarantine ends, so a script is needed to reach the expiry.
+    // Members normally rebut before their quarantine ends, so a script is needed to reach the
+    // expiry.
     assert_eq!(scripts::cycle(), Ok(()));
     for (mark, seeds) in Mark::ALL.iter().zip(&mut seeds) {
         *seeds += u64::from(take_count(*mark) > 0);
     }
-    let mut marks: Vec<_> = Mark::ALL.iter().zip(seeds).map(|(mark, seeds)| (seeds, *mark)).collect();
+    let mut marks: Vec<_> =
+        Mark::ALL.iter().zip(seeds).map(|(mark, seeds)| (seeds, *mark)).collect();
     marks.sort();
-    println!("rarest of {} marks, by number of seeds (out of {SEEDS}) that reach them:", marks.len());
+    println!(
+        "rarest of {} marks, by number of seeds (out of {SEEDS}) that reach them:",
+        marks.len()
+    );
     for (seeds, mark) in marks.iter().take(12) {
         println!("{seeds:5} {mark:?}: {}", mark.about());
     }
     assert_eq!(failed, Vec::<u64>::new(), "seeds failed without a planted bug");
-    let never: Vec<_> = marks.iter().filter(|(seeds, _)| *seeds == 0).map(|(_, mark)| *mark).collect();
+    let never: Vec<_> =
+        marks.iter().filter(|(seeds, _)| *seeds == 0).map(|(_, mark)| *mark).collect();
     assert_eq!(never, [], "some marks were never reached");
 }

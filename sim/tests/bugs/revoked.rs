@@ -1,4 +1,5 @@
-//! Scripts for revocation lists. Scenarios catch forged lists, but not outdated ones, which stay in effect for only milliseconds.
+//! Scripts for revocation lists. Scenarios catch forged lists, but not outdated ones, which stay in
+//! effect for only milliseconds.
 
 use crate::{
     scripts::{Script, check},
@@ -46,7 +47,10 @@ fn older_list() -> Result<(), String> {
     world.run_for(s(2));
     // Check the notifications, because peers quickly resend the newer list.
     let revoked = Notification::Revoked { member: world.id(5) };
-    check(!world.observations().iter().any(|seen| seen.notice == revoked), "older list was accepted")
+    check(
+        !world.observations().iter().any(|seen| seen.notice == revoked),
+        "older list was accepted",
+    )
 }
 
 /// R14: a new root must be signed by the current root, not by another root with the same name.
@@ -54,9 +58,11 @@ fn unauthorised_root() -> Result<(), String> {
     // With ideal signatures, an unknown key cannot sign at all.
     let mut world = World::converged(Setup { crypto: Crypto::Real, ..Setup::new(12, 1).rings(7) });
     let rogue = rogue_ca(&world);
-    let fields = RevocationFields { sequence: 9, entries: Vec::new(), succession: rogue.root().bundle() };
-    let list =
-        fields.sign(world.pki().params(), &mut rogue.key().clone()).ok_or("failed to sign the list")?;
+    let fields =
+        RevocationFields { sequence: 9, entries: Vec::new(), succession: rogue.root().bundle() };
+    let list = fields
+        .sign(world.pki().params(), &mut rogue.key().clone())
+        .ok_or("failed to sign the list")?;
     let peer = world.linked(4)[0];
     world.inject_frame(peer, 4, Lane::Urgent, &revocations(&list));
     world.run_for(s(2));
@@ -75,7 +81,8 @@ fn rogue_ca(world: &World) -> Authority {
     let own = Authority::create(key(9), root.params.id, &spec, root.not_before, root.not_after);
     let own = own.expect("spec matches the existing network");
     assert_eq!(own.root().params, root.params);
-    own.successor(key(8), root.not_before, root.not_after, root.not_after).expect("validity period is valid")
+    own.successor(key(8), root.not_before, root.not_after, root.not_after)
+        .expect("validity period is valid")
 }
 
 /// R14: members ignore a revoked member's records, regardless of which peer forwards them.

@@ -1,4 +1,5 @@
-//! Scripts for bugs that no scenario triggers by chance. Each script applies one stimulus to a small network and checks the result.
+//! Scripts for bugs that no scenario triggers by chance. Each script applies one stimulus to a
+//! small network and checks the result.
 
 use crate::told::{Harness, converged, garbled, ms, s};
 use ifrit_core::{
@@ -46,10 +47,12 @@ pub(crate) fn check(condition: bool, message: impl Into<String>) -> Result<(), S
     if condition { Ok(()) } else { Err(message.into()) }
 }
 
-/// Three members m, a and b, where m directly precedes a on one ring and b on another, and a and b each directly precede the other on some ring.
+/// Three members m, a and b, where m directly precedes a on one ring and b on another, and a and b
+/// each directly precede the other on some ring.
 struct Cycle {
     members: [usize; 3],
-    /// Accusations as (ring, accuser, accused): against m; against a and b, skipping m; against a, skipping b; against b, skipping a.
+    /// Accusations as (ring, accuser, accused): against m; against a and b, skipping m; against a,
+    /// skipping b; against b, skipping a.
     accusations: [(u8, usize, usize); 5],
 }
 
@@ -61,8 +64,9 @@ fn find_cycle(world: &World, observer: usize, rings: u8) -> Option<Cycle> {
         Some(order[(position + order.len() - steps) % order.len()])
     };
     // The observer must not be an accuser.
-    let far =
-        |of: usize| (0..rings).all(|ring| (1..=3).all(|steps| before(ring, of, steps) != Some(observer)));
+    let far = |of: usize| {
+        (0..rings).all(|ring| (1..=3).all(|steps| before(ring, of, steps) != Some(observer)))
+    };
     let others: Vec<_> = (0..world.len()).filter(|node| *node != observer && far(*node)).collect();
     // The accuser skips `skipped`, which directly precedes `accused`.
     let skipping = |skipped: usize, accused: usize| {
@@ -70,19 +74,28 @@ fn find_cycle(world: &World, observer: usize, rings: u8) -> Option<Cycle> {
         Some((ring, before(ring, accused, 2)?, accused))
     };
     let triple = |m: usize, a: usize, b: usize| {
-        let accusations =
-            [(0, before(0, m, 1)?, m), skipping(m, a)?, skipping(m, b)?, skipping(b, a)?, skipping(a, b)?];
-        let one_ring_each = accusations[1].0 != accusations[3].0 && accusations[2].0 != accusations[4].0;
+        let accusations = [
+            (0, before(0, m, 1)?, m),
+            skipping(m, a)?,
+            skipping(m, b)?,
+            skipping(b, a)?,
+            skipping(a, b)?,
+        ];
+        let one_ring_each =
+            accusations[1].0 != accusations[3].0 && accusations[2].0 != accusations[4].0;
         one_ring_each.then_some(Cycle { members: [m, a, b], accusations })
     };
-    let pairs = others.iter().flat_map(|m| others.iter().map(move |a| (*m, *a))).filter(|(m, a)| m != a);
+    let pairs =
+        others.iter().flat_map(|m| others.iter().map(move |a| (*m, *a))).filter(|(m, a)| m != a);
     pairs
         .flat_map(|(m, a)| others.iter().map(move |b| (m, a, *b)))
         .filter(|(m, a, b)| m != b && a != b)
         .find_map(|(m, a, b)| triple(m, a, b))
 }
 
-/// R2, R6: two members are declared down through accusations that skip a third. When the third member returns, the remaining accusations form a cycle, and the two stay down only until their quarantine ends.
+/// R2, R6: two members are declared down through accusations that skip a third. When the third
+/// member returns, the remaining accusations form a cycle, and the two stay down only until their
+/// quarantine ends.
 pub(super) fn cycle() -> Result<(), String> {
     let try_seed = |seed| {
         let world = World::new(Setup::new(20, seed).rings(7));
@@ -108,7 +121,10 @@ pub(super) fn cycle() -> Result<(), String> {
     harness.send_note(m, &back);
     for node in [a, b] {
         let explanation = harness.explain(node);
-        check(explanation.suspicion.member.state == State::Down, format!("{node} was revived immediately"))?;
+        check(
+            explanation.suspicion.member.state == State::Down,
+            format!("{node} was revived immediately"),
+        )?;
         check(
             explanation.suspicion.quarantined_until.is_some(),
             format!("{node} is down in a cycle but not quarantined"),
@@ -133,11 +149,13 @@ fn two_accusers() -> Result<(), String> {
     harness.send_accusation((2, closest, 3));
     harness.send_accusation((2, farther, 3));
     let kept = harness.explain(3).suspicion.accusations;
-    let kept: Vec<_> = kept.iter().map(|charge| harness.world.index(&charge.accusation.accuser)).collect();
+    let kept: Vec<_> =
+        kept.iter().map(|charge| harness.world.index(&charge.accusation.accuser)).collect();
     check(kept == [closest], format!("expected {closest} to win over {farther}, but kept {kept:?}"))
 }
 
-/// R3: a member rebuts an accusation that skips a member it sees as merely accused, because the skipped member may already be down in other views.
+/// R3: a member rebuts an accusation that skips a member it sees as merely accused, because the
+/// skipped member may already be down in other views.
 fn skips_accused_member() -> Result<(), String> {
     let mut world = converged(20, 1);
     let (near, far, sender) = (world.along(2, 3, -1), world.along(2, 3, -2), world.along(1, 3, 1));
@@ -151,7 +169,8 @@ fn skips_accused_member() -> Result<(), String> {
     check(world.sees(3, 3).map(|view| view.epoch) > epoch, "accused member did not rebut")
 }
 
-/// R3: an accusation that skips live, unaccused members needs no rebuttal and does not disable any ring.
+/// R3: an accusation that skips live, unaccused members needs no rebuttal and does not disable any
+/// ring.
 fn no_rebuttal_needed() -> Result<(), String> {
     let mut world = converged(20, 1);
     let (far, sender) = (world.along(2, 3, -3), world.along(1, 3, 1));
@@ -181,7 +200,8 @@ fn more_than_t_rings() -> Result<(), String> {
     Ok(())
 }
 
-/// R4: a rebuttal that is still queued by the rate limiter when the timer expires is processed first.
+/// R4: a rebuttal that is still queued by the rate limiter when the timer expires is processed
+/// first.
 fn queued_rebuttal() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
     let mut notes: Vec<Note> =
@@ -192,12 +212,16 @@ fn queued_rebuttal() -> Result<(), String> {
     harness.send_accusation((0, harness.before(0, 3, 1), 3));
     let fires = harness.explain(3).suspicion.deadline.ok_or("no timer is running")?;
     harness.world.run_for(fires.since(harness.world.clocks(Harness::OBSERVER).mono) - ms(14));
-    // Exhaust the rate limit with same-epoch notes, none of which is stored, then send the rebuttal.
+    // Exhaust the rate limit with same-epoch notes, none of which is stored, then send the
+    // rebuttal.
     let id = harness.world.id(3);
     let bundles: Vec<_> =
         notes[1..].iter().chain([&rebuttal]).map(|note| Bundle::of(id).note(note)).collect();
     harness.send_each(&bundles);
-    check(harness.sees(3).state == State::Accused, "bucket is not empty, or the timer fired early")?;
+    check(
+        harness.sees(3).state == State::Accused,
+        "bucket is not empty, or the timer fired early",
+    )?;
     harness.world.run_for(s(1));
     check(!harness.has_reported_down(), "member went down although its rebuttal was queued")
 }
@@ -214,7 +238,8 @@ fn paused_observer() -> Result<(), String> {
     check(!harness.has_reported_down(), "timer fired before the backlog was processed")
 }
 
-/// Sends a newcomer the victim's records with an accusation, then trickles other members' records in order to remain a contact.
+/// Sends a newcomer the victim's records with an accusation, then trickles other members' records
+/// in order to remain a contact.
 #[derive(Debug)]
 struct TricklingContact {
     newcomer: MemberId,
@@ -234,7 +259,12 @@ impl Interceptor for TricklingContact {
     }
 
     /// Hides the newcomer's frames from the core, so that the core does not announce the newcomer.
-    fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, from: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        _: &mut AdversaryCtx<'_>,
+        from: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         from != self.newcomer || matches!(message, Message::Datagram(_))
     }
 
@@ -243,19 +273,23 @@ impl Interceptor for TricklingContact {
         if !ctx.peers.contains(&self.newcomer) {
             return;
         }
-        let next =
-            if std::mem::replace(&mut self.started, true) { self.others.pop() } else { Some(self.victim) };
+        let next = if std::mem::replace(&mut self.started, true) {
+            self.others.pop()
+        } else {
+            Some(self.victim)
+        };
         let Some(mut bundle) = next.and_then(|id| ctx.records_of(&id)) else { return };
         if bundle.id == self.victim {
-            bundle
-                .accusations
-                .extend(ctx.accuse(self.victim, 0).map(|accusation| accusation.signed().bytes().to_vec()));
+            bundle.accusations.extend(
+                ctx.accuse(self.victim, 0).map(|accusation| accusation.signed().bytes().to_vec()),
+            );
         }
         ctx.send_records(self.newcomer, &[bundle]);
     }
 }
 
-/// R4: an incomplete view may lack the members between an accuser and its victim, so accusations do not age in it.
+/// R4: an incomplete view may lack the members between an accuser and its victim, so accusations do
+/// not age in it.
 fn trickling_contact() -> Result<(), String> {
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(20, 1).rings(7) });
     let (newcomer, victim, contact) = (20, 1, world.along(0, 1, -2));
@@ -263,16 +297,26 @@ fn trickling_contact() -> Result<(), String> {
     let others = (2..20).filter(|node| ![between, contact].contains(node));
     let others = others.map(|node| world.id(node)).collect();
     let (newcomer_id, victim_id) = (world.id(newcomer), world.id(victim));
-    let attacker = TricklingContact { newcomer: newcomer_id, victim: victim_id, others, started: false };
+    let attacker =
+        TricklingContact { newcomer: newcomer_id, victim: victim_id, others, started: false };
     world.corrupt(contact, Box::new(attacker));
     world.set_seeds(newcomer, vec![contact]);
     world.start(newcomer);
     world.run_for(world.params().delta * 5);
-    check(!world.member(newcomer).view().joined(), "newcomer joined with only the attacker's records")?;
+    check(
+        !world.member(newcomer).view().joined(),
+        "newcomer joined with only the attacker's records",
+    )?;
     let view = world.member(newcomer).view();
     let seen = view.suspicion(&victim_id).ok_or("newcomer does not know the victim")?;
-    check(seen.accusations.iter().any(|charge| charge.valid), "no valid accusation against the victim")?;
-    check(!seen.member.state.is_out(), format!("victim is {:?} in the newcomer's view", seen.member.state))
+    check(
+        seen.accusations.iter().any(|charge| charge.valid),
+        "no valid accusation against the victim",
+    )?;
+    check(
+        !seen.member.state.is_out(),
+        format!("victim is {:?} in the newcomer's view", seen.member.state),
+    )
 }
 
 /// R5: a member that had heavy packet loss before crashing is detected as quickly as any other.
@@ -280,7 +324,8 @@ fn trained_patience() -> Result<(), String> {
     let mut world = converged(30, 2);
     world.net.conditions.member_loss_ppm[3] = 500_000;
     world.run_for(s(60));
-    // The member's rebuttals have raised the accusation backoff, as any attacker's could. The backoff decays sooner than a monitor's measurements.
+    // The member's rebuttals have raised the accusation backoff, as any attacker's could. The
+    // backoff decays sooner than a monitor's measurements.
     world.net.conditions.member_loss_ppm[3] = 0;
     world.run_for(ifrit_core::limits::BACKOFF_DECAY);
     let params = world.params();
@@ -319,7 +364,8 @@ fn crash_without_links() -> Result<(), String> {
     check(detected.is_some(), format!("member is not down after {bound:?}"))
 }
 
-/// Records, for each pushed frame with accusations, the number of bundles and whether the last one holds an accusation.
+/// Records, for each pushed frame with accusations, the number of bundles and whether the last one
+/// holds an accusation.
 #[derive(Debug, Default)]
 struct PushRecorder(Arc<Mutex<Vec<(usize, bool)>>>);
 
@@ -387,7 +433,10 @@ fn down_and_pinging() -> Result<(), String> {
         .messages_since(since)
         .iter()
         .filter(|sent| sent.frame && sent.to == 3 && linked.contains(&sent.from));
-    check(frames.any(|sent| sent.bytes[0] == ifrit_core::internals::FRAME_HELLO), "member received no hello")
+    check(
+        frames.any(|sent| sent.bytes[0] == ifrit_core::internals::FRAME_HELLO),
+        "member received no hello",
+    )
 }
 
 /// R7: a parked accusation is forwarded to the accused immediately.
@@ -398,8 +447,11 @@ fn parked() -> Result<(), String> {
     world.corrupt(near, Box::new(NeverRebuts));
     let excluded = [3, near, far, accuser];
     let observer = (0..20).find(|node| !excluded.contains(node)).ok_or("no suitable observer")?;
-    let sender =
-        world.linked(observer).into_iter().find(|node| !excluded.contains(node)).ok_or("no suitable link")?;
+    let sender = world
+        .linked(observer)
+        .into_iter()
+        .find(|node| !excluded.contains(node))
+        .ok_or("no suitable link")?;
     let accusations = [(near, world.accuse(accuser, near, 0)), (3, world.accuse(far, 3, 2))];
     for (of, accusation) in &accusations {
         world.send_records(sender, observer, &[Bundle::of(world.id(*of)).accusation(accusation)]);
@@ -420,7 +472,8 @@ fn expired_lease() -> Result<(), String> {
     setup.newcomers = 1;
     let world = World::converged(setup);
     let sender = world.linked(Harness::OBSERVER)[0];
-    let ago = u64::try_from(world.params().lease.as_millis() * 2).map_err(|_| "lease is too long")?;
+    let ago =
+        u64::try_from(world.params().lease.as_millis() * 2).map_err(|_| "lease is too long")?;
     let fields = records::NoteFields {
         id: world.id(GONE),
         epoch: world.wall().0 - ago,
@@ -438,7 +491,9 @@ fn expired_lease() -> Result<(), String> {
     check(harness.world.sees(Harness::OBSERVER, GONE).is_none(), "expired note was accepted")
 }
 
-/// R10, R12: a copy of a note with an invalid signature neither taints the valid note nor consumes its owner's rate limit. Several attackers send the observer such copies of a member's next note before the genuine note arrives.
+/// R10, R12: a copy of a note with an invalid signature neither taints the valid note nor consumes
+/// its owner's rate limit. Several attackers send the observer such copies of a member's next note
+/// before the genuine note arrives.
 fn garbage() -> Result<(), String> {
     let mut world = converged(20, 1);
     let (owner, observer) = (3, world.along(0, 3, 1));
@@ -480,14 +535,20 @@ fn redial_rate() -> Result<(), String> {
     let mut world = converged(20, 1);
     world.corrupt(3, Box::new(LinkCloser));
     world.run_for(s(SECONDS));
-    let max_dials = (0..20).filter(|node| *node != 3).map(|node| world.dials(node, 3)).max().unwrap_or(0);
-    check(max_dials <= SECONDS / 5 + 1, format!("a peer dialled the member {max_dials} times in {SECONDS} s"))
+    let max_dials =
+        (0..20).filter(|node| *node != 3).map(|node| world.dials(node, 3)).max().unwrap_or(0);
+    check(
+        max_dials <= SECONDS / 5 + 1,
+        format!("a peer dialled the member {max_dials} times in {SECONDS} s"),
+    )
 }
 
-/// R12: of two notes with the same epoch, the one with the lower hash wins regardless of arrival order.
+/// R12: of two notes with the same epoch, the one with the lower hash wins regardless of arrival
+/// order.
 fn two_notes() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
-    let mut notes = [b"a", b"b"].map(|tags| harness.world.note(3, 1, |note| note.tags = tags.to_vec()));
+    let mut notes =
+        [b"a", b"b"].map(|tags| harness.world.note(3, 1, |note| note.tags = tags.to_vec()));
     notes.sort_by_key(|note| *note.hash());
     harness.send_note(3, &notes[1]);
     harness.send_note(3, &notes[0]);
@@ -513,9 +574,13 @@ fn productive_syncs() -> Result<(), String> {
     for round in 0..10 {
         let tags = vec![round];
         world.command(1, Command::SetTags(tags.clone())).map_err(|refused| refused.to_string())?;
-        let propagated = world
-            .run_until_condition(timeout, |world| world.sees(0, 1).is_some_and(|view| view.tags == tags));
-        check(propagated.is_some(), format!("update in round {round} did not propagate within {timeout:?}"))?;
+        let propagated = world.run_until_condition(timeout, |world| {
+            world.sees(0, 1).is_some_and(|view| view.tags == tags)
+        });
+        check(
+            propagated.is_some(),
+            format!("update in round {round} did not propagate within {timeout:?}"),
+        )?;
     }
     Ok(())
 }
@@ -524,9 +589,11 @@ fn productive_syncs() -> Result<(), String> {
 fn different_key() -> Result<(), String> {
     let mut harness = Harness::new(20, 1, &[3]);
     let (wall, id) = (harness.world.wall(), harness.world.id(3));
-    let other = harness.world.pki().renew(&harness.world.scalar(5), id, wall, wall + s(3600 * 24 * 400));
+    let other =
+        harness.world.pki().renew(&harness.world.scalar(5), id, wall, wall + s(3600 * 24 * 400));
     harness.send(&[Bundle::of(id).certificate(&other)]);
-    let stored = harness.world.member(Harness::OBSERVER).view().certificate(&id).map(<[u8]>::to_vec);
+    let stored =
+        harness.world.member(Harness::OBSERVER).view().certificate(&id).map(<[u8]>::to_vec);
     check(
         stored.as_deref() == Some(harness.world.certificate(3)),
         "certificate with a different key was accepted",
@@ -536,9 +603,13 @@ fn different_key() -> Result<(), String> {
 /// R15: a member that receives a newer note with its own id and key moves to a higher epoch.
 fn foreign_note() -> Result<(), String> {
     let mut world = converged(12, 1);
-    let (foreign, sender) = (world.note(3, 1, |note| note.tags = b"clone".to_vec()), world.along(0, 3, 1));
+    let (foreign, sender) =
+        (world.note(3, 1, |note| note.tags = b"clone".to_vec()), world.along(0, 3, 1));
     world.send_records(sender, 3, &[Bundle::of(world.id(3)).note(&foreign)]);
     let above = |world: &World| world.sees(3, 3).is_some_and(|view| view.epoch > foreign.epoch());
-    check(world.run_until_condition(s(10), above).is_some(), "member did not supersede the foreign note")?;
+    check(
+        world.run_until_condition(s(10), above).is_some(),
+        "member did not supersede the foreign note",
+    )?;
     check(world.removals(Mono(0)).is_empty(), "a correct member was removed")
 }

@@ -4,7 +4,8 @@ use crate::{lock_globals, with_bug};
 use ifrit_core::planted::Bug;
 use ifrit_sim::search::{Exclude, Search, play};
 
-/// Maximum number of runs per search. The number needed is printed; if plan generation changes, another seed may be faster.
+/// Maximum number of runs per search. The number needed is printed; if plan generation changes,
+/// another seed may be faster.
 const RUNS: usize = 6_000;
 
 fn assert_finds(bug: Bug, seed: u64, without: Exclude) {

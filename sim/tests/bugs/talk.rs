@@ -33,7 +33,8 @@ pub(crate) const SCRIPTS: &[(Bug, &str, Script)] = &[
     (Bug::StrangersRefused, "non_neighbour_accuses", non_neighbour_accuses),
 ];
 
-/// R3: a member renews its note when a peer reports it down. A peer that does so constantly must not exhaust the renewals available to other peers.
+/// R3: a member renews its note when a peer reports it down. A peer that does so constantly must
+/// not exhaust the renewals available to other peers.
 fn per_peer_renewals() -> Result<(), String> {
     let mut world = converged(20, 1);
     let peers = [1, -1].map(|step| world.along(0, 3, step));
@@ -87,7 +88,10 @@ fn further_rings() -> Result<(), String> {
     world.run_for(world.params().detection);
     let pushes = counter.load(Ordering::Relaxed);
     check(pushes > 0, "nothing was pushed")?;
-    check(pushes <= 20, format!("accusations against one member were pushed {pushes} times to the same peer"))
+    check(
+        pushes <= 20,
+        format!("accusations against one member were pushed {pushes} times to the same peer"),
+    )
 }
 
 /// Announces new records, but never sends them.
@@ -100,7 +104,8 @@ impl Interceptor for StallingAnnouncer {
     }
 }
 
-/// R7: if a peer announces a record but does not send it, the record is requested from another peer long before the next sync.
+/// R7: if a peer announces a record but does not send it, the record is requested from another peer
+/// long before the next sync.
 fn announces_and_stalls() -> Result<(), String> {
     let mut world = converged(20, 2);
     for attacker in (1..20).step_by(2) {
@@ -115,7 +120,10 @@ fn announces_and_stalls() -> Result<(), String> {
         }
         let limit = world.params().delta * 2;
         let all = |world: &World| {
-            world.correct().iter().all(|node| world.sees(*node, 0).is_some_and(|view| view.tags == tags))
+            world
+                .correct()
+                .iter()
+                .all(|node| world.sees(*node, 0).is_some_and(|view| view.tags == tags))
         };
         let propagated = world.run_until_condition(limit, all);
         check(
@@ -162,7 +170,8 @@ struct HelloOnly(MemberId);
 
 impl Interceptor for HelloOnly {
     fn on_send(&mut self, _: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
-        to != self.0 || !matches!(message, Message::Frame(_, frame) if frame.first() != Some(&FRAME_HELLO))
+        to != self.0
+            || !matches!(message, Message::Frame(_, frame) if frame.first() != Some(&FRAME_HELLO))
     }
 }
 
@@ -192,7 +201,8 @@ impl Interceptor for DirectAccuser {
     }
 }
 
-/// An accused member must also accept accusations from members that are not its neighbours in its own view, because they may be its neighbours in other views.
+/// An accused member must also accept accusations from members that are not its neighbours in its
+/// own view, because they may be its neighbours in other views.
 fn non_neighbour_accuses() -> Result<(), String> {
     let mut world = World::converged(Setup::new(60, 1).rings(3));
     let neighbours: Vec<_> = world.member(3).view().neighbours().copied().collect();
@@ -203,7 +213,9 @@ fn non_neighbour_accuses() -> Result<(), String> {
     world.corrupt(accuser, Box::new(DirectAccuser(victim)));
     world.run_for(s(5));
     let is_accused = |notice: &Notification| matches!(notice, Notification::AccusedMyself { .. });
-    let is_notified =
-        world.observations_since(Mono(0)).iter().any(|seen| seen.observer == 3 && is_accused(&seen.notice));
+    let is_notified = world
+        .observations_since(Mono(0))
+        .iter()
+        .any(|seen| seen.observer == 3 && is_accused(&seen.notice));
     check(is_notified, "accused member was not notified")
 }

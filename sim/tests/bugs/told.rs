@@ -45,7 +45,12 @@ impl Interceptor for Isolated {
         matches!(message, Message::Datagram(_))
     }
 
-    fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, from: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        _: &mut AdversaryCtx<'_>,
+        from: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         from == self.sender || matches!(message, Message::Datagram(_))
     }
 }
@@ -65,8 +70,10 @@ impl Harness {
     pub(crate) fn new(members: usize, seed: u64, excluded: &[usize]) -> Self {
         let world = converged(members, seed);
         let linked = world.linked(Self::OBSERVER);
-        let sender =
-            linked.into_iter().find(|peer| !excluded.contains(peer)).expect("observer has a suitable link");
+        let sender = linked
+            .into_iter()
+            .find(|peer| !excluded.contains(peer))
+            .expect("observer has a suitable link");
         Self::of(world, Self::OBSERVER, sender)
     }
 
@@ -95,9 +102,17 @@ impl Harness {
     }
 
     /// Signs an accusation (ring, accuser, accused) for the epoch in the observer's view.
-    pub(crate) fn sign_accusation(&self, (ring, accuser, accused): (u8, usize, usize)) -> Accusation {
+    pub(crate) fn sign_accusation(
+        &self,
+        (ring, accuser, accused): (u8, usize, usize),
+    ) -> Accusation {
         let (epoch, world) = (self.sees(accused).epoch, &self.world);
-        let fields = AccusationFields { accused: world.id(accused), epoch, ring, accuser: world.id(accuser) };
+        let fields = AccusationFields {
+            accused: world.id(accused),
+            epoch,
+            ring,
+            accuser: world.id(accuser),
+        };
         world.pki().accuse(&world.scalar(accuser), fields)
     }
 
@@ -117,12 +132,17 @@ impl Harness {
 
     /// Returns `true` if the observer has reported any member as down.
     pub(crate) fn has_reported_down(&self) -> bool {
-        let mut seen = self.world.observations().iter().filter(|seen| seen.observer == self.observer);
+        let mut seen =
+            self.world.observations().iter().filter(|seen| seen.observer == self.observer);
         seen.any(|seen| matches!(seen.notice, Notification::Down { .. }))
     }
 
     pub(crate) fn explain(&self, subject: usize) -> Explanation {
         let id = self.world.id(subject);
-        self.world.member(self.observer).view().explain(&id).expect("subject is in the observer's view")
+        self.world
+            .member(self.observer)
+            .view()
+            .explain(&id)
+            .expect("subject is in the observer's view")
     }
 }

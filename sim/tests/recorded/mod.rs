@@ -17,7 +17,9 @@ struct Recorded<const WAITING_MAX: usize> {
     recorder: Recorder,
 }
 
-pub(crate) fn recorded<const WAITING_MAX: usize>(init: ProcessInit) -> Option<Box<dyn StateMachine>> {
+pub(crate) fn recorded<const WAITING_MAX: usize>(
+    init: ProcessInit,
+) -> Option<Box<dyn StateMachine>> {
     let ProcessInit { index, config, identity, stored, seed, now, .. } = init;
     let started = Recorder::start(config, identity, stored, seed, now, WAITING_MAX);
     let (member, recorder) = started.expect("simulated configuration is valid");

@@ -81,7 +81,8 @@ impl Browser {
         let pdf = String::from_utf8_lossy(&pdf);
         let sizes = pdf.split("/MediaBox [").skip(1).filter_map(|rest| rest.split_once(']'));
         let size = |(size, _): (&str, &str)| {
-            let mut numbers = size.split(' ').filter_map(|number| number.parse::<f64>().ok()).skip(2);
+            let mut numbers =
+                size.split(' ').filter_map(|number| number.parse::<f64>().ok()).skip(2);
             Some((numbers.next()? as u32, numbers.next()? as u32))
         };
         sizes.filter_map(size).collect()
@@ -92,7 +93,8 @@ impl Browser {
         let text = fs::read_to_string(page).expect("failed to read the page");
         let script = format!("<script>{}</script></body>", include_str!("measure.js"));
         let wrapped = page.with_extension("measured.html");
-        fs::write(&wrapped, text.replacen("</body>", &script, 1)).expect("failed to write the page");
+        fs::write(&wrapped, text.replacen("</body>", &script, 1))
+            .expect("failed to write the page");
         let dom = self.run(
             scheme,
             &["--virtual-time-budget=5000".into(), "--dump-dom".into()],
@@ -121,7 +123,8 @@ pub(crate) struct Screenshot {
 
 impl Screenshot {
     fn read(file: &Path) -> Self {
-        let file = std::io::BufReader::new(fs::File::open(file).expect("failed to open the screenshot"));
+        let file =
+            std::io::BufReader::new(fs::File::open(file).expect("failed to open the screenshot"));
         let mut reader = png::Decoder::new(file).read_info().expect("invalid PNG header");
         let mut bytes = vec![0; reader.output_buffer_size().expect("image is too large")];
         let info = reader.next_frame(&mut bytes).expect("invalid PNG data");
@@ -138,7 +141,8 @@ impl Screenshot {
     /// Returns the fraction of non-background pixels, ignoring the blank area at the bottom.
     pub(crate) fn foreground_fraction(&self) -> f64 {
         let background = self.background();
-        let last = self.rgb.iter().rposition(|pixel| *pixel != background).map_or(1, |last| last + 1);
+        let last =
+            self.rgb.iter().rposition(|pixel| *pixel != background).map_or(1, |last| last + 1);
         let foreground = self.rgb[..last].iter().filter(|pixel| **pixel != background).count();
         foreground as f64 / last as f64
     }

@@ -1,15 +1,16 @@
 //! A synthetic trace that exercises every feature of the report.
 
 use ifrit_sim::{
-    Detection, Expectation, FalseRemovals, HeldOut, Outcome, Rates, Traffic, Transitions, Verdict, ViewSizes,
-    Violation,
+    Detection, Expectation, FalseRemovals, HeldOut, Outcome, Rates, Traffic, Transitions, Verdict,
+    ViewSizes, Violation,
     trace::{
-        Band, Edge, FORMAT, FinalState, Header, HeatMap, MemberSummary, Removal, Ring, Sample, Seconds,
-        Spread, SubjectState, TRACE, Trace,
+        Band, Edge, FORMAT, FinalState, Header, HeatMap, MemberSummary, Removal, Ring, Sample,
+        Seconds, Spread, SubjectState, TRACE, Trace,
     },
 };
 
-/// Returns a one-minute trace of ten members: 3 is Byzantine, 5 crashes and is detected late, and 7 is falsely removed.
+/// Returns a one-minute trace of ten members: 3 is Byzantine, 5 crashes and is detected late, and 7
+/// is falsely removed.
 pub(crate) fn trace() -> Trace {
     Trace {
         trace: TRACE.into(),
@@ -33,11 +34,17 @@ pub(crate) fn trace() -> Trace {
         ],
         samples: (1..=60).map(sample).collect(),
         edges: vec![edge(3, 7, 40, 38, 1), edge(2, 5, 1, 0, 8), edge(3, 8, 12, 12, 0)],
-        removals: vec![removal(7, SubjectState::Healthy, 1, 3), removal(5, SubjectState::Gone, 8, 2)],
+        removals: vec![
+            removal(7, SubjectState::Healthy, 1, 3),
+            removal(5, SubjectState::Gone, 8, 2),
+        ],
         observers: heat(5),
         subjects: heat(7),
         rings: (0..2)
-            .map(|ring| Ring { ring, order: (0..10).map(|at| (at * 3 + usize::from(ring)) % 10).collect() })
+            .map(|ring| Ring {
+                ring,
+                order: (0..10).map(|at| (at * 3 + usize::from(ring)) % 10).collect(),
+            })
             .collect(),
         members: (0..10).map(summary).collect(),
         left_out: vec!["single members".into()],
@@ -48,7 +55,8 @@ fn header() -> Header {
     Header {
         name: "<b>made</b> & \"up\"".into(),
         path: "my scenarios/made up.toml".into(),
-        scenario: "# Shows that <script>alert(1)</script> is text.\n# In two lines.\nformat = 1\n".into(),
+        scenario: "# Shows that <script>alert(1)</script> is text.\n# In two lines.\nformat = 1\n"
+            .into(),
         seed: 7,
         members_override: Some(10),
         version: "0.1.0".into(),
@@ -122,7 +130,8 @@ fn removal(subject: usize, was: SubjectState, observers: usize, accuser: usize) 
 }
 
 fn heat(row: usize) -> HeatMap {
-    let cell = |at: usize, column: usize| if at == row && (20..25).contains(&column) { 1000 } else { 0 };
+    let cell =
+        |at: usize, column: usize| if at == row && (20..25).contains(&column) { 1000 } else { 0 };
     let cells = (0..10).map(|at| (0..60).map(|column| cell(at, column)).collect()).collect();
     HeatMap { members_per_row: 1, column_s: 1.0, cells }
 }
@@ -169,8 +178,15 @@ fn outcome() -> Outcome {
         excused_removals: [(ifrit_sim::world::Excuse::SlowNetwork, 1)].into(),
         held_out: HeldOut { reports: 3, members: 2, pair_s: 9, worst_s: 1.0 },
         transitions: Transitions { healthy: 2, disturbed_max: 0 },
-        detection: Detection { first_s: Some(4.0), p50_s: Some(4.5), p99_s: Some(5.2), all_s: Some(5.2) },
-        traffic: Traffic { bytes_per_member_per_s: Rates { mean: 612.4, p99: 900.0, max: 20_000.0 } },
+        detection: Detection {
+            first_s: Some(4.0),
+            p50_s: Some(4.5),
+            p99_s: Some(5.2),
+            all_s: Some(5.2),
+        },
+        traffic: Traffic {
+            bytes_per_member_per_s: Rates { mean: 612.4, p99: 900.0, max: 20_000.0 },
+        },
         cpu_us_per_member_per_s: Some(41.5),
         events: 123_456,
         wall_s: 0.8,

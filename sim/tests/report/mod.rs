@@ -63,7 +63,11 @@ fn summary_matches_golden_file() {
         fs::write(&path, &text).unwrap();
     }
     let golden = fs::read_to_string(&path).unwrap_or_default();
-    assert!(text == golden, "output differs from {}; set UPDATE=1 to regenerate it:\n{text}", path.display());
+    assert!(
+        text == golden,
+        "output differs from {}; set UPDATE=1 to regenerate it:\n{text}",
+        path.display()
+    );
 }
 
 #[test]
@@ -86,11 +90,12 @@ fn page_is_complete_and_escapes_trace_content() {
     }
 }
 
-/// Checks a page in both colour schemes. Set `KEEP_REPORTS` to a directory to keep the pages and screenshots.
+/// Checks a page in both colour schemes. Set `KEEP_REPORTS` to a directory to keep the pages and
+/// screenshots.
 fn check_rendering(browser: &Browser, name: &str, page: &str) {
     let scratch = tempfile::tempdir().expect("failed to create a temporary directory");
-    let dir =
-        std::env::var_os("KEEP_REPORTS").map_or_else(|| scratch.path().into(), std::path::PathBuf::from);
+    let dir = std::env::var_os("KEEP_REPORTS")
+        .map_or_else(|| scratch.path().into(), std::path::PathBuf::from);
     for (scheme, background) in [(Scheme::Light, [255, 255, 255]), (Scheme::Dark, [17, 22, 28])] {
         let file = dir.join(format!("{name}-{scheme:?}.html").to_lowercase());
         fs::write(&file, page).expect("failed to write the page");
@@ -102,17 +107,22 @@ fn check_rendering(browser: &Browser, name: &str, page: &str) {
             picture.foreground_fraction()
         );
         let measured = browser.measure(scheme, &file);
-        let one = |kind: &str| measured.iter().find(|(of, _)| of == kind).map(|(_, what)| what.as_str());
+        let one =
+            |kind: &str| measured.iter().find(|(of, _)| of == kind).map(|(_, what)| what.as_str());
         assert_eq!(one("dark"), Some(if scheme == Scheme::Dark { "true" } else { "false" }));
         assert_eq!(
             one("width"),
             Some(format!("{WIDTH} of {WIDTH}").as_str()),
             "{name}: page overflows the window"
         );
-        assert!(one("texts").is_some_and(|count| count.parse::<usize>().is_ok_and(|count| count > 50)));
+        assert!(
+            one("texts").is_some_and(|count| count.parse::<usize>().is_ok_and(|count| count > 50))
+        );
         let faults: Vec<_> = measured
             .iter()
-            .filter(|(kind, _)| ["outside", "overlap", "faint", "nameless"].contains(&kind.as_str()))
+            .filter(|(kind, _)| {
+                ["outside", "overlap", "faint", "nameless"].contains(&kind.as_str())
+            })
             .collect();
         assert!(faults.is_empty(), "{name} {scheme:?}: {faults:#?}");
     }
@@ -153,8 +163,8 @@ converged_within = "10s"
 fn trace_of(file: &str, text: &str, members: usize) -> Trace {
     let scenario = Scenario::parse(file, text, Some(members)).expect("scenario is valid");
     let mut recorder = TraceRecorder::new(&scenario, text, 1, None);
-    let outcome =
-        ifrit_sim::run(&scenario, 1, Options { listener: Some(&mut recorder) }).expect("scenario can be run");
+    let outcome = ifrit_sim::run(&scenario, 1, Options { listener: Some(&mut recorder) })
+        .expect("scenario can be run");
     let trace = recorder.finish(outcome);
     assert_eq!(Trace::read(&json(&trace)).expect("serialised trace can be parsed"), trace);
     trace
@@ -173,9 +183,15 @@ fn false_accuser_trace_is_accurate() {
         by_attacker.clone().count() > 3 && by_attacker.clone().all(|edge| edge.downs == 0),
         "attacker should accuse several members and remove none"
     );
-    let crashed =
-        trace.bands.iter().find(|band| band.kind == "crash").expect("trace contains a crash").members[0];
-    assert!(trace.removals.iter().all(|out| (out.subject, out.was) == (crashed, SubjectState::Gone)));
+    let crashed = trace
+        .bands
+        .iter()
+        .find(|band| band.kind == "crash")
+        .expect("trace contains a crash")
+        .members[0];
+    assert!(
+        trace.removals.iter().all(|out| (out.subject, out.was) == (crashed, SubjectState::Gone))
+    );
     assert_eq!(trace.removals[0].observers, 38);
     let wrong: Vec<_> =
         trace.samples.iter().filter(|sample| sample.wrong > 0).map(|sample| sample.at_s).collect();
@@ -193,13 +209,27 @@ fn partition_trace_is_accurate() {
     let trace = trace_of("partition.toml", PARTITION, 30);
     let at = |second: usize| &trace.samples[second - 1];
     assert_eq!((at(19).view.min, at(19).expected.max, at(19).wrong), (30, 30, 0));
-    assert_eq!((at(20).expected.max, at(20).wrong), (15, 450), "all members should still see the other half");
-    assert_eq!((at(50).view.max, at(50).wrong), (15, 0), "no member should see the other half any more");
+    assert_eq!(
+        (at(20).expected.max, at(20).wrong),
+        (15, 450),
+        "all members should still see the other half"
+    );
+    assert_eq!(
+        (at(50).view.max, at(50).wrong),
+        (15, 0),
+        "no member should see the other half any more"
+    );
     assert!(
         trace.removals.len() == 30
-            && trace.removals.iter().all(|out| (out.was, out.observers) == (SubjectState::Apart, 15))
+            && trace
+                .removals
+                .iter()
+                .all(|out| (out.was, out.observers) == (SubjectState::Apart, 15))
     );
-    assert!(trace.observers.cells.iter().all(|row| row[19] == 518), "15 of 29 entries should be wrong");
+    assert!(
+        trace.observers.cells.iter().all(|row| row[19] == 518),
+        "15 of 29 entries should be wrong"
+    );
     let Some(browser) = Browser::find() else { return };
     check_rendering(&browser, "partition", &ifrit_sim::report_page(&trace));
 }
@@ -215,7 +245,8 @@ fn recorded_member_trace_renders_as_html() {
     let verifier = world.pki().verifier();
     drop(world);
     let traces = crate::recorded::take_traces();
-    let (_, trace) = traces.into_iter().find(|(index, _)| *index == 0).expect("member 0 has a trace");
+    let (_, trace) =
+        traces.into_iter().find(|(index, _)| *index == 0).expect("member 0 has a trace");
     let page = ifrit_sim::member_page(&trace, verifier.clone()).expect("complete trace renders");
     for text in [
         "✓ replay matches",
@@ -231,17 +262,18 @@ fn recorded_member_trace_renders_as_html() {
         page.contains("<span class=\"when\">0 s</span> <span>joined the network")
             || page.contains("<span class=\"when\">0 s</span><span>joined the network")
     );
-    let cut =
-        ifrit_sim::member_page(&trace[..trace.len() / 2], verifier.clone()).expect("truncated trace renders");
+    let cut = ifrit_sim::member_page(&trace[..trace.len() / 2], verifier.clone())
+        .expect("truncated trace renders");
     assert!(cut.contains("✓ replay matches") && cut.contains("the trace is truncated"));
     let is_damaged = |at: usize| {
         let mut damaged = trace.clone();
         damaged[at] ^= 1;
-        let page =
-            ifrit_sim::member_page(&damaged, verifier.clone()).expect("trace renders up to the corruption");
+        let page = ifrit_sim::member_page(&damaged, verifier.clone())
+            .expect("trace renders up to the corruption");
         page.contains("✗ replay failed") && page.contains("is damaged")
     };
-    // A corrupted length field can look like truncation. The field is four bytes long, so try five offsets.
+    // A corrupted length field can look like truncation. The field is four bytes long, so try five
+    // offsets.
     assert!((0..5).any(|more| is_damaged(trace.len() / 2 + more)));
     assert!(ifrit_sim::member_page(b"ifrit tr", verifier).is_err());
     let Some(browser) = Browser::find() else { return };

@@ -9,7 +9,8 @@ use ifrit_sim::{
 };
 use std::time::Duration;
 
-/// Sends an accusation against `accused` from each (ring, member) in `accusers`, repeating at intervals of `every` until `span` has elapsed.
+/// Sends an accusation against `accused` from each (ring, member) in `accusers`, repeating at
+/// intervals of `every` until `span` has elapsed.
 fn accuse_repeatedly(
     world: &mut World,
     accusers: &[(u8, usize)],
@@ -35,10 +36,9 @@ fn r3_false_accusation_is_rebutted() {
         let since = world.now();
         world.accuse_to_all(attacker, victim, 2);
         world.run_for(s(1));
-        let notified = world
-            .observations_since(since)
-            .iter()
-            .any(|seen| seen.observer == victim && matches!(seen.notice, Notification::AccusedMyself { .. }));
+        let notified = world.observations_since(since).iter().any(|seen| {
+            seen.observer == victim && matches!(seen.notice, Notification::AccusedMyself { .. })
+        });
         assert!(notified, "seed {seed}: victim was not notified");
         let higher = |world: &World, node: usize| world.sees(node, victim).unwrap().epoch > epoch;
         assert!(
@@ -58,14 +58,18 @@ fn r3_accusation_reaches_accused_via_third_party() {
         let mut world = converged(20, 7, seed);
         let (victim, attacker) = (3, world.along(2, 3, -1));
         let accusation = world.accuse(attacker, victim, 2);
-        let other = (0..7).map(|ring| world.along(ring, attacker, 1)).find(|node| *node != victim).unwrap();
+        let other =
+            (0..7).map(|ring| world.along(ring, attacker, 1)).find(|node| *node != victim).unwrap();
         let since = world.now();
-        world.send_records(attacker, other, &[Bundle::of(world.id(victim)).accusation(&accusation)]);
+        world.send_records(
+            attacker,
+            other,
+            &[Bundle::of(world.id(victim)).accusation(&accusation)],
+        );
         world.run_for(world.params().delta / 4);
-        let notified = world
-            .observations_since(since)
-            .iter()
-            .any(|seen| seen.observer == victim && matches!(seen.notice, Notification::AccusedMyself { .. }));
+        let notified = world.observations_since(since).iter().any(|seen| {
+            seen.observer == victim && matches!(seen.notice, Notification::AccusedMyself { .. })
+        });
         assert!(notified, "seed {seed}");
     }
 }
@@ -106,7 +110,8 @@ fn r7_accused_is_notified_in_time_without_push() {
             .iter()
             .find(|seen| seen.observer == victim && of_me(&seen.notice));
         let notified = notified.map(|seen| seen.at.since(since));
-        // Neighbours request the victim's records after a quarter of the rebuttal timeout. The victim's own syncs could take longer than the timeout.
+        // Neighbours request the victim's records after a quarter of the rebuttal timeout. The
+        // victim's own syncs could take longer than the timeout.
         assert!(
             notified.is_some_and(|notified| notified <= timeout * 5 / 16),
             "seed {seed}: notified after {notified:?}, timeout is {timeout:?}"
@@ -121,7 +126,8 @@ fn r3_valid_accusation_just_after_rebuttal_disables_ring() {
     world.run_for(delta); // let the initial note age
     let before = |world: &World, ring: u8| (ring, world.along(ring, victim, -1));
     let [first, behind, late, next] = [0, 1, 2, 3].map(|ring| before(&world, ring));
-    let accusations = [behind, late].map(|(ring, attacker)| (attacker, world.accuse(attacker, victim, ring)));
+    let accusations =
+        [behind, late].map(|(ring, attacker)| (attacker, world.accuse(attacker, victim, ring)));
     let send = |world: &mut World, (attacker, accusation): &(usize, _)| {
         let bundle = Bundle::of(world.id(victim)).accusation(accusation);
         world.send_records(*attacker, victim, &[bundle]);
@@ -214,7 +220,8 @@ fn r3_rebuttal_propagates_under_loss() {
     }
 }
 
-/// R3: t attackers that continuously accuse their successors on every ring trigger only a few rebuttals, and none once their rings are disabled.
+/// R3: t attackers that continuously accuse their successors on every ring trigger only a few
+/// rebuttals, and none once their rings are disabled.
 #[test]
 fn r3_rebuttals_forced_by_t_attackers_are_bounded() {
     const MEMBERS: usize = 24;
@@ -224,8 +231,9 @@ fn r3_rebuttals_forced_by_t_attackers_are_bounded() {
     for attacker in 0..t {
         world.mark_byzantine(attacker);
     }
-    let signed =
-        |world: &World| -> u64 { (t..MEMBERS).map(|node| world.member(node).counters().rebuttals).sum() };
+    let signed = |world: &World| -> u64 {
+        (t..MEMBERS).map(|node| world.member(node).counters().rebuttals).sum()
+    };
     let attack = |world: &mut World, span: Duration| {
         let (before, end) = (signed(world), world.now() + span);
         while world.now() < end {

@@ -11,11 +11,13 @@ use std::{
     time::Duration,
 };
 
-/// Runs until all correct members see `gone` as Down, allowing the detection bound plus a margin for the final pushes.
+/// Runs until all correct members see `gone` as Down, allowing the detection bound plus a margin
+/// for the final pushes.
 fn await_detection(world: &mut World, gone: &[usize]) {
     let bound = world.params().detection + world.params().delta * 4;
-    let detected = world
-        .run_until_condition(bound, |world| gone.iter().all(|subject| world.all_see(*subject, State::Down)));
+    let detected = world.run_until_condition(bound, |world| {
+        gone.iter().all(|subject| world.all_see(*subject, State::Down))
+    });
     let states: Vec<_> = gone
         .iter()
         .map(|gone| {
@@ -45,7 +47,8 @@ fn r4_slow_links_are_reported_and_accusations_stop() {
         world.observations_since(Mono(0)).iter().any(is_slow_report)
     };
     assert!((0..12).all(slow));
-    let signed = |world: &World| (0..12).map(|node| world.member(node).counters().accusations).sum::<u64>();
+    let signed =
+        |world: &World| (0..12).map(|node| world.member(node).counters().accusations).sum::<u64>();
     let before = signed(&world);
     world.run_for(s(40));
     assert_eq!(signed(&world), before);
@@ -92,13 +95,18 @@ fn r5_five_simultaneous_crashes_are_detected() {
 fn first_accused(world: &World, gone: &[usize], crashed: Mono) -> Vec<f64> {
     let accused = |subject: usize| {
         world.observations_since(crashed).iter().find_map(|seen| match &seen.notice {
-            Notification::Accused { accusation } if accusation.accused == world.id(subject) => Some(seen.at),
+            Notification::Accused { accusation } if accusation.accused == world.id(subject) => {
+                Some(seen.at)
+            }
             _ => None,
         })
     };
     gone.iter()
         .map(|gone| {
-            accused(*gone).expect("a down member must have been accused").since(crashed).as_secs_f64()
+            accused(*gone)
+                .expect("a down member must have been accused")
+                .since(crashed)
+                .as_secs_f64()
         })
         .collect()
 }
@@ -117,7 +125,10 @@ fn r5_staggered_monitors_detect_crash_within_one_period() {
         }
         await_detection(&mut world, &gone);
         for took in first_accused(&world, &gone, crashed) {
-            assert!(took <= bound.as_secs_f64(), "accused after {took} s, expected within {bound:?}");
+            assert!(
+                took <= bound.as_secs_f64(),
+                "accused after {took} s, expected within {bound:?}"
+            );
         }
     }
 }
@@ -131,20 +142,24 @@ fn r5_queued_dials_do_not_cause_accusations() {
     }
     world.run_for(s(30));
     assert_eq!(world.correct().iter().map(|node| world.live_view(*node).len()).min(), Some(40));
-    let accused =
-        world.observations().iter().filter(|seen| matches!(seen.notice, Notification::Accused { .. }));
+    let accused = world
+        .observations()
+        .iter()
+        .filter(|seen| matches!(seen.notice, Notification::Accused { .. }));
     assert_eq!(accused.count(), 0);
 }
 
 #[test]
 fn r5_dial_started_before_restart_does_not_cause_accusation() {
-    // With many members and few rings, a member rarely dials its own monitors, so they must dial it.
+    // With many members and few rings, a member rarely dials its own monitors, so they must dial
+    // it.
     let mut world = converged(40, 5, 1);
     for turn in 0..20 {
         let gone = turn;
         world.crash(gone);
         await_detection(&mut world, &[gone]);
-        // Peers keep dialling the Down member, retransmitting the initial packet after 1, 2 and 4 s.
+        // Peers keep dialling the Down member, retransmitting the initial packet after 1, 2 and 4
+        // s.
         world.run_for(s(3) + s(1) * turn as u32 / 6);
         let restarted = world.now();
         world.start(gone);
@@ -279,13 +294,18 @@ fn r4_resumed_observer_removes_no_members() {
     assert_eq!(wrong, [], "only the paused member may go down");
 }
 
-/// A late event after a pause must not count as another pause, or the simulated clock alone would stall the timers forever.
+/// A late event after a pause must not count as another pause, or the simulated clock alone would
+/// stall the timers forever.
 #[test]
 fn r4_member_wakes_on_time_after_pause() {
     let mut world = converged(12, 7, 1);
     world.pause(4, s(5));
     world.run_for(s(30));
-    assert_eq!(world.member(4).counters().stalls, 1, "only the pause itself should count as a stall");
+    assert_eq!(
+        world.member(4).counters().stalls,
+        1,
+        "only the pause itself should count as a stall"
+    );
 }
 
 #[test]
@@ -330,9 +350,11 @@ fn r11_silent_member_does_not_slow_neighbours() {
         }
         let tags = b"new".to_vec();
         world.command(3, ifrit_core::Command::SetTags(tags.clone())).unwrap();
-        let knows = |world: &World, node: usize| world.sees(node, 3).is_some_and(|view| view.tags == tags);
-        let took =
-            world.run_until_condition(s(20), |world| (0..20).all(|node| node == 7 || knows(world, node)));
+        let knows =
+            |world: &World, node: usize| world.sees(node, 3).is_some_and(|view| view.tags == tags);
+        let took = world.run_until_condition(s(20), |world| {
+            (0..20).all(|node| node == 7 || knows(world, node))
+        });
         (took.unwrap(), world.params().delta)
     };
     let (took, delta) = spread(true);
@@ -351,25 +373,30 @@ fn r13_every_neighbour_is_queried_before_accused_goes_down() {
     for observer in world.correct().into_iter().filter(|node| *node != 4) {
         let notified_at = |is: fn(&Notification) -> Option<&Accusation>| {
             let of = |seen: &&Observation| {
-                seen.observer == observer && is(&seen.notice).is_some_and(|of| of.accused == crashed)
+                seen.observer == observer
+                    && is(&seen.notice).is_some_and(|of| of.accused == crashed)
             };
             world.observations_since(start).iter().find(of).map(|seen| seen.at).unwrap()
         };
         let accused = notified_at(|notice| {
             if let Notification::Accused { accusation } = notice { Some(accusation) } else { None }
         });
-        let down =
-            notified_at(
-                |notice| if let Notification::Down { accusation } = notice { Some(accusation) } else { None },
-            );
+        let down = notified_at(|notice| {
+            if let Notification::Down { accusation } = notice { Some(accusation) } else { None }
+        });
         let mut requests: BTreeMap<usize, usize> = BTreeMap::new();
         let is_request = |message: &&SentMessage| {
-            message.from == observer && message.frame && message.bytes[0] == FRAME_WANT && message.at < down
+            message.from == observer
+                && message.frame
+                && message.bytes[0] == FRAME_WANT
+                && message.at < down
         };
-        // Count only requests sent to several members at once. An announced record is requested from a single member.
+        // Count only requests sent to several members at once. An announced record is requested
+        // from a single member.
         for message in world.messages_since(accused).iter().filter(is_request) {
-            let is_concurrent =
-                |other: &&SentMessage| is_request(other) && other.at == message.at && other.to != message.to;
+            let is_concurrent = |other: &&SentMessage| {
+                is_request(other) && other.at == message.at && other.to != message.to
+            };
             if world
                 .messages_since(message.at)
                 .iter()
@@ -388,7 +415,8 @@ fn r13_every_neighbour_is_queried_before_accused_goes_down() {
     }
 }
 
-/// A member's accusations are ignored while its lease or certificate is about to expire. That window must not cover most of the lifetime.
+/// A member's accusations are ignored while its lease or certificate is about to expire. That
+/// window must not cover most of the lifetime.
 #[test]
 fn r9_crash_is_detected_in_time_with_short_certificates() {
     for lifetime in [60, 500, 3600] {
@@ -400,6 +428,9 @@ fn r9_crash_is_detected_in_time_with_short_certificates() {
         world.crash(4);
         let known = |world: &World| world.all_see(4, State::Down);
         let bound = world.params().detection;
-        assert!(world.run_until_condition(bound, known).is_some(), "certificate lifetime of {lifetime} s");
+        assert!(
+            world.run_until_condition(bound, known).is_some(),
+            "certificate lifetime of {lifetime} s"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! R8: a member with poor connectivity reports itself as degraded. Other members cannot force it into that state.
+//! R8: a member with poor connectivity reports itself as degraded. Other members cannot force it
+//! into that state.
 
 use super::{converged, s};
 use ifrit_core::{MemberId, Mono, Notification, view::State};
@@ -15,7 +16,8 @@ fn changes(world: &World, subject: usize, since: Mono) -> usize {
     let mut max_count = 0;
     for observer in world.correct().into_iter().filter(|node| *node != subject) {
         let (mut live, mut count) = (true, 0);
-        for seen in world.observations_since(since).iter().filter(|seen| seen.observer == observer) {
+        for seen in world.observations_since(since).iter().filter(|seen| seen.observer == observer)
+        {
             let is_live = match &seen.notice {
                 Notification::Up { member, .. } if *member == id => true,
                 Notification::Degraded { member } if *member == id => false,
@@ -55,12 +57,14 @@ fn r8_lossy_member_degrades_and_recovers_once() {
         assert_eq!(degraded(&world, start), [7], "{members} members");
         assert_eq!(healthy_removals(&world, start, &[7]), [], "{members} members");
         assert!(world.all_see(7, State::Live), "{}", world.explain());
-        // Before the member degrades, a rebuttal may arrive too late (at most twice here). After that, it drops out and returns exactly once.
+        // Before the member degrades, a rebuttal may arrive too late (at most twice here). After
+        // that, it drops out and returns exactly once.
         assert!(changes(&world, 7, start) <= 6, "{}", changes(&world, 7, start));
         let own = |seen: &&ifrit_sim::world::Observation| {
             seen.observer == 7 && matches!(seen.notice, Notification::Degraded { .. })
         };
-        let degraded = world.observations_since(start).iter().find(own).map(|seen| seen.at).unwrap();
+        let degraded =
+            world.observations_since(start).iter().find(own).map(|seen| seen.at).unwrap();
         assert_eq!(changes(&world, 7, degraded), 2, "{members} members");
         assert!(degraded.since(start) < s(30), "{members} members");
     }
@@ -85,7 +89,10 @@ fn r8_flapping_is_damped_and_recovers_within_a_minute() {
         }
         world.net.conditions.member_loss_ppm[1] = 0;
         let is_live = |world: &World| world.all_see(1, State::Live);
-        assert!(world.run_until_condition(s(60), is_live).is_some(), "{members}, one-way: {is_one_way}");
+        assert!(
+            world.run_until_condition(s(60), is_live).is_some(),
+            "{members}, one-way: {is_one_way}"
+        );
         assert_eq!(degraded(&world, start), [1], "{members}, one-way: {is_one_way}");
         assert!(
             changes(&world, 1, start) <= 6,
@@ -104,8 +111,9 @@ fn r8_attackers_cannot_degrade_member_with_one_correct_peer() {
             world.corrupt(attacker, Box::new(MuteTo(victim)));
         }
         for _ in 0..60 {
-            let ring = (0..23)
-                .find(|ring| world.along(*ring, 0, -1) >= 2 && world.own_mask(0).unwrap().enabled(*ring));
+            let ring = (0..23).find(|ring| {
+                world.along(*ring, 0, -1) >= 2 && world.own_mask(0).unwrap().enabled(*ring)
+            });
             if let Some(ring) = ring {
                 world.accuse_to_all(world.along(ring, 0, -1), 0, ring);
             }
@@ -129,8 +137,9 @@ fn r8_repeated_network_outages_degrade_no_members() {
 
 /// Has the predecessors of `victim` on the first `attackers` rings accuse it once per second.
 fn accuse_repeatedly(world: &mut World, victim: usize, attackers: usize, seconds: u64) {
-    let attackers: Vec<_> =
-        (0..u8::try_from(attackers).unwrap()).map(|ring| (ring, world.along(ring, victim, -1))).collect();
+    let attackers: Vec<_> = (0..u8::try_from(attackers).unwrap())
+        .map(|ring| (ring, world.along(ring, victim, -1)))
+        .collect();
     for (_, attacker) in &attackers {
         world.mark_byzantine(*attacker);
     }
@@ -145,7 +154,8 @@ fn accuse_repeatedly(world: &mut World, victim: usize, attackers: usize, seconds
 #[test]
 fn r8_accusations_alone_degrade_no_members() {
     let mut world = converged(20, 7, 4);
-    // With more than t accusers the victim must rebut forever (R17), but that says nothing about its links.
+    // With more than t accusers the victim must rebut forever (R17), but that says nothing about
+    // its links.
     accuse_repeatedly(&mut world, 3, 5, 60);
     assert_eq!(degraded(&world, Mono(0)), NO_MEMBERS);
     world.converge_within(s(10));
@@ -156,8 +166,10 @@ fn r8_false_loss_reports_neither_cause_nor_block_degradation() {
     use ifrit_sim::adversary::{StrategyInput, strategy};
     for late_percent in [0u8, 100] {
         let mut world = converged(30, 9, 5);
-        let params =
-            toml::Table::from_iter([("strain".to_owned(), toml::Value::from(i64::from(late_percent)))]);
+        let params = toml::Table::from_iter([(
+            "strain".to_owned(),
+            toml::Value::from(i64::from(late_percent)),
+        )]);
         let ids: Vec<_> = (0..30).map(|node| world.id(node)).collect();
         let colluders = [10, 11, 12, 13];
         for me in colluders {
@@ -174,7 +186,11 @@ fn r8_false_loss_reports_neither_cause_nor_block_degradation() {
         }
         world.net.conditions.loss_ppm = 100_000;
         world.run_for(s(60));
-        assert_eq!(degraded(&world, Mono(0)), NO_MEMBERS, "loss is uniform; attackers report {late_percent}");
+        assert_eq!(
+            degraded(&world, Mono(0)),
+            NO_MEMBERS,
+            "loss is uniform; attackers report {late_percent}"
+        );
         world.net.conditions.loss_ppm = 0;
         world.net.conditions.member_loss_ppm[3] = 800_000;
         world.run_for(s(60));
@@ -250,7 +266,8 @@ fn r8_degraded_member_syncs_without_accusing_during_probation() {
     world.net.conditions.member_loss_ppm[7] = 800_000;
     let degraded = world.run_until_condition(s(60), |world| world.all_see(7, State::Degraded));
     assert!(degraded.is_some(), "{}", world.explain());
-    // The member's links have recovered. It directly precedes all members that crash, so it would normally have to accuse them (R6), in some cases before learning of the crash from peers.
+    // The member's links have recovered. It directly precedes all members that crash, so it would
+    // normally have to accuse them (R6), in some cases before learning of the crash from peers.
     world.net.conditions.member_loss_ppm[7] = 0;
     world.run_for(s(2));
     let victims: Vec<_> = (0..6).map(|ring| world.along(ring, 7, 1)).collect();
@@ -306,13 +323,18 @@ impl Interceptor for MuteTo {
     }
 }
 
-/// A degraded member makes no accusations, so an attacker that responds to everyone else remains among the successors that it monitors.
+/// A degraded member makes no accusations, so an attacker that responds to everyone else remains
+/// among the successors that it monitors.
 #[test]
 fn r8_selectively_mute_attackers_do_not_block_recovery() {
     let mut world = converged(40, 23, 5);
     let (unhealthy, id) = (7, world.id(7));
     world.net.conditions.member_loss_ppm[unhealthy] = 800_000;
-    assert!(world.run_until_condition(s(60), |world| world.all_see(unhealthy, State::Degraded)).is_some());
+    assert!(
+        world
+            .run_until_condition(s(60), |world| world.all_see(unhealthy, State::Degraded))
+            .is_some()
+    );
     let mut monitored: Vec<_> = (0..23).map(|ring| world.along(ring, unhealthy, 1)).collect();
     monitored.sort_unstable();
     monitored.dedup();

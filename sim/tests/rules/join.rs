@@ -19,7 +19,8 @@ fn r16_hundred_members_join_through_one_seed() {
     world.run_for(s(1) / 5);
     world.converge_within(s(60));
     assert_eq!(world.removals(Mono(0)), []);
-    let joined = |seen: &&ifrit_sim::world::Observation| matches!(seen.notice, Notification::Joined { .. });
+    let joined =
+        |seen: &&ifrit_sim::world::Observation| matches!(seen.notice, Notification::Joined { .. });
     assert_eq!(
         world.observations().iter().filter(joined).count(),
         100,
@@ -41,7 +42,8 @@ fn r16_bootstrap_load_is_spread_across_members() {
     let mean = (0..100).map(|node| world.sent(node)).sum::<u64>() / 100;
     assert!(world.sent(0) < 6 * mean, "seed sent {} bytes, mean is {mean}", world.sent(0));
     // R7: duplicates occur only in the greeting on a new link, once per link.
-    let duplicates = (0..100).map(|node| world.member(node).counters().duplicates).sum::<u64>() / 100;
+    let duplicates =
+        (0..100).map(|node| world.member(node).counters().duplicates).sum::<u64>() / 100;
     assert!(duplicates < 75, "{duplicates} duplicate records per member");
 }
 
@@ -59,8 +61,12 @@ fn r16_successors_in_partial_view_are_not_dialled() {
     let count = |of: &dyn Fn(usize) -> usize| (0..100).map(of).sum::<usize>();
     let links = count(&|node| world.linked(node).len());
     let needed = count(&|node| world.member(node).view().neighbours().count());
-    // The surplus consists of links to contacts, and of links dialled early by members whose views grew slowly.
-    assert!(links < needed * 5 / 4, "{links} links, {needed} needed (4662 and 3198 without waiting)");
+    // The surplus consists of links to contacts, and of links dialled early by members whose views
+    // grew slowly.
+    assert!(
+        links < needed * 5 / 4,
+        "{links} links, {needed} needed (4662 and 3198 without waiting)"
+    );
 }
 
 #[test]
@@ -85,7 +91,8 @@ fn r5_unreachable_member_dials_out() {
                 world.start(node);
             }
             let ids = || (1..7).map(|node| (world.id(node), node));
-            let (_, hidden) = if is_highest { ids().max() } else { ids().min() }.expect("range is not empty");
+            let (_, hidden) =
+                if is_highest { ids().max() } else { ids().min() }.expect("range is not empty");
             world.command(hidden, Command::SetAddrs(addrs.clone())).expect("command is accepted");
             world.converge_within(s(10));
             world.run_for(s(10));
@@ -118,7 +125,11 @@ fn r16_small_networks_converge() {
         for (rings, seed) in [(3, 1), (23, 2)] {
             let mut world = converged(members, rings, seed);
             world.run_for(s(20));
-            assert!(world.has_converged(), "{members} members, {rings} rings:\n{}", world.explain());
+            assert!(
+                world.has_converged(),
+                "{members} members, {rings} rings:\n{}",
+                world.explain()
+            );
             assert_eq!(world.removals(Mono(0)), [], "{members} members, {rings} rings");
         }
     }
@@ -131,8 +142,10 @@ fn r16_member_joins_when_seed_starts_late() {
     world.start(2);
     world.run_for(s(30));
     assert!(!world.member(1).view().joined(), "member should not join without a seed");
-    let reported =
-        world.observations().iter().any(|seen| matches!(seen.notice, Notification::SeedsUnreachable));
+    let reported = world
+        .observations()
+        .iter()
+        .any(|seen| matches!(seen.notice, Notification::SeedsUnreachable));
     assert!(reported, "unreachable seeds should be reported");
     world.start(0);
     world.converge_within(s(90));
@@ -195,7 +208,8 @@ fn r16_request_flood_does_not_delay_newcomer_for_long() {
         world.start(40);
         let joins = |world: &World| world.member(40).view().joined();
         assert!(world.run_until_condition(s(2), joins).is_some(), "seed {seed}");
-        // The redirect targets have already sent their records, so the remaining difference is small enough to be served despite the flood.
+        // The redirect targets have already sent their records, so the remaining difference is
+        // small enough to be served despite the flood.
         let is_confirmed = |world: &World| !world.member(40).view().unconfirmed();
         unconfirmed += usize::from(!is_confirmed(&world));
         assert!(world.run_until_condition(s(2), is_confirmed).is_some(), "seed {seed}");
@@ -257,7 +271,10 @@ fn r16_eclipsed_newcomer_is_unconfirmed_until_ca_adds_contacts() {
         let (attackers, newcomer) = (40..44, 44);
         // From the newcomer's perspective, the attackers know only each other.
         for attacker in attackers.clone() {
-            world.set_seeds(attacker, attackers.clone().filter(|other| *other != attacker).collect());
+            world.set_seeds(
+                attacker,
+                attackers.clone().filter(|other| *other != attacker).collect(),
+            );
             world.start(attacker);
         }
         world.run_for(s(10));
@@ -271,15 +288,23 @@ fn r16_eclipsed_newcomer_is_unconfirmed_until_ca_adds_contacts() {
             "seed {seed}: attackers should hide the newcomer"
         );
 
-        // The attackers' records are now on the newcomer's disk, which does not make them any more trustworthy.
+        // The attackers' records are now on the newcomer's disk, which does not make them any more
+        // trustworthy.
         world.set_seeds(newcomer, vec![]);
         world.restart(newcomer);
         world.run_for(s(60));
         assert!(is_unconfirmed(&world), "seed {seed}");
         assign_contacts(&mut world, newcomer, &[41, 3, 9, 17, 22, 30], 44);
-        assert!(world.run_until_condition(s(20), |world| !is_unconfirmed(world)).is_some(), "seed {seed}");
+        assert!(
+            world.run_until_condition(s(20), |world| !is_unconfirmed(world)).is_some(),
+            "seed {seed}"
+        );
         let is_known = |world: &World| (0..40).all(|other| world.sees_live(other, newcomer));
-        assert!(world.run_until_condition(s(20), is_known).is_some(), "seed {seed}: {}", world.explain());
+        assert!(
+            world.run_until_condition(s(20), is_known).is_some(),
+            "seed {seed}: {}",
+            world.explain()
+        );
     }
 }
 
@@ -295,7 +320,8 @@ fn r16_majority_of_small_network_confirms_join() {
     world.run_for(s(10));
     assert!(world.member(40).view().unconfirmed(), "network may be larger than the view");
     assign_contacts(&mut world, 40, &[0, 1, 2], 5);
-    let confirmed = world.run_until_condition(s(10), |world| !world.member(40).view().unconfirmed());
+    let confirmed =
+        world.run_until_condition(s(10), |world| !world.member(40).view().unconfirmed());
     assert!(confirmed.is_some(), "join should be confirmed once the CA reports five members");
 }
 
@@ -309,9 +335,13 @@ fn r16_remembered_members_are_not_live_after_lone_restart() {
     let before = world.now();
     world.restart(1);
     world.run_for(s(60));
-    let remembers = |world: &World| [0, 2, 3].map(|other| world.sees(1, other).map(|seen| seen.state));
+    let remembers =
+        |world: &World| [0, 2, 3].map(|other| world.sees(1, other).map(|seen| seen.state));
     assert!(!world.member(1).view().joined());
-    assert_eq!((remembers(&world), world.member(1).view().live()), ([Some(State::Remembered); 3], 1));
+    assert_eq!(
+        (remembers(&world), world.member(1).view().live()),
+        ([Some(State::Remembered); 3], 1)
+    );
     // None of the other members has checked in with the CA recently.
     assign_contacts(&mut world, 1, &[], 0);
     let are_down = |world: &World| remembers(world) == [Some(State::Down); 3];
@@ -319,7 +349,10 @@ fn r16_remembered_members_are_not_live_after_lone_restart() {
     assert!(world.member(1).view().joined());
     let notices: Vec<_> =
         world.observations_since(before).iter().map(|seen| (seen.at, &seen.notice)).collect();
-    assert!(!notices.iter().any(|(_, notice)| matches!(notice, Notification::Up { .. })), "{notices:?}");
+    assert!(
+        !notices.iter().any(|(_, notice)| matches!(notice, Notification::Up { .. })),
+        "{notices:?}"
+    );
 }
 
 #[test]
@@ -331,14 +364,16 @@ fn r16_newcomer_never_sees_previously_crashed_member_live() {
     let before = world.now();
     world.set_seeds(newcomer, vec![1, 5]);
     world.start(newcomer);
-    let is_down = |world: &World| world.sees(newcomer, gone).is_some_and(|seen| seen.state == State::Down);
+    let is_down =
+        |world: &World| world.sees(newcomer, gone).is_some_and(|seen| seen.state == State::Down);
     while !is_down(&world) {
         assert!(!world.sees_live(newcomer, gone));
         assert!(world.now().since(before) < s(30), "{}", world.explain());
         world.run_for(s(1) / 50);
     }
     let id = world.id(gone);
-    let ups = |seen: &&ifrit_sim::world::Observation| matches!(seen.notice, Notification::Up { .. });
+    let ups =
+        |seen: &&ifrit_sim::world::Observation| matches!(seen.notice, Notification::Up { .. });
     let up: Vec<_> = world
         .observations_since(before)
         .iter()
@@ -360,15 +395,20 @@ fn r16_member_with_dead_contacts_joins_via_inbound_links() {
         world.set_seeds(member, vec![only]);
         let disk = PersistedState { records: Vec::new(), ..world.disk(member) };
         world.restart_with_disk(member, disk);
-        let joined = world.run_until_condition(s(120), |world| world.member(member).view().joined());
+        let joined =
+            world.run_until_condition(s(120), |world| world.member(member).view().joined());
         assert!(joined.is_some(), "seed {seed}");
-        assert!(world.member(member).view().unconfirmed(), "seed {seed}: inbound peers may be Byzantine");
+        assert!(
+            world.member(member).view().unconfirmed(),
+            "seed {seed}: inbound peers may be Byzantine"
+        );
         world.run_for(s(10));
         assert!(world.has_converged(), "seed {seed}: {}", world.explain());
     }
 }
 
-/// When a member returns, its peers see it immediately and stop monitoring its new successors, so it must take over monitoring quickly.
+/// When a member returns, its peers see it immediately and stop monitoring its new successors, so
+/// it must take over monitoring quickly.
 #[test]
 fn r16_join_does_not_wait_for_dial_timeout_of_dead_contacts() {
     for (seed, by_disk) in [(1, true), (2, true), (1, false), (2, false)] {
@@ -383,10 +423,14 @@ fn r16_join_does_not_wait_for_dial_timeout_of_dead_contacts() {
             world.restart(member);
         } else {
             world.set_seeds(member, vec![1, 5, 6]);
-            world.restart_with_disk(member, PersistedState { records: Vec::new(), ..world.disk(member) });
+            world.restart_with_disk(
+                member,
+                PersistedState { records: Vec::new(), ..world.disk(member) },
+            );
         }
         let patience = world.member(member).view().params().delta * 4 + s(1);
-        let joined = world.run_until_condition(patience, |world| world.member(member).view().joined());
+        let joined =
+            world.run_until_condition(patience, |world| world.member(member).view().joined());
         assert!(joined.is_some(), "seed {seed}, contacts from disk: {by_disk}");
     }
 }
@@ -404,7 +448,11 @@ fn r16_members_named_in_sync_are_not_dialled_as_contacts() {
         assert!(!world.member(newcomer).view().joined(), "newcomer should wait for its other seed");
         named.map(|other| world.dials(newcomer, other))
     };
-    assert_eq!(dials(Lane::Records), [1, 1], "redirect targets should replace the redirecting contact");
+    assert_eq!(
+        dials(Lane::Records),
+        [1, 1],
+        "redirect targets should replace the redirecting contact"
+    );
     assert_eq!(dials(Lane::Sync), [0, 0]);
 }
 
@@ -435,7 +483,8 @@ fn r16_newcomer_joins_via_learnt_members_if_seed_crashes() {
         world.send_records(only, newcomer, &bundles);
         world.run_for(s(1) / 20);
         world.crash(only);
-        let joined = world.run_until_condition(s(120), |world| world.member(newcomer).view().joined());
+        let joined =
+            world.run_until_condition(s(120), |world| world.member(newcomer).view().joined());
         assert!(joined.is_some(), "seed {seed}");
         assert!(
             world.member(newcomer).view().unconfirmed(),
@@ -467,7 +516,11 @@ fn r16_contact_counts_only_after_sending_announced_records() {
     assert!(!world.member(12).view().joined(), "joined with {:?}", world.live_view(12));
     world.set_seeds(12, vec![3, 5]);
     world.restart(12);
-    assert!(world.run_until_condition(s(20), World::has_converged).is_some(), "{}", world.explain());
+    assert!(
+        world.run_until_condition(s(20), World::has_converged).is_some(),
+        "{}",
+        world.explain()
+    );
 }
 
 #[test]
@@ -541,7 +594,8 @@ fn r16_false_reports_neither_revive_nor_hide_members() {
     }
 }
 
-/// A contact whose report of Down members never arrives, as if it were still joining or had exhausted its quota.
+/// A contact whose report of Down members never arrives, as if it were still joining or had
+/// exhausted its quota.
 #[derive(Debug)]
 struct NoReport;
 
@@ -555,7 +609,8 @@ impl Interceptor for NoReport {
 fn r16_false_reports_are_harmless_if_correct_contact_is_silent() {
     let all = 120;
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(all, 1).rings(5) });
-    let named: Vec<_> = (1..all).map(|node| (world.id(node), world.sees(0, node).unwrap().epoch)).collect();
+    let named: Vec<_> =
+        (1..all).map(|node| (world.id(node), world.sees(0, node).unwrap().epoch)).collect();
     for node in 0..2 {
         world.corrupt(node, Box::new(FalseReporter(down(&named))));
     }
@@ -564,7 +619,8 @@ fn r16_false_reports_are_harmless_if_correct_contact_is_silent() {
     world.start(all);
     for _ in 0..100 {
         world.run_for(s(1) / 20);
-        let is_down = |node: &usize| world.sees(all, *node).is_some_and(|seen| seen.state == State::Down);
+        let is_down =
+            |node: &usize| world.sees(all, *node).is_some_and(|seen| seen.state == State::Down);
         assert_eq!((0..all).find(is_down), None);
     }
     world.converge_within(s(60));
@@ -597,8 +653,9 @@ fn r16_false_reports_are_harmless_if_correct_contact_is_slow() {
         }
         world.set_seeds(all, (0..=attackers).collect());
         world.start(all);
-        let is_down =
-            |world: &World, node| world.sees(all, node).is_some_and(|seen| seen.state == State::Down);
+        let is_down = |world: &World, node| {
+            world.sees(all, node).is_some_and(|seen| seen.state == State::Down)
+        };
         let removed = (0..200).any(|_| {
             world.run_for(s(1) / 20);
             (0..all).any(|node| is_down(&world, node))
@@ -621,7 +678,11 @@ impl Interceptor for Bursts {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         self.sent = (self.sent + 1) % 32;
         ctx.send_frame(self.to, Lane::Records, announce(&[MemberId([self.sent; 32])], 1));
-        let pause = if self.sent == 0 { self.delta / 8 + Duration::from_millis(1) } else { self.delta / 16 };
+        let pause = if self.sent == 0 {
+            self.delta / 8 + Duration::from_millis(1)
+        } else {
+            self.delta / 16
+        };
         ctx.wake_at(ctx.now.mono + pause);
     }
 }
@@ -644,7 +705,8 @@ fn r16_announcement_bursts_delay_join_by_at_most_four_delta() {
     }
 }
 
-/// A contact that withholds its report of Down members until the given time, as if it were still joining.
+/// A contact that withholds its report of Down members until the given time, as if it were still
+/// joining.
 #[derive(Debug)]
 struct LateReport(Mono);
 

@@ -23,7 +23,8 @@ fn r1_chain_accuser_removes_no_members() {
     for (members, rings, seed) in [(20, 7, 1), (50, 23, 2)] {
         let mut world = converged(members, rings, seed);
         let attacker = 5;
-        let direct: Vec<_> = (0..rings).map(|ring| world.id(world.along(ring, attacker, 1))).collect();
+        let direct: Vec<_> =
+            (0..rings).map(|ring| world.id(world.along(ring, attacker, 1))).collect();
         let since = world.now();
         start_attack(&mut world, "chain-accuser", &[attacker]);
         world.run_for(s(10));
@@ -42,13 +43,15 @@ fn r1_chain_accuser_removes_no_members() {
     }
 }
 
-/// Finds members `a` and `b` that each directly precede the other on some ring, and a successor `v` of `a`. Also returns the rings for a→b, b→a and a→v.
+/// Finds members `a` and `b` that each directly precede the other on some ring, and a successor `v`
+/// of `a`. Also returns the rings for a→b, b→a and a→v.
 fn mutual_pair(world: &World, rings: u8) -> Option<(usize, usize, usize, [u8; 3])> {
     let all = || (0..rings).flat_map(|ring| (0..world.len()).map(move |node| (ring, node)));
     all().find_map(|(q, a)| {
         let b = world.along(q, a, 1);
         let back = (0..rings).find(|ring| world.along(*ring, b, 1) == a)?;
-        let (r, v) = (0..rings).map(|ring| (ring, world.along(ring, a, 1))).find(|(_, v)| *v != b)?;
+        let (r, v) =
+            (0..rings).map(|ring| (ring, world.along(ring, a, 1))).find(|(_, v)| *v != b)?;
         Some((a, b, v, [q, back, r]))
     })
 }
@@ -95,8 +98,13 @@ fn r2_mutual_accusers_remove_no_members() {
         world.run_for(s(20));
         assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
         let correct = world.correct();
-        let digests: Vec<_> = correct.iter().map(|node| world.member(*node).view().digest()).collect();
-        assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "seed {seed}:\n{}", world.explain());
+        let digests: Vec<_> =
+            correct.iter().map(|node| world.member(*node).view().digest()).collect();
+        assert!(
+            digests.windows(2).all(|pair| pair[0] == pair[1]),
+            "seed {seed}:\n{}",
+            world.explain()
+        );
         done += 1;
     }
     assert!(done >= 2, "too few networks with a mutual pair: {done}");
@@ -111,7 +119,8 @@ fn r10_forged_copies_of_rebuttal_cause_no_removals() {
         let attacker = world.along(0, victim, -1);
         start_attack(&mut world, "signature-racer", &[attacker]);
         world.accuse_to_all(attacker, victim, 0);
-        // Briefly let only the attacker receive from the victim, so that its forged copy arrives first everywhere.
+        // Briefly let only the attacker receive from the victim, so that its forged copy arrives
+        // first everywhere.
         for node in (0..12).filter(|node| ![attacker, victim].contains(node)) {
             world.net.conditions.cut(victim, node);
         }
@@ -119,11 +128,14 @@ fn r10_forged_copies_of_rebuttal_cause_no_removals() {
         world.heal();
         world.run_for(s(10));
         assert_eq!(world.removals(Mono(0)), [], "seed {seed}");
-        let reported =
-            world.observations().iter().any(|seen| matches!(seen.notice, Notification::Misbehaviour { .. }));
+        let reported = world
+            .observations()
+            .iter()
+            .any(|seen| matches!(seen.notice, Notification::Misbehaviour { .. }));
         caught += u32::from(reported);
     }
-    // If the genuine note arrives first, a forged signature on the same body is treated as a duplicate and is not reported.
+    // If the genuine note arrives first, a forged signature on the same body is treated as a
+    // duplicate and is not reported.
     assert!(caught > 0, "attacker should be reported");
 }
 
@@ -145,8 +157,10 @@ fn r10_replayed_records_neither_remove_nor_revive_members() {
     world.run_for(s(20));
     assert!(world.has_converged(), "{}", world.explain());
     assert_eq!(world.removals(Mono(0)), []);
-    let changes =
-        world.observations_since(since).iter().any(|seen| matches!(seen.notice, Notification::Up { .. }));
+    let changes = world
+        .observations_since(since)
+        .iter()
+        .any(|seen| matches!(seen.notice, Notification::Up { .. }));
     assert!(!changes, "no member should be revived");
 }
 

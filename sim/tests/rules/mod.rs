@@ -1,4 +1,5 @@
-//! Tests of the protocol rules on networks of real members, with crashes, partitions and Byzantine members.
+//! Tests of the protocol rules on networks of real members, with crashes, partitions and Byzantine
+//! members.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 mod accused;

@@ -2,7 +2,8 @@
 
 use super::{converged, liars::NeverRebuts, revoked::start_again, s};
 use ifrit_core::{
-    ConfigError, Mono, Notification, PersistedState, params::NetworkSpec, records::Note, view::State,
+    ConfigError, Mono, Notification, PersistedState, params::NetworkSpec, records::Note,
+    view::State,
 };
 use ifrit_sim::{Setup, World, wire::Bundle, world::Observation};
 
@@ -72,7 +73,8 @@ fn r15_member_with_exhausted_epochs_does_not_start() {
     }
 }
 
-/// Has `attacker` send two different notes with the same epoch to alternating peers. Returns the note that must win.
+/// Has `attacker` send two different notes with the same epoch to alternating peers. Returns the
+/// note that must win.
 fn equivocate(world: &mut World, attacker: usize) -> Note {
     world.mark_byzantine(attacker);
     let notes = [b"a", b"b"].map(|tags| world.note(attacker, 1, |note| note.tags = tags.to_vec()));
@@ -92,26 +94,34 @@ fn r12_equivocation_resolves_to_lower_hash() {
         world.corrupt(3, Box::new(NeverRebuts));
         let since = world.now();
         let lower = equivocate(&mut world, 3);
-        let keeps =
-            |world: &World, node: usize| world.sees(node, 3).is_some_and(|view| view.tags == lower.tags());
+        let keeps = |world: &World, node: usize| {
+            world.sees(node, 3).is_some_and(|view| view.tags == lower.tags())
+        };
         let agree = |world: &World| world.correct().iter().all(|node| keeps(world, *node));
         assert!(world.run_until_condition(s(20), agree).is_some(), "seed {seed}");
-        let equivocation = |seen: &Observation| matches!(seen.notice, Notification::Equivocation { .. });
+        let equivocation =
+            |seen: &Observation| matches!(seen.notice, Notification::Equivocation { .. });
         reports += usize::from(world.observations_since(since).iter().any(equivocation));
-        assert_eq!(world.removals(Mono(0)), [], "seed {seed}: equivocation should not cause a removal");
+        assert_eq!(
+            world.removals(Mono(0)),
+            [],
+            "seed {seed}: equivocation should not cause a removal"
+        );
     }
     assert!(reports > 0, "equivocation should be reported at least once");
 }
 
-/// Asserts that member 3 advances past `epoch` and reports the conflict after receiving a note with its id that it did not sign.
+/// Asserts that member 3 advances past `epoch` and reports the conflict after receiving a note with
+/// its id that it did not sign.
 fn assert_supersedes(world: &mut World, epoch: u64) {
     let jumped = |world: &World| {
         let above = |node: &usize| world.sees(*node, 3).is_some_and(|view| view.epoch > epoch);
         world.correct().iter().all(above) && world.sees(3, 3).is_some_and(|view| view.epoch > epoch)
     };
     assert!(world.run_until_condition(s(20), jumped).is_some(), "{}", world.explain());
-    let is_reported =
-        |seen: &Observation| seen.observer == 3 && matches!(seen.notice, Notification::IdentityInUse { .. });
+    let is_reported = |seen: &Observation| {
+        seen.observer == 3 && matches!(seen.notice, Notification::IdentityInUse { .. })
+    };
     assert!(world.observations().iter().any(is_reported));
     world.converge_within(s(20));
 }
@@ -143,7 +153,11 @@ fn r9_clock_jump_is_detected_and_causes_no_expiry() {
     world.skew(3, 48 * 3600 * 1000);
     world.run_for(s(10));
     assert_eq!(clock_warnings(&world), [3], "neighbours should outvote the wrong clock");
-    assert_eq!(world.sees(3, 3).unwrap().epoch, before, "no note should be timestamped with the wrong clock");
+    assert_eq!(
+        world.sees(3, 3).unwrap().epoch,
+        before,
+        "no note should be timestamped with the wrong clock"
+    );
     assert!(world.has_converged(), "nothing should have expired:\n{}", world.explain());
     world.skew(3, 0);
     let renewed = |world: &World| world.sees(3, 3).unwrap().epoch > before;
@@ -165,7 +179,8 @@ fn clock_warnings(world: &World) -> Vec<usize> {
 fn r9_majority_decides_which_clock_is_wrong() {
     for hours in [-20, -2, 2, 30 * 24] {
         let mut world = World::new(Setup::new(8, 5).rings(7));
-        // A member cannot start before its certificate is valid, so instead of setting one clock back, set all other clocks ahead.
+        // A member cannot start before its certificate is valid, so instead of setting one clock
+        // back, set all other clocks ahead.
         let [own, others] = [hours.max(0), (-hours).max(0)].map(|hours| hours * 3600 * 1000);
         for node in 0..8 {
             world.skew(node, if node == 3 { own } else { others });
@@ -188,10 +203,9 @@ fn graceful_leave_is_not_reported_as_crash() {
     assert!(world.all_see(4, State::Left), "{}", world.explain());
     world.run_for(s(20));
     assert!(world.has_converged(), "{}", world.explain());
-    let accused = world
-        .observations_since(since)
-        .iter()
-        .any(|seen| matches!(seen.notice, Notification::Accused { .. } | Notification::Down { .. }));
+    let accused = world.observations_since(since).iter().any(|seen| {
+        matches!(seen.notice, Notification::Accused { .. } | Notification::Down { .. })
+    });
     assert!(!accused, "a member that has left should not be accused");
     world.restart(4);
     world.converge_within(s(30));
@@ -208,7 +222,8 @@ fn r9_leases_are_renewed() {
     let mut world = World::converged(short_lease(10, 1));
     world.run_for(s(400));
     assert!(world.has_converged(), "{}", world.explain());
-    let ended = world.observations().iter().any(|seen| matches!(seen.notice, Notification::Expired { .. }));
+    let ended =
+        world.observations().iter().any(|seen| matches!(seen.notice, Notification::Expired { .. }));
     assert!(!ended && world.removals(Mono(0)).is_empty());
 }
 
@@ -217,8 +232,9 @@ fn r14_renewed_certificate_propagates_and_expires_everywhere() {
     let mut world = converged(10, 7, 1);
     world.renew_certificate(3, s(60));
     let all_have = |world: &World| {
-        let has_certificate =
-            |node| world.member(node).view().certificate(&world.id(3)) == Some(world.certificate(3));
+        let has_certificate = |node| {
+            world.member(node).view().certificate(&world.id(3)) == Some(world.certificate(3))
+        };
         world.correct().into_iter().all(has_certificate)
     };
     assert!(
@@ -282,8 +298,9 @@ fn r14_replayed_older_certificate_is_ignored() {
     let old = Bundle::of(world.id(3)).certificate(world.certificate(3));
     world.renew_certificate(3, s(30 * 24 * 3600));
     let all_have = |world: &World| {
-        let has_certificate =
-            |node| world.member(node).view().certificate(&world.id(3)) == Some(world.certificate(3));
+        let has_certificate = |node| {
+            world.member(node).view().certificate(&world.id(3)) == Some(world.certificate(3))
+        };
         (0..10).all(has_certificate)
     };
     assert!(world.run_until_condition(s(10), all_have).is_some());
@@ -291,6 +308,9 @@ fn r14_replayed_older_certificate_is_ignored() {
     for _ in 0..20 {
         world.send_records_to_all(5, std::slice::from_ref(&old));
         world.run_for(s(1) / 20);
-        assert!(all_have(&world), "newer certificate should be kept, even by peers with older links");
+        assert!(
+            all_have(&world),
+            "newer certificate should be kept, even by peers with older links"
+        );
     }
 }

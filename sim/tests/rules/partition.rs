@@ -14,7 +14,8 @@ const HEAL: Duration = Duration::from_secs(10);
 
 fn partition_and_heal(world: &mut World, groups: &[Vec<usize>], span: Duration) {
     world.partition(groups, false);
-    let apart = world.run_until_condition(span, |world| groups.iter().all(|group| world.agree(group)));
+    let apart =
+        world.run_until_condition(span, |world| groups.iter().all(|group| world.agree(group)));
     assert!(apart.is_some(), "groups did not converge separately:\n{}", world.explain());
     world.run_for(span.saturating_sub(apart.unwrap()));
     world.heal();
@@ -29,7 +30,11 @@ fn even_split_heals_at_several_sizes() {
             let (one, other) = ((0..members / 2).collect(), (members / 2..members).collect());
             partition_and_heal(&mut world, &[one, other], s(30));
             let took = world.run_until_condition(HEAL, World::has_converged);
-            assert!(took.is_some(), "{members} members, {rings} rings, seed {seed}:\n{}", world.explain());
+            assert!(
+                took.is_some(),
+                "{members} members, {rings} rings, seed {seed}:\n{}",
+                world.explain()
+            );
         }
     }
 }
@@ -56,7 +61,10 @@ fn short_partition_heals_within_5_s() {
                 world.heal();
                 let took = world.run_until_condition(s(30), World::has_converged);
                 println!("{side} of {members}, {cut} s: {took:?}");
-                assert!(took.is_some_and(|took| took <= s(5)), "{side} of {members}, {cut} s: {took:?}");
+                assert!(
+                    took.is_some_and(|took| took <= s(5)),
+                    "{side} of {members}, {cut} s: {took:?}"
+                );
             }
         }
     }
@@ -79,7 +87,11 @@ fn r6_quarantine_after_heal_is_short_in_any_message_order() {
 fn isolated_member_rejoins_after_heal() {
     for seed in 1..=3 {
         let mut world = converged(12, 7, seed);
-        partition_and_heal(&mut world, &[vec![5], (0..12).filter(|node| *node != 5).collect()], s(90));
+        partition_and_heal(
+            &mut world,
+            &[vec![5], (0..12).filter(|node| *node != 5).collect()],
+            s(90),
+        );
         world.converge_within(HEAL);
     }
 }
@@ -91,7 +103,9 @@ fn r6_isolated_member_readmits_many_peers_quickly() {
     world.converge_within(HEAL);
 }
 
-/// Accusations against unreachable members are neither sent on dead links nor resent on every link that recovers. Each of the five isolated members still accuses 95 members and sends those accusations to its four peers, for 3.3 MB instead of 11 MB.
+/// Accusations against unreachable members are neither sent on dead links nor resent on every link
+/// that recovers. Each of the five isolated members still accuses 95 members and sends those
+/// accusations to its four peers, for 3.3 MB instead of 11 MB.
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn r7_partitioned_rack_sends_little_traffic() {
@@ -110,7 +124,11 @@ fn r7_partitioned_rack_sends_little_traffic() {
 #[test]
 fn three_way_split_heals() {
     let mut world = converged(15, 7, 1);
-    partition_and_heal(&mut world, &[(0..5).collect(), (5..10).collect(), (10..15).collect()], s(60));
+    partition_and_heal(
+        &mut world,
+        &[(0..5).collect(), (5..10).collect(), (10..15).collect()],
+        s(60),
+    );
     world.converge_within(HEAL);
 }
 
@@ -123,7 +141,8 @@ fn one_way_partition_heals() {
     world.converge_within(s(20));
 }
 
-/// Drops all incoming records, including rebuttals, so that Down members stay Down in this member's view.
+/// Drops all incoming records, including rebuttals, so that Down members stay Down in this member's
+/// view.
 #[derive(Debug)]
 struct DropRecords;
 

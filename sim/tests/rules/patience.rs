@@ -1,4 +1,5 @@
-//! R4: the network's patience determines how long a member may pause and how quickly a crash is detected.
+//! R4: the network's patience determines how long a member may pause and how quickly a crash is
+//! detected.
 
 use super::{
     s,
@@ -16,7 +17,8 @@ fn world_with_patience(members: usize, patience: Duration, seed: u64) -> World {
     World::converged(setup)
 }
 
-/// Returns the number of removals when an attacker accuses a member just as it pauses. This is the worst case, since correct monitors would accuse it only later.
+/// Returns the number of removals when an attacker accuses a member just as it pauses. This is the
+/// worst case, since correct monitors would accuse it only later.
 fn removals(patience: Duration, pause: Duration, seed: u64) -> usize {
     let (mut world, victim) = (world_with_patience(30, patience, seed), 3);
     let attacker = world.along(0, victim, -1);
@@ -49,11 +51,16 @@ fn r4_crash_is_detected_soon_after_patience() {
     for (patience, later) in [(500, 500), (1_000, 900), (2_000, 900), (5_000, 900)] {
         let mut world = world_with_patience(60, MS * patience, 1);
         world.run_for(s(12)); // Let every monitor measure round-trip times.
-        assert_eq!(crash_and_count_reports(&mut world, 7, MS * (patience + later)), 59, "{patience} ms");
+        assert_eq!(
+            crash_and_count_reports(&mut world, 7, MS * (patience + later)),
+            59,
+            "{patience} ms"
+        );
     }
 }
 
-/// While the change propagates, an attacker accuses a member that pauses for the shorter of the old and new patience.
+/// While the change propagates, an attacker accuses a member that pauses for the shorter of the old
+/// and new patience.
 #[test]
 fn r14_patience_change_propagates_quickly_without_removals() {
     for (before, after) in [(2_000, 500), (500, 5_000)] {
@@ -70,7 +77,8 @@ fn r14_patience_change_propagates_quickly_without_removals() {
         world.accuse_to_all(attacker, victim, 0);
         world.pause(victim, MS * before.min(after));
         let knows = |world: &World, node| world.member(node).view().params().patience == MS * after;
-        let others = |world: &World| (0..30).all(|node| [victim, 9].contains(&node) || knows(world, node));
+        let others =
+            |world: &World| (0..30).all(|node| [victim, 9].contains(&node) || knows(world, node));
         let took = world.run_until_condition(s(5), others).unwrap();
         assert!(took <= world.params().delta, "{took:?}");
         world.start(9); // Member 9 knows only the previous root.
@@ -134,8 +142,9 @@ fn r5_distant_members_are_not_accused_and_are_reported_once() {
     world.run_for(s(90));
     assert!(world.has_converged(), "{}", world.explain());
     for member in 0..7 {
-        let is_slow =
-            |seen: &&Observation| seen.observer == member && matches!(seen.notice, Notification::Slow { .. });
+        let is_slow = |seen: &&Observation| {
+            seen.observer == member && matches!(seen.notice, Notification::Slow { .. })
+        };
         assert_eq!(world.observations().iter().filter(is_slow).count(), 1, "{member}");
         assert_eq!(world.member(member).counters().accusations, 0, "{member}");
     }

@@ -2,7 +2,8 @@
 
 use super::{converged, s};
 use ifrit_core::{
-    Command, ConfigError, Lane, MemberId, Mono, Notification, PersistedState, Protocol, Refused, RngSeed,
+    Command, ConfigError, Lane, MemberId, Mono, Notification, PersistedState, Protocol, Refused,
+    RngSeed,
     internals::{FRAME_HOLDS, FRAME_REVOCATIONS, FRAME_WALK_ASK},
     records::Revocations,
     view::State,
@@ -102,7 +103,11 @@ fn r14_revocation_survives_restart_of_all_members() {
     }
     world.run_for(s(20));
     assert!(is_revoked(&world, 5));
-    assert!(world.correct().iter().all(|node| world.live_view(*node).len() == 11), "{}", world.explain());
+    assert!(
+        world.correct().iter().all(|node| world.live_view(*node).len() == 11),
+        "{}",
+        world.explain()
+    );
 }
 
 /// Starts another process with the identity of `node`.
@@ -154,7 +159,8 @@ fn r14_revocation_reaches_offline_and_partitioned_members() {
     submit(&mut world, 0, &list);
     world.run_for(s(10));
     assert!(!is_revoked(&world, 2), "the partitioned member should not have the list yet");
-    // Reconnect the two members in turn, so that neither gets the list from a member that has only just received it.
+    // Reconnect the two members in turn, so that neither gets the list from a member that has only
+    // just received it.
     world.start(7);
     assert!(
         world.run_until_condition(s(20), |world| list_sequence(world, 7) == 5).is_some(),
@@ -173,21 +179,31 @@ fn r14_revocation_reaches_offline_and_partitioned_members() {
         .messages_since(since)
         .iter()
         .filter(|message| message.frame && message.from != 2 && message.to == 9);
-    let first =
-        frames.map(|message| message.bytes[0]).find(|tag| [FRAME_HOLDS, FRAME_WALK_ASK].contains(tag));
+    let first = frames
+        .map(|message| message.bytes[0])
+        .find(|tag| [FRAME_HOLDS, FRAME_WALK_ASK].contains(tag));
     assert_eq!(first, Some(FRAME_HOLDS), "greeting should announce the list before any sync");
-    assert!(world.run_until_condition(s(60), |world| is_revoked(world, 2)).is_some(), "{}", world.explain());
+    assert!(
+        world.run_until_condition(s(60), |world| is_revoked(world, 2)).is_some(),
+        "{}",
+        world.explain()
+    );
 }
 
-/// Runs until only the members in `except` have a link to `to`, so that no later message uses an old link.
+/// Runs until only the members in `except` have a link to `to`, so that no later message uses an
+/// old link.
 fn await_links_closed(world: &mut World, to: usize, except: &[usize]) {
     let id = world.id(to);
-    let others: Vec<usize> = (0..world.len()).filter(|node| *node != to && !except.contains(node)).collect();
+    let others: Vec<usize> =
+        (0..world.len()).filter(|node| *node != to && !except.contains(node)).collect();
     let linked = |world: &World, node: usize| {
-        world.running_member(node).is_some_and(|member| member.view().links().any(|peer| *peer == id))
+        world
+            .running_member(node)
+            .is_some_and(|member| member.view().links().any(|peer| *peer == id))
     };
     // Links to Down members stay open until QUIC times them out.
-    let gone = world.run_until_condition(s(70), |world| !others.iter().any(|node| linked(world, *node)));
+    let gone =
+        world.run_until_condition(s(70), |world| !others.iter().any(|node| linked(world, *node)));
     assert!(gone.is_some(), "{}", world.explain());
 }
 
@@ -220,7 +236,9 @@ fn r14_revocation_spreads_by_sync_if_missing_from_greeting() {
     world.run_for(s(20));
     assert!(world.linked(9).len() > 4 && list_sequence(&world, 9) == 0, "{}", world.explain());
     filtering.store(false, Ordering::Relaxed);
-    let dials = |world: &World| (0..12).map(|node| world.dials(node, 9) + world.dials(9, node)).sum::<u64>();
+    let dials = |world: &World| {
+        (0..12).map(|node| world.dials(node, 9) + world.dials(9, node)).sum::<u64>()
+    };
     let before = dials(&world);
     assert!(
         world.run_until_condition(s(120), |world| list_sequence(world, 9) == 5).is_some(),
@@ -264,7 +282,8 @@ fn r14_revocation_reaches_newcomer() {
 fn r14_records_signed_by_revoked_member_are_rejected() {
     let mut world = converged(20, 7, 6);
     world.mark_byzantine(2);
-    let victim = world.ring(0)[(world.ring(0).iter().position(|node| *node == 2).unwrap() + 1) % 20];
+    let victim =
+        world.ring(0)[(world.ring(0).iter().position(|node| *node == 2).unwrap() + 1) % 20];
     let sender = world.linked(9).into_iter().find(|peer| ![2, victim].contains(peer)).unwrap();
     let (note, accusation) = (world.note(2, 1, |_| {}), world.accuse(2, victim, 0));
     let list = list(&world, 5, &[2]);
@@ -279,9 +298,14 @@ fn r14_records_signed_by_revoked_member_are_rejected() {
     world.run_for(s(1));
     let after = world.member(9).counters();
     assert_eq!(world.sees(9, 2).unwrap().state, State::Revoked);
-    assert!(world.member(9).view().explain(&world.id(victim)).unwrap().suspicion.accusations.is_empty());
+    assert!(
+        world.member(9).view().explain(&world.id(victim)).unwrap().suspicion.accusations.is_empty()
+    );
     assert_eq!(after.failed, before.failed);
-    assert!(after.refusals >= before.refusals + 2, "records should be rejected without verifying signatures");
+    assert!(
+        after.refusals >= before.refusals + 2,
+        "records should be rejected without verifying signatures"
+    );
 }
 
 #[test]
@@ -304,7 +328,12 @@ fn r14_forged_and_older_revocation_lists_are_rejected() {
     world.run_for(s(1));
     assert_eq!(list_sequence(&world, 4), 0);
     let blamed = |notice: &Notification| matches!(notice, Notification::Misbehaviour { peer: bad, .. } if *bad == world.id(peer));
-    assert!(world.observations_since(Mono(0)).iter().any(|seen| seen.observer == 4 && blamed(&seen.notice)));
+    assert!(
+        world
+            .observations_since(Mono(0))
+            .iter()
+            .any(|seen| seen.observer == 4 && blamed(&seen.notice))
+    );
 
     world.mark_byzantine(2);
     submit(&mut world, 0, &newer);
@@ -314,7 +343,9 @@ fn r14_forged_and_older_revocation_lists_are_rejected() {
     let peer = world.linked(4)[0];
     world.inject_frame(peer, 4, Lane::Urgent, &revocations(&older));
     world.run_for(s(2));
-    assert!(list_sequence(&world, 0) == 5 && list_sequence(&world, 4) == 5 && is_revoked(&world, 2));
+    assert!(
+        list_sequence(&world, 0) == 5 && list_sequence(&world, 4) == 5 && is_revoked(&world, 2)
+    );
     assert!(world.sees_live(4, 3));
     let newest = list(&world, 6, &[2, 3]);
     submit(&mut world, 0, &newest);
@@ -360,8 +391,9 @@ impl Interceptor for FalseListAdvertiser {
 #[test]
 fn r14_serving_revocation_lists_is_rate_limited() {
     let mut world = converged(12, 7, 9);
-    let all: Vec<MemberId> =
-        (0..1000u32).map(|n| MemberId(core::array::from_fn(|at| (n >> (at % 4 * 8)) as u8 ^ 0x5a))).collect();
+    let all: Vec<MemberId> = (0..1000u32)
+        .map(|n| MemberId(core::array::from_fn(|at| (n >> (at % 4 * 8)) as u8 ^ 0x5a)))
+        .collect();
     let list = world.pki().revoke(5, &all);
     submit(&mut world, 4, &list);
     world.run_for(s(2));
@@ -373,6 +405,9 @@ fn r14_serving_revocation_lists_is_rate_limited() {
     let bytes = world.sent(4) - before;
     let list_len = list.signed().bytes().len() as u64;
     let deltas = 60_000 / world.params().delta.as_millis() as u64 + 1;
-    assert!(bytes < list_len * deltas + 60 * 4_000, "{bytes} B in a minute, for lists of {list_len} B");
+    assert!(
+        bytes < list_len * deltas + 60 * 4_000,
+        "{bytes} B in a minute, for lists of {list_len} B"
+    );
     assert_eq!(world.removals(Mono(0)), []);
 }

@@ -1,4 +1,5 @@
-//! R3: Byzantine members cannot force a correct member to rebut forever, however they try to get its rings re-enabled.
+//! R3: Byzantine members cannot force a correct member to rebut forever, however they try to get
+//! its rings re-enabled.
 
 use super::{converged, s};
 use ifrit_core::{MemberId, Mono, records::Mask};
@@ -45,7 +46,8 @@ fn r3_flapping_attacker_regains_its_ring_only_once() {
     }
     let before = notes(&world, victim);
     for round in 0..120 {
-        // The attacker alternates between degraded and live, so the closest live predecessor changes every round.
+        // The attacker alternates between degraded and live, so the closest live predecessor
+        // changes every round.
         send_puppet_note(&mut world, near, round + 1, round % 2 == 0);
         world.run_for(s(1) / 20);
         for attacker in [near, far] {
@@ -57,13 +59,16 @@ fn r3_flapping_attacker_regains_its_ring_only_once() {
     assert_eq!(world.removals(Mono(0)), []);
 }
 
-/// Placement of attackers around a victim. On two rings, an attacker directly precedes the victim. On a third ring, two attackers precede it. On a fourth ring, an attacker precedes the victim's correct predecessor, which another attacker can accuse.
+/// Placement of attackers around a victim. On two rings, an attacker directly precedes the victim.
+/// On a third ring, two attackers precede it. On a fourth ring, an attacker precedes the victim's
+/// correct predecessor, which another attacker can accuse.
 struct Placement {
     victim: usize,
     direct: [(u8, usize); 2],
     /// The ring, the attacker directly preceding the victim, and the attacker preceding that one.
     pair: (u8, usize, usize),
-    /// The ring, the victim's correct predecessor, and the attacker that skips it. `accuser` accuses that predecessor.
+    /// The ring, the victim's correct predecessor, and the attacker that skips it. `accuser`
+    /// accuses that predecessor.
     skip: (u8, usize, usize),
     accuser: (u8, usize),
 }
@@ -73,8 +78,9 @@ impl Placement {
     fn find(world: &World, rings: u8, t: usize) -> Option<Self> {
         let before = |ring, of| world.along(ring, of, -1);
         let all = || 0..rings;
-        let ring_sets = all()
-            .flat_map(|a| all().flat_map(move |b| all().flat_map(move |c| all().map(move |d| [a, b, c, d]))));
+        let ring_sets = all().flat_map(|a| {
+            all().flat_map(move |b| all().flat_map(move |c| all().map(move |d| [a, b, c, d])))
+        });
         let ring_sets: Vec<_> = ring_sets
             .filter(|[a, b, c, d]| a < b && ![a, b].contains(&c) && ![a, b, c].contains(&d))
             .collect();
@@ -89,10 +95,13 @@ impl Placement {
                 .map(|ring| (ring, before(ring, correct)))
                 .find(|(_, attacker)| attackers.contains(attacker))?;
             let against = all().filter(|ring| attackers.contains(&before(*ring, victim))).count();
-            let are_linked =
-                [far, skipper, accuser.1].iter().all(|attacker| world.linked(*attacker).contains(&victim));
-            let fits =
-                against <= t && are_linked && !attackers.contains(&correct) && !attackers.contains(&victim);
+            let are_linked = [far, skipper, accuser.1]
+                .iter()
+                .all(|attacker| world.linked(*attacker).contains(&victim));
+            let fits = against <= t
+                && are_linked
+                && !attackers.contains(&correct)
+                && !attackers.contains(&victim);
             fits.then_some(Self {
                 victim,
                 direct,
@@ -131,7 +140,8 @@ fn r3_rebuttals_stop_when_no_more_rings_can_be_disabled() {
     let before = notes(&world, victim);
     for step in 0..400 {
         if step % 10 == 0 {
-            // The attacker rebuts but keeps all of its rings enabled, so that it can be accused again.
+            // The attacker rebuts but keeps all of its rings enabled, so that it can be accused
+            // again.
             let note = world.note(near, 1 + step, |note| note.mask = Mask::all(rings));
             world.send_records_to_all(near, &[Bundle::of(world.id(near)).note(&note)]);
             world.run_for(s(1) / 20);

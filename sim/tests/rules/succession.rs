@@ -65,11 +65,16 @@ fn r14_root_rotation_propagates_quickly_without_disruption() {
     let took = world.run_until_condition(s(5), all).unwrap();
     assert!(took <= world.params().delta, "{took:?}");
     for node in 0..40 {
-        assert_eq!(world.member(node).view().certificate_expiry(&world.id(node)), Some(until), "{node}");
+        assert_eq!(
+            world.member(node).view().certificate_expiry(&world.id(node)),
+            Some(until),
+            "{node}"
+        );
         renew(&mut world, node, &next).unwrap();
         world.run_for(s(1));
     }
-    let spread = |world: &World| (0..40).all(|one| (0..40).all(|other| is_renewed(world, one, other)));
+    let spread =
+        |world: &World| (0..40).all(|one| (0..40).all(|other| is_renewed(world, one, other)));
     assert!(world.run_until_condition(s(60), spread).is_some(), "{}", world.explain());
     // Run until everything issued under the old root has expired on every clock.
     let rest = world.params().max_clock_skew * 2 + s(600);
@@ -143,11 +148,16 @@ fn r14_new_root_overrides_configuration_after_restart() {
 fn rogue_ca(world: &World) -> Authority {
     let rogue_key = P256Signer::from_scalar(&[9; 32]).unwrap();
     let params = world.pki().params();
-    let spec = NetworkSpec { rings: Some(params.rings), members: params.members, ..NetworkSpec::default() };
+    let spec = NetworkSpec {
+        rings: Some(params.rings),
+        members: params.members,
+        ..NetworkSpec::default()
+    };
     let (from, to) = (world.pki().root().not_before, after(world, YEAR));
     let own = Authority::create(rogue_key, params.id, &spec, from, to).unwrap();
     assert_eq!(own.root().params, *params);
-    own.successor(P256Signer::from_scalar(&[8; 32]).unwrap(), from, to, after(world, s(6000))).unwrap()
+    own.successor(P256Signer::from_scalar(&[8; 32]).unwrap(), from, to, after(world, s(6000)))
+        .unwrap()
 }
 
 #[test]
@@ -155,7 +165,8 @@ fn r14_root_not_signed_by_previous_root_is_rejected() {
     // With ideal signatures, an unknown key cannot sign at all.
     let mut world = World::converged(Setup { crypto: Crypto::Real, ..Setup::new(12, 4).rings(7) });
     let (next, rogue) = (world.pki().succeed(after(&world, s(6000))), rogue_ca(&world));
-    // Try the rogue CA's own announcement, the genuine succession signed by the rogue CA, and mixtures of both.
+    // Try the rogue CA's own announcement, the genuine succession signed by the rogue CA, and
+    // mixtures of both.
     let genuine = next.root().former().unwrap();
     let own = rogue.root().former().unwrap();
     let mixed = [rogue.root().der(), genuine.root.der(), own.cross()].concat();
@@ -182,7 +193,10 @@ fn r14_root_not_signed_by_previous_root_is_rejected() {
         let id = world.id(peer);
         let blamed = Notification::Misbehaviour { peer: id, kind: Misbehaviour::BadSignature };
         assert!(
-            world.observations_since(since).iter().any(|seen| seen.observer == 4 && seen.notice == blamed),
+            world
+                .observations_since(since)
+                .iter()
+                .any(|seen| seen.observer == 4 && seen.notice == blamed),
             "{n}"
         );
     }
@@ -233,7 +247,11 @@ fn r14_new_root_determines_end_of_overlap() {
     let mut world = converged(12, 7, 8);
     let until = truncate_to_secs(after(&world, s(600)));
     let (next, misled) = (world.pki().succeed(until), world.pki().succeed(after(&world, s(9000))));
-    assert_eq!(next.root().der(), misled.root().der(), "roots should differ only in the end of the overlap");
+    assert_eq!(
+        next.root().der(),
+        misled.root().der(),
+        "roots should differ only in the end of the overlap"
+    );
     world.command(4, Command::SetRoot(misled.root().bundle())).unwrap();
     renew(&mut world, 4, &next).unwrap();
     submit(&mut world, 0, &succession_list(&next, 5)).unwrap();
@@ -243,7 +261,10 @@ fn r14_new_root_determines_end_of_overlap() {
     assert_eq!(end(3), Some(until));
     assert!(end(4) > Some(until), "local certificate should be issued under the new root");
     assert!(
-        !world.observations().iter().any(|seen| matches!(seen.notice, Notification::Misbehaviour { .. }))
+        !world
+            .observations()
+            .iter()
+            .any(|seen| matches!(seen.notice, Notification::Misbehaviour { .. }))
     );
 }
 

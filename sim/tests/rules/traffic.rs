@@ -1,4 +1,5 @@
-//! Traffic caused by updates and requests, and behaviour when attackers have exhausted the budgets (R7, R13).
+//! Traffic caused by updates and requests, and behaviour when attackers have exhausted the budgets
+//! (R7, R13).
 
 use super::{converged, s};
 use ifrit_core::{Lane, Notification, PersistedState};
@@ -10,7 +11,8 @@ use ifrit_sim::{
 #[test]
 fn r7_additional_accusations_spread_with_few_syncs() {
     let mut world = converged(200, 19, 1);
-    let syncs = |world: &World| (1..200).map(|node| world.member(node).counters().syncs).sum::<u64>();
+    let syncs =
+        |world: &World| (1..200).map(|node| world.member(node).counters().syncs).sum::<u64>();
     let before = syncs(&world);
     world.crash(0);
     world.run_for(s(8));
@@ -37,7 +39,8 @@ fn r7_pushes_of_non_rebuttal_notes_are_limited() {
     let mut world = converged(30, 7, 1);
     world.pause(0, s(60));
     let sender = world.linked(0)[0];
-    let sent = |world: &World| (1..30).map(|node| world.member(node).counters().sent.records).sum::<u64>();
+    let sent =
+        |world: &World| (1..30).map(|node| world.member(node).counters().sent.records).sum::<u64>();
     let mut costs = Vec::new();
     for above in 1..40 {
         let note = world.note(0, above, |note| {
@@ -63,10 +66,15 @@ fn join_without_reserves(seed: u64) {
     let mut world = converged(100, 9, seed);
     world.crash(99);
     world.run_for(s(5));
-    let is_non_neighbour =
-        |node: &usize| (0..9).all(|ring| [-1, 1].iter().all(|step| world.along(ring, 99, *step) != *node));
-    let seeds: Vec<usize> =
-        world.linked(0).into_iter().filter(is_non_neighbour).take(world.params().contacts).collect();
+    let is_non_neighbour = |node: &usize| {
+        (0..9).all(|ring| [-1, 1].iter().all(|step| world.along(ring, 99, *step) != *node))
+    };
+    let seeds: Vec<usize> = world
+        .linked(0)
+        .into_iter()
+        .filter(is_non_neighbour)
+        .take(world.params().contacts)
+        .collect();
     assert_eq!(seeds.len(), world.params().contacts);
     let all = want(&(0..100).map(|node| world.id(node)).collect::<Vec<_>>());
     for to in world.linked(0) {

@@ -4,7 +4,9 @@ use super::{converged, s};
 use ifrit_core::{
     Lane, MemberId, Mono, Notification, PersistedState,
     internals::{FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_TELL},
-    limits::{VALUES_BURST, VALUES_CHANGE, VALUES_MAX, VALUES_RATE, VALUES_WALK_BURST, VALUES_WALK_RATE},
+    limits::{
+        VALUES_BURST, VALUES_CHANGE, VALUES_MAX, VALUES_RATE, VALUES_WALK_BURST, VALUES_WALK_RATE,
+    },
     view::State,
 };
 use ifrit_sim::{
@@ -120,7 +122,10 @@ fn r23_restart_discards_values_of_previous_run() {
             }
             let is_right = |world: &World| {
                 let own: Vec<String> = value.iter().map(|_| "new".into()).collect();
-                world.correct().into_iter().all(|node| world.values(node, 3).into_keys().eq(own.clone()))
+                world
+                    .correct()
+                    .into_iter()
+                    .all(|node| world.values(node, 3).into_keys().eq(own.clone()))
             };
             let took = world.run_until_condition(s(60), is_right);
             assert!(took.is_some(), "lost: {lost}, {value:?}: {:?}", world.values(5, 3));
@@ -140,7 +145,8 @@ fn r24_values_are_evicted_with_their_owner() {
     assert!((0..8).filter(|node| *node != 3).all(|node| world.values(node, 3).is_empty()));
 }
 
-/// Signs a stream of value sets, two per sequence number if `equivocates` is set. Announces them to all peers and relays no other values.
+/// Signs a stream of value sets, two per sequence number if `equivocates` is set. Announces them to
+/// all peers and relays no other values.
 #[derive(Debug)]
 struct Publisher {
     every: Duration,
@@ -162,10 +168,15 @@ impl Publisher {
 }
 
 impl Interceptor for Publisher {
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, from: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        from: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         let Message::Frame(_, frame) = message else { return true };
-        let is_requested =
-            read_values_wanted(frame).is_some_and(|ids| ids.iter().any(|id| ctx.id.0.starts_with(id)));
+        let is_requested = read_values_wanted(frame)
+            .is_some_and(|ids| ids.iter().any(|id| ctx.id.0.starts_with(id)));
         if is_requested && !self.sets.is_empty() {
             ctx.send_frame(from, Lane::Sync, self.frames_for(&from)[1].clone());
         }
@@ -196,7 +207,10 @@ fn r19_values_equivocation_resolves_to_same_set() {
         let first = world.values(0, 4);
         !first.is_empty() && world.correct().into_iter().all(|node| world.values(node, 4) == first)
     };
-    assert!(world.run_until_condition(s(60), agree).is_some(), "members disagree on the attacker's values");
+    assert!(
+        world.run_until_condition(s(60), agree).is_some(),
+        "members disagree on the attacker's values"
+    );
     let (attacker, mut observed) = (world.id(4), world.observations().iter());
     let is_equivocation = |notice: &Notification| matches!(notice, Notification::ValuesEquivocation { member, .. } if *member == attacker);
     assert!(observed.any(|seen| is_equivocation(&seen.notice)), "equivocation should be reported");
@@ -216,12 +230,16 @@ fn r21_traffic_from_value_churn_stays_within_bound() {
     spread(&mut world, 7, s(5));
     world.run_for(s(span));
     let count = attackers.len() as u64;
-    let sets = VALUES_RATE * span + count * (VALUES_BURST + VALUES_MAX as u64 + VALUES_CHANGE as u64);
+    let sets =
+        VALUES_RATE * span + count * (VALUES_BURST + VALUES_MAX as u64 + VALUES_CHANGE as u64);
     let syncs = VALUES_WALK_RATE * span + VALUES_BURST + VALUES_WALK_BURST * members as u64;
     // Each attacker announces five sets per second to its neighbours, at 36 bytes each.
     let announced = count * span * 5 * 36;
-    let max_received = world.correct().into_iter().map(|node| received(&world, node)).max().unwrap();
-    println!("each member received up to {max_received} bytes; the bound is {sets} + {syncs} + {announced}");
+    let max_received =
+        world.correct().into_iter().map(|node| received(&world, node)).max().unwrap();
+    println!(
+        "each member received up to {max_received} bytes; the bound is {sets} + {syncs} + {announced}"
+    );
     assert!(max_received < sets + syncs + announced);
     world.publish(7, "a", Some(b"2"));
     spread(&mut world, 7, s(15));
@@ -245,7 +263,8 @@ fn r22_value_flood_delays_neither_detection_nor_rebuttal() {
         world.run_for(s(1));
     }
     world.crash(9);
-    let took = world.run_until_condition(world.params().detection, |world| world.all_see(9, State::Down));
+    let took =
+        world.run_until_condition(world.params().detection, |world| world.all_see(9, State::Down));
     assert!(took.is_some(), "{}", world.explain());
     println!("crash detection under a flood of values: {took:?}");
     assert_eq!(world.removals(since), []);
@@ -268,7 +287,12 @@ impl Replayer {
 }
 
 impl Interceptor for Replayer {
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, from: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        from: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         let Message::Frame(_, frame) = message else { return true };
         if let Some((owner, number, announcement)) = read_values(frame) {
             self.sets.entry(owner).or_default().insert(number, [frame.to_vec(), announcement]);
@@ -292,7 +316,8 @@ impl Interceptor for Replayer {
     }
 
     fn on_send(&mut self, _ctx: &mut AdversaryCtx<'_>, to: MemberId, message: Message<'_>) -> bool {
-        let is_values = matches!(message, Message::Frame(_, [FRAME_VALUES | FRAME_VALUES_ANNOUNCE, ..]));
+        let is_values =
+            matches!(message, Message::Frame(_, [FRAME_VALUES | FRAME_VALUES_ANNOUNCE, ..]));
         to != self.newcomer || !is_values
     }
 

@@ -1,4 +1,5 @@
-//! R25: when a process terminates, all other members are notified immediately, along with the cause.
+//! R25: when a process terminates, all other members are notified immediately, along with the
+//! cause.
 
 use super::{converged, s};
 use ifrit_core::{
@@ -24,7 +25,8 @@ fn publish(world: &mut World, to: &[usize], will: &[u8]) {
 fn r25_crash_with_will_is_reported_immediately_with_cause() {
     for (members, rings) in [(2, 1), (8, 7), (100, 23)] {
         let mut world = converged(members, rings, 1);
-        let (will, contacts, since) = (world.will(1, Cause::Signal(9)), world.linked(1), world.now());
+        let (will, contacts, since) =
+            (world.will(1, Cause::Signal(9)), world.linked(1), world.now());
         world.crash(1);
         publish(&mut world, &contacts, &will);
         world.run_for(PROMPTLY);
@@ -55,7 +57,9 @@ fn r25_stolen_will_is_rebutted_immediately() {
         publish(&mut world, &[10, 11, 12, 13], &stolen);
         let is_back = |world: &World| {
             let sees_live = |node: &usize| {
-                world.sees(*node, 3).is_some_and(|seen| seen.state == State::Live && seen.epoch > before)
+                world
+                    .sees(*node, 3)
+                    .is_some_and(|seen| seen.state == State::Live && seen.epoch > before)
             };
             (0..30).all(|node| sees_live(&node))
         };
@@ -90,8 +94,12 @@ fn r25_will_flood_stays_within_verification_budget() {
     }
     let (failed, took) = (world.member(victim).counters().failed, world.now().since(since));
     let budget = u64::from(WILL_BURST) + (took.as_millis() / WILL_EVERY.as_millis()) as u64;
-    assert!((1..=budget).contains(&failed), "{failed} signatures checked in {took:?}, budget is {budget}");
-    let notices = world.observations_since(since).iter().map(|seen| &seen.notice).collect::<Vec<_>>();
+    assert!(
+        (1..=budget).contains(&failed),
+        "{failed} signatures checked in {took:?}, budget is {budget}"
+    );
+    let notices =
+        world.observations_since(since).iter().map(|seen| &seen.notice).collect::<Vec<_>>();
     assert!(notices.is_empty(), "no member should be removed or blamed: {notices:?}");
     // A real crash is still detected.
     world.crash(3);

@@ -1,7 +1,9 @@
 //! R3, R4, R7: Byzantine members withhold records from selected members.
 
 use super::{converged, s};
-use ifrit_core::{Lane, MemberId, Mono, internals::DATAGRAM_PONG, records::Accusation, view::State};
+use ifrit_core::{
+    Lane, MemberId, Mono, internals::DATAGRAM_PONG, records::Accusation, view::State,
+};
 use ifrit_sim::{
     Setup, World,
     wire::{Bundle, read_records, read_wanted, redirect},
@@ -17,10 +19,16 @@ struct Withholder {
 }
 
 impl Interceptor for Withholder {
-    fn on_receive(&mut self, _: &mut AdversaryCtx<'_>, from: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        _: &mut AdversaryCtx<'_>,
+        from: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         let Message::Frame(_, frame) = message else { return true };
-        let is_requested =
-            || read_wanted(frame).is_some_and(|ids| ids.iter().any(|id| self.about.0.starts_with(id)));
+        let is_requested = || {
+            read_wanted(frame).is_some_and(|ids| ids.iter().any(|id| self.about.0.starts_with(id)))
+        };
         !(self.victims.contains(&from) && is_requested())
     }
 
@@ -55,11 +63,14 @@ fn r7_restart_propagates_despite_withholding_announcers() {
         .map(|(ring, step)| world.along(ring, restarted, step))
         .collect();
     // The restarted member's neighbours receive the update directly, so exclude them.
-    let victims: Vec<usize> =
-        (1..attackers.start).filter(|node| *node != restarted && !near.contains(node)).take(6).collect();
+    let victims: Vec<usize> = (1..attackers.start)
+        .filter(|node| *node != restarted && !near.contains(node))
+        .take(6)
+        .collect();
     world.crash(restarted);
     world.run_for(s(20));
-    let (ids, about) = (victims.iter().map(|node| world.id(*node)).collect::<Vec<_>>(), world.id(restarted));
+    let (ids, about) =
+        (victims.iter().map(|node| world.id(*node)).collect::<Vec<_>>(), world.id(restarted));
     for attacker in attackers {
         world.corrupt(attacker, Box::new(Withholder { victims: ids.clone(), about }));
     }
@@ -94,7 +105,8 @@ impl Interceptor for NeverRebuts {
     }
 }
 
-/// A chain of accusations among three Byzantine members and a victim, each of which skips the previously accused member. The victim's timers lag behind those of all other members.
+/// A chain of accusations among three Byzantine members and a victim, each of which skips the
+/// previously accused member. The victim's timers lag behind those of all other members.
 struct Chain {
     /// The accusations, as (ring, accuser, accused).
     links: [(u8, usize, usize); 3],
@@ -112,15 +124,20 @@ impl Chain {
         pairs().find_map(|(q, first)| {
             let silent = before(q, first);
             let second = before(q, silent);
-            let s = (0..rings).find(|s| before(*s, second) == first && before(*s, first) == silent)?;
+            let s =
+                (0..rings).find(|s| before(*s, second) == first && before(*s, first) == silent)?;
             let (r, victim, accuser) = pairs().find_map(|(r, victim)| {
                 let accuser = before(r, second);
-                let is_new =
-                    ![0, first, second, silent].contains(&victim) && ![first, second, silent].contains(&0);
-                let fits = is_new && before(r, victim) == second && [first, silent].contains(&accuser);
+                let is_new = ![0, first, second, silent].contains(&victim)
+                    && ![first, second, silent].contains(&0);
+                let fits =
+                    is_new && before(r, victim) == second && [first, silent].contains(&accuser);
                 (fits && world.linked(victim).contains(&silent)).then_some((r, victim, accuser))
             })?;
-            Some(Self { links: [(q, second, first), (s, silent, second), (r, accuser, victim)], silent })
+            Some(Self {
+                links: [(q, second, first), (s, silent, second), (r, accuser, victim)],
+                silent,
+            })
         })
     }
 
@@ -133,7 +150,8 @@ impl Chain {
 
     fn send_accusation(&self, world: &mut World, accusation: Accusation, to: &[usize]) {
         let bundle = Bundle::of(accusation.accused).accusation(&accusation);
-        for (from, to) in to.iter().flat_map(|to| [self.links[0].1, self.links[0].2].map(|from| (from, *to)))
+        for (from, to) in
+            to.iter().flat_map(|to| [self.links[0].1, self.links[0].2].map(|from| (from, *to)))
         {
             world.send_records(from, to, std::slice::from_ref(&bundle));
         }
@@ -145,7 +163,8 @@ fn r3_victim_rebuts_if_peers_see_skipped_member_down_first() {
     let (members, crashed) = (70, 18);
     let mut world = converged(members, 23, 1);
     let delta = world.params().delta;
-    let chain = Chain::find(&world, members - crashed).expect("a suitable chain of attackers exists");
+    let chain =
+        Chain::find(&world, members - crashed).expect("a suitable chain of attackers exists");
     let [(q, second, first), _, (_, _, victim)] = chain.links;
     // Crash so many members that no single member has to accuse them all (R6).
     for node in members - crashed..members {
@@ -164,7 +183,8 @@ fn r3_victim_rebuts_if_peers_see_skipped_member_down_first() {
         (world.now(), others.iter().copied().filter(|node| *node != victim).collect());
     chain.send_link(&mut world, 0, &others);
     world.run_for(delta * 9 / 5);
-    // A pong from a Down member stops the victim's timers, and an accusation from a closer accuser restarts them.
+    // A pong from a Down member stops the victim's timers, and an accusation from a closer accuser
+    // restarts them.
     let pong: Vec<u8> = [DATAGRAM_PONG].into_iter().chain([0; 25]).collect();
     world.inject_datagram(chain.silent, victim, &pong);
     world.run_for(Duration::from_millis(10));

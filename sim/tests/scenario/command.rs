@@ -25,14 +25,19 @@ fn same_seed_gives_same_digest_across_processes() {
     let file = scenario("liar.toml");
     let args = ["run", &file, "--members", "12", "--json", "--jobs", "2"];
     let (one, two) = (ifrit_sim(&args), ifrit_sim(&args));
-    let digests = |output| lines(output).into_iter().map(|line| (line.seed, line.digest)).collect::<Vec<_>>();
+    let digests =
+        |output| lines(output).into_iter().map(|line| (line.seed, line.digest)).collect::<Vec<_>>();
     assert_eq!(digests(&one), digests(&two));
     assert_eq!(
         digests(&one).iter().map(|(seed, _)| *seed).collect::<Vec<_>>(),
         [1, 2, 3],
         "results should be in seed order"
     );
-    assert_ne!(digests(&one)[0].1, digests(&one)[1].1, "different seeds should give different runs");
+    assert_ne!(
+        digests(&one)[0].1,
+        digests(&one)[1].1,
+        "different seeds should give different runs"
+    );
     let here = Scenario::read(file.as_ref(), Some(12)).unwrap();
     let here = run(&here, 1, Options::default()).unwrap();
     assert_eq!(here.digest, digests(&one)[0].1);
@@ -42,8 +47,9 @@ fn same_seed_gives_same_digest_across_processes() {
 fn readme_commands_record_and_replay_a_scenario() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
     let readme = std::fs::read_to_string(root.join("README.md")).unwrap();
-    let commands =
-        readme.lines().filter_map(|line| line.strip_prefix("cargo run --release --bin ifrit-sim -- "));
+    let commands = readme
+        .lines()
+        .filter_map(|line| line.strip_prefix("cargo run --release --bin ifrit-sim -- "));
     let dir = tempfile::tempdir().unwrap();
     let mut printed = String::new();
     for command in commands {
@@ -64,7 +70,8 @@ fn exit_codes_distinguish_failure_from_bad_input() {
     let dir = std::env::temp_dir().join(format!("ifrit-sim-command-{}", std::process::id()));
     std::fs::create_dir_all(&dir).unwrap();
     let strict = dir.join("strict.toml");
-    let text = "format = 1\nname = \"x\"\nmembers = 4\nuntil = \"2s\"\n[expect]\nfalse_removals_min = 1\n";
+    let text =
+        "format = 1\nname = \"x\"\nmembers = 4\nuntil = \"2s\"\n[expect]\nfalse_removals_min = 1\n";
     std::fs::write(&strict, text).unwrap();
     let fails = ifrit_sim(&["run", strict.to_str().unwrap(), "--seed", "7"]);
     assert_eq!(fails.status.code(), Some(1));
@@ -79,7 +86,10 @@ fn exit_codes_distinguish_failure_from_bad_input() {
     let stable_lines = |output: &Output| {
         // Omit the machine-dependent line.
         let text = String::from_utf8(output.stdout.clone()).unwrap();
-        text.lines().filter(|line| !line.contains("seed 7 ·")).map(str::to_owned).collect::<Vec<_>>()
+        text.lines()
+            .filter(|line| !line.contains("seed 7 ·"))
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
     };
     assert_eq!(
         stable_lines(&both)[..stable_lines(&fails).len()],
@@ -90,7 +100,11 @@ fn exit_codes_distinguish_failure_from_bad_input() {
     for command in ["run", "sweep"] {
         let bad = ifrit_sim(&[command, strict.to_str().unwrap()]);
         assert_eq!(bad.status.code(), Some(2));
-        assert!(String::from_utf8_lossy(&bad.stderr).contains("strict.toml:3: "), "{:?}", bad.stderr);
+        assert!(
+            String::from_utf8_lossy(&bad.stderr).contains("strict.toml:3: "),
+            "{:?}",
+            bad.stderr
+        );
     }
     std::fs::remove_dir_all(&dir).unwrap();
 }
@@ -104,7 +118,8 @@ fn sweep_shards_cover_all_seeds_and_results_are_reused() {
         let all = ["sweep", &file, "--seeds", "5", "--members", "6", "--json"];
         lines(&ifrit_sim(&[&all[..], more].concat()))
     };
-    let seeds = |outcomes: &[Outcome]| outcomes.iter().map(|outcome| outcome.seed).collect::<Vec<_>>();
+    let seeds =
+        |outcomes: &[Outcome]| outcomes.iter().map(|outcome| outcome.seed).collect::<Vec<_>>();
     let (even, odd) = (sweep(&["--shard", "0/2"]), sweep(&["--shard", "1/2"]));
     assert_eq!((seeds(&even), seeds(&odd)), (vec![0, 2, 4], vec![1, 3]));
     let results = dir.join("results");
@@ -125,14 +140,23 @@ fn sweep_shards_cover_all_seeds_and_results_are_reused() {
 fn sweep_reports_every_run_and_compare_finds_regressions() {
     let dir = std::env::temp_dir().join(format!("ifrit-sim-compare-{}", std::process::id()));
     std::fs::create_dir_all(&dir).unwrap();
-    let swept = ifrit_sim(&["sweep", &scenario("leave.toml"), "--seeds", "5..8", "--members", "6", "--json"]);
+    let swept = ifrit_sim(&[
+        "sweep",
+        &scenario("leave.toml"),
+        "--seeds",
+        "5..8",
+        "--members",
+        "6",
+        "--json",
+    ]);
     let outcomes = lines(&swept);
     assert_eq!(outcomes.iter().map(|outcome| outcome.seed).collect::<Vec<_>>(), [5, 6, 7]);
     let (before, after) = (dir.join("before"), dir.join("after"));
     std::fs::write(&before, &swept.stdout).unwrap();
     let mut worse = outcomes;
     worse[1].false_removals.pairs += 1;
-    std::fs::write(&after, worse.iter().map(|outcome| outcome.line() + "\n").collect::<String>()).unwrap();
+    std::fs::write(&after, worse.iter().map(|outcome| outcome.line() + "\n").collect::<String>())
+        .unwrap();
     let compare = |a: &PathBuf, b: &PathBuf| {
         ifrit_sim(&["compare", a.to_str().unwrap(), b.to_str().unwrap()]).status.code()
     };
@@ -140,12 +164,18 @@ fn sweep_reports_every_run_and_compare_finds_regressions() {
     assert_eq!(compare(&before, &after), Some(1));
     assert_eq!(compare(&after, &before), Some(0), "an improvement is not a regression");
     assert_eq!(compare(&before, &dir.join("nothing")), Some(2));
-    std::fs::write(&after, worse[1..].iter().map(|outcome| outcome.line() + "\n").collect::<String>())
-        .unwrap();
+    std::fs::write(
+        &after,
+        worse[1..].iter().map(|outcome| outcome.line() + "\n").collect::<String>(),
+    )
+    .unwrap();
     assert_eq!(compare(&after, &before), Some(0), "additional runs are not a regression");
     worse[1].false_removals.pairs -= 1;
-    std::fs::write(&after, worse[1..].iter().map(|outcome| outcome.line() + "\n").collect::<String>())
-        .unwrap();
+    std::fs::write(
+        &after,
+        worse[1..].iter().map(|outcome| outcome.line() + "\n").collect::<String>(),
+    )
+    .unwrap();
     assert_eq!(compare(&before, &after), Some(1), "a missing run is a regression");
     std::fs::write(&after, "").unwrap();
     assert_eq!(compare(&before, &after), Some(2), "empty input is an error");

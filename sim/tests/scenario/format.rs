@@ -11,8 +11,14 @@ fn parse_error(rest: &str) -> String {
 
 #[test]
 fn unknown_keys_are_rejected_with_suggestion() {
-    assert_eq!(parse_error("sart = \"converged\""), "x.toml:5: sart: unknown key; did you mean `start`?");
-    assert_eq!(parse_error("[links]\nlos = 0.1"), "x.toml:6: links.los: unknown key; did you mean `loss`?");
+    assert_eq!(
+        parse_error("sart = \"converged\""),
+        "x.toml:5: sart: unknown key; did you mean `start`?"
+    );
+    assert_eq!(
+        parse_error("[links]\nlos = 0.1"),
+        "x.toml:6: links.los: unknown key; did you mean `loss`?"
+    );
     assert_eq!(
         parse_error("[[at]]\nt = \"1s\"\ndo = { crahs = { count = 1 } }"),
         "x.toml:7: at[0].do.crahs: unknown key; did you mean `crash`?"
@@ -45,7 +51,10 @@ fn invalid_values_are_reported() {
         parse_error("start = \"convergd\""),
         "x.toml:5: start: unknown value `convergd`; did you mean `converged`?"
     );
-    assert_eq!(parse_error("[links]\nloss = 2"), "x.toml:6: links.loss: must be a number from 0 to 1, not 2");
+    assert_eq!(
+        parse_error("[links]\nloss = 2"),
+        "x.toml:6: links.loss: must be a number from 0 to 1, not 2"
+    );
     assert_eq!(parse_error("cpu = { share = 0 }"), "x.toml:5: cpu.share: must be above 0");
     assert_eq!(
         parse_error("[[at]]\nt = 5\ndo = { heal = {} }"),
@@ -95,7 +104,10 @@ fn values_of_wrong_shape_are_rejected() {
 #[test]
 fn missing_keys_are_reported() {
     let missing = |text| Scenario::parse("x.toml", text, None).unwrap_err().to_string();
-    assert_eq!(missing("format = 1\nname = \"x\"\nuntil = \"5s\""), "x.toml:1: members: is missing");
+    assert_eq!(
+        missing("format = 1\nname = \"x\"\nuntil = \"5s\""),
+        "x.toml:1: members: is missing"
+    );
     assert_eq!(parse_error("[[at]]\ndo = { heal = {} }"), "x.toml:6: at[0].t: is missing");
     assert_eq!(missing("format = 2"), "x.toml:1: format: this program reads format 1");
     assert_eq!(

@@ -28,7 +28,10 @@ fn crash_converges_when_last_member_detects_it() {
     let found = crash.detection;
     let (first, all) = (found.first_s.unwrap(), found.all_s.unwrap());
     assert!(
-        first > 0.0 && Some(first) <= found.p50_s && found.p50_s <= found.p99_s && found.p99_s <= Some(all)
+        first > 0.0
+            && Some(first) <= found.p50_s
+            && found.p50_s <= found.p99_s
+            && found.p99_s <= Some(all)
     );
     assert!((crash.converged_at_s.unwrap() - 5.0 - all).abs() < 0.01, "{:?}", crash.converged_at_s);
     assert_eq!((crash.transitions.healthy, crash.false_removals.pairs), (0, 0));
@@ -93,7 +96,10 @@ fn traffic_rate_is_based_on_process_uptime() {
     let at = "[[at]]\nt = \"1s\"\ndo = { revoke = { members = { ids = [3] } } }";
     let revoked = outcome(&format!("members = 8\nuntil = \"40s\"\n{at}"), 1);
     let rates = revoked.traffic.bytes_per_member_per_s;
-    assert!(rates.max < rates.mean * 8.0, "40 s of dials should not be attributed to one second: {rates:?}");
+    assert!(
+        rates.max < rates.mean * 8.0,
+        "40 s of dials should not be attributed to one second: {rates:?}"
+    );
 }
 
 #[test]
@@ -128,7 +134,8 @@ fn unsatisfiable_selector_is_reported_with_line_number() {
     assert_eq!(error, format!("x.toml:9: at[1].do.crash: {reason}"));
 }
 
-/// Runs all scenarios with few members. Expectations on times and bytes are calibrated for the size in the file.
+/// Runs all scenarios with few members. Expectations on times and bytes are calibrated for the size
+/// in the file.
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn every_scenario_passes_with_few_members() {
@@ -150,17 +157,22 @@ fn every_scenario_passes_with_few_members() {
     assert!(failed.is_empty(), "{failed:#?}");
 }
 
-/// Generated scenarios that once exposed a bug. They are stored as files because the generator's output changes over time.
+/// Generated scenarios that once exposed a bug. They are stored as files because the generator's
+/// output changes over time.
 #[test]
 fn past_counterexamples_pass() {
     let counterexamples = [
         ("restart-on-stale-disks", include_str!("finds/restart-on-stale-disks.toml")),
         ("restart-on-partial-disks", include_str!("finds/restart-on-partial-disks.toml")),
-        ("restart-with-older-certificate", include_str!("finds/restart-with-older-certificate.toml")),
+        (
+            "restart-with-older-certificate",
+            include_str!("finds/restart-with-older-certificate.toml"),
+        ),
     ];
     for (name, text) in counterexamples {
         let scenario = Scenario::parse(name, text, None).expect("scenario is valid");
-        let outcome = run(&scenario, scenario.seeds[0], Options::default()).expect("scenario can be run");
+        let outcome =
+            run(&scenario, scenario.seeds[0], Options::default()).expect("scenario can be run");
         assert!(outcome.passed(), "{name}: {:?}", outcome.violations);
     }
 }

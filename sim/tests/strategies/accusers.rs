@@ -1,8 +1,8 @@
 //! Strategies based on accusations.
 
 use super::{
-    ATTACKERS, MEMBERS, assert_crash_detected, assert_unharmed, converged, corrupt, count_notifications,
-    run_attack, s, stats, sum,
+    ATTACKERS, MEMBERS, assert_crash_detected, assert_unharmed, converged, corrupt,
+    count_notifications, run_attack, s, stats, sum,
 };
 use ifrit_core::Notification;
 use ifrit_sim::{Setup, World, adversary};
@@ -20,7 +20,10 @@ fn false_accuser() {
 #[test]
 fn chain_accuser() {
     let mut world = run_attack("chain-accuser", "", s(4));
-    assert!(sum(&world, |counters| counters.refusals) > 1000, "most accusations should be rejected");
+    assert!(
+        sum(&world, |counters| counters.refusals) > 1000,
+        "most accusations should be rejected"
+    );
     assert!(
         sum(&world, |counters| counters.accusations_received.blocked) > 100,
         "accusations should be blocked by live members in between"
@@ -34,15 +37,19 @@ fn chain_accuser() {
 fn chain_accuser_stops_permanently() {
     let mut world = run_attack("chain-accuser", "until = \"2s\"", s(4));
     let sent = stats(&world).sent;
-    let after = (0..7).map(|ring| world.along(ring, ATTACKERS[0], 1)).find(|node| !ATTACKERS.contains(node));
+    let after = (0..7)
+        .map(|ring| world.along(ring, ATTACKERS[0], 1))
+        .find(|node| !ATTACKERS.contains(node));
     assert_crash_detected(&mut world, after.unwrap());
     assert!(sent > 100, "attacker should have accused many members before stopping");
 }
 
-/// R4: the accusation skips a Byzantine member that the victim sees as live, so the victim does not rebut. It must not be removed.
+/// R4: the accusation skips a Byzantine member that the victim sees as live, so the victim does not
+/// rebut. It must not be removed.
 #[test]
 fn two_faced() {
-    // Members disconnect from a leaving member, so that variant depends on timing. It works with seed 3.
+    // Members disconnect from a leaving member, so that variant depends on timing. It works with
+    // seed 3.
     for (params, seed) in [("", 1), ("camp = true", 1), ("leaves = true", 3)] {
         // With `camp`, the victim has up to 14 deceived neighbours, so the network must be larger.
         let members = if params.contains("camp") { 3 * MEMBERS } else { MEMBERS };
@@ -63,7 +70,10 @@ fn two_faced() {
                 |notice| matches!(notice, Notification::Accused { accusation } if accusation.accused == victim),
             ) > 0
         };
-        assert!(world.run_until_condition(s(30), is_accused).is_some(), "{params}: no valid accusation");
+        assert!(
+            world.run_until_condition(s(30), is_accused).is_some(),
+            "{params}: no valid accusation"
+        );
         world.run_for(s(15));
         assert_unharmed(&world);
     }
@@ -163,11 +173,15 @@ fn hardship_liar() {
     for late_percent in [0, 250] {
         let world = run_attack("hardship-liar", &format!("strain = {late_percent}"), s(10));
         assert!(stats(&world).withheld > 10, "attacker should modify its pings");
-        assert_eq!(count_notifications(&world, |notice| matches!(notice, Notification::Degraded { .. })), 0);
+        assert_eq!(
+            count_notifications(&world, |notice| matches!(notice, Notification::Degraded { .. })),
+            0
+        );
     }
 }
 
-/// R3, R17: with t colluding predecessors, the victim disables their rings. With t+1, it must keep rebutting once per Δ/2, but stays live.
+/// R3, R17: with t colluding predecessors, the victim disables their rings. With t+1, it must keep
+/// rebutting once per Δ/2, but stays live.
 #[test]
 fn eclipse() {
     let strategy = adversary::strategy("eclipse").unwrap();
@@ -179,7 +193,8 @@ fn eclipse() {
         let params = toml::from_str(&format!("around = {victim}")).unwrap();
         let around = adversary::members_around(&params, Some(count), &ids, world.pki().params());
         let attackers = around.unwrap().unwrap();
-        let rings = (0..7).filter(|ring| attackers.contains(&world.along(*ring, victim, -1))).count();
+        let rings =
+            (0..7).filter(|ring| attackers.contains(&world.along(*ring, victim, -1))).count();
         assert_eq!(
             (attackers.len(), rings),
             (count, count),

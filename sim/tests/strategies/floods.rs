@@ -14,7 +14,8 @@ fn flooder() {
 fn traffic_maker() {
     let mut world = run_attack("traffic-maker", "links = true", s(30));
     assert!(sum(&world, |counters| counters.rebuttals) >= 5, "victims should rebut");
-    let notes = count_notifications(&world, |notice| matches!(notice, Notification::Updated { .. }));
+    let notes =
+        count_notifications(&world, |notice| matches!(notice, Notification::Updated { .. }));
     assert!(notes > 0, "attacker's notes should propagate");
     assert_crash_detected(&mut world, 2);
 }
@@ -22,7 +23,10 @@ fn traffic_maker() {
 #[test]
 fn junk_flooder() {
     let mut world = run_attack("junk-flooder", "", s(8));
-    assert!(count_notifications(&world, |notice| matches!(notice, Notification::Misbehaviour { .. })) > 50);
+    assert!(
+        count_notifications(&world, |notice| matches!(notice, Notification::Misbehaviour { .. }))
+            > 50
+    );
     assert!(stats(&world).effects > 50, "attacker should redial");
     assert_crash_detected(&mut world, 2);
 }
@@ -77,7 +81,10 @@ fn stalling_announcer() {
 #[test]
 fn sybil() {
     let world = run_attack("sybil", "", s(8));
-    assert!(count_notifications(&world, |notice| matches!(notice, Notification::Misbehaviour { .. })) > 20);
+    assert!(
+        count_notifications(&world, |notice| matches!(notice, Notification::Misbehaviour { .. }))
+            > 20
+    );
     for node in world.correct() {
         assert!(
             world.member(node).view().known() <= super::MEMBERS,
@@ -93,7 +100,8 @@ fn reflector() {
     assert_crash_detected(&mut world, 2);
 }
 
-/// R12: a member that floods the network with notes is reported, but a victim of constant accusations is not blamed.
+/// R12: a member that floods the network with notes is reported, but a victim of constant
+/// accusations is not blamed.
 #[test]
 fn note_floods_are_reported_with_their_cause() {
     let floods = |members, params| {
@@ -103,7 +111,8 @@ fn note_floods_are_reported_with_their_cause() {
         let seen = world.observations().iter().filter(|seen| seen.observer == 1);
         let flood = |seen: &ifrit_sim::world::Observation| match &seen.notice {
             Notification::NoteFlood { member, accusers } => {
-                let accusers = accusers.as_ref().map(|ids| ids.iter().map(|id| world.index(id)).collect());
+                let accusers =
+                    accusers.as_ref().map(|ids| ids.iter().map(|id| world.index(id)).collect());
                 Some((world.index(member), accusers))
             }
             _ => None,
@@ -112,7 +121,8 @@ fn note_floods_are_reported_with_their_cause() {
         floods.sort();
         floods
     };
-    // The attacker marks its notes as rebuttals, so it looks like a victim whose accusers notify no other member.
+    // The attacker marks its notes as rebuttals, so it looks like a victim whose accusers notify no
+    // other member.
     assert_eq!(floods(8, "accuse = false\nask = false"), [(0, Some(Vec::new()))]);
     assert_eq!(floods(3, "notes = false\nask = false"), [(1, Some(vec![0])), (2, Some(vec![0]))]);
 }

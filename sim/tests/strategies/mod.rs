@@ -1,4 +1,5 @@
-//! Checks that no strategy breaks the guarantees, and that each one actually attacks, since an inert strategy would pass every scenario.
+//! Checks that no strategy breaks the guarantees, and that each one actually attacks, since an
+//! inert strategy would pass every scenario.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 mod accusers;
@@ -15,7 +16,8 @@ fn s(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Size of the test network, which has 7 rings and starts converged. Two members run the strategy under test.
+/// Size of the test network, which has 7 rings and starts converged. Two members run the strategy
+/// under test.
 const MEMBERS: usize = 16;
 const ATTACKERS: [usize; 2] = [4, 11];
 
@@ -28,7 +30,8 @@ fn corrupt(world: &mut World, name: &str, attackers: &[usize], params: &str) {
     world.corrupt_all(adversary::strategy(name).unwrap(), attackers, &params).unwrap();
 }
 
-/// Runs an attack by two members for `span` and returns the world. Asserts that no correct member was reported Down or is missing from a view.
+/// Runs an attack by two members for `span` and returns the world. Asserts that no correct member
+/// was reported Down or is missing from a view.
 fn run_attack(name: &str, params: &str, span: Duration) -> World {
     let mut world = converged();
     corrupt(&mut world, name, &ATTACKERS, params);

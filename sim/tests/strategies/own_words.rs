@@ -1,8 +1,8 @@
 //! Strategies that abuse their own notes and certificates.
 
 use super::{
-    ATTACKERS, MEMBERS, assert_crash_detected, assert_unharmed, converged, corrupt, count_notifications,
-    run_attack, s, stats, sum,
+    ATTACKERS, MEMBERS, assert_crash_detected, assert_unharmed, converged, corrupt,
+    count_notifications, run_attack, s, stats, sum,
 };
 use ifrit_core::{Command, Notification, view::State};
 use ifrit_sim::adversary;
@@ -10,7 +10,10 @@ use ifrit_sim::adversary;
 #[test]
 fn equivocator() {
     let mut world = run_attack("equivocator", "", s(15));
-    assert!(count_notifications(&world, |notice| matches!(notice, Notification::Equivocation { .. })) > 0);
+    assert!(
+        count_notifications(&world, |notice| matches!(notice, Notification::Equivocation { .. }))
+            > 0
+    );
     for attacker in ATTACKERS {
         world.crash(attacker);
     }
@@ -27,7 +30,8 @@ fn equivocator() {
     );
 }
 
-/// R12: the victim receives the winning note even though a superseded note is repeatedly replayed to it.
+/// R12: the victim receives the winning note even though a superseded note is repeatedly replayed
+/// to it.
 #[test]
 fn twin_jammer() {
     let (mut world, victim) = (converged(), 2);
@@ -35,8 +39,15 @@ fn twin_jammer() {
     corrupt(&mut world, "twin-jammer", &attackers, "");
     world.run_for(s(20));
     assert_unharmed(&world);
-    assert!(count_notifications(&world, |notice| matches!(notice, Notification::Equivocation { .. })) > 14);
-    assert!(attackers.into_iter().any(|near| world.all_see(near, State::Degraded)), "{}", world.explain());
+    assert!(
+        count_notifications(&world, |notice| matches!(notice, Notification::Equivocation { .. }))
+            > 14
+    );
+    assert!(
+        attackers.into_iter().any(|near| world.all_see(near, State::Degraded)),
+        "{}",
+        world.explain()
+    );
 }
 
 /// R3: the victim rebuts, but a three-member network is too small to disable a ring.
@@ -56,7 +67,8 @@ fn epoch_pumper() {
         let mut world = run_attack("epoch-pumper", params, s(6));
         let pumped = stats(&world).sent;
         assert!(pumped > 5000, "{pumped}");
-        // R12: each member forwards at most one of the attacker's notes per Δ/4, with a burst of four.
+        // R12: each member forwards at most one of the attacker's notes per Δ/4, with a burst of
+        // four.
         let bound = 4 + s(6).as_nanos() / (world.params().delta / 4).as_nanos();
         let new_records = sum(&world, |counters| counters.new_records);
         assert!(
@@ -67,7 +79,8 @@ fn epoch_pumper() {
     }
 }
 
-/// R4, R12: the attacker is repeatedly accused of being unresponsive, but always rebuts just in time.
+/// R4, R12: the attacker is repeatedly accused of being unresponsive, but always rebuts just in
+/// time.
 #[test]
 fn late_answerer() {
     let world = run_attack("late-answerer", "", s(60));
@@ -76,9 +89,13 @@ fn late_answerer() {
     let seen = world.observations().iter();
     let rebutted = seen.filter(|seen| rebutted(&seen.notice)).count();
     assert!(rebutted > 30, "{rebutted} rebuttals observed");
-    assert!(count_notifications(&world, |notice| matches!(notice, Notification::Equivocation { .. })) > 100);
     assert!(
-        count_notifications(&world, |notice| matches!(notice, Notification::Down { .. })) < rebutted,
+        count_notifications(&world, |notice| matches!(notice, Notification::Equivocation { .. }))
+            > 100
+    );
+    assert!(
+        count_notifications(&world, |notice| matches!(notice, Notification::Down { .. }))
+            < rebutted,
         "most rebuttals should arrive in time"
     );
 }
@@ -94,11 +111,15 @@ fn clock_liar() {
     );
 }
 
-/// R14: the attacker is reported for forging lists. After its revocation it keeps dialling and sending, but is ignored.
+/// R14: the attacker is reported for forging lists. After its revocation it keeps dialling and
+/// sending, but is ignored.
 #[test]
 fn outcast() {
     let mut world = run_attack("outcast", "", s(20));
-    assert!(count_notifications(&world, |notice| matches!(notice, Notification::Misbehaviour { .. })) > 5);
+    assert!(
+        count_notifications(&world, |notice| matches!(notice, Notification::Misbehaviour { .. }))
+            > 5
+    );
     let list = world.pki().revoke(1, &ATTACKERS.map(|attacker| world.id(attacker)));
     world.command(0, Command::SetRevocations(list.signed().bytes().to_vec())).unwrap();
     world.run_for(s(2));
@@ -134,13 +155,19 @@ fn mask_abuser() {
 #[test]
 fn illegal_masks_are_misbehaviour() {
     let world = run_attack("mask-abuser", "illegal = 1.0\ncrash = \"60s\"", s(8));
-    assert!(count_notifications(&world, |notice| matches!(notice, Notification::Misbehaviour { .. })) > 5);
+    assert!(
+        count_notifications(&world, |notice| matches!(notice, Notification::Misbehaviour { .. }))
+            > 5
+    );
 }
 
 #[test]
 fn heal_drainer() {
     let mut world = run_attack("heal-drainer", "", s(10));
-    assert!(sum(&world, |counters| counters.rebuttals) > 10, "some members should renew their notes");
+    assert!(
+        sum(&world, |counters| counters.rebuttals) > 10,
+        "some members should renew their notes"
+    );
     let rebuttals = sum(&world, |counters| counters.rebuttals);
     world.run_for(s(10));
     assert_eq!(sum(&world, |counters| counters.rebuttals), rebuttals, "renewals should not repeat");
@@ -159,11 +186,15 @@ fn stale_note_replayer() {
     let mut world = converged();
     corrupt(&mut world, "stale-note-replayer", &ATTACKERS, "");
     world.run_for(s(8));
-    let before: Vec<_> = world.correct().iter().map(|node| world.sees(*node, *node).unwrap().epoch).collect();
+    let before: Vec<_> =
+        world.correct().iter().map(|node| world.sees(*node, *node).unwrap().epoch).collect();
     world.run_for(s(5));
     for observer in world.correct() {
         for (subject, epoch) in world.correct().into_iter().zip(&before) {
-            assert!(world.sees(observer, subject).unwrap().epoch >= *epoch, "epochs should never decrease");
+            assert!(
+                world.sees(observer, subject).unwrap().epoch >= *epoch,
+                "epochs should never decrease"
+            );
         }
     }
     assert!(sum(&world, |counters| counters.duplicates) > 1000);

@@ -1,6 +1,8 @@
 //! Strategies based on omission faults.
 
-use super::{ATTACKERS, assert_crash_detected, assert_unharmed, converged, corrupt, run_attack, s, stats};
+use super::{
+    ATTACKERS, assert_crash_detected, assert_unharmed, converged, corrupt, run_attack, s, stats,
+};
 use ifrit_core::view::State;
 use ifrit_sim::{Setup, World};
 

@@ -28,8 +28,10 @@ fn check_certificate(bytes: &[u8], root: &Root) {
     );
     assert!(certificate.not_after <= expiry_of(bytes).expect("certificate was parsed above"));
     if certificate.verify(root, &RingVerifier) {
-        let issued =
-            WORLD.members.iter().any(|member| member.certificate == bytes || member.renewed == bytes);
+        let issued = WORLD
+            .members
+            .iter()
+            .any(|member| member.certificate == bytes || member.renewed == bytes);
         assert!(issued, "verified a certificate that the CA did not issue");
     }
 }

@@ -3,7 +3,8 @@
 use ifrit_core::crypto::hash;
 use ifrit_node::pki::{INVITE_MAX, INVITE_MEMBERS_MAX, Invite, InviteError};
 
-/// Hash label of the invite checksum, duplicated here so that the fuzzer can produce valid checksums.
+/// Hash label of the invite checksum, duplicated here so that the fuzzer can produce valid
+/// checksums.
 const HASH_CHECK: &[u8] = b"ifrit invite check 1";
 
 pub(crate) fn run(bytes: &[u8]) {

@@ -1,4 +1,5 @@
-//! Fuzz targets for all untrusted input from unknown hosts, peers and files. Each target accepts arbitrary bytes and checks invariants beyond the absence of panics.
+//! Fuzz targets for all untrusted input from unknown hosts, peers and files. Each target accepts
+//! arbitrary bytes and checks invariants beyond the absence of panics.
 //!
 //! ```text
 //!   run           libFuzzer: searches for inputs that increase coverage, in one or all targets

@@ -1,4 +1,5 @@
-//! Feeds a full node UDP datagrams from a peer, some of which are dropped, duplicated, truncated, mutated or synthetic.
+//! Feeds a full node UDP datagrams from a peer, some of which are dropped, duplicated, truncated,
+//! mutated or synthetic.
 
 use crate::{
     Choices,
@@ -17,7 +18,8 @@ use std::{
 
 /// Maximum number of outputs per input; more is treated as an infinite loop.
 const OUTPUTS_MAX: usize = 100_000;
-/// Maximum number of datagrams and wake-ups per run. Enough for a handshake, the first messages and the effects of the mutations.
+/// Maximum number of datagrams and wake-ups per run. Enough for a handshake, the first messages and
+/// the effects of the mutations.
 const STEPS_MAX: usize = 300;
 
 /// The instant that corresponds to `Mono(0)`. This is the only use of the real clock.
@@ -59,7 +61,8 @@ fn endpoint(n: usize) -> Endpoint {
         recovery: RecoveryPolicy::default(),
     };
     let provider = Arc::new(open_quic::provider());
-    let node = Node::with_provider(config, *ORIGIN, at(Mono(0)), provider).expect("configuration is valid");
+    let node = Node::with_provider(config, *ORIGIN, at(Mono(0)), provider)
+        .expect("configuration is valid");
     Endpoint { node, until: Some(Mono(0)), addr: addr(n) }
 }
 
@@ -99,8 +102,8 @@ impl Net {
 
     /// Advances time to the earliest deadline and wakes that endpoint.
     fn sleep(&mut self) {
-        let first =
-            (0..self.endpoints.len()).min_by_key(|n| self.endpoints[*n].until.unwrap_or(Mono(u64::MAX)));
+        let first = (0..self.endpoints.len())
+            .min_by_key(|n| self.endpoints[*n].until.unwrap_or(Mono(u64::MAX)));
         let first = first.expect("there are two endpoints");
         self.now = self.endpoints[first].until.map_or(self.now, |until| until.max(self.now));
         self.handle(first, Input::Wake);
@@ -140,7 +143,8 @@ pub(crate) fn run(bytes: &[u8]) {
 }
 
 fn run_session(choices: &mut Choices<'_>) {
-    let mut net = Net { endpoints: [endpoint(VICTIM), endpoint(PEER)], now: Mono(0), wire: VecDeque::new() };
+    let mut net =
+        Net { endpoints: [endpoint(VICTIM), endpoint(PEER)], now: Mono(0), wire: VecDeque::new() };
     // Number of datagrams to deliver unchanged before the next mutation.
     let mut pass = choices.byte() % 64;
     for _ in 0..STEPS_MAX {

@@ -1,4 +1,5 @@
-//! libFuzzer entry point, built by `tests/fuzz/run`. Runs the target named by the `TARGET` environment variable.
+//! libFuzzer entry point, built by `tests/fuzz/run`. Runs the target named by the `TARGET`
+//! environment variable.
 #![cfg_attr(fuzzing, no_main)]
 
 #[cfg(fuzzing)]

@@ -1,12 +1,13 @@
-//! Fuzzes one member's core against attackers that can forge any signature. Arbitrary events arrive in any order and at any rate.
+//! Fuzzes one member's core against attackers that can forge any signature. Arbitrary events arrive
+//! in any order and at any rate.
 
 use crate::{
     Choices,
     world::{Credentials, FakeSigner, FakeVerifier, START, WORLD, YEAR},
 };
 use ifrit_core::{
-    Action, Command, Config, Event, Lane, LocalIdentity, MemberId, Mono, Now, Persist, PersistedState,
-    Protocol, RecoveryPolicy, RngSeed, Seeds, Wall,
+    Action, Command, Config, Event, Lane, LocalIdentity, MemberId, Mono, Now, Persist,
+    PersistedState, Protocol, RecoveryPolicy, RngSeed, Seeds, Wall,
     crypto::{PublicKey, Signature, Signer},
     limits::{FRAME_MAX, SIGNS_PER_EVENT, VERIFIES_PER_EVENT},
     recorder::{Recorder, replay},
@@ -46,9 +47,11 @@ impl Signer for CheckingSigner {
             assert_eq!(accusation.accuser, me, "member must only sign its own accusations");
             return signature;
         }
-        let note = Note::parse(&bytes, &params).expect("member only signs valid notes and accusations");
+        let note =
+            Note::parse(&bytes, &params).expect("member only signs valid notes and accusations");
         assert_eq!(note.id(), me, "member must only sign its own notes");
-        let before = self.notes.lock().expect("lock is not poisoned").insert(note.epoch(), message.to_vec());
+        let before =
+            self.notes.lock().expect("lock is not poisoned").insert(note.epoch(), message.to_vec());
         assert!(
             before.is_none_or(|before| before == message),
             "conflicting notes for epoch {}",
@@ -95,12 +98,14 @@ fn start(
         recovery: RecoveryPolicy::default(),
         verifier: Arc::new(FakeVerifier),
     };
-    let signer = Box::new(CheckingSigner { signer: FakeSigner(me.public), notes: Arc::clone(notes) });
+    let signer =
+        Box::new(CheckingSigner { signer: FakeSigner(me.public), notes: Arc::clone(notes) });
     let identity = LocalIdentity { certificate: me.certificate.clone(), signer };
     let (stored, seed) = (stored.clone(), RngSeed([5; 32]));
     if recorded {
         let (member, recorder) =
-            Recorder::start(config, identity, stored, seed, now, RECORD_CAPACITY).expect("identity is valid");
+            Recorder::start(config, identity, stored, seed, now, RECORD_CAPACITY)
+                .expect("identity is valid");
         return (member, Some(recorder));
     }
     (Protocol::new(config, identity, stored, seed, now).expect("identity is valid"), None)
@@ -180,7 +185,8 @@ impl Run {
         panic!("member produced an unbounded number of actions");
     }
 
-    /// Wakes the member until its next deadline is in the future. Panics if this takes more than [`WAKES_MAX`] wake-ups.
+    /// Wakes the member until its next deadline is in the future. Panics if this takes more than
+    /// [`WAKES_MAX`] wake-ups.
     fn settle(&mut self) {
         for _ in 0..WAKES_MAX {
             if self.until.is_none_or(|until| until > self.now) {
@@ -198,7 +204,8 @@ impl Run {
 
     /// Simulates a process restart from the persisted state.
     fn restart(&mut self, seeds: u16) {
-        // A member fails to start if it is revoked, or if its certificate has expired according to its local clock.
+        // A member fails to start if it is revoked, or if its certificate has expired according to
+        // its local clock.
         let may_be_expired = self.skew != 0 || self.at().wall > START + YEAR;
         if may_be_expired || self.member.view().revocations().is_some() {
             return;
@@ -269,14 +276,17 @@ fn bundle(choices: &mut Choices<'_>, run: &mut Run) -> Bundle {
     let owner = &WORLD.members[of];
     let mut bundle = Bundle::of(owner.id);
     if flags & 1 == 1 {
-        bundle = bundle.certificate(if flags & 128 == 0 { &owner.certificate } else { &owner.renewed });
+        bundle =
+            bundle.certificate(if flags & 128 == 0 { &owner.certificate } else { &owner.renewed });
     }
     if flags & 2 == 2 {
         bundle = bundle.note(&note(choices, run, of));
     }
     for _ in 0..flags >> 2 & 7 {
-        let (by, ring) = (&WORLD.members[choices.below(WORLD.members.len())], choices.byte() % params.rings);
-        let epoch = run.member.view().member(&owner.id).map_or(run.epochs[of], |member| member.epoch);
+        let (by, ring) =
+            (&WORLD.members[choices.below(WORLD.members.len())], choices.byte() % params.rings);
+        let epoch =
+            run.member.view().member(&owner.id).map_or(run.epochs[of], |member| member.epoch);
         let fields = records::AccusationFields { accused: owner.id, epoch, ring, accuser: by.id };
         bundle = bundle.accusation(&fields.sign(&params, &mut FakeSigner(by.public)));
     }
@@ -343,7 +353,8 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
         }
         // Reflect one of the member's own frames back to it, slightly mutated.
         21 | 22 => {
-            let (from, at, flip) = (choices.below(WORLD.members.len()), choices.number(), choices.byte());
+            let (from, at, flip) =
+                (choices.below(WORLD.members.len()), choices.number(), choices.byte());
             if let Some((_, lane, mut bytes)) = run.sent.pop() {
                 let at = usize::from(at) % bytes.len();
                 bytes[at] ^= flip;
@@ -376,10 +387,12 @@ fn step(choices: &mut Choices<'_>, run: &mut Run) {
             let entries = revoked
                 .map(|(_, peer)| records::RevocationEntry { id: peer.id, until: Wall(u64::MAX) })
                 .collect();
-            let succession = if sequence % 4 == 0 { WORLD.next.root().bundle() } else { Vec::new() };
+            let succession =
+                if sequence % 4 == 0 { WORLD.next.root().bundle() } else { Vec::new() };
             let mut signer = FakeSigner(WORLD.ca.root().key);
             let fields = records::RevocationFields { sequence, entries, succession };
-            let list = fields.sign(&WORLD.params(), &mut signer).expect("list is within the size limit");
+            let list =
+                fields.sign(&WORLD.params(), &mut signer).expect("list is within the size limit");
             run.handle(Event::Frame { from, lane, bytes: &wire::revocations(&list) });
         }
         28 => {

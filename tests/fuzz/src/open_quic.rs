@@ -1,4 +1,6 @@
-//! QUIC with packet encryption disabled, otherwise identical to production. Mutated packets therefore reach the code behind decryption, as if they had been sent by a member with a valid certificate.
+//! QUIC with packet encryption disabled, otherwise identical to production. Mutated packets
+//! therefore reach the code behind decryption, as if they had been sent by a member with a valid
+//! certificate.
 
 use rustls::{
     Error, SupportedCipherSuite, Tls13CipherSuite,
@@ -54,7 +56,12 @@ impl PacketKey for NullCipher {
         Ok(Tag::from(&[0; TAG][..]))
     }
 
-    fn decrypt_in_place<'a>(&self, _: u64, _: &[u8], payload: &'a mut [u8]) -> Result<&'a [u8], Error> {
+    fn decrypt_in_place<'a>(
+        &self,
+        _: u64,
+        _: &[u8],
+        payload: &'a mut [u8],
+    ) -> Result<&'a [u8], Error> {
         let length = payload.len().checked_sub(TAG).ok_or(Error::DecryptError)?;
         Ok(&payload[..length])
     }

@@ -2,7 +2,8 @@
 
 use crate::world::{FakeSigner, FakeVerifier, START, WORLD};
 use ifrit_core::{
-    Config, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol, RecoveryPolicy, RngSeed, Seeds,
+    Config, LocalIdentity, MemberId, Mono, Now, PersistedState, Protocol, RecoveryPolicy, RngSeed,
+    Seeds,
     internals::{WalkRequest, WalkResponse},
     params::NetworkParams,
     recorder::replay,
@@ -70,14 +71,18 @@ fn check_revocation_list(bytes: &[u8]) {
     let Ok(list) = Revocations::parse(bytes, &params) else { return };
     assert_eq!(list.signed().bytes(), bytes);
     assert!(list.entries().all(|entry| list.contains(&entry.id)));
-    assert_eq!(list.contains(&MemberId([7; 32])), list.entries().any(|entry| entry.id.0 == [7; 32]));
+    assert_eq!(
+        list.contains(&MemberId([7; 32])),
+        list.entries().any(|entry| entry.id.0 == [7; 32])
+    );
     let fields = records::RevocationFields {
         sequence: list.sequence(),
         entries: list.entries().collect(),
         succession: list.succession().to_vec(),
     };
-    let rebuilt =
-        fields.sign(&params, &mut FakeSigner(WORLD.ca.root().key)).expect("parsed list is within the limits");
+    let rebuilt = fields
+        .sign(&params, &mut FakeSigner(WORLD.ca.root().key))
+        .expect("parsed list is within the limits");
     assert_eq!(rebuilt.signed().body(), list.signed().body());
 }
 
@@ -96,7 +101,8 @@ fn check_broadcast(bytes: &[u8]) {
     assert_eq!(rebuilt.signed().bytes(), bytes);
 }
 
-/// Starts a member with `bytes` as its persisted state and saves its view. A member restarted from that view must know the same members.
+/// Starts a member with `bytes` as its persisted state and saves its view. A member restarted from
+/// that view must know the same members.
 fn check_saved_view(bytes: &[u8]) {
     let start = |records: &[u8]| {
         let me = &WORLD.members[0];
@@ -108,8 +114,10 @@ fn check_saved_view(bytes: &[u8]) {
             recovery: RecoveryPolicy::default(),
             verifier: Arc::new(FakeVerifier),
         };
-        let identity =
-            LocalIdentity { certificate: me.certificate.clone(), signer: Box::new(FakeSigner(me.public)) };
+        let identity = LocalIdentity {
+            certificate: me.certificate.clone(),
+            signer: Box::new(FakeSigner(me.public)),
+        };
         let stored = PersistedState { epoch_ceiling: 0, records: records.to_vec() };
         let now = Now { mono: Mono(0), wall: START + Duration::from_secs(60) };
         Protocol::new(config, identity, stored, RngSeed([5; 32]), now)

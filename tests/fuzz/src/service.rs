@@ -1,6 +1,9 @@
-//! Fuzzes the CA service. Each run sends a few requests to a CA that has one member, one revoked member and some invites.
+//! Fuzzes the CA service. Each run sends a few requests to a CA that has one member, one revoked
+//! member and some invites.
 //!
-//! Each input line is a request. The first byte selects the path, method, source and time, and the rest is the body. Some bytes that are invalid in JSON are placeholders for strings that the fuzzer cannot guess; see [`World::words`].
+//! Each input line is a request. The first byte selects the path, method, source and time, and the
+//! rest is the body. Some bytes that are invalid in JSON are placeholders for strings that the
+//! fuzzer cannot guess; see [`World::words`].
 
 use crate::world::{START, key};
 use data_encoding::BASE64;
@@ -36,7 +39,8 @@ const NEWCOMERS: [u8; 3] = [3, 4, 5];
 struct World {
     /// Initial contents of the CA's files for each run.
     files: [(&'static str, Vec<u8>); 2],
-    /// Placeholder strings. In a body, byte 1 expands to the first string in quotes, byte 2 to the second, and so on.
+    /// Placeholder strings. In a body, byte 1 expands to the first string in quotes, byte 2 to the
+    /// second, and so on.
     words: Vec<String>,
     member: MemberId,
 }
@@ -45,7 +49,8 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
     let dir = tempfile::tempdir().expect("temp dir is created");
     let ca = Ca::init(dir.path(), &NetworkSpec::default(), START).expect("CA is created");
     let invite = |uses| {
-        let invite = ca.invite("ca:1", uses, Duration::from_secs(3600), START).expect("invite is created");
+        let invite =
+            ca.invite("ca:1", uses, Duration::from_secs(3600), START).expect("invite is created");
         (
             invite.to_string().split('/').nth(3).expect("invite contains a secret").to_owned(),
             ifrit_node::ca::invite_id(&invite),
@@ -56,7 +61,8 @@ static WORLD: LazyLock<World> = LazyLock::new(|| {
     let csr = |n: u8| BASE64.encode(&generate_csr(&key(n)));
     let issue = |n: u8| ca.issue(&public(n), START).expect("certificate is issued").certificate;
     let (member, revoked) = (issue(MEMBER), issue(REVOKED));
-    let id_of = |der: &[u8]| Certificate::parse(der, &ca.root()).expect("certificate was just issued").id;
+    let id_of =
+        |der: &[u8]| Certificate::parse(der, &ca.root()).expect("certificate was just issued").id;
     ca.revoke(&id_of(&revoked), "fuzz", START).expect("member is known");
     let mut words = vec![good, withdrawn, BASE64.encode(&member), BASE64.encode(&revoked)];
     words.extend([MEMBER, REVOKED].into_iter().chain(NEWCOMERS).map(csr));
@@ -97,7 +103,8 @@ pub(crate) fn run(bytes: &[u8]) {
             now = Now { mono: now.mono + later, wall: now.wall + later };
         }
         let source = IpAddr::from([10, 0, 0, selector >> 2 & 3]);
-        let response = service.handle(now, source, method, PATHS[usize::from(selector & 3)], &body(line));
+        let response =
+            service.handle(now, source, method, PATHS[usize::from(selector & 3)], &body(line));
         let json: Value = serde_json::from_slice(&response.body).expect("response is JSON");
         match response.status {
             200 => newcomers.extend(granted(&service, &json)),
@@ -110,9 +117,11 @@ pub(crate) fn run(bytes: &[u8]) {
 
 /// Returns the new member admitted by this response, if any.
 fn granted(service: &Service, json: &Value) -> Option<MemberId> {
-    let certificate = BASE64.decode(json["certificate"].as_str()?.as_bytes()).expect("valid base64");
+    let certificate =
+        BASE64.decode(json["certificate"].as_str()?.as_bytes()).expect("valid base64");
     let root = service.ca().root();
-    let certificate = Certificate::parse(&certificate, &root).expect("certificate matches the profile");
+    let certificate =
+        Certificate::parse(&certificate, &root).expect("certificate matches the profile");
     assert!(certificate.verify(&root, &P256Verifier));
     if certificate.key() == public(MEMBER) {
         assert_eq!(certificate.id, WORLD.member, "a key must map to a single member");

@@ -60,7 +60,8 @@ pub(crate) fn key(n: u8) -> P256Signer {
     P256Signer::from_scalar(&[n; 32]).expect("scalar is in range")
 }
 
-/// Verifier that accepts any signature not ending in 0xff, so that inputs are processed as if the sender had stolen every key.
+/// Verifier that accepts any signature not ending in 0xff, so that inputs are processed as if the
+/// sender had stolen every key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FakeVerifier;
 

@@ -1,4 +1,5 @@
-//! Replays the corpus, which contains inputs that increase coverage and inputs that previously caused a failure.
+//! Replays the corpus, which contains inputs that increase coverage and inputs that previously
+//! caused a failure.
 
 use std::{fs, panic::catch_unwind, path::Path};
 

@@ -15,7 +15,8 @@ struct Bump {
 // SAFETY: `used` ensures that each byte is handed out at most once.
 unsafe impl Sync for Bump {}
 
-// SAFETY: regions are disjoint, within `bytes`, and aligned as requested. Null means that the heap is full.
+// SAFETY: regions are disjoint, within `bytes`, and aligned as requested. Null means that the heap
+// is full.
 unsafe impl GlobalAlloc for Bump {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let base = self.bytes.get() as usize;

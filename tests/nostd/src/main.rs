@@ -1,6 +1,9 @@
-//! Verifies that ifrit-core does not need an operating system. This program links it without std, then signs, verifies, parses and creates a member. It exits with 45 on success and 101 on panic; any other code identifies the failed check.
+//! Verifies that ifrit-core does not need an operating system. This program links it without std,
+//! then signs, verifies, parses and creates a member. It exits with 45 on success and 101 on panic;
+//! any other code identifies the failed check.
 //!
-//! If ifrit-core or one of its dependencies linked std, compilation would fail with a duplicate `panic_impl` (E0152). libc is linked only for startup and exit.
+//! If ifrit-core or one of its dependencies linked std, compilation would fail with a duplicate
+//! `panic_impl` (E0152). libc is linked only for startup and exit.
 #![no_std]
 #![no_main]
 
@@ -31,7 +34,8 @@ fn panic(_: &core::panic::PanicInfo<'_>) -> ! {
     unsafe { exit(101) }
 }
 
-// The precompiled `alloc` crate supports unwinding and references these two symbols. They are never called with `panic = "abort"`.
+// The precompiled `alloc` crate supports unwinding and references these two symbols. They are never
+// called with `panic = "abort"`.
 #[unsafe(no_mangle)]
 extern "C" fn rust_eh_personality() {}
 #[unsafe(no_mangle)]

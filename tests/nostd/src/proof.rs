@@ -11,7 +11,8 @@ use ifrit_core::{
     records::{Mask, Note, NoteFields},
 };
 
-/// Certificates from core/tests/vectors: a network root, and a member whose private key is [`SCALAR`].
+/// Certificates from core/tests/vectors: a network root, and a member whose private key is
+/// [`SCALAR`].
 const ROOT: &[u8] = include_bytes!("../../../core/tests/vectors/root.der");
 const MEMBER: &[u8] = include_bytes!("../../../core/tests/vectors/member.der");
 const SCALAR: [u8; 32] = [7; 32];
@@ -43,7 +44,8 @@ fn signatures(signer: &mut P256Signer) -> Proof {
 }
 
 fn notes(signer: &mut P256Signer) -> Proof {
-    let network = NetworkParams::new(NetworkId([3; 32]), &NetworkSpec::default()).map_err(|_| 10)?;
+    let network =
+        NetworkParams::new(NetworkId([3; 32]), &NetworkSpec::default()).map_err(|_| 10)?;
     let addr = SocketAddr::from(([127, 0, 0, 1], 8300));
     let note = NoteFields {
         id: MemberId([1; 32]),
@@ -63,7 +65,8 @@ fn notes(signer: &mut P256Signer) -> Proof {
     check(Note::parse(&bytes[1..], &network).is_err(), 14)
 }
 
-/// Checks that the certificates of a single-member network parse and verify, and that the member runs.
+/// Checks that the certificates of a single-member network parse and verify, and that the member
+/// runs.
 fn members(signer: P256Signer) -> Proof {
     check(Root::parse(b"no certificate", &P256Verifier).is_err(), 20)?;
     let root = Root::parse(ROOT, &P256Verifier).map_err(|_| 21)?;
@@ -80,10 +83,11 @@ fn members(signer: P256Signer) -> Proof {
         verifier: Arc::new(P256Verifier),
     };
     let me = LocalIdentity { certificate: MEMBER.to_vec(), signer: Box::new(signer) };
-    let mut member =
-        Protocol::new(config, me, PersistedState::default(), RngSeed([5; 32]), now).map_err(|_| 25)?;
+    let mut member = Protocol::new(config, me, PersistedState::default(), RngSeed([5; 32]), now)
+        .map_err(|_| 25)?;
     member.handle(now, Event::Wake).map_err(|_| 26)?;
-    // A lone member emits few actions. The bound keeps an infinite action loop from hanging this program.
+    // A lone member emits few actions. The bound keeps an infinite action loop from hanging this
+    // program.
     let drained = (0..ACTIONS_MAX).any(|_| matches!(member.poll_action(), Action::Wait { .. }));
     check(drained, 27)
 }

@@ -4,7 +4,8 @@ use super::victim::{DialOutcome, Victim};
 use ifrit_core::{Notification, limits::DIAL_PINGS, params::Params};
 use std::time::Duration;
 
-/// Returns the time from the first dial to the accusation, or `None` if no accusation occurs within a minute.
+/// Returns the time from the first dial to the accusation, or `None` if no accusation occurs within
+/// a minute.
 fn time_to_accusation(dials: DialOutcome) -> Option<Duration> {
     let mut victim = Victim::with_members(0);
     victim.dials = dials;
@@ -26,7 +27,8 @@ fn r5_failed_and_slow_dials_are_misses_but_queued_dials_are_not() {
     let (step, ping) = (Duration::from_millis(20), params.ping_timeout);
     let failed = time_to_accusation(DialOutcome::Fail).expect("failed dials lead to an accusation");
     assert!(failed <= ping * misses + step, "{failed:?}");
-    let slow = time_to_accusation(DialOutcome::NoResponse).expect("unanswered dials lead to an accusation");
+    let slow = time_to_accusation(DialOutcome::NoResponse)
+        .expect("unanswered dials lead to an accusation");
     assert!(slow >= ping * DIAL_PINGS && slow <= ping * (DIAL_PINGS + misses) + step, "{slow:?}");
     assert_eq!(time_to_accusation(DialOutcome::Queued), None);
 }

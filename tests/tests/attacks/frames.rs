@@ -3,7 +3,9 @@
 use super::victim::{FIRST_EPOCH, Victim, id};
 use ifrit_core::{
     Lane,
-    internals::{FRAME_CLOCK_ASK, FRAME_DOWN_ASK, FRAME_LATER, FRAME_WALK_ASK, Prefix, WalkRequest},
+    internals::{
+        FRAME_CLOCK_ASK, FRAME_DOWN_ASK, FRAME_LATER, FRAME_WALK_ASK, Prefix, WalkRequest,
+    },
     limits::{ANNOUNCE_MAX, WALK_MAX, WANT_MAX},
 };
 use ifrit_sim::wire::{self, Bundle};
@@ -29,7 +31,8 @@ pub(crate) struct Kind {
     pub(crate) frames: Vec<Vec<u8>>,
 }
 
-/// Returns frames that a peer can send indefinitely to a member with `members` known peers. None of them carries an update or closes the link.
+/// Returns frames that a peer can send indefinitely to a member with `members` known peers. None of
+/// them carries an update or closes the link.
 pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
     let count = members.min(60);
     let ids: Vec<_> = (1..=members.min(ANNOUNCE_MAX as u32)).map(id).collect();
@@ -47,7 +50,8 @@ pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
     });
     let blocked = |ring: u8| -> Vec<Bundle> {
         let mut accuser = victim.peer(1);
-        let mut accuse = |n| Bundle::of(id(n)).accusation(&victim.accusation(&mut accuser, id(n), ring));
+        let mut accuse =
+            |n| Bundle::of(id(n)).accusation(&victim.accusation(&mut accuser, id(n), ring));
         (2..=count).map(&mut accuse).collect()
     };
     let unknown = (1..=count).map(|n| {
@@ -62,7 +66,8 @@ pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
     for record in later.note.iter_mut().chain(&mut later.accusations) {
         record[0] = u8::MAX;
     }
-    let later = vec![vec![FRAME_LATER], [wire::hello(0), vec![7; 9]].concat(), wire::records(&[later])];
+    let later =
+        vec![vec![FRAME_LATER], [wire::hello(0), vec![7; 9]].concat(), wire::records(&[later])];
     let kind = |name, lane, frames| Kind { name, lane, frames };
     vec![
         kind("future version", Lane::Urgent, later),
@@ -94,7 +99,11 @@ pub(crate) fn kinds(victim: &Victim, members: u32) -> Vec<Kind> {
             vec![wire::down(&ids.iter().map(|id| (*id, FIRST_EPOCH)).collect::<Vec<_>>())],
         ),
         kind("old notes", Lane::Urgent, vec![wire::records(&old.collect::<Vec<_>>())]),
-        kind("invalid accusations", Lane::Urgent, (0..8).map(|ring| wire::records(&blocked(ring))).collect()),
+        kind(
+            "invalid accusations",
+            Lane::Urgent,
+            (0..8).map(|ring| wire::records(&blocked(ring))).collect(),
+        ),
         kind(
             "certificates of unknown members",
             Lane::Urgent,

@@ -11,14 +11,16 @@ use self::{
 use ifrit_core::{
     Event, Lane, Notification, Refused, RngSeed,
     limits::{
-        CHECK_WORK, FRAME_MAX, INBOX_BYTES_MAX, LANE_QUEUE_MAX, SERVED_BURST_NON_NEIGHBOUR, SERVED_MIN,
-        WORK_BURST, WORK_PER_SECOND,
+        CHECK_WORK, FRAME_MAX, INBOX_BYTES_MAX, LANE_QUEUE_MAX, SERVED_BURST_NON_NEIGHBOUR,
+        SERVED_MIN, WORK_BURST, WORK_PER_SECOND,
     },
 };
 use ifrit_sim::wire::{self, Bundle, announce, clock, hello, records};
 use std::time::{Duration, Instant};
 
-/// Creates a victim that knows `members` peers, and links member `n` to it as the attacker. The attacker is a ring neighbour if `members` is small, and an unknown peer if `n` is greater than `members`.
+/// Creates a victim that knows `members` peers, and links member `n` to it as the attacker. The
+/// attacker is a ring neighbour if `members` is small, and an unknown peer if `n` is greater than
+/// `members`.
 fn victim_and_attacker(members: u32, n: u32) -> (Victim, TestPeer) {
     let mut victim = Victim::with_members(members);
     let attacker = victim.peer(n);
@@ -53,7 +55,11 @@ fn repeated_record_requests_are_rate_limited() {
         victim.read(&attacker);
         assert!(unread <= LANE_QUEUE_MAX + 64 * 1024 + 4096, "{unread}");
     }
-    assert!(victim.read_by(&attacker) as u64 <= SERVED_MIN + 64 * 1024, "{}", victim.read_by(&attacker));
+    assert!(
+        victim.read_by(&attacker) as u64 <= SERVED_MIN + 64 * 1024,
+        "{}",
+        victim.read_by(&attacker)
+    );
 }
 
 #[test]
@@ -62,7 +68,11 @@ fn queue_is_bounded_when_peer_never_reads() {
     for _ in 0..1000 {
         victim.send_with_retry(&attacker, &want(1..=255));
     }
-    assert!(victim.sent_to(&attacker) <= 3 * (LANE_QUEUE_MAX + 64 * 1024), "{}", victim.sent_to(&attacker));
+    assert!(
+        victim.sent_to(&attacker) <= 3 * (LANE_QUEUE_MAX + 64 * 1024),
+        "{}",
+        victim.sent_to(&attacker)
+    );
     victim.advance(Duration::from_secs(5));
     let other = victim.neighbours(1).remove(0);
     victim.link(&other);
@@ -77,7 +87,8 @@ fn queue_is_bounded_when_peer_never_reads() {
     );
 }
 
-/// R11: valid records that arrive faster than the victim can verify them are queued. The queue is bounded in bytes, even if it holds few records.
+/// R11: valid records that arrive faster than the victim can verify them are queued. The queue is
+/// bounded in bytes, even if it holds few records.
 #[test]
 fn r11_verification_backlog_applies_backpressure() {
     // A member that has not joined yet accepts new members from any peer.
@@ -95,7 +106,8 @@ fn r11_verification_backlog_applies_backpressure() {
     let frames: Vec<Vec<u8>> = (0..24).map(frame).collect();
     let total: usize = frames.iter().map(Vec::len).sum();
     assert!(
-        total > INBOX_BYTES_MAX + 2 * FRAME_MAX && frames.iter().all(|frame| frame.len() < FRAME_MAX),
+        total > INBOX_BYTES_MAX + 2 * FRAME_MAX
+            && frames.iter().all(|frame| frame.len() < FRAME_MAX),
         "{total}"
     );
     let mut rejected = 0;
@@ -114,14 +126,18 @@ fn r11_verification_backlog_applies_backpressure() {
     for _ in 0..100 {
         victim.advance(Duration::from_millis(50));
     }
-    victim.frame(&attacker, frames.last().expect("frames is not empty")).expect("queue has drained");
+    victim
+        .frame(&attacker, frames.last().expect("frames is not empty"))
+        .expect("queue has drained");
 }
 
 #[test]
 fn bogus_announcements_do_not_delay_other_pulls() {
     let (mut victim, attacker) = victim_and_attacker(8, 3);
     for from in 0..64 {
-        victim.frame(&attacker, &announce_unknown(5000 + 255 * from, 255)).expect("frame is accepted");
+        victim
+            .frame(&attacker, &announce_unknown(5000 + 255 * from, 255))
+            .expect("frame is accepted");
     }
     let correct = victim.peer(4);
     victim.link(&correct);
@@ -139,7 +155,8 @@ fn bogus_announcements_do_not_delay_other_pulls() {
 fn clock_and_hello_flood_causes_few_notifications() {
     let (mut victim, attacker) = victim_and_attacker(8, 3);
     victim.notices.clear();
-    let notes = |victim: &Victim| victim.member.counters().signed - victim.member.counters().accusations;
+    let notes =
+        |victim: &Victim| victim.member.counters().signed - victim.member.counters().accusations;
     let (epoch, signed) = (victim.my_epoch(), notes(&victim));
     for round in 0..10_000_u64 {
         victim.frame(&attacker, &clock(round)).expect("frame is accepted");
@@ -148,8 +165,11 @@ fn clock_and_hello_flood_causes_few_notifications() {
             victim.advance(Duration::from_millis(10));
         }
     }
-    let wrong =
-        victim.notices.iter().filter(|notice| matches!(notice, Notification::ClockWrong { .. })).count();
+    let wrong = victim
+        .notices
+        .iter()
+        .filter(|notice| matches!(notice, Notification::ClockWrong { .. }))
+        .count();
     assert!(wrong <= 2, "{wrong}");
     assert!(victim.notices.len() < 10, "{:?}", victim.notices);
     assert!(notes(&victim) - signed < 5, "notes should be rate-limited");
@@ -168,7 +188,8 @@ fn forged_note_for_victim_is_misbehaviour() {
     assert!(!victim.has_link(&attacker), "R10: an invalid signature closes the link");
 }
 
-/// A member on the minority side of a partition gets almost no responses. It must still rebut accusations, because other members accept them.
+/// A member on the minority side of a partition gets almost no responses. It must still rebut
+/// accusations, because other members accept them.
 #[test]
 fn r3_isolated_member_rebuts_accusation() {
     let mut victim = Victim::with_members(20);
@@ -181,8 +202,12 @@ fn r3_isolated_member_rebuts_accusation() {
     for _ in 0..16 {
         victim.advance(step);
     }
-    let monitors =
-        victim.member.view().explain(&victim::id(0)).expect("view contains the local member").monitors;
+    let monitors = victim
+        .member
+        .view()
+        .explain(&victim::id(0))
+        .expect("view contains the local member")
+        .monitors;
     for (ring, monitor) in monitors {
         let attacker = attackers
             .iter_mut()
@@ -207,7 +232,8 @@ fn stale_notes_are_not_queued() {
     let before = victim.member.counters().verified;
     let mut rejected = 0;
     for _ in 0..5_000 {
-        rejected += u32::from(victim.frame(&attacker, &records(std::slice::from_ref(&stale))).is_err());
+        rejected +=
+            u32::from(victim.frame(&attacker, &records(std::slice::from_ref(&stale))).is_err());
     }
     assert!(victim.member.counters().verified - before <= 1, "no signature is verified twice");
     assert!(rejected < 5_000, "redundant frames may be rejected only temporarily");
@@ -230,7 +256,8 @@ fn r11_duplicate_entries_or_empty_bundle_close_link() {
     }
 }
 
-/// The combined frames of all attackers use a bounded share of a CPU core, while a low-volume peer is served immediately.
+/// The combined frames of all attackers use a bounded share of a CPU core, while a low-volume peer
+/// is served immediately.
 #[test]
 fn r11_work_is_bounded_for_all_frame_kinds() {
     let mut victim = Victim::with_members(60);
@@ -239,10 +266,16 @@ fn r11_work_is_bounded_for_all_frame_kinds() {
     for attacker in attackers.iter().chain([&correct]) {
         victim.link(attacker);
     }
-    let (ring, monitor) =
-        victim.member.view().explain(&victim::id(0)).expect("view contains the local member").monitors[0];
-    let mut accuser =
-        (1..=60).map(|n| victim.peer(n)).find(|attacker| attacker.id == monitor).expect("member is known");
+    let (ring, monitor) = victim
+        .member
+        .view()
+        .explain(&victim::id(0))
+        .expect("view contains the local member")
+        .monitors[0];
+    let mut accuser = (1..=60)
+        .map(|n| victim.peer(n))
+        .find(|attacker| attacker.id == monitor)
+        .expect("member is known");
     let accusation = victim.accusation(&mut accuser, victim::id(0), ring);
     let accusation_frame = records(&[Bundle::of(victim::id(0)).accusation(&accusation)]);
     let (before, epoch) = (victim.member.counters(), victim.my_epoch());
@@ -271,13 +304,19 @@ fn r11_work_is_bounded_for_all_frame_kinds() {
     let after = victim.member.counters();
     assert!(victim.my_epoch() > epoch, "accusation should be rebutted Δ/2 after the previous note");
     assert!(rejected > 0, "no frame was rejected");
-    assert!(after.verified - before.verified < 100, "{} signatures", after.verified - before.verified);
-    let max_work =
-        WORK_PER_SECOND * span as u64 / 1000 + 6 * (WORK_BURST + FRAME_MAX as u64) + 100 * CHECK_WORK;
+    assert!(
+        after.verified - before.verified < 100,
+        "{} signatures",
+        after.verified - before.verified
+    );
+    let max_work = WORK_PER_SECOND * span as u64 / 1000
+        + 6 * (WORK_BURST + FRAME_MAX as u64)
+        + 100 * CHECK_WORK;
     assert!(after.work - before.work <= max_work, "{} units of work", after.work - before.work);
 }
 
-/// A page of records is charged even if it exceeds the budget. Otherwise, every request would look it up and compress it again.
+/// A page of records is charged even if it exceeds the budget. Otherwise, every request would look
+/// it up and compress it again.
 #[test]
 fn r13_requests_over_budget_skip_lookup() {
     let (mut victim, attacker) = victim_and_attacker(300, 2000);
@@ -290,7 +329,8 @@ fn r13_requests_over_budget_skip_lookup() {
         victim.send_with_retry(&attacker, &want(1..=1));
     }
     victim.read(&attacker);
-    // Each request gets a two-byte "not now" response. Meanwhile, the budget refills by at most one record.
+    // Each request gets a two-byte "not now" response. Meanwhile, the budget refills by at most one
+    // record.
     assert!(
         victim.read_by(&attacker) - served <= 100 * 2 + 500,
         "budget should be exhausted for single records too"
@@ -324,14 +364,18 @@ const FUZZ_FRAMES: u64 = 4_000;
 
 /// Returns the fuzzing duration from `FUZZ_SECONDS`. If set, it overrides [`FUZZ_FRAMES`].
 fn fuzz_time() -> Option<Duration> {
-    std::env::var("FUZZ_SECONDS").ok().and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs)
+    std::env::var("FUZZ_SECONDS")
+        .ok()
+        .and_then(|seconds| seconds.parse().ok())
+        .map(Duration::from_secs)
 }
 
 #[test]
 fn mutated_frames_cause_no_panic_or_growth() {
     let mut victim = Victim::with_members(20);
     let mut attackers: Vec<TestPeer> = (1..=20).map(|n| victim.peer(n)).collect();
-    let mut frames = vec![hello(0), hello(9), clock(1), want(0..=20), announce(&[victim::id(5)], 1)];
+    let mut frames =
+        vec![hello(0), hello(9), clock(1), want(0..=20), announce(&[victim::id(5)], 1)];
     frames.push(announce_unknown(9000, 50));
     for attacker in &mut attackers {
         let note = victim.note(attacker, FIRST_EPOCH + 1);
@@ -348,7 +392,8 @@ fn mutated_frames_cause_no_panic_or_growth() {
         sent += 1;
         let attacker = &attackers[rng.below(20) as usize];
         if !victim.has_link(attacker) {
-            let _ = victim.handle(Event::LinkUp { member: attacker.id, certificate: &attacker.certificate });
+            let _ = victim
+                .handle(Event::LinkUp { member: attacker.id, certificate: &attacker.certificate });
         }
         let bytes = mutate(&mut rng, &frames);
         let lane = Lane::ALL[rng.below(3) as usize];

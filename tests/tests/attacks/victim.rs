@@ -1,8 +1,9 @@
-//! Test harness: the core of one member with many known peers, and Byzantine members with valid certificates.
+//! Test harness: the core of one member with many known peers, and Byzantine members with valid
+//! certificates.
 
 use ifrit_core::{
-    Action, Config, Event, Lane, LocalIdentity, MemberId, Mono, NetworkId, Notification, Now, PersistedState,
-    Protocol, RecoveryPolicy, Refused, RngSeed, Seeds, Wall,
+    Action, Config, Event, Lane, LocalIdentity, MemberId, Mono, NetworkId, Notification, Now,
+    PersistedState, Protocol, RecoveryPolicy, Refused, RngSeed, Seeds, Wall,
     crypto::{P256Signer, Signer, hash},
     params::NetworkSpec,
     records::{self, Accusation, Mask, Note, NoteFields},
@@ -86,8 +87,9 @@ impl Victim {
         };
         let identity = LocalIdentity { certificate: me.certificate, signer: Box::new(me.signer) };
         let now = Now { mono: Mono(0), wall: START + Duration::from_secs(60) };
-        let member = Protocol::new(config, identity, PersistedState::default(), RngSeed([5; 32]), now)
-            .expect("identity is valid");
+        let member =
+            Protocol::new(config, identity, PersistedState::default(), RngSeed([5; 32]), now)
+                .expect("identity is valid");
         let mut victim = Self {
             dials: DialOutcome::Fail,
             dialed: Vec::new(),
@@ -123,7 +125,8 @@ impl Victim {
         result
     }
 
-    /// Processes all pending actions. Dials complete according to `dials`, and frames are left unread.
+    /// Processes all pending actions. Dials complete according to `dials`, and frames are left
+    /// unread.
     fn drain(&mut self) {
         loop {
             let mut dial_target = None;
@@ -142,10 +145,14 @@ impl Victim {
             let Some(member) = dial_target else { continue };
             self.dialed.push(self.now);
             if self.dials != DialOutcome::Queued {
-                self.member.handle(self.at(), Event::Dialing { member }).expect("event is never rejected");
+                self.member
+                    .handle(self.at(), Event::Dialing { member })
+                    .expect("event is never rejected");
             }
             if self.dials == DialOutcome::Fail {
-                self.member.handle(self.at(), Event::LinkDown { member }).expect("event is never rejected");
+                self.member
+                    .handle(self.at(), Event::LinkDown { member })
+                    .expect("event is never rejected");
             }
         }
     }

@@ -48,7 +48,9 @@ pub(crate) async fn dual_stack_socket_connects_to_ipv4_members<D: Driver>() {
     }
     let mut cluster = Cluster::new();
     let (wildcard, loopback) = ((Ipv6Addr::UNSPECIFIED, 0).into(), (Ipv4Addr::LOCALHOST, 0).into());
-    // The dual-stack member first dials an IPv4 member that does not know it, and is then dialled by another IPv4 member. `localhost` resolves to both families, and the unreachable address must not cause a delay.
+    // The dual-stack member first dials an IPv4 member that does not know it, and is then dialled
+    // by another IPv4 member. `localhost` resolves to both families, and the unreachable address
+    // must not cause a delay.
     cluster.add::<D>(|builder| builder).await;
     let dual_stack = cluster.add::<D>(|builder| builder.bind(wildcard).advertise(loopback)).await;
     cluster.converge::<D>().await;
@@ -56,7 +58,11 @@ pub(crate) async fn dual_stack_socket_connects_to_ipv4_members<D: Driver>() {
     cluster.add::<D>(|builder| builder.seed_addr(&name)).await;
     cluster.converge::<D>().await;
     let first = &cluster.members[0];
-    let seen = dual_stack.explain(first.id()).await.expect("member is running").expect("member is known");
-    assert_eq!(seen.now.expect("lease has not expired").suspicion.member.addrs, [first.local_addr()]);
+    let seen =
+        dual_stack.explain(first.id()).await.expect("member is running").expect("member is known");
+    assert_eq!(
+        seen.now.expect("lease has not expired").suspicion.member.addrs,
+        [first.local_addr()]
+    );
     cluster.stop::<D>().await;
 }

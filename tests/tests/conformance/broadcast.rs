@@ -12,7 +12,11 @@ use ifrit_node::{
 const MEMBERS: usize = 5;
 
 /// Receives the next `count` broadcasts by author `of`, as (run, sequence number, body).
-async fn receive<D: Driver>(from: &mut Broadcasts, of: MemberId, count: usize) -> Vec<(u64, u64, Bytes)> {
+async fn receive<D: Driver>(
+    from: &mut Broadcasts,
+    of: MemberId,
+    count: usize,
+) -> Vec<(u64, u64, Bytes)> {
     let mut received = Vec::new();
     let all = async {
         while received.len() < count {
@@ -48,9 +52,12 @@ pub(crate) async fn broadcast_is_delivered_once_in_author_order<D: Driver>() {
         let all = async {
             while got.iter().any(|(_, numbers)| numbers.len() < 20) {
                 let next = listener.next().await.expect("member is running");
-                let Broadcast::Message { author, sequence, body, .. } = next else { panic!("{next:?}") };
+                let Broadcast::Message { author, sequence, body, .. } = next else {
+                    panic!("{next:?}")
+                };
                 assert_eq!(body[..], [sequence as u8]);
-                let of = got.iter_mut().find(|(id, _)| *id == author).expect("author is another member");
+                let of =
+                    got.iter_mut().find(|(id, _)| *id == author).expect("author is another member");
                 of.1.push(sequence);
             }
         };
@@ -122,7 +129,9 @@ pub(crate) async fn broadcast_handler_runs_sequentially_despite_panics<D: Driver
     let mut cluster = Cluster::new();
     let (sender, received) = async_channel::bounded(64); // more than this test sends
     let handler = move |_, broadcast| {
-        let Broadcast::Message { sequence, .. } = broadcast else { panic!("no broadcast should be lost") };
+        let Broadcast::Message { sequence, .. } = broadcast else {
+            panic!("no broadcast should be lost")
+        };
         let sender = sender.clone();
         async move {
             _ = sender.send(sequence).await;

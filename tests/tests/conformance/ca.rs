@@ -9,7 +9,9 @@ use ifrit_node::{
     pki::{SERVICE_NAME, generate_key},
     testing::Network,
 };
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, crypto::ring::default_provider};
+use rustls::{
+    ClientConfig, ClientConnection, RootCertStore, StreamOwned, crypto::ring::default_provider,
+};
 use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpStream},
@@ -38,14 +40,16 @@ pub(crate) async fn embedded_ca_admits_and_revokes_members<D: Driver>() {
     let [one, revoked] = network.members() else { panic!("expected two members") };
     let dir = tempfile::tempdir().expect("temp dir is created");
     let invite = network.ca().invite().await.expect("invite is created");
-    let third = D::builder().data_dir(dir.path()).invite(invite).start().await.expect("enrolment succeeds");
+    let third =
+        D::builder().data_dir(dir.path()).invite(invite).start().await.expect("enrolment succeeds");
     D::within("join", third.wait_for(|view| view.live() == 3)).await.expect("member is running");
     let list = network.ca().revoke(revoked.id()).await.expect("member is known");
     one.set_revocations(list).await.expect("list is signed by the CA");
     D::within("revocation propagation", third.wait_for(|view| view.live() == 2))
         .await
         .expect("member is running");
-    let error = network.ca().revoke(ifrit_core::MemberId([1; 32])).await.expect_err("member is unknown");
+    let error =
+        network.ca().revoke(ifrit_core::MemberId([1; 32])).await.expect_err("member is unknown");
     assert!(matches!(error, CaError::NoMember(_)), "{error}");
     third.stop().await.expect("member was running");
     D::within("network stop", network.stop()).await;
@@ -95,12 +99,17 @@ pub(crate) async fn ca_state_survives_restart<D: Driver>() {
     let invite = server.invite().await.expect("invite is created");
     let addr = server.local_addr();
     server.stop().await;
-    assert!(matches!(enrol(&invite), Err(EnrolError::Unreachable { .. })), "server should be stopped");
-    let server = ca::serve(dir.path().join("ca"), addr).await.expect("address and database are free");
+    assert!(
+        matches!(enrol(&invite), Err(EnrolError::Unreachable { .. })),
+        "server should be stopped"
+    );
+    let server =
+        ca::serve(dir.path().join("ca"), addr).await.expect("address and database are free");
     enrol(&invite).expect("invite survives the restart");
     // A dropped server shuts down shortly afterwards, even without `stop`.
     drop(server);
-    let server = ca::serve(dir.path().join("ca"), ANY).await.expect("server waits for the database lock");
+    let server =
+        ca::serve(dir.path().join("ca"), ANY).await.expect("server waits for the database lock");
     server.stop().await;
 }
 
@@ -109,14 +118,17 @@ pub(crate) async fn ca_start_errors_are_actionable<D: Driver>() {
     let other = dir.path().join("other");
     let taken = ca::serve(&other, server.local_addr()).await.expect_err("address is in use");
     assert!(
-        matches!(&taken, ServeError::Listen { .. }) && taken.to_string().contains("choose a different one")
+        matches!(&taken, ServeError::Listen { .. })
+            && taken.to_string().contains("choose a different one")
     );
     let wildcard = ca::serve(&other, "0.0.0.0:0").await.expect_err("no address to put in invites");
     assert!(matches!(wildcard, ServeError::NoAddress(_)), "{wildcard}");
     let missing = ca::builder(&other).start().await.expect_err("CA was never created");
     assert!(matches!(missing, ServeError::Ca(CaError::Missing(_))), "{missing}");
-    let advertised =
-        ca::builder(&other).network(Default::default()).listen("0.0.0.0:0").advertise("ca.example:1");
+    let advertised = ca::builder(&other)
+        .network(Default::default())
+        .listen("0.0.0.0:0")
+        .advertise("ca.example:1");
     let advertised = advertised.start().await.expect("server starts");
     assert!(advertised.invite().await.expect("invite is created").contains("ca.example:1"));
     advertised.stop().await;
@@ -146,7 +158,8 @@ pub(crate) async fn ca_rejects_malformed_and_oversized_requests<D: Driver>() {
     let (addr, root) = (server.local_addr(), server.ca().root().der().to_vec());
     let post = |path: &str, body: &str| {
         let len = body.len();
-        let request = format!("POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {len}\r\n\r\n{body}");
+        let request =
+            format!("POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {len}\r\n\r\n{body}");
         send_request(addr, &root, request.as_bytes())
     };
     assert!(post("/v1/enrol", "garbage").starts_with("HTTP/1.1 400"));

@@ -39,7 +39,8 @@ impl Cluster {
     pub(crate) fn with_spec(spec: &NetworkSpec) -> Self {
         let (begin, end) = (Wall(wall().0 - HOUR.as_millis() as u64), wall() + 24 * HOUR);
         let network = NetworkId(generate_key().scalar());
-        let ca = Authority::create(generate_key(), network, spec, begin, end).expect("CA is created");
+        let ca =
+            Authority::create(generate_key(), network, spec, begin, end).expect("CA is created");
         Self { ca, dirs: Vec::new(), members: Vec::new() }
     }
 
@@ -61,12 +62,14 @@ impl Cluster {
     pub(crate) fn issue(&self, id: MemberId, key: P256Signer, span: Duration) -> Identity {
         let begin = Wall(wall().0 - HOUR.as_millis() as u64);
         let certificate = self.ca.issue(&key.public_key(), id, begin, begin + span, 2);
-        Identity::new(self.ca.root().der(), &certificate, key).expect("certificate was issued by this CA")
+        Identity::new(self.ca.root().der(), &certificate, key)
+            .expect("certificate was issued by this CA")
     }
 
     /// Returns a CA-signed list that revokes `ids`.
     pub(crate) fn revoke(&self, sequence: u64, ids: &[MemberId]) -> Vec<u8> {
-        let entries = ids.iter().map(|id| RevocationEntry { id: *id, until: wall() + HOUR }).collect();
+        let entries =
+            ids.iter().map(|id| RevocationEntry { id: *id, until: wall() + HOUR }).collect();
         let list = RevocationFields { sequence, entries, succession: vec![] }
             .sign(&self.ca.root().params, &mut self.ca.key().clone());
         list.expect("list is within the size limit").signed().bytes().to_vec()

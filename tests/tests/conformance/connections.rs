@@ -1,4 +1,5 @@
-//! Message streams used through standard traits: as a `Stream` and `Sink`, and as a byte-oriented connection.
+//! Message streams used through standard traits: as a `Stream` and `Sink`, and as a byte-oriented
+//! connection.
 
 use crate::{
     driver::Driver,
@@ -101,7 +102,8 @@ pub(crate) async fn message_and_byte_reads_can_be_interleaved<D: Driver>() {
     let mut stream = open::<D>(&opener, to).await;
     let mut header = [0; 2];
     D::within("bytes", stream.read_exact(&mut header)).await.expect("read succeeds");
-    // The unread remainder of a message becomes the next message. Empty messages contribute no bytes.
+    // The unread remainder of a message becomes the next message. Empty messages contribute no
+    // bytes.
     assert_eq!((&header, stream.recv().await), (b"a ", Ok(Some("header".into()))));
     let mut rest = String::new();
     D::within("bytes", stream.read_to_string(&mut rest)).await.expect("read succeeds");
@@ -116,8 +118,9 @@ pub(crate) async fn reset_during_write_reports_code<D: Driver>() {
     })
     .await;
     let (mut reader, mut writer) = split(open::<D>(&opener, to).await);
-    let error =
-        D::within("error", writer.write_all(&vec![7; 20_000_000])).await.expect_err("stream was reset");
+    let error = D::within("error", writer.write_all(&vec![7; 20_000_000]))
+        .await
+        .expect_err("stream was reset");
     assert_eq!(
         (error.kind(), cause(&error)),
         (io::ErrorKind::ConnectionReset, Some(&StreamError::Reset { code: 7 }))

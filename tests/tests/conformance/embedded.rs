@@ -1,4 +1,5 @@
-//! Runs the examples as a new user would: as separate processes, alongside members that run on a driver.
+//! Runs the examples as a new user would: as separate processes, alongside members that run on a
+//! driver.
 
 use crate::{cluster::Cluster, driver::Driver};
 use ifrit_core::MemberId;
@@ -35,7 +36,9 @@ impl Program {
             .unwrap_or_else(|error| panic!("{name}: {error}"));
         let out = BufReader::new(child.stdout.take().expect("stdout is piped"));
         let (line, lines) = sync_channel(LINES_MAX);
-        thread::spawn(move || out.lines().map_while(Result::ok).all(|text| line.send(text).is_ok()));
+        thread::spawn(move || {
+            out.lines().map_while(Result::ok).all(|text| line.send(text).is_ok())
+        });
         Self { child, lines }
     }
 
@@ -59,16 +62,27 @@ impl Drop for Program {
     }
 }
 
-/// Returns the path of an example binary, which `cargo test` builds along with the tests. Building it here would use different dependency features and force the next `cargo test` to recompile the dependencies.
+/// Returns the path of an example binary, which `cargo test` builds along with the tests. Building
+/// it here would use different dependency features and force the next `cargo test` to recompile the
+/// dependencies.
 fn example(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("test binary has a path");
-    let path =
-        test.ancestors().nth(2).expect("test binary is in target/debug/deps").join("examples").join(name);
-    assert!(path.exists(), "{} not found: build it with `cargo test --workspace --no-run`", path.display());
+    let path = test
+        .ancestors()
+        .nth(2)
+        .expect("test binary is in target/debug/deps")
+        .join("examples")
+        .join(name);
+    assert!(
+        path.exists(),
+        "{} not found: build it with `cargo test --workspace --no-run`",
+        path.display()
+    );
     path
 }
 
-/// Checks that member `of` responds with its ID. Retries, because the first request after a restart on another port may use the stale link and fail.
+/// Checks that member `of` responds with its ID. Retries, because the first request after a restart
+/// on another port may use the stale link and fail.
 async fn assert_responds<D: Driver>(client: &Client, of: MemberId) {
     let request = async {
         loop {
@@ -82,7 +96,8 @@ async fn assert_responds<D: Driver>(client: &Client, of: MemberId) {
     assert_eq!(String::from_utf8_lossy(&reply), format!("{of}, running a custom event loop"));
 }
 
-/// A custom event loop without a runtime joins a live network, sends and handles requests, is killed, and rejoins.
+/// A custom event loop without a runtime joins a live network, sends and handles requests, is
+/// killed, and rejoins.
 pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
     let mut cluster = Cluster::new();
     for _ in 0..2 {
@@ -92,13 +107,16 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
     let index = cluster.enrol();
     let dir = cluster.dirs[index].path().to_owned();
     let id = Identity::load(&dir).expect("identity was just saved").id();
-    let (client, seed): (Client, SocketAddr) = (cluster.members[0].clone(), cluster.members[0].local_addr());
+    let (client, seed): (Client, SocketAddr) =
+        (cluster.members[0].clone(), cluster.members[0].local_addr());
     let mut epoch = 0;
     for run in ["the first run", "after a kill"] {
-        let program = Program::start("embed", &[dir.to_str().expect("valid UTF-8"), &seed.to_string()]);
+        let program =
+            Program::start("embed", &[dir.to_str().expect("valid UTF-8"), &seed.to_string()]);
         cluster
             .wait_for_all::<D>(run, move |view| {
-                view.member(&id).is_some_and(|member| member.state.is_live() && member.epoch > epoch)
+                view.member(&id)
+                    .is_some_and(|member| member.state.is_live() && member.epoch > epoch)
             })
             .await;
         assert_responds::<D>(&client, id).await;
@@ -111,9 +129,14 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
 /// Runs the core over a custom transport. The example exits on its own after a crash and a restart.
 #[test]
 fn core_runs_over_pipes() {
-    assert!(include_str!("../../../README.md").contains("cargo run -p ifrit-node --example core_only\n"));
+    assert!(
+        include_str!("../../../README.md")
+            .contains("cargo run -p ifrit-node --example core_only\n")
+    );
     let program = Program::start("core_only", &[]);
-    for pattern in ["reports it up", "reports it down: accused by", "restarts from", "reports it up"] {
+    for pattern in
+        ["reports it up", "reports it down: accused by", "restarts from", "reports it up"]
+    {
         program.wait_for_line(pattern);
     }
 }

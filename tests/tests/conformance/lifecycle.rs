@@ -60,7 +60,8 @@ pub(crate) async fn calls_after_stop_fail<D: Driver>() {
 
 pub(crate) async fn pending_calls_complete_on_stop<D: Driver>() {
     let member = start_single::<D>(&Cluster::new()).await;
-    // This query blocks the event loop until all calls are queued. More calls are queued than the loop can handle in its final iteration.
+    // This query blocks the event loop until all calls are queued. More calls are queued than the
+    // loop can handle in its final iteration.
     let (open, gate) = std::sync::mpsc::sync_channel(1);
     let blocking = member.query(move |_| gate.recv().is_ok());
     let calls = (0..CALLS_MAX - 2).map(|_| member.digest());
@@ -92,18 +93,35 @@ pub(crate) async fn port_in_use_error_names_address<D: Driver>() {
 pub(crate) async fn wildcard_bind_advertises_reachable_address<D: Driver>() {
     let cluster = Cluster::new();
     let wildcard = "0.0.0.0:0".parse().expect("address is valid");
-    let one = D::builder().identity(cluster.identity()).bind(wildcard).start().await.expect("member starts");
-    let own =
-        one.member(one.id()).await.expect("member is running").expect("view contains the local member").addrs;
+    let one = D::builder()
+        .identity(cluster.identity())
+        .bind(wildcard)
+        .start()
+        .await
+        .expect("member starts");
+    let own = one
+        .member(one.id())
+        .await
+        .expect("member is running")
+        .expect("view contains the local member")
+        .addrs;
     assert!(
         own.len() == 1 && !own[0].ip().is_unspecified() && own[0].port() == one.local_addr().port(),
         "{own:?}"
     );
-    let two =
-        D::builder().identity(cluster.identity()).seed_addr(own[0]).start().await.expect("member starts");
-    D::within("peer discovery", two.wait_for(|view| view.live() == 2)).await.expect("member is running");
+    let two = D::builder()
+        .identity(cluster.identity())
+        .seed_addr(own[0])
+        .start()
+        .await
+        .expect("member starts");
+    D::within("peer discovery", two.wait_for(|view| view.live() == 2))
+        .await
+        .expect("member is running");
     // Override the detected address with a different port or an extra address, then reset it.
-    for other in [vec![SocketAddr::new(own[0].ip(), 9)], vec![own[0], SocketAddr::new(own[0].ip(), 9)]] {
+    for other in
+        [vec![SocketAddr::new(own[0].ip(), 9)], vec![own[0], SocketAddr::new(own[0].ip(), 9)]]
+    {
         one.set_addrs(other).await.expect("addresses are valid");
         one.set_addrs(Vec::new()).await.expect("address is detected again");
         assert_eq!(
@@ -118,7 +136,8 @@ pub(crate) async fn wildcard_bind_advertises_reachable_address<D: Driver>() {
 
 pub(crate) async fn expired_certificate_is_rejected<D: Driver>() {
     let identity = Cluster::new().identity_for(Duration::from_secs(60));
-    let error = D::builder().identity(identity).start().await.expect_err("certificate expired an hour ago");
+    let error =
+        D::builder().identity(identity).start().await.expect_err("certificate expired an hour ago");
     assert!(matches!(error, StartError::Identity(IdentityError::Expired { .. })), "{error}");
 }
 
@@ -157,10 +176,14 @@ pub(crate) async fn stop_releases_port_and_directory<D: Driver>() {
 pub(crate) async fn panic_in_query_does_not_hang<D: Driver>() {
     let member = start_single::<D>(&Cluster::new()).await;
     let mut events = member.events();
-    let broken: Result<(), _> = D::within("query", member.query(|_| panic!("intentional panic"))).await;
+    let broken: Result<(), _> =
+        D::within("query", member.query(|_| panic!("intentional panic"))).await;
     assert_eq!(broken, Err(Stopped));
     D::within("end of stream", async { while events.next().await.is_some() {} }).await;
-    assert_eq!(D::within("request", member.request(member.id(), "x")).await, Err(RequestError::Cancelled));
+    assert_eq!(
+        D::within("request", member.request(member.id(), "x")).await,
+        Err(RequestError::Cancelled)
+    );
 }
 
 pub(crate) async fn dropped_wait_is_cleaned_up<D: Driver>() {
@@ -170,7 +193,9 @@ pub(crate) async fn dropped_wait_is_cleaned_up<D: Driver>() {
     let forever = member.wait_for(move |_| Arc::strong_count(&inside) == 0);
     assert!(forever.now_or_never().is_none(), "wait should still be pending when dropped");
     let is_released = move |_: View<'_>| Arc::strong_count(&token) == 1;
-    D::within("cleanup of the dropped wait", member.wait_for(is_released)).await.expect("member is running");
+    D::within("cleanup of the dropped wait", member.wait_for(is_released))
+        .await
+        .expect("member is running");
     member.stop().await.expect("member was running");
 }
 
@@ -181,7 +206,8 @@ pub(crate) async fn junk_datagrams_are_counted_and_do_not_block_calls<D: Driver>
     let flood = std::thread::spawn(move || {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("socket binds");
         for n in 0..JUNK {
-            // Short, long and empty datagrams, some of which resemble QUIC. Sends may fail if the buffer is full.
+            // Short, long and empty datagrams, some of which resemble QUIC. Sends may fail if the
+            // buffer is full.
             let _ = socket.send_to(&vec![n as u8; n % 3_000], to);
         }
     });

@@ -1,4 +1,5 @@
-//! The application's view of live members: member lists, watches, key ownership and fan-out requests.
+//! The application's view of live members: member lists, watches, key ownership and fan-out
+//! requests.
 
 use crate::{cluster::Cluster, driver::Driver};
 use futures_util::StreamExt;
@@ -21,7 +22,9 @@ pub(crate) async fn watch_reports_added_changed_and_removed_members<D: Driver>()
     cluster.converge::<D>().await;
     two.set_tags([("role", "db")]).await.expect("tags are valid");
     let tagged = async {
-        while watch.next().await.expect("member is running").members[&two.id()].tag("role") != Some("db") {}
+        while watch.next().await.expect("member is running").members[&two.id()].tag("role")
+            != Some("db")
+        {}
     };
     D::within("tag update", tagged).await;
     cluster.members.remove(1).leave().await.expect("member is running");
@@ -37,7 +40,10 @@ pub(crate) async fn watch_reports_added_changed_and_removed_members<D: Driver>()
     let peers = one.peers().await.expect("member is running");
     assert_eq!(peers.iter().map(|peer| peer.id).collect::<Vec<_>>(), [three]);
     cluster.stop::<D>().await;
-    assert_eq!(D::within("end of stream", async { watch.by_ref().map(drop).count().await }).await, 0);
+    assert_eq!(
+        D::within("end of stream", async { watch.by_ref().map(drop).count().await }).await,
+        0
+    );
 }
 
 pub(crate) async fn request_to_self_behaves_like_remote_request<D: Driver>() {
@@ -64,16 +70,18 @@ pub(crate) async fn request_to_self_behaves_like_remote_request<D: Driver>() {
 
 pub(crate) async fn members_agree_on_key_owners<D: Driver>() {
     let mut cluster = Cluster::new();
-    let handler =
-        |context: Context, key: Bytes| async move { Ok(context.client()?.owns(key).await?.to_string()) };
+    let handler = |context: Context, key: Bytes| async move {
+        Ok(context.client()?.owns(key).await?.to_string())
+    };
     for _ in 0..4 {
         cluster.add::<D>(|builder| builder.on_request(handler)).await;
     }
     cluster.converge::<D>().await;
     let mut owners = BTreeMap::new();
     for key in 0..50u8 {
-        let owners_at =
-            |member: Client| async move { member.owners([key], 2).await.expect("member is running") };
+        let owners_at = |member: Client| async move {
+            member.owners([key], 2).await.expect("member is running")
+        };
         let first = owners_at(cluster.members[0].clone()).await;
         assert_eq!(first.len(), 2);
         for member in &cluster.members {
@@ -109,8 +117,9 @@ pub(crate) async fn members_agree_on_key_owners<D: Driver>() {
 pub(crate) async fn request_each_returns_per_member_results<D: Driver>() {
     let mut cluster = Cluster::new();
     for n in 0..3 {
-        let handler =
-            move |_, _| async move { if n == 1 { Err(Failure::new(7, "not today")) } else { Ok("yes") } };
+        let handler = move |_, _| async move {
+            if n == 1 { Err(Failure::new(7, "not today")) } else { Ok("yes") }
+        };
         cluster.add::<D>(|builder| builder.tag("number", n.to_string()).on_request(handler)).await;
     }
     cluster.converge::<D>().await;
@@ -130,7 +139,8 @@ pub(crate) async fn history_records_epoch_of_each_event<D: Driver>() {
     let before = epoch(one.member(two.id()).await.expect("member is running"));
     two.set_tags([("role", "db")]).await.expect("tags are valid");
     let id = two.id();
-    let has_changed = one.wait_for(move |view| view.member(&id).is_some_and(|row| row.epoch > before));
+    let has_changed =
+        one.wait_for(move |view| view.member(&id).is_some_and(|row| row.epoch > before));
     D::within("a new note", has_changed).await.expect("member is running");
     let explained = one.explain(id).await.expect("member is running").expect("member is known");
     let up = explained
@@ -147,11 +157,23 @@ pub(crate) async fn events_before_first_subscription_are_not_lost<D: Driver>() {
     let mut events = cluster.members[0].events();
     let kinds: Vec<_> = std::iter::from_fn(|| events.try_next()).collect();
     assert!(kinds.iter().any(|event| matches!(event, Event::Joined { .. })), "{kinds:?}");
-    let up = kinds.iter().find(|event| matches!(event, Event::Up { .. })).expect("peer is reported up");
-    assert_eq!(up.member().map(|member| &member.addrs[..]), Some(&[cluster.members[1].local_addr()][..]));
-    assert_eq!(cluster.members[0].events().try_next(), None, "later subscriptions get no past events");
+    let up =
+        kinds.iter().find(|event| matches!(event, Event::Up { .. })).expect("peer is reported up");
+    assert_eq!(
+        up.member().map(|member| &member.addrs[..]),
+        Some(&[cluster.members[1].local_addr()][..])
+    );
+    assert_eq!(
+        cluster.members[0].events().try_next(),
+        None,
+        "later subscriptions get no past events"
+    );
     let json = serde_json::to_value(up).expect("event serialises");
-    assert_eq!((&json["event"], &json["member"]["state"]), (&"up".into(), &"live".into()), "{json}");
+    assert_eq!(
+        (&json["event"], &json["member"]["state"]),
+        (&"up".into(), &"live".into()),
+        "{json}"
+    );
     assert_eq!(serde_json::from_value::<Event>(json).expect("event deserialises"), *up);
     cluster.stop::<D>().await;
 }

@@ -1,6 +1,8 @@
-//! Checks that both drivers behave identically. Each scenario is generic over [`driver::Driver`] and runs on both tokio and smol.
+//! Checks that both drivers behave identically. Each scenario is generic over [`driver::Driver`]
+//! and runs on both tokio and smol.
 //!
-//! The tests use real loopback sockets, certificates and files. They never sleep for a fixed time; instead they wait for a condition with a generous timeout.
+//! The tests use real loopback sockets, certificates and files. They never sleep for a fixed time;
+//! instead they wait for a condition with a generous timeout.
 
 mod addresses;
 mod broadcast;

@@ -52,14 +52,18 @@ pub(crate) async fn members_join_and_converge<D: Driver>() {
     let cluster = Cluster::joined::<D>(MEMBERS).await;
     let digest = cluster.members[0].digest().await.expect("member is running");
     cluster.wait_for_all::<D>("equal digests", move |view| view.digest() == digest).await;
-    let explained = cluster.members[0].explain(cluster.members[1].id()).await.expect("member is running");
+    let explained =
+        cluster.members[0].explain(cluster.members[1].id()).await.expect("member is running");
     let explained = explained.expect("member is known").now.expect("lease has not expired");
     assert_eq!(explained.suspicion.member.addrs, [cluster.members[1].local_addr()]);
     assert!(!explained.monitors.is_empty() && explained.suspicion.accusations.is_empty());
-    // Ring neighbours compare views through pings. With five members, some pairs may not be neighbours on any of the five rings.
+    // Ring neighbours compare views through pings. With five members, some pairs may not be
+    // neighbours on any of the five rings.
     for member in &cluster.members {
         let agree = |view: View<'_>| view.neighbours().all(|id| view.agrees_with(id) == Some(true));
-        D::within("agreement between neighbours", member.wait_for(agree)).await.expect("member is running");
+        D::within("agreement between neighbours", member.wait_for(agree))
+            .await
+            .expect("member is running");
         for other in cluster.members.iter().map(Client::id) {
             let is_neighbour =
                 member.query(move |node| node.view().neighbours().any(|id| *id == other)).await;
@@ -83,14 +87,16 @@ pub(crate) async fn request_is_delivered_with_sender_id<D: Driver>() {
     }
     // A large body takes several round trips in each direction.
     let large = vec![7; 200_000];
-    let response = D::within("large response", sender.request(receivers[0].id(), large.clone())).await;
+    let response =
+        D::within("large response", sender.request(receivers[0].id(), large.clone())).await;
     assert!(response.expect("request succeeds").ends_with(&large));
     cluster.stop::<D>().await;
 }
 
 pub(crate) async fn request_to_unknown_member_fails_immediately<D: Driver>() {
     let cluster = Cluster::joined::<D>(2).await;
-    let response = D::within("response", cluster.members[0].request(MemberId([1; 32]), "hello")).await;
+    let response =
+        D::within("response", cluster.members[0].request(MemberId([1; 32]), "hello")).await;
     assert_eq!(response, Err(RequestError::UnknownMember));
     cluster.stop::<D>().await;
 }
@@ -124,14 +130,19 @@ pub(crate) async fn busy_member_rejects_requests_and_stays_live<D: Driver>() {
     let busy = cluster.add::<D>(|builder| builder.on_request(stuck).limits(server_limits)).await;
     let client = cluster.add::<D>(|builder| builder.limits(client_limits)).await;
     cluster.converge::<D>().await;
-    // The client allows four requests in flight, so it rejects the fifth locally. The server runs three handlers, so it rejects the fourth. The other three requests time out, but their handlers keep running.
+    // The client allows four requests in flight, so it rejects the fifth locally. The server runs
+    // three handlers, so it rejects the fourth. The other three requests time out, but their
+    // handlers keep running.
     let timeout = Duration::from_secs(5);
-    let requests =
-        |count: usize| join_all((0..count).map(|_| client.request_with(busy.id(), "hello", timeout)));
+    let requests = |count: usize| {
+        join_all((0..count).map(|_| client.request_with(busy.id(), "hello", timeout)))
+    };
     let responses = D::within("responses", requests(5)).await;
     let is_rejected = |response: &Result<_, RequestError>| matches!(response, Err(RequestError::Remote(f)) if f.code == CODE_BUSY);
-    let rejected_locally = responses.iter().filter(|response| **response == Err(RequestError::Busy)).count();
-    let timed_out = responses.iter().filter(|response| **response == Err(RequestError::Timeout)).count();
+    let rejected_locally =
+        responses.iter().filter(|response| **response == Err(RequestError::Busy)).count();
+    let timed_out =
+        responses.iter().filter(|response| **response == Err(RequestError::Timeout)).count();
     let rejected_remotely = responses.iter().filter(|response| is_rejected(response)).count();
     assert_eq!((rejected_locally, timed_out, rejected_remotely), (1, 3, 1), "{responses:?}");
     let response = D::within("response", client.request(busy.id(), "one more")).await;
@@ -156,7 +167,10 @@ pub(crate) async fn request_by_address_returns_responder_id<D: Driver>() {
     let timeout = Duration::from_secs(1);
     let response =
         D::within("request failure", sender.request_addr_with(unused_addr, "hello", timeout)).await;
-    assert!(matches!(response, Err(RequestError::Unreachable | RequestError::Timeout)), "{response:?}");
+    assert!(
+        matches!(response, Err(RequestError::Unreachable | RequestError::Timeout)),
+        "{response:?}"
+    );
     cluster.converge::<D>().await;
     cluster.stop::<D>().await;
 }
@@ -198,8 +212,9 @@ pub(crate) async fn dropped_requests_are_all_cancelled<D: Driver>() {
     cluster.converge::<D>().await;
     // Exceed the in-flight limit with requests that will not time out during the test.
     let hour = Duration::from_secs(3600);
-    let requests =
-        join_all((0..3 * REQUESTS_PER_PEER).map(|_| client.request_with(stuck.id(), "hello", hour)));
+    let requests = join_all(
+        (0..3 * REQUESTS_PER_PEER).map(|_| client.request_with(stuck.id(), "hello", hour)),
+    );
     let all_sent = async {
         let sent = |node: &Node| node.counters().app.requests_out as usize;
         while client.query(sent).await.expect("member is running") < REQUESTS_PER_PEER {}
@@ -227,7 +242,9 @@ pub(crate) async fn crashed_member_is_marked_down_everywhere<D: Driver>() {
     let id = crashed.id();
     let mut events: Vec<_> = cluster.members.iter().map(Client::events).collect();
     crashed.abort().await.expect("member was running");
-    cluster.wait_for_all::<D>("down everywhere", move |view| state_of(&view, &id) == Some(State::Down)).await;
+    cluster
+        .wait_for_all::<D>("down everywhere", move |view| state_of(&view, &id) == Some(State::Down))
+        .await;
     for events in &mut events {
         let down = |event: &Event| matches!(event, Event::Down { member, .. } if member.id == id);
         let down = wait_for_event::<D>(events, "Down event", down).await;
@@ -248,11 +265,18 @@ pub(crate) async fn restarted_member_rejoins_with_higher_epoch<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(MEMBERS).await;
     let crashed = cluster.members.pop().expect("cluster is not empty");
     let id = crashed.id();
-    let epoch =
-        crashed.member(id).await.expect("member is running").expect("view contains the local member").epoch;
+    let epoch = crashed
+        .member(id)
+        .await
+        .expect("member is running")
+        .expect("view contains the local member")
+        .epoch;
     crashed.abort().await.expect("member was running");
-    cluster.wait_for_all::<D>("down everywhere", move |view| state_of(&view, &id) == Some(State::Down)).await;
-    let restarted = cluster.builder::<D>(MEMBERS - 1).start().await.expect("data directory is unlocked");
+    cluster
+        .wait_for_all::<D>("down everywhere", move |view| state_of(&view, &id) == Some(State::Down))
+        .await;
+    let restarted =
+        cluster.builder::<D>(MEMBERS - 1).start().await.expect("data directory is unlocked");
     assert_eq!(restarted.id(), id);
     cluster.members.push(restarted);
     cluster.converge::<D>().await;
@@ -267,8 +291,12 @@ pub(crate) async fn graceful_leave_takes_effect_immediately<D: Driver>() {
     let id = leaver.id();
     let mut events = cluster.members[0].events();
     assert_eq!(D::within("leave", leaver.leave()).await, Ok(()));
-    cluster.wait_for_all::<D>("left everywhere", move |view| state_of(&view, &id) == Some(State::Left)).await;
-    let out = |event: &Event| event.member().is_some_and(|member| member.id == id && !member.state.is_live());
+    cluster
+        .wait_for_all::<D>("left everywhere", move |view| state_of(&view, &id) == Some(State::Left))
+        .await;
+    let out = |event: &Event| {
+        event.member().is_some_and(|member| member.id == id && !member.state.is_live())
+    };
     let first = wait_for_event::<D>(&mut events, "Left event", out).await;
     assert_eq!(first.kind(), "left", "member should not be accused before it leaves");
     cluster.converge::<D>().await;
@@ -279,9 +307,11 @@ pub(crate) async fn tags_propagate_to_all_members<D: Driver>() {
     let cluster = Cluster::joined::<D>(3).await;
     let id = cluster.members[0].id();
     cluster.members[0].set_tags([("role", "db")]).await.expect("tags are within the size limit");
-    let seen = move |view: View<'_>| view.member(&id).is_some_and(|member| member.tags == b"role=db\n");
+    let seen =
+        move |view: View<'_>| view.member(&id).is_some_and(|member| member.tags == b"role=db\n");
     cluster.wait_for_all::<D>("tags everywhere", seen).await;
-    let row = cluster.members[1].member(id).await.expect("member is running").expect("member is known");
+    let row =
+        cluster.members[1].member(id).await.expect("member is running").expect("member is known");
     assert_eq!(row.tag("role"), Some("db"));
     assert!(cluster.members[0].set_tags([("role", "a".repeat(TAGS_MAX))]).await.is_err());
     cluster.stop::<D>().await;

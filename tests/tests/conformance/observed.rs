@@ -24,8 +24,12 @@ pub(crate) async fn registry_exports_agent_metrics_while_member_runs<D: Driver>(
     };
     let text = scrape();
     let families = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
-    let names = families
-        .map(|(name, kind)| if kind == "counter" { format!("{name}_total") } else { name.to_owned() });
+    let names =
+        families.map(
+            |(name, kind)| {
+                if kind == "counter" { format!("{name}_total") } else { name.to_owned() }
+            },
+        );
     // cli/tests/metrics.rs checks the agent against the same list.
     assert_eq!(names.collect::<Vec<_>>(), METRICS.iter().map(Metric::name).collect::<Vec<_>>());
     assert!(text.contains("ifrit_members{state=\"live\"} 2"), "{text}");
@@ -69,12 +73,17 @@ pub(crate) async fn log_lines_identify_member<D: Driver>() {
     cluster.converge::<D>().await;
     let [one, two] = &cluster.members[..] else { panic!("expected two members") };
     one.request(two.id(), "").await.expect("request succeeds");
-    let log = String::from_utf8(LOG.lock().expect("lock is not poisoned").clone()).expect("valid UTF-8");
+    let log =
+        String::from_utf8(LOG.lock().expect("lock is not poisoned").clone()).expect("valid UTF-8");
     let count = |member: &Client, name: &str, what: &str| {
         let span = format!("member{{label=\"{name}\" id={}}}: ", member.id().short());
         log.lines().filter(|line| line.contains(&span) && line.contains(what)).count()
     };
-    assert_eq!([count(one, "one", "event=joined"), count(two, "two", "event=joined")], [1, 1], "{log}");
+    assert_eq!(
+        [count(one, "one", "event=joined"), count(two, "two", "event=joined")],
+        [1, 1],
+        "{log}"
+    );
     assert_eq!([count(one, "one", "a handler"), count(two, "two", "a handler")], [0, 1], "{log}");
     cluster.stop::<D>().await;
 }

@@ -21,7 +21,8 @@ const MEMBERS: usize = 3;
 pub(crate) async fn recorded_run_replays_exactly<D: Driver>() {
     let mut cluster = Cluster::new();
     let traces = tempfile::tempdir().expect("temp dir is created");
-    let paths: Vec<PathBuf> = (0..=MEMBERS).map(|n| traces.path().join(format!("{n}.trace"))).collect();
+    let paths: Vec<PathBuf> =
+        (0..=MEMBERS).map(|n| traces.path().join(format!("{n}.trace"))).collect();
     for path in &paths[..MEMBERS] {
         cluster.add::<D>(|builder| builder.record(path)).await;
     }
@@ -31,9 +32,12 @@ pub(crate) async fn recorded_run_replays_exactly<D: Driver>() {
     let crashed = cluster.members.pop().expect("cluster is not empty");
     let (id, index) = (crashed.id(), MEMBERS - 1);
     crashed.abort().await.expect("member was running");
-    cluster.wait_for_all::<D>("down everywhere", move |view| state_of(&view, &id) == Some(State::Down)).await;
+    cluster
+        .wait_for_all::<D>("down everywhere", move |view| state_of(&view, &id) == Some(State::Down))
+        .await;
     // The member restarts from its persisted state, which is also recorded in the trace.
-    let restarted = cluster.builder::<D>(index).record(&paths[MEMBERS]).start().await.expect("member starts");
+    let restarted =
+        cluster.builder::<D>(index).record(&paths[MEMBERS]).start().await.expect("member starts");
     cluster.members.push(restarted);
     cluster.converge::<D>().await;
     cluster.members[0].leave().await.expect("member was running");
@@ -42,7 +46,8 @@ pub(crate) async fn recorded_run_replays_exactly<D: Driver>() {
 
     for (n, path) in paths.iter().enumerate() {
         let trace = std::fs::read(path).expect("trace was recorded");
-        let replayed = replay(&trace, Arc::new(RingVerifier)).unwrap_or_else(|error| panic!("{n}: {error}"));
+        let replayed =
+            replay(&trace, Arc::new(RingVerifier)).unwrap_or_else(|error| panic!("{n}: {error}"));
         assert_eq!(replayed.ended, Ended::Complete, "{n}");
         assert!(replayed.events > 10 && replayed.actions > 10, "{n}: {replayed:?}");
         assert_eq!(
@@ -67,7 +72,9 @@ fn check_truncation(trace: &[u8]) {
             Err(ReplayError::NoHeader) => assert!(events == 0, "no header in {cut} bytes"),
             Err(error) => panic!("truncated at {cut}: {error}"),
             Ok(replayed) => {
-                assert!(matches!(replayed.ended, Ended::Truncated { .. }) && replayed.events >= events);
+                assert!(
+                    matches!(replayed.ended, Ended::Truncated { .. }) && replayed.events >= events
+                );
                 events = replayed.events;
             }
         }
@@ -82,7 +89,10 @@ fn check_corruption(trace: &[u8]) {
         changed[offset] ^= 4;
         // A corrupted length is indistinguishable from truncation.
         let result = replay(&changed, Arc::new(RingVerifier));
-        assert!(!matches!(result, Ok(replayed) if replayed.ended == Ended::Complete), "byte {offset}");
+        assert!(
+            !matches!(result, Ok(replayed) if replayed.ended == Ended::Complete),
+            "byte {offset}"
+        );
     }
 }
 
@@ -100,8 +110,12 @@ pub(crate) async fn recording_does_not_overwrite_existing_file<D: Driver>() {
     // The failed starts must not have left the directory locked or a socket bound.
     let empty = cluster.dirs[index].path().join("empty");
     std::fs::write(&empty, []).expect("write succeeds");
-    let client = cluster.builder::<D>(index).record(&empty).start().await.expect("empty file is accepted");
+    let client =
+        cluster.builder::<D>(index).record(&empty).start().await.expect("empty file is accepted");
     client.stop().await.expect("member was running");
     let trace = std::fs::read(&empty).expect("trace was recorded");
-    assert_eq!(replay(&trace, Arc::new(RingVerifier)).expect("replay matches").ended, Ended::Complete);
+    assert_eq!(
+        replay(&trace, Arc::new(RingVerifier)).expect("replay matches").ended,
+        Ended::Complete
+    );
 }

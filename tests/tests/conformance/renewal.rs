@@ -17,7 +17,8 @@ const LIFETIME: Duration = Duration::from_secs(6);
 
 async fn start_ca() -> (TempDir, Server) {
     let dir = tempfile::tempdir().expect("temp dir is created");
-    let server = ca::builder(dir.path()).network(local_spec()).start().await.expect("CA is created");
+    let server =
+        ca::builder(dir.path()).network(local_spec()).start().await.expect("CA is created");
     server.ca().set_lifetime(LIFETIME).expect("lifetime is saved");
     (dir, server)
 }
@@ -35,7 +36,8 @@ async fn echo(mut stream: MessageStream) {
 }
 
 async fn certificate(client: &Client) -> Vec<u8> {
-    let own = client.query(|node| node.view().certificate(&node.view().me()).map(<[u8]>::to_vec)).await;
+    let own =
+        client.query(|node| node.view().certificate(&node.view().me()).map(<[u8]>::to_vec)).await;
     own.expect("member is running").expect("view contains the local certificate")
 }
 
@@ -48,12 +50,15 @@ pub(crate) async fn r14_stream_survives_automatic_renewal<D: Driver>() {
         .start()
         .await
         .expect("enrolment succeeds");
-    let two =
-        D::builder().data_dir(dirs[1].path()).invite(invite(&ca).await).on_stream(|_, stream| echo(stream));
+    let two = D::builder()
+        .data_dir(dirs[1].path())
+        .invite(invite(&ca).await)
+        .on_stream(|_, stream| echo(stream));
     let two = two.seed_addr(one.local_addr()).start().await.expect("enrolment succeeds");
     let (first, second) = (one.id(), two.id());
     for (member, other) in [(&one, second), (&two, first)] {
-        let is_live = move |view: ifrit_core::view::View<'_>| state_of(&view, &other) == Some(State::Live);
+        let is_live =
+            move |view: ifrit_core::view::View<'_>| state_of(&view, &other) == Some(State::Live);
         D::within("peer discovery", member.wait_for(is_live)).await.expect("member is running");
     }
     let mut events = one.events();
@@ -65,17 +70,21 @@ pub(crate) async fn r14_stream_survives_automatic_renewal<D: Driver>() {
             let before = before.clone();
             // Wait until this member has the renewed certificates of both members.
             let is_renewed = move |view: ifrit_core::view::View<'_>| {
-                let new = |id, before: &Vec<u8>| view.certificate(&id).is_some_and(|der| der != before);
+                let new =
+                    |id, before: &Vec<u8>| view.certificate(&id).is_some_and(|der| der != before);
                 new(first, &before[0]) && new(second, &before[1])
             };
-            D::within("renewed certificates", member.wait_for(is_renewed)).await.expect("member is running");
+            D::within("renewed certificates", member.wait_for(is_renewed))
+                .await
+                .expect("member is running");
         }
         stream.send(vec![round; 100]).await.expect("original stream is still open");
         let back = D::within("echo", stream.recv()).await.expect("stream is still open");
         assert_eq!(back, Some(vec![round; 100].into()));
     }
     while let Some(event) = events.try_next() {
-        let is_expected = matches!(event, Event::Updated { .. } | Event::Joined { .. } | Event::Slow { .. });
+        let is_expected =
+            matches!(event, Event::Updated { .. } | Event::Joined { .. } | Event::Slow { .. });
         assert!(is_expected, "{event:?}");
     }
     assert_eq!((one.id(), two.id()), (first, second));
@@ -94,16 +103,22 @@ pub(crate) async fn r14_stream_survives_root_rotation<D: Driver>() {
         .start()
         .await
         .expect("enrolment succeeds");
-    let two =
-        D::builder().data_dir(dirs[1].path()).invite(invite(&ca).await).on_stream(|_, stream| echo(stream));
+    let two = D::builder()
+        .data_dir(dirs[1].path())
+        .invite(invite(&ca).await)
+        .on_stream(|_, stream| echo(stream));
     let two = two.seed_addr(one.local_addr()).start().await.expect("enrolment succeeds");
     let second = two.id();
-    let is_live = move |view: ifrit_core::view::View<'_>| state_of(&view, &second) == Some(State::Live);
+    let is_live =
+        move |view: ifrit_core::view::View<'_>| state_of(&view, &second) == Some(State::Live);
     D::within("peer discovery", one.wait_for(is_live)).await.expect("member is running");
     let mut stream = D::within("open stream", one.open_stream(second)).await.expect("stream opens");
     let mut events = one.events();
-    let rotated = ca.ca().rotate(Duration::from_secs(3600), wall()).expect("first rotation succeeds");
-    one.set_revocations(rotated.list.signed().bytes().to_vec()).await.expect("list is signed by the CA");
+    let rotated =
+        ca.ca().rotate(Duration::from_secs(3600), wall()).expect("first rotation succeeds");
+    one.set_revocations(rotated.list.signed().bytes().to_vec())
+        .await
+        .expect("list is signed by the CA");
     for member in [&one, &two] {
         let root = rotated.root.clone();
         // The short lifetime forces a renewal, and renewed certificates are signed by the new root.
@@ -115,9 +130,12 @@ pub(crate) async fn r14_stream_survives_root_rotation<D: Driver>() {
             *view.root() == root
                 && view.members().all(|member| is_signed_by_new_root(member.id) == Some(true))
         };
-        D::within("certificates from the new root", member.wait_for(done)).await.expect("member is running");
+        D::within("certificates from the new root", member.wait_for(done))
+            .await
+            .expect("member is running");
     }
-    let third = D::builder().data_dir(dirs[2].path()).invite(first_invite).seed_addr(two.local_addr());
+    let third =
+        D::builder().data_dir(dirs[2].path()).invite(first_invite).seed_addr(two.local_addr());
     let third = third.start().await.expect("invite from before the rotation is valid");
     D::within("join", third.wait_for(|view| view.live() == 3)).await.expect("member is running");
     stream.send(b"still there".to_vec()).await.expect("original stream is still open");
@@ -144,17 +162,29 @@ pub(crate) async fn r14_revocation_propagates_and_persists<D: Driver>() {
     let foreign = Cluster::new().revoke(1, &[id]);
     let result = cluster.members[0].set_revocations(foreign).await;
     assert_eq!(result, Err(ClientError::Refused(Refused::WrongRevocations)));
-    cluster.members[0].set_revocations(cluster.revoke(1, &[id])).await.expect("list is signed by the CA");
-    cluster.wait_for_all::<D>("revocation", move |view| state_of(&view, &id) == Some(State::Revoked)).await;
+    cluster.members[0]
+        .set_revocations(cluster.revoke(1, &[id]))
+        .await
+        .expect("list is signed by the CA");
+    cluster
+        .wait_for_all::<D>("revocation", move |view| state_of(&view, &id) == Some(State::Revoked))
+        .await;
     cluster.converge::<D>().await;
-    assert_eq!(cluster.members[1].request(id, "hello").await, Err(ifrit_node::RequestError::UnknownMember));
+    assert_eq!(
+        cluster.members[1].request(id, "hello").await,
+        Err(ifrit_node::RequestError::UnknownMember)
+    );
     revoked.stop().await.ok();
 
     let stopped = cluster.members.remove(1);
     stopped.stop().await.expect("member was running");
     let restarted = cluster.builder::<D>(1).start().await.expect("data directory is unlocked");
     let stored = restarted.member(id).await.expect("member is running").map(|view| view.state);
-    assert_eq!(stored, Some(State::Revoked), "revocation should be loaded from disk before any peer contact");
+    assert_eq!(
+        stored,
+        Some(State::Revoked),
+        "revocation should be loaded from disk before any peer contact"
+    );
     cluster.members.push(restarted);
     cluster.stop::<D>().await;
 }

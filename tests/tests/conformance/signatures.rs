@@ -34,7 +34,8 @@ pub(crate) async fn unknown_signer_is_distinct_from_invalid_signature<D: Driver>
     let builder = cluster.builder::<D>(index);
     let member = cluster.members[0].clone();
     // Without a seed, this member forms a separate network.
-    let alone = D::builder().data_dir(cluster.dirs[index].path()).start().await.expect("member starts");
+    let alone =
+        D::builder().data_dir(cluster.dirs[index].path()).start().await.expect("member starts");
     let (id, signature) = (alone.id(), alone.sign(b"early"));
     assert_eq!(member.verify(id, b"early", &signature).await, Ok(Verdict::Unknown));
     let short = member.verify_within(id, b"early", &signature, Duration::from_millis(1));
@@ -61,12 +62,19 @@ pub(crate) async fn application_signature_cannot_forge_note<D: Driver>() {
     let body = &note[..note.len() - Signed::SIGNATURE];
     let verifies = |signature: Signature| {
         let bytes = [body, &signature.0[..]].concat();
-        Note::parse(&bytes, &network).expect("note is well-formed").signed().verify(&RingVerifier, &key)
+        Note::parse(&bytes, &network)
+            .expect("note is well-formed")
+            .signed()
+            .verify(&RingVerifier, &key)
     };
     let genuine = Signed::from_bytes(&note).expect("note is signed").signature();
     assert!(verifies(genuine));
     assert!(!verifies(victim.sign(body)), "application signature must not verify as a note");
     let verdict = member.verify(id, body, &genuine).await;
-    assert_eq!(verdict, Ok(Verdict::Invalid), "note signature must not verify as an application signature");
+    assert_eq!(
+        verdict,
+        Ok(Verdict::Invalid),
+        "note signature must not verify as an application signature"
+    );
     cluster.stop::<D>().await;
 }

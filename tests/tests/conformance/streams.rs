@@ -12,8 +12,8 @@ use ifrit_core::{MemberId, view::State};
 use ifrit_node::{
     Failure, StreamError,
     client::{
-        Bytes, CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, CODE_TOO_LARGE, Client, Context,
-        MessageStream, Service,
+        Bytes, CODE_BUSY, CODE_DROPPED, CODE_NO_HANDLER, CODE_PANIC, CODE_TOO_LARGE, Client,
+        Context, MessageStream, Service,
     },
     limits::{STREAM_MESSAGE_MAX, STREAMS_FROM_PEER, STREAMS_PER_PEER},
 };
@@ -141,7 +141,10 @@ pub(crate) async fn reset_code_propagates_in_both_directions<D: Driver>() {
     assert_eq!(recv::<D>(&mut stream).await, Ok(Some(b"ready".to_vec())));
     let (sender, mut receiver) = stream.split();
     sender.reset(41);
-    assert_eq!(D::within("end of stream", receiver.recv()).await, Err(StreamError::Reset { code: 42 }));
+    assert_eq!(
+        D::within("end of stream", receiver.recv()).await,
+        Err(StreamError::Reset { code: 42 })
+    );
     cluster.stop::<D>().await;
 }
 
@@ -238,7 +241,9 @@ pub(crate) async fn thousands_of_concurrent_streams_work<D: Driver>() {
     let opener = cluster.add::<D>(|builder| builder).await;
     let mut others = Vec::new();
     for _ in 0..2 {
-        others.push(cluster.add::<D>(|builder| builder.on_stream(|_, stream| echo(stream))).await.id());
+        others.push(
+            cluster.add::<D>(|builder| builder.on_stream(|_, stream| echo(stream))).await.id(),
+        );
     }
     cluster.converge::<D>().await;
     let opens = others.iter().flat_map(|to| (0..STREAMS_PER_PEER).map(|_| opener.open_stream(*to)));
@@ -277,7 +282,8 @@ pub(crate) async fn cancelled_send_is_all_or_nothing<D: Driver>() {
                 for n in 0..200_u8 {
                     let message = vec![n; 50_000];
                     if n % 3 == 0 {
-                        // Some sends are dropped before the event loop receives the message, and some after.
+                        // Some sends are dropped before the event loop receives the message, and
+                        // some after.
                         if n % 2 == 0 {
                             opener.members().await.expect("member is running");
                         }
@@ -322,7 +328,8 @@ pub(crate) async fn cancelled_finish_still_completes<D: Driver>() {
     for _ in 0..20 {
         let mut stream = open::<D>(&opener, to).await;
         send::<D>(&mut stream, b"all there is").await;
-        // Finishing takes a round trip, but other threads may complete it while this thread is descheduled.
+        // Finishing takes a round trip, but other threads may complete it while this thread is
+        // descheduled.
         pending += usize::from(stream.finish().now_or_never().is_none());
         drop(stream);
         assert_eq!(D::within("end of stream", result_rx.recv()).await, Ok(Ok(None)));
@@ -393,7 +400,9 @@ pub(crate) async fn oversized_length_prefix_ends_stream_immediately<D: Driver>()
     let (cluster, opener, to) = pair::<D, _, _>(report_first_recv).await;
     for length in [STREAM_MESSAGE_MAX as u32 + 1, u32::MAX] {
         let (mut sender, mut receiver) = open::<D>(&opener, to).await.split();
-        D::within("send", sender.send_raw(length.to_be_bytes().to_vec())).await.expect("send succeeds");
+        D::within("send", sender.send_raw(length.to_be_bytes().to_vec()))
+            .await
+            .expect("send succeeds");
         let report = D::within("message", receiver.recv()).await;
         let error = StreamError::TooLarge { limit: STREAM_MESSAGE_MAX };
         assert_eq!(report, Ok(Some(format!("Err({error:?})").into())));
@@ -404,7 +413,10 @@ pub(crate) async fn oversized_length_prefix_ends_stream_immediately<D: Driver>()
                 }
             }
         };
-        assert_eq!(D::within("send failure", stopped).await, StreamError::Reset { code: CODE_TOO_LARGE });
+        assert_eq!(
+            D::within("send failure", stopped).await,
+            StreamError::Reset { code: CODE_TOO_LARGE }
+        );
     }
     cluster.stop::<D>().await;
 }
@@ -425,7 +437,8 @@ pub(crate) async fn stuck_stream_handlers_are_bounded<D: Driver>() {
             // The stream is dropped here, but its handler keeps running.
         }
         let mut stream = open::<D>(&opener, to).await;
-        let refused = if kept { StreamError::Refused } else { StreamError::Reset { code: CODE_BUSY } };
+        let refused =
+            if kept { StreamError::Refused } else { StreamError::Reset { code: CODE_BUSY } };
         assert_eq!(recv::<D>(&mut stream).await, Err(refused));
         cluster.converge::<D>().await;
         cluster.stop::<D>().await;

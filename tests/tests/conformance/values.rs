@@ -29,7 +29,8 @@ pub(crate) async fn initial_values_are_published_at_start<D: Driver>() {
     let mut watch = cluster.members[0].values().watch("").await.expect("member is running");
     wait_for_values::<D>(&mut watch, &mut BTreeMap::new(), &[("port", "8080")]).await;
     cluster.enrol();
-    let result = cluster.builder::<D>(3).values(|own| own.set("large", vec![0; VALUES_MAX])).start().await;
+    let result =
+        cluster.builder::<D>(3).values(|own| own.set("large", vec![0; VALUES_MAX])).start().await;
     assert!(matches!(result, Err(StartError::Values(Refused::TooLarge { .. }))), "{result:?}");
     drop(newcomer);
     cluster.stop::<D>().await;
@@ -40,8 +41,10 @@ pub(crate) async fn values_propagate_and_are_removed_when_owner_leaves<D: Driver
     let owner = cluster.members[0].clone();
     owner.values().set("web/port", "8080").await.expect("values are within the size limit");
     owner.values().set("db/port", "5432").await.expect("values are within the size limit");
-    let (mut watch, mut table) =
-        (cluster.members[1].values().watch("web/").await.expect("member is running"), BTreeMap::new());
+    let (mut watch, mut table) = (
+        cluster.members[1].values().watch("web/").await.expect("member is running"),
+        BTreeMap::new(),
+    );
     wait_for_values::<D>(&mut watch, &mut table, &[("web/port", "8080")]).await;
     let both = owner.values().update(|own| {
         own.set("web/port", "8081");
@@ -57,7 +60,8 @@ pub(crate) async fn values_propagate_and_are_removed_when_owner_leaves<D: Driver
     cluster.converge::<D>().await;
     D::within("all values", newcomer.values().complete()).await.expect("member is running");
     let found = newcomer.values().find("").await.expect("member is running");
-    let found: Vec<_> = found.iter().map(|found| (found.member, &found.key[..], &found.value[..])).collect();
+    let found: Vec<_> =
+        found.iter().map(|found| (found.member, &found.key[..], &found.value[..])).collect();
     assert_eq!(found, [(owner.id(), "db/port", &b"5432"[..]), (owner.id(), "web/port", b"8081")]);
 
     let id = owner.id();

@@ -18,9 +18,11 @@ impl Logging {
     /// Installs the global subscriber. Must be called at most once per process.
     pub(crate) fn start(filter: &LogFilter, format: LogFormat) -> Self {
         let (filter, handle) = reload::Layer::new(filter.filter());
-        let colours = anstream::AutoStream::choice(&std::io::stderr()) != anstream::ColorChoice::Never;
-        let lines =
-            tracing_subscriber::fmt::layer().with_writer(std::io::stderr.and(Recent)).with_ansi(colours);
+        let colours =
+            anstream::AutoStream::choice(&std::io::stderr()) != anstream::ColorChoice::Never;
+        let lines = tracing_subscriber::fmt::layer()
+            .with_writer(std::io::stderr.and(Recent))
+            .with_ansi(colours);
         let lines = match format {
             LogFormat::Text => lines.boxed(),
             LogFormat::Json => lines.json().with_span_list(false).boxed(),

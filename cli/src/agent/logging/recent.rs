@@ -33,7 +33,8 @@ impl Lines {
 /// Returns the buffered lines, oldest first, with colour codes removed.
 pub(crate) fn lines() -> Vec<String> {
     let buffer = LINES.lock().unwrap_or_else(PoisonError::into_inner);
-    let plain = |line: &String| anstream::adapter::strip_str(line).to_string().trim_end().to_owned();
+    let plain =
+        |line: &String| anstream::adapter::strip_str(line).to_string().trim_end().to_owned();
     buffer.lines.iter().map(plain).collect()
 }
 
@@ -74,7 +75,8 @@ mod tests {
         }
         buffer.push("last");
         assert!(
-            buffer.bytes <= CAPACITY && buffer.bytes == buffer.lines.iter().map(String::len).sum::<usize>()
+            buffer.bytes <= CAPACITY
+                && buffer.bytes == buffer.lines.iter().map(String::len).sum::<usize>()
         );
         assert_eq!(buffer.lines.back().map(String::as_str), Some("last"));
     }

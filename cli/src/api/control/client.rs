@@ -21,9 +21,13 @@ pub(crate) struct Answers {
     line: Vec<u8>,
 }
 
-/// Asks the agent of `dir`. Each answer must arrive within `timeout`; without one the agent may take for
-/// ever.
-pub(crate) fn ask(dir: &Path, request: &Request, timeout: Option<Duration>) -> anyhow::Result<Answers> {
+/// Asks the agent of `dir`. Each answer must arrive within `timeout`; without one the agent may
+/// take for ever.
+pub(crate) fn ask(
+    dir: &Path,
+    request: &Request,
+    timeout: Option<Duration>,
+) -> anyhow::Result<Answers> {
     let mut line = serde_json::to_vec(request)?;
     line.push(b'\n');
     if line.len() > REQUEST_MAX {
@@ -32,7 +36,8 @@ pub(crate) fn ask(dir: &Path, request: &Request, timeout: Option<Duration>) -> a
     let mut stream = connect(dir)?;
     stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
     stream.set_read_timeout(timeout)?;
-    // An agent with too many clients answers without reading. Its answer counts, not our failed write.
+    // An agent with too many clients answers without reading. Its answer counts, not our failed
+    // write.
     let _ = stream.write_all(&line);
     Ok(Answers { stream: BufReader::new(stream), line: Vec::new() })
 }

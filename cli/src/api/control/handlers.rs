@@ -43,7 +43,11 @@ impl Writer {
         Ok(timeout(WRITE_LIMIT, self.0.write_all(&line)).await??)
     }
 
-    async fn write_all<T>(&mut self, rows: Vec<T>, response: fn(T) -> Response) -> anyhow::Result<()> {
+    async fn write_all<T>(
+        &mut self,
+        rows: Vec<T>,
+        response: fn(T) -> Response,
+    ) -> anyhow::Result<()> {
         for row in rows {
             self.write(&response(row)).await?;
         }
@@ -83,7 +87,9 @@ impl Agent {
     ) -> anyhow::Result<()> {
         let client = &self.client;
         match request {
-            Request::Members => writer.write_all(queries::members(client).await?, Response::Member).await,
+            Request::Members => {
+                writer.write_all(queries::members(client).await?, Response::Member).await
+            }
             Request::Explain { member } => {
                 let row = queries::explain(client, &member).await?;
                 writer.write(&Response::Explained(Box::new(row))).await
@@ -94,7 +100,9 @@ impl Agent {
                 let reply = queries::send(client, &member, text, timeout).await?;
                 writer.write(&Response::Reply(reply)).await
             }
-            Request::Metrics => writer.write_all(client.sample().await?.values(), Response::Figure).await,
+            Request::Metrics => {
+                writer.write_all(client.sample().await?.values(), Response::Figure).await
+            }
             Request::RoundTrips => {
                 writer.write_all(queries::round_trips(client).await?, Response::Watched).await
             }

@@ -1,14 +1,17 @@
 //! How tools talk to a running agent: over a Unix socket of mode 0600 in its directory.
 //!
-//! A tool sends one [`Request`] as a line of JSON. The agent answers with [`Response`]s, one per line; the
-//! last one is `done` or `error`. Lines, clients and the time of each exchange are limited.
+//! A tool sends one [`Request`] as a line of JSON. The agent answers with [`Response`]s, one per
+//! line; the last one is `done` or `error`. Lines, clients and the time of each exchange are
+//! limited.
 
 pub(crate) mod client;
 pub(crate) mod handlers;
 pub(crate) mod queries;
 pub(crate) mod server;
 
-use super::model::{AboutRow, EventRow, ExplainRow, MemberRow, MonitoredRow, PongRow, RevocationsRow};
+use super::model::{
+    AboutRow, EventRow, ExplainRow, MemberRow, MonitoredRow, PongRow, RevocationsRow,
+};
 use ifrit_node::MetricValue;
 use serde::{Deserialize, Serialize};
 use std::{

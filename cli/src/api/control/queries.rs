@@ -3,7 +3,9 @@
 use super::Reply;
 use crate::{
     agent::logging::recent,
-    api::model::{AboutRow, ExplainRow, MemberRow, MonitoredRow, PastRow, PongRow, RevocationsRow, to_ms},
+    api::model::{
+        AboutRow, ExplainRow, MemberRow, MonitoredRow, PastRow, PongRow, RevocationsRow, to_ms,
+    },
     output::error::bad_input,
     settings::{Settings, agent::AgentSettings, as_toml},
 };
@@ -37,7 +39,8 @@ pub(crate) async fn members(client: &Client) -> anyhow::Result<Vec<MemberRow>> {
     let mut watched = watched.into_iter().peekable();
     let row = |member: &MemberView| {
         while watched.next_if(|watched| watched.id < member.id).is_some() {}
-        let trip = watched.next_if(|watched| watched.id == member.id).map(|watched| watched.round_trip);
+        let trip =
+            watched.next_if(|watched| watched.id == member.id).map(|watched| watched.round_trip);
         let trip = trip.filter(|trip| trip.count > 0).map(|trip| to_ms(trip.mean));
         MemberRow { rtt_ms: trip, ..MemberRow::new(member, me, rings, now) }
     };
@@ -75,7 +78,11 @@ pub(super) async fn send(
     })
 }
 
-pub(super) async fn ping(client: &Client, member: &str, timeout: Duration) -> anyhow::Result<PongRow> {
+pub(super) async fn ping(
+    client: &Client,
+    member: &str,
+    timeout: Duration,
+) -> anyhow::Result<PongRow> {
     let to = resolve_other(client, member).await?;
     let started = Instant::now();
     let (rtt_ms, error) = match client.ping(to, timeout.min(PING_LIMIT)).await {
@@ -98,13 +105,16 @@ pub(crate) async fn history(client: &Client) -> anyhow::Result<Vec<PastRow>> {
 }
 
 /// Imports a list, if one is given, and returns the agent's list.
-pub(super) async fn revocations(client: &Client, import: Option<&str>) -> anyhow::Result<RevocationsRow> {
+pub(super) async fn revocations(
+    client: &Client,
+    import: Option<&str>,
+) -> anyhow::Result<RevocationsRow> {
     if let Some(text) = import {
         let list = list_from_pem(text).context("not a revocation list")?;
         client.set_revocations(list).await.map_err(|error| match error {
-            ClientError::Refused(Refused::WrongRevocations) => {
-                bad_input("this network's CA has not signed that list: it belongs to another network")
-            }
+            ClientError::Refused(Refused::WrongRevocations) => bad_input(
+                "this network's CA has not signed that list: it belongs to another network",
+            ),
             error => error.into(),
         })?;
     }
@@ -134,7 +144,9 @@ pub(super) async fn about(client: &Client, settings: &AgentSettings) -> anyhow::
 
 fn explain_failure(error: RequestError, member: &str, timeout: Duration) -> anyhow::Error {
     match error {
-        RequestError::TooLarge { limit } => bad_input(format!("the text is too long: at most {limit} bytes")),
+        RequestError::TooLarge { limit } => {
+            bad_input(format!("the text is too long: at most {limit} bytes"))
+        }
         RequestError::UnknownMember => unknown(member),
         RequestError::Timeout => anyhow::anyhow!(
             "no reply from {member} within {}: `ifrit explain` shows its state",
@@ -153,11 +165,15 @@ fn explain_failure(error: RequestError, member: &str, timeout: Duration) -> anyh
 /// The revoked members. The view does not list them any more.
 fn revoked(view: &View<'_>) -> Vec<MemberView> {
     let listed = view.revocations().into_iter().flat_map(Revocations::entries);
-    listed.filter(|entry| entry.id != view.me()).filter_map(|entry| view.member(&entry.id)).collect()
+    listed
+        .filter(|entry| entry.id != view.me())
+        .filter_map(|entry| view.member(&entry.id))
+        .collect()
 }
 
-/// Finds a member by its id, by the beginning of its id, or by its name. Members that were replaced may have had the
-/// same name, so live ones come first. A name proves nothing, so only one live member may have it.
+/// Finds a member by its id, by the beginning of its id, or by its name. Members that were replaced
+/// may have had the same name, so live ones come first. A name proves nothing, so only one live
+/// member may have it.
 async fn resolve(client: &Client, text: &str) -> anyhow::Result<MemberId> {
     find(client, text, None).await
 }
@@ -173,8 +189,9 @@ async fn find(client: &Client, text: &str, last: Option<MemberId>) -> anyhow::Re
         let view = node.view();
         for member in view.members().chain(revoked(&view)) {
             let begins = prefix.as_ref().is_ok_and(|prefix| prefix.fits(&member.id));
-            let has_name =
-                || Tags::decode(&member.tags).is_some_and(|own| own.name.as_deref() == Some(&*name));
+            let has_name = || {
+                Tags::decode(&member.tags).is_some_and(|own| own.name.as_deref() == Some(&*name))
+            };
             if begins || has_name() {
                 found.add(&member, begins, last == Some(member.id));
             }
@@ -220,7 +237,9 @@ impl Found {
 
 async fn resolve_other(client: &Client, text: &str) -> anyhow::Result<MemberId> {
     match find(client, text, Some(client.id())).await? {
-        id if id == client.id() => Err(bad_input(format!("{text} is this agent: choose another member"))),
+        id if id == client.id() => {
+            Err(bad_input(format!("{text} is this agent: choose another member")))
+        }
         id => Ok(id),
     }
 }
@@ -230,7 +249,8 @@ fn pick(text: &str, found: &[MemberId]) -> anyhow::Result<MemberId> {
         [] => Err(unknown(text)),
         [one] => Ok(*one),
         several => {
-            let mut names: Vec<_> = several.iter().take(NAMED_MAX).map(MemberId::to_string).collect();
+            let mut names: Vec<_> =
+                several.iter().take(NAMED_MAX).map(MemberId::to_string).collect();
             if several.len() > NAMED_MAX {
                 names.push("...".to_owned());
             }
@@ -305,7 +325,10 @@ mod tests {
             found.best().iter().map(|id| id.0[0]).collect::<Vec<_>>()
         };
         // Ten that are down do not crowd out the live one.
-        assert_eq!(best(&[&[State::Down; 10][..], &[State::Accused, State::Revoked]].concat()), [11]);
+        assert_eq!(
+            best(&[&[State::Down; 10][..], &[State::Accused, State::Revoked]].concat()),
+            [11]
+        );
         assert_eq!(best(&[State::Left, State::Revoked]), [1]);
         assert_eq!(best(&[State::Live, State::Live]), [1, 2], "both are named");
         assert!(best(&[State::Revoked]).is_empty());
@@ -315,9 +338,12 @@ mod tests {
 
     #[test]
     fn wrong_member_names_are_explained() {
-        for (text, why) in
-            [("m-abc", "too short"), ("", "too short"), ("m-ab1d", "not a member id"), ("hélloo", "not a")]
-        {
+        for (text, why) in [
+            ("m-abc", "too short"),
+            ("", "too short"),
+            ("m-ab1d", "not a member id"),
+            ("hélloo", "not a"),
+        ] {
             let Err(error) = Prefix::parse(text) else { panic!("{text} is accepted") };
             assert_eq!(exit_code(&error), 2);
             assert!(error.to_string().contains(why), "{error}");

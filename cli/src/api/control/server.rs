@@ -23,13 +23,18 @@ const CLIENTS_MAX: usize = 32;
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 
 /// Binds the socket of the agent that has locked `dir`: at `path`, or in `dir`.
-pub(crate) fn bind(dir: &Path, path: Option<&Path>) -> anyhow::Result<(UnixListener, PrivateSocket)> {
+pub(crate) fn bind(
+    dir: &Path,
+    path: Option<&Path>,
+) -> anyhow::Result<(UnixListener, PrivateSocket)> {
     remove_stale_temp_dirs(dir)?;
     match path {
         None => bind_socket(dir, socket_path(dir)),
         Some(path) => {
-            let dir =
-                path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
+            let dir = path
+                .parent()
+                .filter(|dir| !dir.as_os_str().is_empty())
+                .unwrap_or_else(|| Path::new("."));
             bind_socket(dir, path.into())
         }
     }
@@ -64,7 +69,8 @@ pub(crate) async fn serve(
 
 async fn refuse(stream: UnixStream) {
     let mut writer = Writer(stream.into_split().1);
-    let message = format!("{CLIENTS_MAX} tools are connected to this agent already: stop some of them");
+    let message =
+        format!("{CLIENTS_MAX} tools are connected to this agent already: stop some of them");
     let _ = writer.write(&Response::Error { bad_input: false, message }).await;
 }
 

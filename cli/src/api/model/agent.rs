@@ -103,7 +103,10 @@ pub(crate) struct RevokedRow {
 
 impl RevocationsRow {
     pub(crate) fn new(list: &Revocations) -> Self {
-        let row = |entry: RevocationEntry| RevokedRow { id: entry.id.to_string(), until_ms: entry.until.0 };
+        let row = |entry: RevocationEntry| RevokedRow {
+            id: entry.id.to_string(),
+            until_ms: entry.until.0,
+        };
         Self { sequence: list.sequence(), members: list.entries().map(row).collect() }
     }
 }

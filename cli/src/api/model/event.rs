@@ -54,7 +54,8 @@ impl EventRow {
         [&[Self::WATCHING], Event::KINDS].concat()
     }
 
-    /// Creates the initial event of an `ifrit monitor` stream. The subscriber receives all subsequent events.
+    /// Creates the initial event of an `ifrit monitor` stream. The subscriber receives all
+    /// subsequent events.
     pub(crate) fn watching(me: MemberId, live: usize) -> Self {
         let detail = format!("{live} members are live; waiting for events");
         let member = Some(me.to_string());
@@ -80,7 +81,9 @@ impl From<&Event> for EventRow {
 
 fn epoch(event: &Event) -> Option<u64> {
     match event {
-        Event::Up { member } | Event::Rebutted { member } | Event::Updated { member } => Some(member.epoch),
+        Event::Up { member } | Event::Rebutted { member } | Event::Updated { member } => {
+            Some(member.epoch)
+        }
         Event::Equivocation { epoch, .. }
         | Event::IdentityInUse { epoch }
         | Event::EpochOverrun { epoch } => Some(*epoch),

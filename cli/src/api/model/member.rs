@@ -59,7 +59,9 @@ impl MemberRow {
 
     /// Returns the state, followed by the cause if known.
     pub(crate) fn state_and_cause(&self) -> String {
-        self.cause.as_ref().map_or_else(|| self.state.clone(), |cause| format!("{}: {cause}", self.state))
+        self.cause
+            .as_ref()
+            .map_or_else(|| self.state.clone(), |cause| format!("{}: {cause}", self.state))
     }
 
     /// Creates a row for a member whose lease has expired.
@@ -75,7 +77,8 @@ pub(crate) struct ExplainRow {
     pub(crate) member: MemberRow,
     /// Number of rings in the network.
     pub(crate) rings: u8,
-    /// Remaining quarantine, during which the member stays down while its new monitor pings it (R6).
+    /// Remaining quarantine, during which the member stays down while its new monitor pings it
+    /// (R6).
     pub(crate) stays_down_ms: Option<u64>,
     /// Time until the member goes down, unless it sends a rebuttal.
     pub(crate) down_in_ms: Option<u64>,
@@ -90,7 +93,13 @@ pub(crate) struct ExplainRow {
 }
 
 impl ExplainRow {
-    pub(crate) fn new(id: MemberId, explanation: &MemberReport, me: MemberId, rings: u8, now: Mono) -> Self {
+    pub(crate) fn new(
+        id: MemberId,
+        explanation: &MemberReport,
+        me: MemberId,
+        rings: u8,
+        now: Mono,
+    ) -> Self {
         let history = explanation.history.iter().map(|seen| PastRow::new(seen, now)).collect();
         let Some(explanation) = &explanation.now else {
             let member = MemberRow::forgotten(id);

@@ -15,7 +15,11 @@ pub(crate) fn short(id: &str) -> &str {
 pub(crate) fn tags(row: &MemberRow) -> String {
     // Quote raw tags in a foreign format, so that they cannot be mistaken for decoded tags.
     if row.tags.is_empty() && row.name.is_none() {
-        return if row.raw_tags.is_empty() { String::new() } else { format!("\"{}\"", row.raw_tags) };
+        return if row.raw_tags.is_empty() {
+            String::new()
+        } else {
+            format!("\"{}\"", row.raw_tags)
+        };
     }
     let tags: Vec<_> = row.tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
     tags.join(" ")
@@ -41,7 +45,8 @@ pub(crate) fn style_of(state: &str) -> Style {
     match state {
         "live" | "up" | "rebutted" | "cleared" | "joined" => GOOD,
         "left" | "updated" | "values-changed" | "watching" => DIM,
-        "accused" | "degraded" | "expired" | "slow" | "note-flood" | "lagged" | "seeds-unreachable" => WARN,
+        "accused" | "degraded" | "expired" | "slow" | "note-flood" | "lagged"
+        | "seeds-unreachable" => WARN,
         _ => BAD,
     }
 }

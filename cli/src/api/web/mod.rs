@@ -4,7 +4,8 @@
 //!  browser ──GET /?token=…──► 303, cookie          token   generated at startup, kept only in memory
 //!          ──GET / + cookie─► the page             page    self-contained document without scripts
 //! ```
-//! The page refreshes automatically. The token is never logged; `ifrit web` obtains it over the control socket.
+//! The page refreshes automatically. The token is never logged; `ifrit web` obtains it over the
+//! control socket.
 
 mod page;
 mod rings;
@@ -64,7 +65,8 @@ impl Web {
         Ok(Self { listener, addr })
     }
 
-    /// Returns the page's URL, including a fresh token, and a future that serves the page until dropped.
+    /// Returns the page's URL, including a fresh token, and a future that serves the page until
+    /// dropped.
     pub(crate) fn open(self, client: Client) -> (String, impl Future<Output = ()> + use<>) {
         let token = Token::random();
         let url = format!("http://{}/?token={}", self.addr, token.text());
@@ -104,9 +106,13 @@ impl Site {
             return unauthorised();
         }
         match timeout(RESPONSE_TIMEOUT, self.snapshot(&self.client)).await {
-            Ok(Ok(seen)) => Response::new(StatusCode::OK, "text/html; charset=utf-8", page::page(&seen)),
+            Ok(Ok(seen)) => {
+                Response::new(StatusCode::OK, "text/html; charset=utf-8", page::page(&seen))
+            }
             Ok(Err(error)) => Response::text(StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}")),
-            Err(_) => Response::text(StatusCode::SERVICE_UNAVAILABLE, "the member is not responding"),
+            Err(_) => {
+                Response::text(StatusCode::SERVICE_UNAVAILABLE, "the member is not responding")
+            }
         }
     }
 
@@ -114,9 +120,14 @@ impl Site {
     fn set_cookie(&self) -> Response {
         let mut response = Response::text(StatusCode::SEE_OTHER, "see /");
         response.headers.push((LOCATION, HeaderValue::from_static("/")));
-        let cookie =
-            format!("{}={}; Path=/; HttpOnly; SameSite=Strict", self.cookie_name(), self.token.text());
-        response.headers.extend(HeaderValue::from_str(&cookie).ok().map(|cookie| (SET_COOKIE, cookie)));
+        let cookie = format!(
+            "{}={}; Path=/; HttpOnly; SameSite=Strict",
+            self.cookie_name(),
+            self.token.text()
+        );
+        response
+            .headers
+            .extend(HeaderValue::from_str(&cookie).ok().map(|cookie| (SET_COOKIE, cookie)));
         response
     }
 
@@ -163,15 +174,16 @@ fn unauthorised() -> Response {
     response
 }
 
-/// Adds headers that block scripts, framing, forms and external resources, in case peer-supplied text is ever left unescaped.
+/// Adds headers that block scripts, framing, forms and external resources, in case peer-supplied
+/// text is ever left unescaped.
 fn hardened(mut response: Response) -> Response {
     let policy = format!(
         "default-src 'none'; style-src '{}'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
         page::style_hash()
     );
-    response
-        .headers
-        .extend(HeaderValue::from_str(&policy).ok().map(|policy| (CONTENT_SECURITY_POLICY, policy)));
+    response.headers.extend(
+        HeaderValue::from_str(&policy).ok().map(|policy| (CONTENT_SECURITY_POLICY, policy)),
+    );
     let fixed: [(HeaderName, &'static str); 4] = [
         (X_FRAME_OPTIONS, "DENY"),
         (REFERRER_POLICY, "no-referrer"),

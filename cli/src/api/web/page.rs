@@ -53,7 +53,8 @@ pub(super) fn page(snapshot: &Snapshot) -> String {
     let name = me.map_or_else(|| short(&snapshot.sample.me.to_string()).to_owned(), label);
     let names: BTreeMap<&str, &MemberRow> =
         snapshot.members.iter().map(|row| (row.id.as_str(), row)).collect();
-    let display_name = |id: &str| names.get(id).map_or_else(|| short(id).to_owned(), |row| label(row));
+    let display_name =
+        |id: &str| names.get(id).map_or_else(|| short(id).to_owned(), |row| label(row));
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -130,7 +131,8 @@ fn members(snapshot: &Snapshot) -> Markup {
 }
 
 fn events(snapshot: &Snapshot) -> Markup {
-    let events = snapshot.past.iter().rev().filter_map(|row| Some((row, row.event.member.as_deref()?)));
+    let events =
+        snapshot.past.iter().rev().filter_map(|row| Some((row, row.event.member.as_deref()?)));
     html! {
         details {
             summary { "Recent events" }

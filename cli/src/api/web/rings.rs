@@ -51,7 +51,8 @@ impl Ring {
 
     /// Returns `(monitor, monitored)` index pairs. Each live member monitors the next live member.
     fn edges(&self) -> Vec<(usize, usize)> {
-        let live: Vec<_> = (0..self.spots.len()).filter(|index| self.spots[*index].is_live()).collect();
+        let live: Vec<_> =
+            (0..self.spots.len()).filter(|index| self.spots[*index].is_live()).collect();
         let next = live.iter().cycle().skip(1);
         let pairs = live.iter().zip(next).map(|(from, to)| (*from, *to));
         pairs.filter(|(from, to)| from != to && self.spots[*to].enabled).collect()
@@ -85,7 +86,8 @@ impl Ring {
         }
     }
 
-    /// Renders an arrow from a monitor to the monitored member: inside the circle, or along it if the ring is crowded.
+    /// Renders an arrow from a monitor to the monitored member: inside the circle, or along it if
+    /// the ring is crowded.
     fn arrow(&self, from: f64, to: f64, size: f64) -> Markup {
         let is_crowded = self.spots.len() > NAMED_MAX;
         let pad = (size + 2.0) / RADIUS;
@@ -137,8 +139,11 @@ mod tests {
     use super::*;
 
     fn ring(states: &[&'static str]) -> Ring {
-        let spot =
-            |(n, state): (usize, &&'static str)| Point { id: format!("m-{n:052}"), state, enabled: true };
+        let spot = |(n, state): (usize, &&'static str)| Point {
+            id: format!("m-{n:052}"),
+            state,
+            enabled: true,
+        };
         Ring { number: 3, spots: states.iter().enumerate().map(spot).collect() }
     }
 
@@ -160,7 +165,10 @@ mod tests {
         let ring = ring(&["live", "down", "accused", "live", "degraded"]);
         let text = ring.render("").into_string();
         assert_eq!(text.matches("class=\"watches\"").count(), ring.edges().len());
-        assert!(ring.spots.iter().all(|spot| text.contains(&format!("<title>{}", spot.id))), "{text}");
+        assert!(
+            ring.spots.iter().all(|spot| text.contains(&format!("<title>{}", spot.id))),
+            "{text}"
+        );
         assert!(!text.contains("NaN"), "{text}");
     }
 }

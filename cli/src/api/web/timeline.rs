@@ -50,11 +50,13 @@ pub(super) fn render(past: &[PastRow], name: impl Fn(&str) -> String) -> Markup 
     if marks.is_empty() {
         return html! { p.calm { "No member has been accused, gone down or left since this agent started." } };
     }
-    let span = marks.iter().map(|(row, ..)| row.ago_ms).max().unwrap_or(0).max(60_000) as f64 * 1.05;
+    let span =
+        marks.iter().map(|(row, ..)| row.ago_ms).max().unwrap_or(0).max(60_000) as f64 * 1.05;
     let x = |ago_ms: u64| LEFT + (WIDTH - LEFT - 14.0) * (1.0 - ago_ms as f64 / span);
     let y = |member: &str| ROW * (affected.get(member).copied().unwrap_or(0) as f64 + 0.5);
     let height = ROW * rows as f64 + FOOT;
-    let summary = format!("{} events for {rows} members in the last {}", marks.len(), format_ms(span as u64));
+    let summary =
+        format!("{} events for {rows} members in the last {}", marks.len(), format_ms(span as u64));
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (height) } role="img" aria-label=(summary) {
             @for (member, index) in affected.iter().filter(|(_, index)| **index < ROWS) {
@@ -91,7 +93,13 @@ pub(super) fn describe(row: &PastRow, member: &str) -> String {
         .evidence
         .as_ref()
         .map(|evidence| format!(" by {} on ring {}", evidence.accuser.short(), evidence.ring));
-    format!("{} {}{}, {} ago", short(member), event.event, by.unwrap_or_default(), format_ms(row.ago_ms))
+    format!(
+        "{} {}{}, {} ago",
+        short(member),
+        event.event,
+        by.unwrap_or_default(),
+        format_ms(row.ago_ms)
+    )
 }
 
 /// Renders an event marker. Kinds differ in shape as well as in colour.
@@ -126,15 +134,22 @@ pub(super) mod tests {
             past(1, "joined", 'c'),
         ];
         let text = render(&events, |id| short(id).to_owned()).into_string();
-        assert!(text.contains("m-bbbbbbbb accused") && text.contains("m-bbbbbbbb rebutted"), "{text}");
+        assert!(
+            text.contains("m-bbbbbbbb accused") && text.contains("m-bbbbbbbb rebutted"),
+            "{text}"
+        );
         assert!(!text.contains("m-aaaaaaaa") && !text.contains("m-cccccccc"), "{text}");
         assert!(render(&events[..1], str::to_owned).into_string().contains("No member"));
     }
 
     #[test]
     fn row_count_is_capped() {
-        let all: Vec<_> = (b'a'..=b'z').map(|c| past(u64::from(c) * 100, "down", c.into())).collect();
+        let all: Vec<_> =
+            (b'a'..=b'z').map(|c| past(u64::from(c) * 100, "down", c.into())).collect();
         let text = render(&all, str::to_owned).into_string();
-        assert!(text.matches("row-name").count() == ROWS && text.contains("and 14 more members"), "{text}");
+        assert!(
+            text.matches("row-name").count() == ROWS && text.contains("and 14 more members"),
+            "{text}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Access token for the web page. It is regenerated on every start and exposed only over the control socket.
+//! Access token for the web page. It is regenerated on every start and exposed only over the
+//! control socket.
 
 use crate::output::hex;
 use ifrit_node::pki;

@@ -86,7 +86,8 @@ pub(super) fn render(log: &Log) -> Markup {
             rates.iter().map(|(ago, rate)| format!("{:.1},{:.1}", x(*ago), y(*rate))).collect();
         points.join(" ")
     };
-    let summary = format!("UDP payload: up to {peak:.0} bytes per second in the last {}", span_text(span));
+    let summary =
+        format!("UDP payload: up to {peak:.0} bytes per second in the last {}", span_text(span));
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } role="img" aria-label=(summary) {
             @for part in [0.0, 0.5, 1.0] {

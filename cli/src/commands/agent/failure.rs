@@ -24,14 +24,16 @@ pub(super) fn explain_start(error: StartError, settings: &AgentSettings) -> anyh
         StartError::PortInUse(addr) => anyhow::anyhow!(
             "{addr} is already in use: stop the other process, or choose another port with --listen (0 picks a free port)"
         ),
-        StartError::Bind { addr, source } => anyhow::Error::new(source)
-            .context(format!("failed to listen on {addr}: --listen must be an address of this machine")),
+        StartError::Bind { addr, source } => anyhow::Error::new(source).context(format!(
+            "failed to listen on {addr}: --listen must be an address of this machine"
+        )),
         error if is_bad_input(&error) => bad_input(error.to_string()),
         error => error.into(),
     }
 }
 
-/// Returns the message for a transient failure, such as a wrong clock, an unreachable CA or a full disk.
+/// Returns the message for a transient failure, such as a wrong clock, an unreachable CA or a full
+/// disk.
 pub(super) fn transient_message(error: &StartError) -> Option<String> {
     let why = match error {
         StartError::Identity(IdentityError::NotYetValid { ahead, .. }) => {
@@ -53,7 +55,9 @@ pub(super) fn transient_message(error: &StartError) -> Option<String> {
         }
         _ => return None,
     };
-    Some(format!("is this machine's clock wrong? {why}. The agent will wait until the clock is corrected"))
+    Some(format!(
+        "is this machine's clock wrong? {why}. The agent will wait until the clock is corrected"
+    ))
 }
 
 /// Returns `true` if the error was caused by a full or read-only disk.
@@ -66,7 +70,8 @@ fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), QuotaExceeded | ReadOnlyFilesystem | StorageFull)
 }
 
-/// Returns `true` if retrying the same command cannot succeed. I/O errors are excluded, since they may be transient.
+/// Returns `true` if retrying the same command cannot succeed. I/O errors are excluded, since they
+/// may be transient.
 fn is_bad_input(error: &StartError) -> bool {
     match error {
         StartError::Identity(IdentityError::Io { .. })
@@ -74,7 +79,9 @@ fn is_bad_input(error: &StartError) -> bool {
         StartError::Identity(_)
         | StartError::Open(OpenError::Pem(_) | OpenError::Root(_) | OpenError::NotOpen(_))
         | StartError::Store(StoreError::Identity(_) | StoreError::Newer { .. })
-        | StartError::Node(NodeError::Config(ConfigError::Revoked(_) | ConfigError::NoEpochLeft(_)))
+        | StartError::Node(NodeError::Config(
+            ConfigError::Revoked(_) | ConfigError::NoEpochLeft(_),
+        ))
         | StartError::RecordExists(_)
         | StartError::Record { .. } => true,
         StartError::Enrol(error) => matches!(

@@ -12,7 +12,9 @@ use crate::{
     },
     api::control::{handlers::LeaveRequest, server},
     output::{BOLD, Out, error::bad_input, paint},
-    settings::{self, Flags, Loaded, Reload, Settings, agent::AgentSettings, directory::check_no_ca},
+    settings::{
+        self, Flags, Loaded, Reload, Settings, agent::AgentSettings, directory::check_no_ca,
+    },
 };
 use anyhow::{Context, bail};
 use clap::Args;
@@ -77,7 +79,8 @@ pub(crate) fn run(args: &AgentArgs, out: Out) -> anyhow::Result<()> {
         .build()
         .context("failed to start the runtime")?;
     let result = runtime.block_on(run_agent(settings, reload, logging, out));
-    // An interrupted enrolment may still be waiting for the CA. The next start retries with the same key.
+    // An interrupted enrolment may still be waiting for the CA. The next start retries with the
+    // same key.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     result
 }
@@ -116,7 +119,8 @@ async fn run_agent(
     let live = reload::Live { client: client.clone(), logging, settings };
     let reloading = tokio::spawn(reload::reload_on_sighup(hangups, reload, live));
     let (leave, mut leaves) = mpsc::channel(1);
-    // Subscribe before any control client can: only the first subscription receives all past events.
+    // Subscribe before any control client can: only the first subscription receives all past
+    // events.
     let events = client.events();
     let (listener, socket) = control.unzip();
     let serving = listener.map(|listener| {
@@ -130,7 +134,8 @@ async fn run_agent(
     };
     systemd::stopping();
     drop(servers);
-    // Remove the socket while the directory is still locked, before another agent can create its own.
+    // Remove the socket while the directory is still locked, before another agent can create its
+    // own.
     drop(socket);
     if let Some(serving) = serving {
         serving.abort();
@@ -153,14 +158,18 @@ async fn run_agent(
         StopReason::Leave(request) => leave_on_request(&client, request, out).await,
         StopReason::Revoked => {
             client.stop().await.ok();
-            Err(bad_input("the CA has revoked this member: to rejoin, use a new directory and a new invite"))
+            Err(bad_input(
+                "the CA has revoked this member: to rejoin, use a new directory and a new invite",
+            ))
         }
         StopReason::SupervisorKilled => {
             client.abort().await.ok();
             supervisor::report_supervisor_killed(&dir);
             bail!("the agent's parent process was killed")
         }
-        StopReason::Died => bail!("the member stopped because of an error: see the log for details"),
+        StopReason::Died => {
+            bail!("the member stopped because of an error: see the log for details")
+        }
     }
 }
 
@@ -217,7 +226,8 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
     }
     if let Some(file) = &settings.open {
         let root = std::fs::read(file);
-        let root = root.map_err(|error| bad_input(format!("failed to read {}: {error}", file.display())))?;
+        let root =
+            root.map_err(|error| bad_input(format!("failed to read {}: {error}", file.display())))?;
         tracing::warn!(
             "this is an open network: anyone with {} can add members, so it has no Byzantine fault tolerance",
             file.display()
@@ -247,9 +257,15 @@ fn minor_for_tests() -> anyhow::Result<Option<u16>> {
     minor.map(Some).ok_or_else(|| bad_input("IFRIT_TEST_MINOR must be a number below 65536"))
 }
 
-fn print_started(client: &Client, settings: &AgentSettings, has_page: bool, out: Out) -> anyhow::Result<()> {
+fn print_started(
+    client: &Client,
+    settings: &AgentSettings,
+    has_page: bool,
+    out: Out,
+) -> anyhow::Result<()> {
     let (id, addr, dir) = (client.id(), client.local_addr(), settings.dir().display().to_string());
-    let control_path = settings.control_socket.as_deref().unwrap_or_else(|| settings.dir()).display();
+    let control_path =
+        settings.control_socket.as_deref().unwrap_or_else(|| settings.dir()).display();
     tracing::info!(version = env!("CARGO_PKG_VERSION"), %id, %addr, network = %client.network().id, "started");
     if has_page {
         tracing::info!("serving the web page; `ifrit web --dir {control_path}` prints its URL");

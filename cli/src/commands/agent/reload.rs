@@ -16,7 +16,11 @@ pub(super) struct Live {
 }
 
 /// Reloads the settings on every SIGHUP for the lifetime of the agent.
-pub(super) async fn reload_on_sighup(mut hangups: Hangups, mut reload: Reload<AgentSettings>, live: Live) {
+pub(super) async fn reload_on_sighup(
+    mut hangups: Hangups,
+    mut reload: Reload<AgentSettings>,
+    live: Live,
+) {
     while hangups.next().await {
         systemd::reloading(live.reload(&mut reload)).await;
     }
@@ -33,7 +37,8 @@ impl Live {
         self.settings.send_replace(settings);
     }
 
-    /// Applies a changed setting from [`Settings::LIVE`](crate::settings::Settings::LIVE). Some keys need no action because they are read from [`Live::settings`] on demand.
+    /// Applies a changed setting from [`Settings::LIVE`](crate::settings::Settings::LIVE). Some
+    /// keys need no action because they are read from [`Live::settings`] on demand.
     async fn apply(&self, key: &str, settings: &AgentSettings) -> anyhow::Result<()> {
         match key {
             "log" => self.logging.set(&settings.log)?,

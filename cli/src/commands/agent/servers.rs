@@ -15,7 +15,8 @@ pub(super) struct Servers {
 }
 
 impl Servers {
-    /// Binds the sockets and starts serving metrics. Called before the member starts, so that an invalid address does not consume an invite.
+    /// Binds the sockets and starts serving metrics. Called before the member starts, so that an
+    /// invalid address does not consume an invite.
     pub(super) async fn bind(settings: &AgentSettings) -> anyhow::Result<Self> {
         let (started, member) = watch::channel(None);
         let mut tasks = JoinSet::new();

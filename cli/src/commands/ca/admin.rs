@@ -1,4 +1,6 @@
-//! Admin access to the CA. Commands open the database directly or, while `ifrit ca serve` has it locked, use a Unix socket in the CA's directory (mode 0600). Requests and responses are one line of JSON each.
+//! Admin access to the CA. Commands open the database directly or, while `ifrit ca serve` has it
+//! locked, use a Unix socket in the CA's directory (mode 0600). Requests and responses are one line
+//! of JSON each.
 
 use crate::{
     api::model::RevocationsRow,
@@ -7,7 +9,9 @@ use crate::{
 use anyhow::{Context, bail};
 use ifrit_core::crypto::PublicKey;
 use ifrit_node::{
-    ca::{Ca, CaError, Enrolled, InviteRow, IssuedRow, LogRow, Rotated, invite_id, list_to_pem, wall},
+    ca::{
+        Ca, CaError, Enrolled, InviteRow, IssuedRow, LogRow, Rotated, invite_id, list_to_pem, wall,
+    },
     store::CERTIFICATE_FILE,
 };
 use serde::{Deserialize, Serialize};
@@ -37,7 +41,8 @@ const LINE_MAX: u64 = 256 * 1024;
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// Maximum number of rows per response. Each row is at most 400 bytes.
 pub(super) const PAGE_SIZE: usize = 256;
-/// Address embedded in invites if the CA service has never run. Matches the default of `ifrit ca serve`.
+/// Address embedded in invites if the CA service has never run. Matches the default of `ifrit ca
+/// serve`.
 const DEFAULT_ADDRESS: &str = "127.0.0.1:8300";
 
 /// An admin request to the CA.
@@ -125,7 +130,10 @@ pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
             Ok(stream) => break call_service(stream, request)?,
             Err(_) if Instant::now() < deadline => pause(),
             Err(_) => {
-                bail!("the CA in {} is in use by another process: retry, or stop that process", dir.display())
+                bail!(
+                    "the CA in {} is in use by another process: retry, or stop that process",
+                    dir.display()
+                )
             }
         }
     };
@@ -136,7 +144,10 @@ pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "file locks must be polled, and this thread is otherwise idle")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "file locks must be polled, and this thread is otherwise idle"
+)]
 fn pause() {
     std::thread::sleep(BUSY_RETRY);
 }
@@ -144,9 +155,12 @@ fn pause() {
 /// Converts a [`CaError`] into an error with the appropriate exit code.
 pub(super) fn to_cli_error(error: CaError) -> anyhow::Error {
     match error {
-        CaError::Missing(dir) | CaError::Exists(dir) if dir.join(CERTIFICATE_FILE).exists() => bad_input(
-            format!("{} is an agent's directory: specify the CA's directory or a new one", dir.display()),
-        ),
+        CaError::Missing(dir) | CaError::Exists(dir) if dir.join(CERTIFICATE_FILE).exists() => {
+            bad_input(format!(
+                "{} is an agent's directory: specify the CA's directory or a new one",
+                dir.display()
+            ))
+        }
         error if is_bad_input(&error) => bad_input(error_message(&error)),
         error => error.into(),
     }
@@ -181,7 +195,9 @@ fn call_service(mut stream: UnixStream, request: &Request) -> anyhow::Result<Res
     line.push(b'\n');
     stream.write_all(&line).context("failed to send the request to the CA")?;
     let mut line = String::new();
-    BufReader::new(stream.take(LINE_MAX)).read_line(&mut line).context("no response from the CA")?;
+    BufReader::new(stream.take(LINE_MAX))
+        .read_line(&mut line)
+        .context("no response from the CA")?;
     serde_json::from_str(&line)
         .context("invalid response from the CA: is it running a different version of ifrit?")
 }
@@ -201,7 +217,11 @@ pub(super) async fn serve(listener: UnixListener, ca: Arc<Ca>, address: String) 
     }
 }
 
-async fn serve_one(mut stream: tokio::net::UnixStream, ca: Arc<Ca>, address: String) -> std::io::Result<()> {
+async fn serve_one(
+    mut stream: tokio::net::UnixStream,
+    ca: Arc<Ca>,
+    address: String,
+) -> std::io::Result<()> {
     let mut line = String::new();
     tokio::io::BufReader::new((&mut stream).take(LINE_MAX)).read_line(&mut line).await?;
     let response = spawn_blocking(move || match serde_json::from_str(&line) {
@@ -224,11 +244,15 @@ fn execute(ca: &Ca, address: &str, request: &Request) -> Response {
             })
         }
         Request::Issue { key } => match key[..].try_into() {
-            Ok(key) => ca.issue(&PublicKey(key), wall()).map(|Enrolled { certificate, contacts, .. }| {
-                let (root, ca) = (ca.root().bundle(), ca.address().ok().flatten());
-                Response::Issued { certificate, root, contacts: contacts.addrs, ca }
-            }),
-            Err(_) => return Response::Failed { error: "invalid public key".into(), bad_input: false },
+            Ok(key) => ca.issue(&PublicKey(key), wall()).map(
+                |Enrolled { certificate, contacts, .. }| {
+                    let (root, ca) = (ca.root().bundle(), ca.address().ok().flatten());
+                    Response::Issued { certificate, root, contacts: contacts.addrs, ca }
+                },
+            ),
+            Err(_) => {
+                return Response::Failed { error: "invalid public key".into(), bad_input: false };
+            }
         },
         Request::Invites { skip } => ca.invites(*skip, PAGE_SIZE, wall()).map(Response::Invites),
         Request::Uninvite { id } => ca.uninvite(id, wall()).map(|row| Response::Invites(vec![row])),
@@ -261,7 +285,9 @@ fn execute(ca: &Ca, address: &str, request: &Request) -> Response {
                 list: list_to_pem(&list),
             })
         }
-        Request::Log { before, count } => ca.log(*before, (*count).min(PAGE_SIZE)).map(Response::Log),
+        Request::Log { before, count } => {
+            ca.log(*before, (*count).min(PAGE_SIZE)).map(Response::Log)
+        }
     };
     result.unwrap_or_else(|error| Response::Failed {
         error: error_message(&error),

@@ -55,13 +55,15 @@ pub(crate) struct InitArgs {
     /// Number of rings (must be odd). Replaces --members, --byzantine and --epsilon.
     #[arg(long, value_name = "COUNT")]
     pub(crate) rings: Option<u8>,
-    /// Create a network without a CA. Anyone with its root file can add members, so it has no Byzantine fault tolerance.
+    /// Create a network without a CA. Anyone with its root file can add members, so it has no
+    /// Byzantine fault tolerance.
     #[arg(long, conflicts_with = "cert_lifetime")]
     pub(crate) open: bool,
     /// Deployment environment. Determines all timeouts.
     #[arg(long, value_enum, default_value_t = Preset::Lan)]
     pub(crate) preset: Preset,
-    /// Maximum time a healthy member can pause without being reported down. On a LAN, crash detection takes less than a second longer. [default: depends on the preset, 2s for lan]
+    /// Maximum time a healthy member can pause without being reported down. On a LAN, crash
+    /// detection takes less than a second longer. [default: depends on the preset, 2s for lan]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(crate) patience: Option<Duration>,
     /// Time after which a silent member is removed [default: 24h, longer above 10,000 members]
@@ -82,8 +84,10 @@ pub(super) fn run(args: &InitArgs, out: Out) -> anyhow::Result<()> {
         patience: args.patience,
         lease: args.lease,
     };
-    let root = if args.open { create_open_network(&args.dir, &spec)? } else { create_ca(args, &spec)? };
-    let (next, warning) = if args.open { open_next_steps(&args.dir) } else { ca_next_steps(&args.dir) };
+    let root =
+        if args.open { create_open_network(&args.dir, &spec)? } else { create_ca(args, &spec)? };
+    let (next, warning) =
+        if args.open { open_next_steps(&args.dir) } else { ca_next_steps(&args.dir) };
     let params = Params::derive(&root.params);
     out.print(
         &json!({
@@ -124,7 +128,10 @@ fn create_ca(args: &InitArgs, spec: &NetworkSpec) -> anyhow::Result<Root> {
 fn create_open_network(dir: &Path, spec: &NetworkSpec) -> anyhow::Result<Root> {
     let file = dir.join(ROOT_FILE);
     if file.exists() {
-        return Err(bad_input(format!("{} already exists: choose a different directory", file.display())));
+        return Err(bad_input(format!(
+            "{} already exists: choose a different directory",
+            file.display()
+        )));
     }
     let (root, pem) =
         enrol::create_open_network(spec, wall()).map_err(|error| bad_input(error.to_string()))?;
@@ -148,8 +155,7 @@ fn open_next_steps(dir: &Path) -> (String, String) {
         "  ifrit agent --dir node1 --open {at}                           run the first member\n  \
            ifrit agent --dir node2 --open {at} --seed-addr HOST:8301     run a second member on another host"
     );
-    let warning =
-        "Anyone with this file can add any number of members, so there is no Byzantine fault tolerance.";
+    let warning = "Anyone with this file can add any number of members, so there is no Byzantine fault tolerance.";
     (next, warning.to_owned())
 }
 
@@ -182,9 +188,10 @@ const LIFETIME_MIN: Duration = Duration::from_secs(2);
 
 pub(super) fn check_lifetime(lifetime: Option<Duration>) -> anyhow::Result<()> {
     match lifetime {
-        Some(lifetime) if lifetime < LIFETIME_MIN => {
-            Err(bad_input(format!("--cert-lifetime must be at least {}", format_duration(LIFETIME_MIN))))
-        }
+        Some(lifetime) if lifetime < LIFETIME_MIN => Err(bad_input(format!(
+            "--cert-lifetime must be at least {}",
+            format_duration(LIFETIME_MIN)
+        ))),
         _ => Ok(()),
     }
 }
@@ -196,8 +203,8 @@ mod tests {
 
     #[test]
     fn help_states_risk_of_default_parameters() {
-        let network =
-            NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default()).expect("defaults are valid");
+        let network = NetworkParams::new(NetworkId([0; 32]), &NetworkSpec::default())
+            .expect("defaults are valid");
         let command = InitArgs::augment_args(clap::Command::new("init"));
         let help = command.get_after_help().expect("command has examples").to_string();
         for risk in [network.risk(0), network.risk(1000)] {

@@ -76,7 +76,8 @@ pub(super) fn invite(args: &InviteArgs, out: Out) -> anyhow::Result<()> {
 pub(super) fn invites(args: &InvitesArgs, out: Out) -> anyhow::Result<()> {
     let mut rows = Vec::new();
     loop {
-        let Response::Invites(page) = call(&args.dir, &Request::Invites { skip: rows.len() })? else {
+        let Response::Invites(page) = call(&args.dir, &Request::Invites { skip: rows.len() })?
+        else {
             return unexpected();
         };
         let is_last = page.len() < PAGE_SIZE;
@@ -118,7 +119,8 @@ pub(super) fn invites(args: &InvitesArgs, out: Out) -> anyhow::Result<()> {
 }
 
 pub(super) fn uninvite(args: &UninviteArgs, out: Out) -> anyhow::Result<()> {
-    let Response::Invites(rows) = call(&args.dir, &Request::Uninvite { id: args.id.clone() })? else {
+    let Response::Invites(rows) = call(&args.dir, &Request::Uninvite { id: args.id.clone() })?
+    else {
         return unexpected();
     };
     let Some(row) = rows.first() else { return unexpected() };

@@ -43,7 +43,9 @@ pub(super) fn run(args: &IssueArgs, out: Out) -> anyhow::Result<()> {
     }
     let key = generate_key();
     let response = call(&args.dir, &Request::Issue { key: key.public_key().0.to_vec() })?;
-    let Response::Issued { certificate, root, contacts, ca } = response else { return unexpected() };
+    let Response::Issued { certificate, root, contacts, ca } = response else {
+        return unexpected();
+    };
     let identity = Identity::new(&root, &certificate, key)?;
     let seed = if contacts.is_empty() { " --seed-addr HOST:PORT" } else { "" };
     store.save_contacts(Contacts { addrs: contacts, others: None })?;

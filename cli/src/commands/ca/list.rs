@@ -28,11 +28,13 @@ pub(crate) struct ListArgs {
 }
 
 pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
-    // Without `--all`, the map key omits the serial, so only each member's latest certificate is kept.
+    // Without `--all`, the map key omits the serial, so only each member's latest certificate is
+    // kept.
     let mut rows = BTreeMap::new();
     let mut after = 0;
     loop {
-        let Response::Certificates(page) = call(&args.dir, &Request::Certificates { after })? else {
+        let Response::Certificates(page) = call(&args.dir, &Request::Certificates { after })?
+        else {
             return unexpected();
         };
         let is_last = page.len() < PAGE_SIZE;
@@ -44,8 +46,9 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
             break;
         }
     }
-    let is_wanted =
-        |row: &IssuedRow| !args.previous_root || (row.former && row.state == CertificateState::Current);
+    let is_wanted = |row: &IssuedRow| {
+        !args.previous_root || (row.former && row.state == CertificateState::Current)
+    };
     let mut rows: Vec<_> = rows.into_values().filter(is_wanted).collect();
     rows.sort_by_key(|row| row.serial);
     if out.json() {
@@ -83,8 +86,14 @@ pub(super) fn run(args: &ListArgs, out: Out) -> anyhow::Result<()> {
         ];
         (line, style)
     });
-    let placeholder = if args.previous_root { "all members have renewed" } else { "no certificates yet" };
-    print_table(["MEMBER", "SERIAL", "STATE", "ISSUED", "VALID", "ADMITTED BY"], lines, placeholder, out)
+    let placeholder =
+        if args.previous_root { "all members have renewed" } else { "no certificates yet" };
+    print_table(
+        ["MEMBER", "SERIAL", "STATE", "ISSUED", "VALID", "ADMITTED BY"],
+        lines,
+        placeholder,
+        out,
+    )
 }
 
 pub(super) fn format_validity(ms: u64, now: Wall) -> String {

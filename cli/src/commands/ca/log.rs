@@ -43,7 +43,10 @@ pub(super) fn run(args: &LogArgs, out: Out) -> anyhow::Result<()> {
             paint(DIM, timestamp(row.at_ms)),
             paint(BOLD, format!("{:<8}", row.what)),
             row.detail,
-            paint(DIM, if row.from.is_empty() { String::new() } else { format!("from {}", row.from) })
+            paint(
+                DIM,
+                if row.from.is_empty() { String::new() } else { format!("from {}", row.from) }
+            )
         );
         out.print(&json!(row), text.trim_end())?;
     }

@@ -66,10 +66,12 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
     let (member, unknown) = (args.member.clone(), args.unknown);
     let reason = args.reason.clone().unwrap_or_default();
     let request = Request::Revoke { member, reason, unknown };
-    let Response::Revoked { member, list, sequence, mut invite } = call(&args.dir, &request)? else {
+    let Response::Revoked { member, list, sequence, mut invite } = call(&args.dir, &request)?
+    else {
         return unexpected();
     };
-    if let Some(row) = invite.as_mut().filter(|row| args.uninvite && row.state == InviteState::Open) {
+    if let Some(row) = invite.as_mut().filter(|row| args.uninvite && row.state == InviteState::Open)
+    {
         call(&args.dir, &Request::Uninvite { id: row.id.clone() })?;
         row.state = InviteState::Withdrawn;
     }
@@ -77,9 +79,12 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
         write(file, &list)?;
     }
     let notified = args.notify.as_ref().map(|dir| import(dir, list)).transpose();
-    notified.with_context(|| format!("revoked {member}, but failed to send the list to the agent"))?;
+    notified
+        .with_context(|| format!("revoked {member}, but failed to send the list to the agent"))?;
     let next = match (&args.notify, &args.out) {
-        (Some(_), _) => "The agent has received the list and will forward it to its peers.".to_owned(),
+        (Some(_), _) => {
+            "The agent has received the list and will forward it to its peers.".to_owned()
+        }
         (None, Some(file)) => format!(
             "Import the list on any agent: ifrit revocations --dir NODE_DIR --import {}",
             file.display()
@@ -97,7 +102,8 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
     )
 }
 
-/// Describes the invite that admitted the member. Anyone holding an open invite can re-enrol with a new key.
+/// Describes the invite that admitted the member. Anyone holding an open invite can re-enrol with a
+/// new key.
 fn admitted_by(invite: &InviteRow, dir: &Path) -> String {
     let (id, left) = (&invite.id, invite.left);
     match invite.state {

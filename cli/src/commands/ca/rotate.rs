@@ -64,7 +64,8 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
         ));
     }
     let to_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let request = Request::Rotate { overlap_ms: to_ms(args.overlap), patience_ms: args.patience.map(to_ms) };
+    let request =
+        Request::Rotate { overlap_ms: to_ms(args.overlap), patience_ms: args.patience.map(to_ms) };
     let Response::Rotated { fingerprint, until_ms, list } = call(&args.dir, &request)? else {
         return unexpected();
     };
@@ -75,7 +76,9 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     notified.context("rotated the root, but failed to send it to the agent")?;
     let dir = args.dir.display();
     let next = match (&args.notify, &args.out) {
-        (Some(_), _) => "The agent has received the new root and will forward it to its peers.".to_owned(),
+        (Some(_), _) => {
+            "The agent has received the new root and will forward it to its peers.".to_owned()
+        }
         (None, Some(file)) => {
             format!(
                 "Import the file on any agent: ifrit revocations --dir NODE_DIR --import {}",

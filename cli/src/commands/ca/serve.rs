@@ -48,13 +48,17 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
     }
     let settings = loaded.start()?;
     if settings.contacts > CONTACTS_MAX {
-        return Err(bad_input(format!("contacts must be at most {CONTACTS_MAX}, got {}", settings.contacts)));
+        return Err(bad_input(format!(
+            "contacts must be at most {CONTACTS_MAX}, got {}",
+            settings.contacts
+        )));
     }
     let lifetime = settings.cert_lifetime.map(|span| span.0);
     check_lifetime(lifetime)?;
     let logging = Logging::start(&settings.log, settings.log_format);
     let mut reload = Reload::new(args.settings.clone(), &settings);
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.context("failed to start the runtime")?.block_on(async {
         let (mut signals, mut hangups) = (Signals::new()?, Hangups::new()?);
         let server = start(&settings).await?;

@@ -36,7 +36,9 @@ pub(super) async fn run(network: &mut Network) -> anyhow::Result<Vec<String>> {
             keep_earliest(&mut accusations, key, after);
         }
     }
-    network.wait_until(move |view| view.member(&id).is_none_or(|seen| !seen.state.is_live())).await?;
+    network
+        .wait_until(move |view| view.member(&id).is_none_or(|seen| !seen.state.is_live()))
+        .await?;
     for (ring, accuser) in network.accusations_of(id).await? {
         accusations.entry((ring, accuser)).or_insert(None);
     }
@@ -88,7 +90,8 @@ fn format_accusations(accusations: &Accusations) -> Vec<String> {
     let mut by_time: Vec<_> = accusations.iter().collect();
     by_time.sort_by_key(|(_, after)| after.unwrap_or(Duration::MAX));
     let line = |((ring, accuser), after): &(&(u8, MemberId), &Option<Duration>)| {
-        let when = after.map_or_else(String::new, |after| format!(" after {} ms", after.as_millis()));
+        let when =
+            after.map_or_else(String::new, |after| format!(" after {} ms", after.as_millis()));
         format!("accused by {} on ring {ring}{when}", accuser.short())
     };
     let mut lines: Vec<_> = by_time.iter().take(PRINTED_MAX).map(line).collect();

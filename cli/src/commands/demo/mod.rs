@@ -70,7 +70,8 @@ async fn run_steps(timeline: &Timeline, network: &mut Network) -> anyhow::Result
     for step in Step::ALL {
         let running = timeline.begin(step.name(), step.description());
         let result = timeout(STEP_TIMEOUT, step.run(network)).await;
-        let result = result.unwrap_or_else(|_| Err(anyhow!("timed out after {} s", STEP_TIMEOUT.as_secs())));
+        let result =
+            result.unwrap_or_else(|_| Err(anyhow!("timed out after {} s", STEP_TIMEOUT.as_secs())));
         timeline.end(running, &result)?;
         if result.is_err() {
             bail!("step `{}` failed; rerun with RUST_LOG=debug for details", step.name());

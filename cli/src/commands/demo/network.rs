@@ -40,7 +40,14 @@ struct Crashed {
 impl Network {
     pub(super) fn new(dir: &Path, members: usize, seed: Option<u64>) -> Self {
         let peers = (0..members).map(|n| Peer::new(dir.join(format!("member-{n:02}")))).collect();
-        Self { dir: dir.into(), rng: seeded_rng(seed), peers, ca: None, invite: String::new(), crashed: None }
+        Self {
+            dir: dir.into(),
+            rng: seeded_rng(seed),
+            peers,
+            ca: None,
+            invite: String::new(),
+            crashed: None,
+        }
     }
 
     /// Creates the CA and starts its service.
@@ -57,8 +64,10 @@ impl Network {
             parameters::describe_tolerance(&params),
             params.patience_ms
         );
-        let detail =
-            format!("{members} members enrol at https://{} using a shared invite", server.local_addr());
+        let detail = format!(
+            "{members} members enrol at https://{} using a shared invite",
+            server.local_addr()
+        );
         self.ca = Some(server);
         Ok(vec![summary, detail])
     }
@@ -92,7 +101,8 @@ impl Network {
 
     /// Returns the index of a random running member.
     pub(super) fn pick_one(&mut self) -> usize {
-        let running: Vec<_> = (0..self.peers.len()).filter(|n| self.peers[*n].client().is_some()).collect();
+        let running: Vec<_> =
+            (0..self.peers.len()).filter(|n| self.peers[*n].client().is_some()).collect();
         running[self.choose(running.len())]
     }
 
@@ -107,7 +117,8 @@ impl Network {
         }
     }
 
-    /// Starts all members. The first member starts alone, so that the CA can hand it out as a contact.
+    /// Starts all members. The first member starts alone, so that the CA can hand it out as a
+    /// contact.
     pub(super) async fn start_all(&mut self) -> anyhow::Result<()> {
         self.start(0).await?;
         let mut starts = JoinSet::new();
@@ -160,20 +171,26 @@ impl Network {
     pub(super) async fn crash(&mut self, index: usize) -> anyhow::Result<()> {
         let client = self.client(index)?;
         let id = client.id();
-        let epoch = client.member(id).await?.context("the member is missing from its own view")?.epoch;
+        let epoch =
+            client.member(id).await?.context("the member is missing from its own view")?.epoch;
         self.crashed = Some(Crashed { index, id, epoch });
         self.peers[index].kill().await;
         Ok(())
     }
 
     /// Returns the ring and accuser of every accusation against `id` stored by any member.
-    pub(super) async fn accusations_of(&self, id: MemberId) -> anyhow::Result<BTreeSet<(u8, MemberId)>> {
+    pub(super) async fn accusations_of(
+        &self,
+        id: MemberId,
+    ) -> anyhow::Result<BTreeSet<(u8, MemberId)>> {
         let mut all = BTreeSet::new();
         for client in self.clients() {
             let explanation = client.explain(id).await?.and_then(|explanation| explanation.now);
             let accusations =
                 explanation.into_iter().flat_map(|explanation| explanation.suspicion.accusations);
-            all.extend(accusations.map(|stored| (stored.accusation.ring, stored.accusation.accuser)));
+            all.extend(
+                accusations.map(|stored| (stored.accusation.ring, stored.accusation.accuser)),
+            );
         }
         Ok(all)
     }

@@ -18,8 +18,15 @@ pub(super) enum Step {
 }
 
 impl Step {
-    pub(super) const ALL: [Self; 7] =
-        [Self::Ca, Self::Join, Self::Message, Self::Crash, Self::FalseAccusation, Self::Restart, Self::Leave];
+    pub(super) const ALL: [Self; 7] = [
+        Self::Ca,
+        Self::Join,
+        Self::Message,
+        Self::Crash,
+        Self::FalseAccusation,
+        Self::Restart,
+        Self::Leave,
+    ];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -98,12 +105,16 @@ async fn restart(network: &mut Network) -> anyhow::Result<Vec<String>> {
     ensure!(id == before, "member {before} restarted with a different id: {id}");
     let members = network.running_count();
     let is_back = move |view: View<'_>| {
-        let back = view.member(&id).is_some_and(|seen| seen.state == State::Live && seen.epoch > old_epoch);
+        let back = view
+            .member(&id)
+            .is_some_and(|seen| seen.state == State::Live && seen.epoch > old_epoch);
         back && view.live() == members
     };
     network.wait_until(is_back).await?;
-    let client =
-        network.peer(id).and_then(|peer| peer.client()).context("the restarted member is not running")?;
+    let client = network
+        .peer(id)
+        .and_then(|peer| peer.client())
+        .context("the restarted member is not running")?;
     let epoch = client.member(id).await?.context("the member is missing from its own view")?.epoch;
     Ok(vec![format!(
         "{} rejoined with the same id and was live in all {members} views after {} ms; epoch {old_epoch} -> {epoch}",
@@ -118,7 +129,9 @@ async fn leave(network: &mut Network) -> anyhow::Result<Vec<String>> {
     let watches = network.subscribe(id);
     let started = Instant::now();
     network.leave(index).await?;
-    network.wait_until(move |view| view.member(&id).is_none_or(|seen| seen.state == State::Left)).await?;
+    network
+        .wait_until(move |view| view.member(&id).is_none_or(|seen| seen.state == State::Left))
+        .await?;
     let elapsed = started.elapsed();
     let accuses = |event: &Event| matches!(event, Event::Accused { member, .. } if member.id == id);
     let accused = watches.into_iter().any(|mut watch| watch.drain().iter().any(accuses));

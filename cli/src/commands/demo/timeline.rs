@@ -49,11 +49,19 @@ impl Timeline {
     pub(super) fn begin(&self, name: &'static str, description: &'static str) -> Running {
         let is_interactive =
             !self.out.json() && std::io::stdout().is_terminal() && std::io::stderr().is_terminal();
-        Running { name, started: Instant::now(), spinner: is_interactive.then(|| spinner(name, description)) }
+        Running {
+            name,
+            started: Instant::now(),
+            spinner: is_interactive.then(|| spinner(name, description)),
+        }
     }
 
     /// Prints the result of a step: a summary line followed by details.
-    pub(super) fn end(&self, step: Running, result: &anyhow::Result<Vec<String>>) -> anyhow::Result<()> {
+    pub(super) fn end(
+        &self,
+        step: Running,
+        result: &anyhow::Result<Vec<String>>,
+    ) -> anyhow::Result<()> {
         let elapsed = step.started.elapsed();
         if let Some(spinner) = &step.spinner {
             spinner.finish_and_clear();
@@ -79,8 +87,10 @@ impl Timeline {
 fn spinner(name: &str, description: &'static str) -> ProgressBar {
     let style = ProgressStyle::with_template("  {spinner} {prefix:<17}{elapsed:>9}   {wide_msg}");
     let style = style.unwrap_or_else(|_| ProgressStyle::default_spinner());
-    let spinner =
-        ProgressBar::new_spinner().with_style(style).with_prefix(name.to_owned()).with_message(description);
+    let spinner = ProgressBar::new_spinner()
+        .with_style(style)
+        .with_prefix(name.to_owned())
+        .with_message(description);
     spinner.enable_steady_tick(SPINNER_INTERVAL);
     spinner
 }
@@ -88,7 +98,8 @@ fn spinner(name: &str, description: &'static str) -> ProgressBar {
 fn text(step: &Running, ok: bool, elapsed: Duration, lines: &[String]) -> String {
     let mark = if ok { paint(GOOD, "✓") } else { paint(BAD, "✗") };
     let elapsed = paint(DIM, format!("{:>6} ms", elapsed.as_millis()));
-    let (first, more) = lines.split_first().map_or(("", &[][..]), |(first, more)| (first.as_str(), more));
+    let (first, more) =
+        lines.split_first().map_or(("", &[][..]), |(first, more)| (first.as_str(), more));
     let mut text = format!("  {mark} {:<17}{elapsed}   {first}", step.name);
     for line in more {
         text += &format!("\n{:33}{}", "", paint(DIM, line));

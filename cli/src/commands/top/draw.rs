@@ -37,12 +37,20 @@ pub(super) fn render(frame: &mut Frame<'_>, state: &State) {
         Constraint::Length(1),
     ])
     .areas(frame.area());
-    let [members, side] = Layout::horizontal([Constraint::Min(40), Constraint::Length(38)]).areas(middle);
+    let [members, side] =
+        Layout::horizontal([Constraint::Min(40), Constraint::Length(38)]).areas(middle);
     frame.render_widget(Paragraph::new(header(state)), head);
     frame.render_widget(table(state), members);
-    let [traffic, stats] = Layout::vertical([Constraint::Min(10), Constraint::Length(9)]).areas(side);
-    frame.render_widget(Paragraph::new(bytes(state)).block(Block::bordered().title(" bytes/s ")), traffic);
-    frame.render_widget(Paragraph::new(counts(state)).block(Block::bordered().title(" stats ")), stats);
+    let [traffic, stats] =
+        Layout::vertical([Constraint::Min(10), Constraint::Length(9)]).areas(side);
+    frame.render_widget(
+        Paragraph::new(bytes(state)).block(Block::bordered().title(" bytes/s ")),
+        traffic,
+    );
+    frame.render_widget(
+        Paragraph::new(counts(state)).block(Block::bordered().title(" stats ")),
+        stats,
+    );
     let lines: Vec<_> =
         state.events.iter().map(|row| Line::styled(plain_event(row), colour(&row.event))).collect();
     frame.render_widget(
@@ -59,7 +67,8 @@ fn header(state: &State) -> Vec<Line<'static>> {
     let joined = if state.metric("ifrit_joined") > 0.0 { "joined" } else { "not joined yet" };
     let uptime = Duration::from_secs_f64(state.metric("ifrit_uptime_seconds").max(0.0));
     let mut counts = vec![Span::raw(format!(" {} members:", state.members.len()))];
-    for name in ["live", "accused", "down", "degraded", "left", "expired", "revoked", "remembered"] {
+    for name in ["live", "accused", "down", "degraded", "left", "expired", "revoked", "remembered"]
+    {
         let count = state.count(name);
         if count > 0 {
             counts.push(Span::styled(format!("  {} {count} {name}", mark(name)), colour(name)));
@@ -80,7 +89,8 @@ fn table(state: &State) -> Table<'static> {
         Constraint::Length(9),
         Constraint::Fill(1),
     ];
-    let title = state.filter().map_or_else(|| " members ".to_owned(), |state| format!(" {state} members "));
+    let title =
+        state.filter().map_or_else(|| " members ".to_owned(), |state| format!(" {state} members "));
     let head = Row::new(["MEMBER", "STATE", "SINCE", "RTT", "ADDRESSES"]);
     Table::new(rows, widths)
         .header(head.style(Style::new().add_modifier(Modifier::BOLD)))
@@ -104,7 +114,9 @@ fn row(member: &MemberRow) -> Row<'static> {
 fn bytes(state: &State) -> Vec<Line<'static>> {
     let mut lines = vec![format!("{:<12}{:>11}{:>11}", "", "sent", "received")];
     for (purpose, name) in PURPOSES {
-        let rate = |direction: &str| state.rate(&format!("ifrit_{direction}_bytes_total purpose={purpose}"));
+        let rate = |direction: &str| {
+            state.rate(&format!("ifrit_{direction}_bytes_total purpose={purpose}"))
+        };
         lines.push(format!("{name:<12}{:>11.0}{:>11.0}", rate("sent"), rate("received")));
     }
     let udp = |direction: &str| state.rate(&format!("ifrit_udp_bytes_total direction={direction}"));
@@ -114,7 +126,8 @@ fn bytes(state: &State) -> Vec<Line<'static>> {
 
 fn counts(state: &State) -> Vec<Line<'static>> {
     let made = state.metric("ifrit_accusations_made_total");
-    let rebuttals = (state.metric("ifrit_rebuttals_made_total"), state.metric("ifrit_rebuttals_seen_total"));
+    let rebuttals =
+        (state.metric("ifrit_rebuttals_made_total"), state.metric("ifrit_rebuttals_seen_total"));
     let lines = [
         format!("links            {}", state.metric("ifrit_links")),
         format!("pings/s          {:.1}", state.rate("ifrit_pings_sent_total")),
@@ -132,10 +145,11 @@ fn colour(kind: &str) -> Style {
     match kind {
         "live" => Style::new(),
         "up" | "rebutted" | "cleared" | "joined" => Style::new().fg(Color::Green),
-        "left" | "updated" | "values-changed" | "watching" => Style::new().add_modifier(Modifier::DIM),
-        "accused" | "degraded" | "expired" | "slow" | "note-flood" | "lagged" | "seeds-unreachable" => {
-            Style::new().fg(Color::Yellow)
+        "left" | "updated" | "values-changed" | "watching" => {
+            Style::new().add_modifier(Modifier::DIM)
         }
+        "accused" | "degraded" | "expired" | "slow" | "note-flood" | "lagged"
+        | "seeds-unreachable" => Style::new().fg(Color::Yellow),
         _ => Style::new().fg(Color::Red),
     }
 }
@@ -167,7 +181,10 @@ mod tests {
         };
         let members = || vec![member('a', "live"), member('b', "down")];
         let sent = |bytes| {
-            vec![metric("ifrit_sent_bytes_total", "purpose=pings", bytes), metric("ifrit_joined", "", 1.0)]
+            vec![
+                metric("ifrit_sent_bytes_total", "purpose=pings", bytes),
+                metric("ifrit_joined", "", 1.0),
+            ]
         };
         let start = Instant::now();
         state.update(members(), sent(0.0), start);

@@ -44,7 +44,8 @@ pub(crate) struct TopArgs {
     pub(crate) interval: Duration,
 }
 
-/// Capacity of the queue of events waiting to be drawn. On overflow, the agent drops events and reports the count.
+/// Capacity of the queue of events waiting to be drawn. On overflow, the agent drops events and
+/// reports the count.
 const EVENT_QUEUE_CAPACITY: usize = 256;
 /// Minimum refresh interval. Faster updates would be unreadable.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);

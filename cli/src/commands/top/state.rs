@@ -33,7 +33,12 @@ fn key(row: &MetricValue) -> String {
 }
 
 impl State {
-    pub(super) fn update(&mut self, members: Vec<MemberRow>, metrics: Vec<MetricValue>, now: Instant) {
+    pub(super) fn update(
+        &mut self,
+        members: Vec<MemberRow>,
+        metrics: Vec<MetricValue>,
+        now: Instant,
+    ) {
         self.members = members;
         let metrics = metrics.iter().map(|row| (key(row), row.value)).collect();
         self.previous_metrics = std::mem::replace(&mut self.metrics, metrics);
@@ -78,7 +83,11 @@ impl State {
 
     /// Returns the value of a metric by name and labels, e.g. `ifrit_members state=live`.
     pub(super) fn metric(&self, name: &str) -> f64 {
-        self.metrics.get(name).or_else(|| self.metrics.get(&format!("{name} "))).copied().unwrap_or(0.0)
+        self.metrics
+            .get(name)
+            .or_else(|| self.metrics.get(&format!("{name} ")))
+            .copied()
+            .unwrap_or(0.0)
     }
 
     /// Returns the combined per-second rate of all metrics whose key starts with `name`.
@@ -108,8 +117,9 @@ pub(super) mod tests {
     #[test]
     fn rates_need_two_updates_and_are_never_negative() {
         let (mut state, start) = (State::default(), Instant::now());
-        let snapshot =
-            |sent: f64| vec![metric("sent", "purpose=pings", sent), metric("sent", "purpose=records", 1.0)];
+        let snapshot = |sent: f64| {
+            vec![metric("sent", "purpose=pings", sent), metric("sent", "purpose=records", 1.0)]
+        };
         state.update(Vec::new(), snapshot(10.0), start);
         assert_eq!(state.rate("sent"), 0.0);
         state.update(Vec::new(), snapshot(30.0), start + Duration::from_secs(2));
@@ -123,8 +133,11 @@ pub(super) mod tests {
 
     #[test]
     fn list_clamps_scrolling_and_shows_non_live_members_first() {
-        let member =
-            |id: &str, state: &str| MemberRow { id: id.into(), state: state.into(), ..MemberRow::default() };
+        let member = |id: &str, state: &str| MemberRow {
+            id: id.into(),
+            state: state.into(),
+            ..MemberRow::default()
+        };
         let mut state = State::default();
         state.update(vec![member("a", "live"), member("b", "down")], Vec::new(), Instant::now());
         assert_eq!(state.visible().map(|row| row.id.as_str()).collect::<Vec<_>>(), ["b", "a"]);

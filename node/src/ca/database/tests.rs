@@ -93,7 +93,10 @@ fn missing_corrupt_or_invalid_ca_is_reported() {
     assert!(error.to_string().contains("restore ca.redb from a backup"), "{error}");
     let spec = NetworkSpec { rings: Some(4), ..NetworkSpec::default() };
     let other = tempfile::tempdir().expect("temp dir is created");
-    assert!(matches!(Ca::init(other.path(), &spec, NOW), Err(CaError::Authority(AuthorityError::Params(_)))));
+    assert!(matches!(
+        Ca::init(other.path(), &spec, NOW),
+        Err(CaError::Authority(AuthorityError::Params(_)))
+    ));
     assert!(!other.path().join(DATABASE_FILE).exists());
 }
 
@@ -102,8 +105,10 @@ fn missing_corrupt_or_invalid_ca_is_reported() {
 fn database_is_accessible_only_to_owner() {
     use std::os::unix::fs::PermissionsExt;
     let (dir, _ca) = temp_ca();
-    let mode =
-        fs::metadata(dir.path().join(DATABASE_FILE)).expect("database file exists").permissions().mode();
+    let mode = fs::metadata(dir.path().join(DATABASE_FILE))
+        .expect("database file exists")
+        .permissions()
+        .mode();
     assert_eq!(mode & 0o777, 0o600);
 }
 
@@ -151,8 +156,12 @@ fn withdrawn_invite_is_rejected_and_listed_as_withdrawn() {
     drop(ca);
     let ca = Ca::open(dir.path()).expect("CA opens");
     let late = NOW + HOUR * 2;
-    let mut states: Vec<_> =
-        ca.invites(0, 10, late).expect("read succeeds").into_iter().map(|row| (row.id, row.state)).collect();
+    let mut states: Vec<_> = ca
+        .invites(0, 10, late)
+        .expect("read succeeds")
+        .into_iter()
+        .map(|row| (row.id, row.state))
+        .collect();
     states.sort_by_key(|(id, _)| *id == invite_id(&withdrawn));
     let expected = [(&kept, InviteState::Expired), (&withdrawn, InviteState::Withdrawn)];
     assert_eq!(states, expected.map(|(invite, state)| (invite_id(invite), state)));
@@ -165,7 +174,8 @@ fn certificates_are_paginated_by_serial() {
     let (invite, key) = (invite(&ca, 5), generate_key());
     let old = enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds").certificate;
     ca.issue(&generate_key().public_key(), NOW).expect("operator needs no invite");
-    ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY / 2).expect("renewal succeeds");
+    ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY / 2)
+        .expect("renewal succeeds");
     let rows = ca.certificates(0, 10, NOW).expect("read succeeds");
     assert_eq!(rows.iter().map(|row| row.serial).collect::<Vec<_>>(), [2, 3, 4]);
     assert_eq!(
@@ -173,10 +183,16 @@ fn certificates_are_paginated_by_serial() {
         (&rows[2].id, &rows[2].invite),
         "renewal keeps the ID and invite"
     );
-    assert_eq!((rows[0].invite.as_deref(), rows[1].invite.as_deref()), (Some(&*invite_id(&invite)), None));
+    assert_eq!(
+        (rows[0].invite.as_deref(), rows[1].invite.as_deref()),
+        (Some(&*invite_id(&invite)), None)
+    );
     assert_eq!(ca.certificates(2, 1, NOW).expect("read succeeds"), rows[1..2]);
     let late = ca.certificates(0, 1, NOW + MEMBER_VALIDITY * 2).expect("read succeeds");
-    assert_eq!((rows[0].state, late[0].state), (CertificateState::Current, CertificateState::Expired));
+    assert_eq!(
+        (rows[0].state, late[0].state),
+        (CertificateState::Current, CertificateState::Expired)
+    );
 }
 
 #[test]
@@ -185,13 +201,18 @@ fn certificates_use_configured_lifetime() {
     ca.set_lifetime(HOUR).expect("write succeeds");
     drop(ca);
     let ca = Ca::open(dir.path()).expect("CA opens");
-    let der = enrol(&ca, &invite(&ca, 1), &generate_key(), NOW).expect("enrolment succeeds").certificate;
+    let der =
+        enrol(&ca, &invite(&ca, 1), &generate_key(), NOW).expect("enrolment succeeds").certificate;
     assert_eq!(parse(&ca, &der).not_after, NOW + HOUR);
     let der = ca
         .issue(&generate_key().public_key(), NOW + ROOT_VALIDITY)
         .expect("certificate is issued")
         .certificate;
-    assert_eq!(parse(&ca, &der).not_after, ca.root().not_after, "certificate must not outlive the root");
+    assert_eq!(
+        parse(&ca, &der).not_after,
+        ca.root().not_after,
+        "certificate must not outlive the root"
+    );
 }
 
 #[test]
@@ -200,8 +221,8 @@ fn enrolment_retry_is_idempotent() {
     let invite = invite(&ca, 1);
     let key = generate_key();
     let first = enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds");
-    let again =
-        enrol(&ca, &invite, &key, NOW + HOUR * 2).expect("retry succeeds after the invite has expired");
+    let again = enrol(&ca, &invite, &key, NOW + HOUR * 2)
+        .expect("retry succeeds after the invite has expired");
     assert_eq!(again.certificate, first.certificate);
     assert!(again.is_duplicate && !first.is_duplicate);
     let second = self::invite(&ca, 1);
@@ -234,8 +255,14 @@ fn concurrent_enrolments_respect_use_limit() {
 fn members_get_distinct_ids_and_full_validity() {
     let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 2);
-    let a = parse(&ca, &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate);
-    let b = parse(&ca, &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate);
+    let a = parse(
+        &ca,
+        &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate,
+    );
+    let b = parse(
+        &ca,
+        &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate,
+    );
     assert_ne!(a.id, b.id);
     assert!(a.not_before < NOW && NOW + MEMBER_VALIDITY == a.not_after);
 }
@@ -262,7 +289,10 @@ fn r14_renewal_keeps_id_and_key() {
     let immediate = ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW).expect("renewal succeeds");
     assert_eq!(immediate.certificate, old, "immediate renewal should return the same certificate");
     let soon = ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY / 9);
-    assert!(soon.expect("renewal succeeds").is_duplicate, "early renewal should return the same certificate");
+    assert!(
+        soon.expect("renewal succeeds").is_duplicate,
+        "early renewal should return the same certificate"
+    );
     let new = ca
         .renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY / 2)
         .expect("renewal succeeds")
@@ -271,16 +301,24 @@ fn r14_renewal_keeps_id_and_key() {
     assert_eq!((old_parsed.id, old_parsed.key()), (new_parsed.id, new_parsed.key()));
     assert!(new_parsed.supersedes(&old_parsed) && new_parsed.not_after > old_parsed.not_after);
 
-    let is_rejected = |result: Result<Enrolled, Refusal>| matches!(result, Err(Refusal::NotRenewable));
-    assert!(is_rejected(ca.renew(&old, &generate_csr(&generate_key()), "10.0.0.9", NOW)), "wrong key");
+    let is_rejected =
+        |result: Result<Enrolled, Refusal>| matches!(result, Err(Refusal::NotRenewable));
+    assert!(
+        is_rejected(ca.renew(&old, &generate_csr(&generate_key()), "10.0.0.9", NOW)),
+        "wrong key"
+    );
     assert!(
         is_rejected(ca.renew(&old, &generate_csr(&key), "10.0.0.9", NOW + MEMBER_VALIDITY * 2)),
         "expired"
     );
     assert!(is_rejected(ca.renew(b"garbage", &generate_csr(&key), "10.0.0.9", NOW)));
     let (_other_dir, other) = temp_ca();
-    let foreign = enrol(&other, &invite(&other, 1), &key, NOW).expect("enrolment succeeds").certificate;
-    assert!(is_rejected(ca.renew(&foreign, &generate_csr(&key), "10.0.0.9", NOW)), "issued by another CA");
+    let foreign =
+        enrol(&other, &invite(&other, 1), &key, NOW).expect("enrolment succeeds").certificate;
+    assert!(
+        is_rejected(ca.renew(&foreign, &generate_csr(&key), "10.0.0.9", NOW)),
+        "issued by another CA"
+    );
 }
 
 /// Enrols a member with the given port. Its first check-in is due within a minute.
@@ -295,7 +333,10 @@ fn contacts_are_sampled_regardless_of_enrolment_order() {
     let (_dir, ca) = temp_ca();
     let (invite, alone) = (invite(&ca, 100), Contacts { addrs: vec![], others: Some(0) });
     assert_eq!(join(&ca, &invite, 1, NOW).1.contacts, alone);
-    assert_eq!(join(&ca, &invite, 2, NOW).1.contacts, Contacts { addrs: vec![addr(1)], others: Some(1) });
+    assert_eq!(
+        join(&ca, &invite, 2, NOW).1.contacts,
+        Contacts { addrs: vec![addr(1)], others: Some(1) }
+    );
     for port in 3..=16 {
         join(&ca, &invite, port, NOW);
     }
@@ -327,9 +368,15 @@ fn overdue_members_are_excluded_from_contacts() {
     };
     let active = join(&ca, &invite, 1, NOW);
     let crowd: Vec<_> = (2..40).map(|port| join(&ca, &invite, port, NOW)).collect();
-    assert_eq!(check_in(&ca, &active, 1, NOW + HOUR / 60).expect("check-in succeeds").0.others, Some(38));
+    assert_eq!(
+        check_in(&ca, &active, 1, NOW + HOUR / 60).expect("check-in succeeds").0.others,
+        Some(38)
+    );
     let late = NOW + HOUR / 10;
-    assert_eq!(join(&ca, &invite, 50, late).1.contacts, Contacts { addrs: vec![addr(1)], others: Some(1) });
+    assert_eq!(
+        join(&ca, &invite, 50, late).1.contacts,
+        Contacts { addrs: vec![addr(1)], others: Some(1) }
+    );
 
     // The member reports a new address.
     check_in(&ca, &active, 7, late).expect("check-in succeeds");
@@ -397,8 +444,11 @@ fn r14_revoked_member_is_listed_until_certificates_expire() {
     let (invite, key) = (invite(&ca, 9), generate_key());
     let old = enrol(&ca, &invite, &key, NOW).expect("enrolment succeeds").certificate;
     let id = parse(&ca, &old).id;
-    let other =
-        parse(&ca, &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate).id;
+    let other = parse(
+        &ca,
+        &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate,
+    )
+    .id;
     ca.renew(&old, &generate_csr(&key), "", NOW + MEMBER_VALIDITY / 2).expect("renewal succeeds");
     assert!(matches!(ca.revoke(&MemberId([7; 32]), "", NOW), Err(CaError::NoMember(_))));
     assert_eq!(ca.find(&id.to_string()[..12]).expect("prefix is unique"), id);
@@ -411,7 +461,10 @@ fn r14_revoked_member_is_listed_until_certificates_expire() {
     assert_eq!(entries, [(id, until)], "entry should last until the renewed certificate expires");
     assert_eq!(ca.revoke(&id, "again", NOW + HOUR * 2).expect("revocation is idempotent"), list);
     assert!(matches!(enrol(&ca, &invite, &key, NOW), Err(Refusal::Revoked)));
-    assert!(matches!(ca.renew(&old, &generate_csr(&key), "", NOW + HOUR * 2), Err(Refusal::Revoked)));
+    assert!(matches!(
+        ca.renew(&old, &generate_csr(&key), "", NOW + HOUR * 2),
+        Err(Refusal::Revoked)
+    ));
     assert!(matches!(ca.issue(&key.public_key(), NOW), Err(CaError::RevokedKey)));
     drop(ca);
 
@@ -419,12 +472,19 @@ fn r14_revoked_member_is_listed_until_certificates_expire() {
     assert_eq!(ca.revocations().expect("read succeeds"), Some(list.clone()));
     let states: Vec<_> =
         ca.certificates(0, 9, NOW).expect("read succeeds").iter().map(|row| row.state).collect();
-    assert_eq!(states, [CertificateState::Revoked, CertificateState::Current, CertificateState::Revoked]);
+    assert_eq!(
+        states,
+        [CertificateState::Revoked, CertificateState::Current, CertificateState::Revoked]
+    );
     assert_eq!(ca.log(None, 1).expect("read succeeds")[0].detail, format!("{id}: stolenlaptop"));
     let later = ca.revoke(&other, "", until + HOUR).expect("revocation succeeds");
     assert!(later.sequence() > list.sequence() && !later.contains(&id) && !later.contains(&other));
     let row = ca.certificates(0, 1, until + HOUR).expect("read succeeds");
-    assert_eq!(row[0].state, CertificateState::Revoked, "the CA should keep revocations permanently");
+    assert_eq!(
+        row[0].state,
+        CertificateState::Revoked,
+        "the CA should keep revocations permanently"
+    );
 }
 
 #[test]
@@ -441,8 +501,13 @@ fn r14_restored_ca_can_revoke_unknown_member() {
 fn r14_sequence_increases_when_clock_goes_backwards() {
     let (_dir, ca) = temp_ca();
     let invite = invite(&ca, 9);
-    let member =
-        || parse(&ca, &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate).id;
+    let member = || {
+        parse(
+            &ca,
+            &enrol(&ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate,
+        )
+        .id
+    };
     let [first, second] = [member(), member()];
     let first = ca.revoke(&first, "", NOW + HOUR).expect("revocation succeeds").sequence();
     assert_eq!(ca.revoke(&second, "", NOW).expect("revocation succeeds").sequence(), first + 1);
@@ -452,7 +517,8 @@ fn r14_sequence_increases_when_clock_goes_backwards() {
 fn r14_rotations_do_not_overlap_and_survive_restart() {
     let (dir, ca) = temp_ca();
     let (invite, old) = (invite(&ca, 9), ca.root());
-    let member = |ca: &Ca| enrol(ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate;
+    let member =
+        |ca: &Ca| enrol(ca, &invite, &generate_key(), NOW).expect("enrolment succeeds").certificate;
     let (first, second) = (member(&ca), member(&ca));
     let id = parse(&ca, &first).id;
     assert!(matches!(ca.rotate(Duration::from_secs(9), NOW), Err(CaError::ShortOverlap)));
@@ -480,7 +546,8 @@ fn r14_rotations_do_not_overlap_and_survive_restart() {
     let late = ca.certificates(0, 1, NOW + HOUR * 2).expect("read succeeds");
     assert_eq!(late[0].state, CertificateState::Expired, "certificate should expire with its root");
 
-    // During the overlap, certificates are renewed on request. Afterwards, certificates issued by the previous root are no longer renewed.
+    // During the overlap, certificates are renewed on request. Afterwards, certificates issued by
+    // the previous root are no longer renewed.
     let key = generate_key();
     let mine = ca.issue(&key.public_key(), NOW).expect("certificate is issued").certificate;
     assert!(!parse(&ca, &mine).is_issued_by_former());
@@ -513,7 +580,10 @@ fn r14_old_root_certificate_renews_only_during_overlap() {
     let max_clock_skew = Duration::from_secs(u64::from(ca.root().params.max_clock_skew_s));
     let late = ca.renew(&old, &generate_csr(&key), "", NOW + HOUR + max_clock_skew * 2);
     assert!(matches!(late, Err(Refusal::NotRenewable)), "{late:?}");
-    let new = ca.renew(&old, &generate_csr(&key), "", NOW + HOUR).expect("overlap has not ended").certificate;
+    let new = ca
+        .renew(&old, &generate_csr(&key), "", NOW + HOUR)
+        .expect("overlap has not ended")
+        .certificate;
     assert!(!parse(&ca, &new).is_issued_by_former() && parse(&ca, &new).id == parse(&ca, &old).id);
 }
 
@@ -525,7 +595,11 @@ fn r14_used_invite_is_rejected_after_overlap_ends() {
     ca.rotate(HOUR, NOW).expect("first rotation succeeds");
     let max_clock_skew = Duration::from_secs(u64::from(ca.root().params.max_clock_skew_s));
     let late = enrol(&ca, &invite, &key, NOW + HOUR + max_clock_skew * 2);
-    assert!(matches!(late, Err(Refusal::ExpiredInvite)), "certificate should have expired: {late:?}");
-    let new = enrol(&ca, &invite, &key, NOW + HOUR).expect("certificate is still renewable").certificate;
+    assert!(
+        matches!(late, Err(Refusal::ExpiredInvite)),
+        "certificate should have expired: {late:?}"
+    );
+    let new =
+        enrol(&ca, &invite, &key, NOW + HOUR).expect("certificate is still renewable").certificate;
     assert!(!parse(&ca, &new).is_issued_by_former());
 }

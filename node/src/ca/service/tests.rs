@@ -51,8 +51,10 @@ fn rejections_have_expected_status_and_code() {
     let used_up = invite(&service, 1);
     post(&service, ENROL_PATH, &body(&used_up, ""));
     let unknown = Invite { secret: [1; 16], ..used_up.clone() };
-    let expired =
-        service.ca().invite("x:1", 1, Duration::ZERO, Wall(NOW.wall.0 - 1)).expect("invite is created");
+    let expired = service
+        .ca()
+        .invite("x:1", 1, Duration::ZERO, Wall(NOW.wall.0 - 1))
+        .expect("invite is created");
     let good = invite(&service, 5);
     let with = |change: &dyn Fn(&mut serde_json::Value)| {
         let mut value = serde_json::from_slice(&body(&good, "")).expect("body is valid JSON");
@@ -81,7 +83,11 @@ fn rejections_have_expected_status_and_code() {
     assert_eq!(service.handle(NOW, SOURCE, "GET", CHECK_IN_PATH, b"").status, 405);
     // Unknown fields are ignored, since newer versions may add fields.
     let later = with(&|v| v["future_field"] = true.into());
-    assert_eq!(post(&service, ENROL_PATH, &later).0, 200, "rejected requests should not consume the invite");
+    assert_eq!(
+        post(&service, ENROL_PATH, &later).0,
+        200,
+        "rejected requests should not consume the invite"
+    );
 }
 
 /// An entire network may share a single IP address.
@@ -92,16 +98,22 @@ fn authenticated_requests_bypass_source_rate_limit() {
     let key = generate_key();
     let csr = || Bytes(generate_csr(&key));
     let enrol = EnrolRequest { secret: base32(&good.secret), csr: csr(), addr: None };
-    let (_, granted) = post(&service, ENROL_PATH, &serde_json::to_vec(&enrol).expect("request serialises"));
+    let (_, granted) =
+        post(&service, ENROL_PATH, &serde_json::to_vec(&enrol).expect("request serialises"));
     let granted: CertificateResponse =
         serde_json::from_value(granted).expect("response contains a certificate");
     for _ in 0..2 * BURST {
         post(&service, "/", b"");
     }
     assert_eq!(post(&service, "/", b"").0, 429);
-    assert_eq!(post(&service, ENROL_PATH, &body(&good, "")).0, 200, "invite holder should be served");
+    assert_eq!(
+        post(&service, ENROL_PATH, &body(&good, "")).0,
+        200,
+        "invite holder should be served"
+    );
     let certificate = || granted.certificate.clone();
-    let check_in = CheckInRequest { certificate: certificate(), csr: csr(), addr: None, again_s: 60 };
+    let check_in =
+        CheckInRequest { certificate: certificate(), csr: csr(), addr: None, again_s: 60 };
     let check_in = serde_json::to_vec(&check_in).expect("request serialises");
     let renew = serde_json::to_vec(&RenewRequest { certificate: certificate(), csr: csr() })
         .expect("request serialises");
@@ -111,7 +123,8 @@ fn authenticated_requests_bypass_source_rate_limit() {
     }
     assert_eq!(post(&service, RENEW_PATH, &renew).0, 429, "per-member rate limit should apply");
     assert_eq!(post(&service, ENROL_PATH, &body(&good, "")).0, 200);
-    let other = RenewRequest { certificate: certificate(), csr: Bytes(generate_csr(&generate_key())) };
+    let other =
+        RenewRequest { certificate: certificate(), csr: Bytes(generate_csr(&generate_key())) };
     assert_eq!(
         post(&service, RENEW_PATH, &serde_json::to_vec(&other).expect("request serialises")).0,
         429,

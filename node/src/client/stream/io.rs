@@ -9,11 +9,13 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-/// Maximum number of bytes per write. Each write is sent as one message, which the peer can read only once it has arrived in full.
+/// Maximum number of bytes per write. Each write is sent as one message, which the peer can read
+/// only once it has arrived in full.
 const WRITE_MAX: usize = 64 * 1024;
 
 impl MessageStream {
-    /// Passes up to `max` received bytes to `take` and returns the number of bytes passed, or 0 at the end of the stream.
+    /// Passes up to `max` received bytes to `take` and returns the number of bytes passed, or 0 at
+    /// the end of the stream.
     fn poll_read_with(
         &mut self,
         cx: &mut Context<'_>,
@@ -27,7 +29,8 @@ impl MessageStream {
         Poll::Ready(Ok(taken))
     }
 
-    /// Starts sending `bytes` and returns the number of bytes written. The next write waits until the transport has accepted them.
+    /// Starts sending `bytes` and returns the number of bytes written. The next write waits until
+    /// the transport has accepted them.
     fn poll_write_bytes(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         ready!(self.sender.poll_pending(cx))?;
         let len = bytes.len().min(WRITE_MAX);
@@ -39,13 +42,21 @@ impl MessageStream {
 }
 
 impl futures_io::AsyncRead for MessageStream {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll_read_with(cx, buf.len(), |bytes| buf[..bytes.len()].copy_from_slice(bytes))
     }
 }
 
 impl futures_io::AsyncWrite for MessageStream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll_write_bytes(cx, bytes)
     }
 
@@ -71,7 +82,11 @@ impl tokio::io::AsyncRead for MessageStream {
 
 #[cfg(feature = "tokio")]
 impl tokio::io::AsyncWrite for MessageStream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll_write_bytes(cx, bytes)
     }
 

@@ -9,10 +9,13 @@ use rcgen::{CertificateParams, DistinguishedName, PublicKeyData};
 use x509_cert::{AlgorithmIdentifier, request::CertReq};
 
 /// The only accepted signature algorithm (RFC 5758, section 3.2).
-const ECDSA_WITH_SHA256: AlgorithmIdentifier =
-    AlgorithmIdentifier { oid: ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.2"), parameters: None };
+const ECDSA_WITH_SHA256: AlgorithmIdentifier = AlgorithmIdentifier {
+    oid: ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.2"),
+    parameters: None,
+};
 
-/// Maximum size of a request. Ifrit's requests are about 230 bytes, but other tools add names and extensions.
+/// Maximum size of a request. Ifrit's requests are about 230 bytes, but other tools add names and
+/// extensions.
 pub const CSR_MAX: usize = 2048;
 
 /// Reason for rejecting a certificate signing request.
@@ -34,25 +37,33 @@ pub enum CsrError {
 pub fn generate_csr(key: &P256Signer) -> Vec<u8> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
-    params.serialize_request(&DeterministicKey::new(key)).expect("parameters are valid").der().to_vec()
+    params
+        .serialize_request(&DeterministicKey::new(key))
+        .expect("parameters are valid")
+        .der()
+        .to_vec()
 }
 
-/// Returns the request's public key after verifying proof of possession. The CA ignores the rest of the request.
+/// Returns the request's public key after verifying proof of possession. The CA ignores the rest of
+/// the request.
 ///
 /// # Errors
-/// Returns a [`CsrError`] if the request is malformed, uses an unsupported algorithm or has an invalid signature.
+/// Returns a [`CsrError`] if the request is malformed, uses an unsupported algorithm or has an
+/// invalid signature.
 pub fn requested_key(csr: &[u8]) -> Result<PublicKey, CsrError> {
     if csr.len() > CSR_MAX {
         return Err(CsrError::Malformed);
     }
-    let CertReq { info, algorithm, signature } = CertReq::from_der(csr).map_err(|_| CsrError::Malformed)?;
+    let CertReq { info, algorithm, signature } =
+        CertReq::from_der(csr).map_err(|_| CsrError::Malformed)?;
     let point = info.public_key.subject_public_key.raw_bytes().try_into();
     let key = PublicKey(point.map_err(|_| CsrError::UnsupportedAlgorithm)?);
     let is_p256 = info.public_key.to_der() == Ok(SubjectKey(key).subject_public_key_info());
     if !is_p256 || key.0[0] != 4 || algorithm != ECDSA_WITH_SHA256 {
         return Err(CsrError::UnsupportedAlgorithm);
     }
-    let signature = P256Signature::from_der(signature.raw_bytes()).map_err(|_| CsrError::NoProof)?;
+    let signature =
+        P256Signature::from_der(signature.raw_bytes()).map_err(|_| CsrError::NoProof)?;
     // Other tools may produce high-s signatures.
     let signature = Signature(signature.normalize_s().to_bytes().into());
     let signed = info.to_der().map_err(|_| CsrError::Malformed)?;

@@ -18,7 +18,8 @@ impl PublicKeyData for SubjectKey {
 
 /// A key pair that signs deterministically (RFC 6979) with a low `s`.
 ///
-/// rcgen's own keys produce randomised signatures, half of which have a high `s`. The core rejects those, and simulations would not be reproducible.
+/// rcgen's own keys produce randomised signatures, half of which have a high `s`. The core rejects
+/// those, and simulations would not be reproducible.
 pub(super) struct DeterministicKey<'a> {
     signer: &'a P256Signer,
     public: SubjectKey,
@@ -43,7 +44,8 @@ impl PublicKeyData for DeterministicKey<'_> {
 impl SigningKey for DeterministicKey<'_> {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
         let signature = self.signer.clone().sign(message);
-        let signature = p256::ecdsa::Signature::from_slice(&signature.0).expect("signer output is valid");
+        let signature =
+            p256::ecdsa::Signature::from_slice(&signature.0).expect("signer output is valid");
         Ok(signature.to_der().as_bytes().to_vec())
     }
 }

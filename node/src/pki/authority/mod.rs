@@ -31,9 +31,13 @@ const LAST_SECOND: u64 = 253_402_300_799;
 
 /// A root certificate and its key.
 ///
-/// The authority sets every field of a certificate. Only the public key is taken from a request, after its signature has proved possession of the private key. Issuance is deterministic: the same key, id, dates and serial number produce the same bytes on every machine. The simulator relies on this.
+/// The authority sets every field of a certificate. Only the public key is taken from a request,
+/// after its signature has proved possession of the private key. Issuance is deterministic: the
+/// same key, id, dates and serial number produce the same bytes on every machine. The simulator
+/// relies on this.
 ///
-/// The `ca` module (behind the feature of the same name) adds a database and a service. In an [open network](crate::enrol), each member uses this module to issue its own certificate.
+/// The `ca` module (behind the feature of the same name) adds a database and a service. In an [open
+/// network](crate::enrol), each member uses this module to issue its own certificate.
 #[derive(Debug)]
 pub struct Authority {
     key: P256Signer,
@@ -61,7 +65,8 @@ impl Authority {
     /// Dates are truncated to whole seconds. The root has serial number 1.
     ///
     /// # Errors
-    /// Returns [`AuthorityError::Params`] if `spec` cannot be satisfied, or [`AuthorityError::Root`] if `not_after` precedes `not_before`.
+    /// Returns [`AuthorityError::Params`] if `spec` cannot be satisfied, or
+    /// [`AuthorityError::Root`] if `not_after` precedes `not_before`.
     pub fn create(
         key: P256Signer,
         network: NetworkId,
@@ -75,10 +80,13 @@ impl Authority {
         Ok(Self { key, root })
     }
 
-    /// Creates the network's next root, with a new key. The old root signs a cross-certificate that names the new root as its successor. Members accept certificates from both roots until `until`.
+    /// Creates the network's next root, with a new key. The old root signs a cross-certificate that
+    /// names the new root as its successor. Members accept certificates from both roots until
+    /// `until`.
     ///
     /// # Errors
-    /// Returns [`AuthorityError::Root`] if the dates are out of order, `key` is the current root's key, or the network is open.
+    /// Returns [`AuthorityError::Root`] if the dates are out of order, `key` is the current root's
+    /// key, or the network is open.
     pub fn successor(
         &self,
         key: P256Signer,
@@ -92,7 +100,8 @@ impl Authority {
     /// Like [`Authority::successor`], but with new parameters. Only the patience may change.
     ///
     /// # Errors
-    /// In addition to the errors of [`Authority::successor`], returns [`AuthorityError::Params`] if the patience is invalid, or [`AuthorityError::Root`] if any other parameter changes.
+    /// In addition to the errors of [`Authority::successor`], returns [`AuthorityError::Params`] if
+    /// the patience is invalid, or [`AuthorityError::Root`] if any other parameter changes.
     pub fn successor_with(
         &self,
         params: &NetworkParams,
@@ -135,7 +144,8 @@ impl Authority {
 
     /// Issues a DER-encoded member certificate of about 400 bytes.
     ///
-    /// To renew a certificate, call this with the same id and key. Dates are truncated to whole seconds. Use a new `serial` each time.
+    /// To renew a certificate, call this with the same id and key. Dates are truncated to whole
+    /// seconds. Use a new `serial` each time.
     pub fn issue(
         &self,
         key: &PublicKey,
@@ -147,10 +157,18 @@ impl Authority {
         self.sign(&self.member_params(&id, not_before, not_after, serial), key)
     }
 
-    /// Issues the TLS certificate of the CA's HTTPS service, for [`SERVICE_NAME`]. It has no URI, so it cannot be used as a member certificate.
-    pub fn issue_service(&self, key: &PublicKey, not_before: Wall, not_after: Wall, serial: u64) -> Vec<u8> {
+    /// Issues the TLS certificate of the CA's HTTPS service, for [`SERVICE_NAME`]. It has no URI,
+    /// so it cannot be used as a member certificate.
+    pub fn issue_service(
+        &self,
+        key: &PublicKey,
+        not_before: Wall,
+        not_after: Wall,
+        serial: u64,
+    ) -> Vec<u8> {
         let mut params = base_params(serial, not_before, not_after);
-        params.subject_alt_names = vec![SanType::DnsName(SERVICE_NAME.try_into().expect("name is ASCII"))];
+        params.subject_alt_names =
+            vec![SanType::DnsName(SERVICE_NAME.try_into().expect("name is ASCII"))];
         params.extended_key_usages = vec![ServerAuth];
         self.sign(&params, key)
     }
@@ -188,7 +206,11 @@ impl Authority {
         let root = &self.root;
         let issuer = ca_params(&root.params.id, root.generation, root.not_before, root.not_after);
         let issuer = Issuer::new(issuer, DeterministicKey::new(&self.key));
-        params.signed_by(&SubjectKey(*subject), &issuer).expect("parameters are valid").der().to_vec()
+        params
+            .signed_by(&SubjectKey(*subject), &issuer)
+            .expect("parameters are valid")
+            .der()
+            .to_vec()
     }
 }
 
@@ -204,12 +226,19 @@ fn root(
     let value = OctetString::new(&network.encode()[..]).and_then(|value| value.to_der());
     let value = value.expect("network parameters have a small, fixed size");
     let mut params = ca_params(&network.id, generation, not_before, not_after);
-    params.custom_extensions = vec![CustomExtension::from_oid_content(&PARAMS_OID.map(u64::from), value)];
+    params.custom_extensions =
+        vec![CustomExtension::from_oid_content(&PARAMS_OID.map(u64::from), value)];
     params.self_signed(&DeterministicKey::new(key)).expect("parameters are valid").der().to_vec()
 }
 
-/// Returns the parameters of a root certificate or cross-certificate. Each generation has a distinct subject name.
-fn ca_params(network: &NetworkId, generation: u64, not_before: Wall, not_after: Wall) -> CertificateParams {
+/// Returns the parameters of a root certificate or cross-certificate. Each generation has a
+/// distinct subject name.
+fn ca_params(
+    network: &NetworkId,
+    generation: u64,
+    not_before: Wall,
+    not_after: Wall,
+) -> CertificateParams {
     let suffix = if generation == 1 { String::new() } else { format!(" root {generation}") };
     let mut params = base_params(generation, not_before, not_after);
     params.distinguished_name.push(DnType::CommonName, format!("ifrit {network}{suffix}"));
@@ -218,10 +247,12 @@ fn ca_params(network: &NetworkId, generation: u64, not_before: Wall, not_after: 
     params
 }
 
-/// Returns parameters with an empty subject and no extensions. Times are truncated to whole seconds.
+/// Returns parameters with an empty subject and no extensions. Times are truncated to whole
+/// seconds.
 fn base_params(serial: u64, not_before: Wall, not_after: Wall) -> CertificateParams {
-    let time =
-        |wall: Wall| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs((wall.0 / 1000).min(LAST_SECOND));
+    let time = |wall: Wall| {
+        rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs((wall.0 / 1000).min(LAST_SECOND))
+    };
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.serial_number = Some(serial.into());
@@ -230,7 +261,8 @@ fn base_params(serial: u64, not_before: Wall, not_after: Wall) -> CertificatePar
     params
 }
 
-/// Returns the start of validity for a certificate issued at `now`. It is backdated so that members with a slow clock can use the certificate immediately.
+/// Returns the start of validity for a certificate issued at `now`. It is backdated so that members
+/// with a slow clock can use the certificate immediately.
 pub(crate) fn backdated(now: Wall, by_s: u32) -> Wall {
     Wall(now.0.saturating_sub(u64::from(by_s) * 1000))
 }

@@ -30,12 +30,16 @@ fn issuance_is_deterministic_and_accepted_by_core() {
     let certificate = Certificate::parse(&der, ca.root()).expect("issued certificate should parse");
     assert_eq!((certificate.id, certificate.key()), (id, key));
     assert_eq!((certificate.not_before, certificate.not_after), (START, END));
-    assert!(certificate.verify(ca.root(), &RingVerifier) && certificate.verify(ca.root(), &P256Verifier));
+    assert!(
+        certificate.verify(ca.root(), &RingVerifier)
+            && certificate.verify(ca.root(), &P256Verifier)
+    );
     assert_eq!(ca.root().params.rings, 23);
     assert_eq!(ca.root().params.id, NetworkId([1; 32]));
 }
 
-/// In an open network every member derives its own certificate, so the encoding must not change with the version of rcgen.
+/// In an open network every member derives its own certificate, so the encoding must not change
+/// with the version of rcgen.
 #[test]
 fn certificate_encoding_is_stable() {
     let (ca, key) = (authority(1), signer(2).public_key());
@@ -50,7 +54,8 @@ fn certificate_encoding_is_stable() {
 fn renewal_preserves_id_and_key() {
     let ca = authority(1);
     let (key, id) = (signer(2).public_key(), MemberId([9; 32]));
-    let parse = |der: Vec<u8>| Certificate::parse(&der, ca.root()).expect("certificate should parse");
+    let parse =
+        |der: Vec<u8>| Certificate::parse(&der, ca.root()).expect("certificate should parse");
     let old = parse(ca.issue(&key, id, START, END, 7));
     let new = parse(ca.issue(&key, id, START + Duration::from_secs(60), END, 8));
     assert_eq!((old.id, old.key()), (new.id, new.key()));
@@ -63,13 +68,17 @@ fn certificate_from_other_ca_is_rejected() {
     let der = theirs.issue(&signer(2).public_key(), MemberId([9; 32]), START, END, 7);
     assert_eq!(Certificate::parse(&der, ours.root()), Err(CertificateError::OtherNetwork));
 
-    // A CA that claims our network id with its own key issues well-formed certificates with invalid signatures.
-    let impostor = Authority::create(signer(3), NetworkId([1; 32]), &NetworkSpec::default(), START, END)
-        .expect("default spec is valid");
+    // A CA that claims our network id with its own key issues well-formed certificates with invalid
+    // signatures.
+    let impostor =
+        Authority::create(signer(3), NetworkId([1; 32]), &NetworkSpec::default(), START, END)
+            .expect("default spec is valid");
     let der = impostor.issue(&signer(2).public_key(), MemberId([9; 32]), START, END, 7);
-    let certificate = Certificate::parse(&der, ours.root()).expect("certificate should be well-formed");
+    let certificate =
+        Certificate::parse(&der, ours.root()).expect("certificate should be well-formed");
     assert!(
-        !certificate.verify(ours.root(), &P256Verifier) && !certificate.verify(ours.root(), &RingVerifier)
+        !certificate.verify(ours.root(), &P256Verifier)
+            && !certificate.verify(ours.root(), &RingVerifier)
     );
 }
 
@@ -78,7 +87,10 @@ fn dates_after_2049_are_encoded_and_overflow_is_clamped() {
     let ca = authority(1);
     let far = Wall(4_000_000_000_000);
     let der = ca.issue(&signer(2).public_key(), MemberId([9; 32]), START, far, 7);
-    assert_eq!(Certificate::parse(&der, ca.root()).expect("certificate should parse").not_after, far);
+    assert_eq!(
+        Certificate::parse(&der, ca.root()).expect("certificate should parse").not_after,
+        far
+    );
     let der = ca.issue(&signer(2).public_key(), MemberId([9; 32]), START, Wall(u64::MAX), 7);
     assert_eq!(
         Certificate::parse(&der, ca.root()).expect("certificate should parse").not_after,
@@ -123,14 +135,16 @@ fn csr_requires_proof_of_possession() {
 
     // Substitute a different public key while keeping our signature.
     let (ours, theirs) = (signer(2).public_key().0, signer(3).public_key().0);
-    let offset = csr.windows(65).position(|bytes| bytes == ours).expect("CSR should contain the key");
+    let offset =
+        csr.windows(65).position(|bytes| bytes == ours).expect("CSR should contain the key");
     let mut stolen = csr.clone();
     stolen[offset..offset + 65].copy_from_slice(&theirs);
     assert_eq!(requested_key(&stolen), Err(CsrError::NoProof));
 
     assert_eq!(requested_key(b"garbage"), Err(CsrError::Malformed));
     assert_eq!(requested_key(&[0x30; CSR_MAX + 1]), Err(CsrError::Malformed));
-    let p384 = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).expect("failed to generate key");
+    let p384 =
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).expect("failed to generate key");
     let csr = CertificateParams::default().serialize_request(&p384).expect("failed to sign CSR");
     assert_eq!(requested_key(csr.der()), Err(CsrError::UnsupportedAlgorithm));
 }
@@ -161,27 +175,39 @@ fn webpki_accepts_member_as_client_and_server() {
     let now = UnixTime::since_unix_epoch(Duration::from_millis(START.0 + DAY));
     let algorithms = provider().signature_verification_algorithms;
 
-    let parsed =
-        rustls::server::ParsedCertificate::try_from(&leaf).expect("webpki should parse the certificate");
-    rustls::client::verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], now, algorithms.all)
-        .expect("should be valid as a server certificate");
-    let clients =
-        rustls::server::WebPkiClientVerifier::builder_with_provider(roots.clone().into(), provider().into())
-            .build()
-            .expect("failed to build verifier");
+    let parsed = rustls::server::ParsedCertificate::try_from(&leaf)
+        .expect("webpki should parse the certificate");
+    rustls::client::verify_server_cert_signed_by_trust_anchor(
+        &parsed,
+        &roots,
+        &[],
+        now,
+        algorithms.all,
+    )
+    .expect("should be valid as a server certificate");
+    let clients = rustls::server::WebPkiClientVerifier::builder_with_provider(
+        roots.clone().into(),
+        provider().into(),
+    )
+    .build()
+    .expect("failed to build verifier");
     clients.verify_client_cert(&leaf, &[], now).expect("should be valid as a client certificate");
     let late = UnixTime::since_unix_epoch(Duration::from_millis(END.0 + DAY));
-    clients.verify_client_cert(&leaf, &[], late).expect_err("expired certificate should be rejected");
+    clients
+        .verify_client_cert(&leaf, &[], late)
+        .expect_err("expired certificate should be rejected");
 
     let service = ca.issue_service(&signer(4).public_key(), START, END, 8);
     assert!(
         Certificate::parse(&service, ca.root()).is_err(),
         "service certificate should not parse as a member certificate"
     );
-    let verifier =
-        rustls::client::WebPkiServerVerifier::builder_with_provider(roots.into(), provider().into())
-            .build()
-            .expect("failed to build verifier");
+    let verifier = rustls::client::WebPkiServerVerifier::builder_with_provider(
+        roots.into(),
+        provider().into(),
+    )
+    .build()
+    .expect("failed to build verifier");
     let name = ServerName::try_from(SERVICE_NAME).expect("name is valid");
     use rustls::client::danger::ServerCertVerifier;
     verifier

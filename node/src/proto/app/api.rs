@@ -7,7 +7,8 @@ use std::{error::Error, fmt, time::Duration};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub(crate) u64);
 
-/// Identifies an incoming request. Pass it to [`Requests::respond`](crate::Requests::respond) to send the response.
+/// Identifies an incoming request. Pass it to [`Requests::respond`](crate::Requests::respond) to
+/// send the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestToken(pub(crate) u64);
 
@@ -25,7 +26,8 @@ pub enum StreamError {
     /// The stream could not be opened in time.
     #[error("timed out opening the stream")]
     Timeout,
-    /// The peer refused the stream, because the local member is not live in the peer's view or has exceeded a quota.
+    /// The peer refused the stream, because the local member is not live in the peer's view or has
+    /// exceeded a quota.
     #[error("the member refused the stream")]
     Refused,
     /// The peer reset the stream.
@@ -49,7 +51,8 @@ pub enum StreamError {
     /// The member is not in the view.
     #[error("unknown member")]
     UnknownMember,
-    /// The local member has too many open streams, or too much data was buffered in incomplete messages and this stream was evicted as the largest consumer.
+    /// The local member has too many open streams, or too much data was buffered in incomplete
+    /// messages and this stream was evicted as the largest consumer.
     #[error("too many open streams or too much buffered data")]
     Busy,
     /// This half of the stream has already ended.
@@ -62,7 +65,9 @@ pub enum StreamError {
 
 /// An error returned by a request handler and sent to the requester.
 ///
-/// Any error converts into a `Failure` with `?`. The code is then [`CODE_ERROR`], and the text is the error's message without its sources. Do not propagate errors whose message other members must not see. This type does not itself implement [`std::error::Error`].
+/// Any error converts into a `Failure` with `?`. The code is then [`CODE_ERROR`], and the text is
+/// the error's message without its sources. Do not propagate errors whose message other members
+/// must not see. This type does not itself implement [`std::error::Error`].
 ///
 /// ```
 /// use ifrit_node::Failure;
@@ -79,33 +84,41 @@ pub enum StreamError {
 pub struct Failure {
     /// Application-defined error code.
     pub code: u32,
-    /// Human-readable message, truncated to [`FAILURE_TEXT_MAX`](crate::limits::FAILURE_TEXT_MAX) bytes.
+    /// Human-readable message, truncated to [`FAILURE_TEXT_MAX`](crate::limits::FAILURE_TEXT_MAX)
+    /// bytes.
     pub text: String,
 }
 
-/// The member has no handler. Used as the [`Failure::code`] for requests and the [`Reset`](StreamError::Reset) code for streams.
+/// The member has no handler. Used as the [`Failure::code`] for requests and the
+/// [`Reset`](StreamError::Reset) code for streams.
 pub const CODE_NO_HANDLER: u32 = 0xffff_ff00;
-/// The member is handling too many requests or streams. Used as the [`Failure::code`] or the [`Reset`](StreamError::Reset) code, respectively.
+/// The member is handling too many requests or streams. Used as the [`Failure::code`] or the
+/// [`Reset`](StreamError::Reset) code, respectively.
 pub const CODE_BUSY: u32 = 0xffff_ff01;
 /// The handler panicked. Used as a [`Failure::code`] and as a [`Reset`](StreamError::Reset) code.
 pub const CODE_PANIC: u32 = 0xffff_ff02;
-/// The [`Failure::code`] used when the handler exceeds [`HANDLER_TIMEOUT`](crate::limits::HANDLER_TIMEOUT).
+/// The [`Failure::code`] used when the handler exceeds
+/// [`HANDLER_TIMEOUT`](crate::limits::HANDLER_TIMEOUT).
 pub const CODE_TIMEOUT: u32 = 0xffff_ff03;
-/// The [`Reset`](StreamError::Reset) code used when the other end is dropped before it has finished.
+/// The [`Reset`](StreamError::Reset) code used when the other end is dropped before it has
+/// finished.
 pub const CODE_DROPPED: u32 = 0xffff_ff04;
-/// The [`Reset`](StreamError::Reset) code used when a message exceeds [`STREAM_MESSAGE_MAX`](crate::limits::STREAM_MESSAGE_MAX).
+/// The [`Reset`](StreamError::Reset) code used when a message exceeds
+/// [`STREAM_MESSAGE_MAX`](crate::limits::STREAM_MESSAGE_MAX).
 pub const CODE_TOO_LARGE: u32 = 0xffff_ff05;
 /// The [`Failure::code`] of an error that a handler propagated with `?`.
 pub const CODE_ERROR: u32 = 0xffff_ff06;
 
 impl Failure {
-    /// Creates a failure with an application-defined code, which must be below `0xffff_ff00`, and a human-readable message.
+    /// Creates a failure with an application-defined code, which must be below `0xffff_ff00`, and a
+    /// human-readable message.
     pub fn new(code: u32, text: impl Into<String>) -> Self {
         Self { code, text: text.into() }
     }
 }
 
-/// Escapes terminal control characters and invisible characters, since the text comes from another member.
+/// Escapes terminal control characters and invisible characters, since the text comes from another
+/// member.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (code {})", escaped(&self.text), self.code)
@@ -122,13 +135,15 @@ impl<E: Error> From<E> for Failure {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// No link to the peer could be established, or the link was lost before the response arrived. The request may have been handled.
+    /// No link to the peer could be established, or the link was lost before the response arrived.
+    /// The request may have been handled.
     #[error("the member is unreachable")]
     Unreachable,
     /// The request timed out. It may have been handled.
     #[error("the request timed out")]
     Timeout,
-    /// The peer refused the request, because the local member is not live in the peer's view or has exceeded a quota.
+    /// The peer refused the request, because the local member is not live in the peer's view or has
+    /// exceeded a quota.
     #[error("the member refused the request")]
     Refused,
     /// The peer's handler returned an error.
@@ -143,10 +158,13 @@ pub enum RequestError {
     /// The member is not in the view.
     #[error("unknown member")]
     UnknownMember,
-    /// Either the request was not sent because too many are outstanding, or it was handled but its response, being the largest, was evicted when incomplete responses exceeded the buffer limit.
+    /// Either the request was not sent because too many are outstanding, or it was handled but its
+    /// response, being the largest, was evicted when incomplete responses exceeded the buffer
+    /// limit.
     #[error("too many pending requests")]
     Busy,
-    /// The request was cancelled by [`Requests::cancel`](crate::Requests::cancel) or because the node stopped. It may have been handled.
+    /// The request was cancelled by [`Requests::cancel`](crate::Requests::cancel) or because the
+    /// node stopped. It may have been handled.
     #[error("cancelled")]
     Cancelled,
 }
@@ -167,7 +185,8 @@ pub enum BroadcastError {
         /// The size limit in bytes.
         limit: usize,
     },
-    /// The broadcast would exceed the per-author rate limit that other members enforce ([`BROADCAST_RATE`](crate::limits::BROADCAST_RATE)).
+    /// The broadcast would exceed the per-author rate limit that other members enforce
+    /// ([`BROADCAST_RATE`](crate::limits::BROADCAST_RATE)).
     #[error("too many broadcasts: try again in {wait:?}")]
     Busy {
         /// Time to wait before retrying.

@@ -1,4 +1,5 @@
-//! Resolves a member id or address to a link, dialling if necessary, and queues the operations waiting for one.
+//! Resolves a member id or address to a link, dialling if necessary, and queues the operations
+//! waiting for one.
 
 use super::{
     api::{RequestId, StreamId},
@@ -58,7 +59,8 @@ pub(crate) struct Dials {
 }
 
 impl Dials {
-    /// Checks whether a member may be contacted. Returns the addresses to dial, or `None` if a link or dial already exists.
+    /// Checks whether a member may be contacted. Returns the addresses to dial, or `None` if a link
+    /// or dial already exists.
     pub(super) fn admit(
         &mut self,
         now: Now,
@@ -77,7 +79,8 @@ impl Dials {
         Ok(Some(addrs.into()))
     }
 
-    /// Queues a waiter for a stream to `to`. Dials the first of `addrs` if [`Dials::admit`] returned any.
+    /// Queues a waiter for a stream to `to`. Dials the first of `addrs` if [`Dials::admit`]
+    /// returned any.
     pub(super) fn wait_for_stream(
         &mut self,
         now: Now,
@@ -122,7 +125,8 @@ impl Dials {
         self.dials.remove(&key).map(|dial| dial.requests).unwrap_or_default()
     }
 
-    /// Dials a member's next address after a link or dial has failed, if there are any waiters. Returns the waiters if no addresses remain.
+    /// Dials a member's next address after a link or dial has failed, if there are any waiters.
+    /// Returns the waiters if no addresses remain.
     pub(super) fn dial_next(
         &mut self,
         now: Now,
@@ -134,7 +138,8 @@ impl Dials {
         if transport.is_up(&to) || transport.is_dialing(&to) {
             return None;
         }
-        // Waiters that were blocked on stream credit have sent nothing yet, so they can retry on a new link.
+        // Waiters that were blocked on stream credit have sent nothing yet, so they can retry on a
+        // new link.
         let addrs = waiting.addrs.get_or_insert_with(|| view.addrs(&to).unwrap_or_default().into());
         if let Some(addr) = addrs.pop_front() {
             transport.dial(now, to, addr);
@@ -202,7 +207,8 @@ pub(crate) enum LinkUse {
     RemoteStream,
 }
 
-/// Per-link usage counts by purpose, and the bytes granted to the link's message streams beyond their [`STREAM_INITIAL_WINDOW`].
+/// Per-link usage counts by purpose, and the bytes granted to the link's message streams beyond
+/// their [`STREAM_INITIAL_WINDOW`].
 #[derive(Debug, Default)]
 pub(crate) struct LinkUses(BTreeMap<LinkKey, ([usize; 3], u64)>);
 
@@ -211,12 +217,24 @@ impl LinkUses {
         self.0.get(&link).map_or(0, |(uses, _)| uses[purpose as usize])
     }
 
-    pub(super) fn begin(&mut self, now: Now, link: LinkKey, purpose: LinkUse, transport: &mut Transport) {
+    pub(super) fn begin(
+        &mut self,
+        now: Now,
+        link: LinkKey,
+        purpose: LinkUse,
+        transport: &mut Transport,
+    ) {
         self.0.entry(link).or_default().0[purpose as usize] += 1;
         self.apply(now, link, purpose, transport);
     }
 
-    pub(super) fn end(&mut self, now: Now, link: LinkKey, purpose: LinkUse, transport: &mut Transport) {
+    pub(super) fn end(
+        &mut self,
+        now: Now,
+        link: LinkKey,
+        purpose: LinkUse,
+        transport: &mut Transport,
+    ) {
         // The entry has already been removed if the link was lost.
         let Some((uses, _)) = self.0.get_mut(&link) else { return };
         uses[purpose as usize] -= 1;
@@ -248,7 +266,10 @@ impl LinkUses {
         self.0.contains_key(&link)
     }
 
-    /// Enables keep-alives while the link is in use and sizes its receive window. Each message stream gets its own share of the window, so that an unread stream cannot block the rest. The 25 % headroom is needed because quinn only sends a window update once an eighth of the window has been freed.
+    /// Enables keep-alives while the link is in use and sizes its receive window. Each message
+    /// stream gets its own share of the window, so that an unread stream cannot block the rest. The
+    /// 25 % headroom is needed because quinn only sends a window update once an eighth of the
+    /// window has been freed.
     fn apply(&self, now: Now, link: LinkKey, changed: LinkUse, transport: &mut Transport) {
         let count = |purpose| self.count(link, purpose);
         let mut flow = transport.flow_control(link);

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 
 /// The membership queries needed by the application layer.
 pub(crate) trait Directory {
-    /// Returns `true` if requests and streams from `member` are accepted, which requires it to be live.
+    /// Returns `true` if requests and streams from `member` are accepted, which requires it to be
+    /// live.
     fn admits(&self, member: &MemberId) -> bool;
     /// Returns the member's addresses, or `None` if the member is unknown.
     fn addrs(&self, member: &MemberId) -> Option<Vec<SocketAddr>>;

@@ -13,7 +13,8 @@ pub enum NodeEvent {
     Reply {
         /// Id of the request.
         id: RequestId,
-        /// The member the request was sent to, or `None` if no member was found at the target address.
+        /// The member the request was sent to, or `None` if no member was found at the target
+        /// address.
         from: Option<MemberId>,
         /// The reply body, or the reason the request failed.
         result: Result<Bytes, RequestError>,
@@ -27,7 +28,8 @@ pub enum NodeEvent {
         /// The request body.
         body: Bytes,
     },
-    /// Application gossip from a neighbour. Optionally reply with [`Requests::respond`](crate::Requests::respond).
+    /// Application gossip from a neighbour. Optionally reply with
+    /// [`Requests::respond`](crate::Requests::respond).
     Gossip {
         /// Token used to respond to the gossip.
         token: RequestToken,
@@ -52,7 +54,8 @@ pub enum NodeEvent {
 /// An event on a message [`Stream`](crate::Stream).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamEvent {
-    /// The result of [`Node::open_stream`](crate::Node::open_stream). Emitted exactly once per call.
+    /// The result of [`Node::open_stream`](crate::Node::open_stream). Emitted exactly once per
+    /// call.
     Connected {
         /// The stream.
         id: StreamId,
@@ -80,7 +83,8 @@ pub enum StreamEvent {
     Delivered {
         /// The stream.
         id: StreamId,
-        /// `Ok` if the peer's transport has acknowledged all messages, or an error if the peer has stopped reading.
+        /// `Ok` if the peer's transport has acknowledged all messages, or an error if the peer has
+        /// stopped reading.
         result: Result<(), StreamError>,
     },
     /// A partially received message was evicted to stay within
@@ -102,7 +106,8 @@ pub enum StreamEvent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Broadcast {
-    /// The next message from an author. Messages are delivered exactly once, and in order within a run.
+    /// The next message from an author. Messages are delivered exactly once, and in order within a
+    /// run.
     Message {
         /// The message's author, whose signature has been verified.
         author: MemberId,
@@ -124,7 +129,8 @@ pub enum Broadcast {
         /// The end of the missed range (exclusive).
         to: u64,
     },
-    /// An author signed two different messages with the same sequence number. Other members may have delivered the conflicting message.
+    /// An author signed two different messages with the same sequence number. Other members may
+    /// have delivered the conflicting message.
     Equivocation {
         /// The equivocating author.
         author: MemberId,

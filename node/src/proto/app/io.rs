@@ -1,4 +1,5 @@
-//! State shared by requests, streams and broadcasts, and the table that routes QUIC streams to their owners.
+//! State shared by requests, streams and broadcasts, and the table that routes QUIC streams to
+//! their owners.
 
 use super::{
     api::{RequestId, RequestToken, StreamId},
@@ -29,7 +30,12 @@ pub(crate) struct Io<'a> {
 
 impl Io<'_> {
     /// Opens a QUIC stream for `owner`. Returns `None` if there is no link or no stream credit.
-    pub(super) fn open_stream(&mut self, to: MemberId, stream_type: u8, owner: Owner) -> Option<StreamKey> {
+    pub(super) fn open_stream(
+        &mut self,
+        to: MemberId,
+        stream_type: u8,
+        owner: Owner,
+    ) -> Option<StreamKey> {
         let key = self.transport.open_stream(&to, stream_type)?;
         self.streams.insert(key, owner);
         Some(key)
@@ -100,7 +106,8 @@ impl StreamTable {
 
     /// Removes the streams of a closed link and returns their owners.
     pub(super) fn remove_link(&mut self, link: LinkKey) -> Vec<Owner> {
-        let keys: Vec<_> = self.entries.range(StreamKey::all_of(link)).map(|(key, _)| *key).collect();
+        let keys: Vec<_> =
+            self.entries.range(StreamKey::all_of(link)).map(|(key, _)| *key).collect();
         keys.iter().filter_map(|key| self.entries.remove(key)).map(|entry| entry.owner).collect()
     }
 

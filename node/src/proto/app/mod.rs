@@ -1,11 +1,17 @@
 //! The application layer of a node: requests, message streams, gossip, broadcasts and signatures.
 //!
-//! [`App`] owns the state. A [`Session`] borrows it together with the transport and the view, routes transport events to
-//! the component that owns each QUIC stream, and backs the public handles [`Requests`] and [`Stream`].
+//! [`App`] owns the state. A [`Session`] borrows it together with the transport and the view,
+//! routes transport events to the component that owns each QUIC stream, and backs the public
+//! handles [`Requests`] and [`Stream`].
 //!
-//! The first byte of every bidirectional QUIC stream is its type (`stream_type`). Adding a type requires an [`Owner`] variant, an arm in each match on `Owner` in this file, and an arm in `Session::accept`. Each type has its own per-peer quota, so that no type can starve another. The QUIC stream limit is the sum of these quotas ([`PEER_STREAMS_MAX`](crate::limits::PEER_STREAMS_MAX)).
+//! The first byte of every bidirectional QUIC stream is its type (`stream_type`). Adding a type
+//! requires an [`Owner`] variant, an arm in each match on `Owner` in this file, and an arm in
+//! `Session::accept`. Each type has its own per-peer quota, so that no type can starve another. The
+//! QUIC stream limit is the sum of these quotas
+//! ([`PEER_STREAMS_MAX`](crate::limits::PEER_STREAMS_MAX)).
 //!
-//! The crate documentation lists the delivery guarantees. `sim/tests` checks them under packet loss, partitions and restarts.
+//! The crate documentation lists the delivery guarantees. `sim/tests` checks them under packet
+//! loss, partitions and restarts.
 
 mod api;
 mod broadcast;
@@ -22,8 +28,9 @@ mod tests;
 
 pub use self::{
     api::{
-        BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER, CODE_PANIC, CODE_TIMEOUT,
-        CODE_TOO_LARGE, Failure, RequestError, RequestId, RequestToken, StreamError, StreamId,
+        BroadcastError, CODE_BUSY, CODE_DROPPED, CODE_ERROR, CODE_NO_HANDLER, CODE_PANIC,
+        CODE_TIMEOUT, CODE_TOO_LARGE, Failure, RequestError, RequestId, RequestToken, StreamError,
+        StreamId,
     },
     event::{Broadcast, NodeEvent, StreamEvent},
     requests::{Requests, Target},
@@ -103,7 +110,10 @@ impl App {
         offenders: &'a mut Offenders,
     ) -> Session<'a> {
         let Self { parts, streams, uses, dials, events, counters, .. } = self;
-        Session { parts, io: Io { now, transport, view, streams, uses, dials, events, counters, offenders } }
+        Session {
+            parts,
+            io: Io { now, transport, view, streams, uses, dials, events, counters, offenders },
+        }
     }
 
     pub(crate) fn signer(&self) -> &AppSigner {
@@ -111,8 +121,11 @@ impl App {
     }
 
     pub(crate) fn next_event(&mut self) -> Option<NodeEvent> {
-        // Wake streams blocked on memory one at a time, so that the application can read each stream before the next is woken.
-        let woken = || Some(NodeEvent::Stream(StreamEvent::Readable { id: self.parts.framing.wake_next()? }));
+        // Wake streams blocked on memory one at a time, so that the application can read each
+        // stream before the next is woken.
+        let woken = || {
+            Some(NodeEvent::Stream(StreamEvent::Readable { id: self.parts.framing.wake_next()? }))
+        };
         self.events.pop_front().or_else(woken)
     }
 
@@ -140,7 +153,8 @@ impl App {
         self.parts.relay.on_members_changed();
     }
 
-    /// Sets the gossip content; `None` stops gossiping. Returns `false` if the content is too large.
+    /// Sets the gossip content; `None` stops gossiping. Returns `false` if the content is too
+    /// large.
     pub(crate) fn set_gossip(&mut self, content: Option<Bytes>) -> bool {
         self.parts.gossip.set(content)
     }
@@ -153,8 +167,16 @@ impl App {
         let Parts { outgoing, incoming, relay, .. } = &self.parts;
         [
             Queue { name: "outgoing requests", depth: outgoing.len(), limit: outgoing.capacity() },
-            Queue { name: "incoming request bytes", depth: incoming.bytes(), limit: REQUEST_BYTES_TOTAL },
-            Queue { name: "stored broadcast bytes", depth: relay.stored_bytes(), limit: relay.capacity() },
+            Queue {
+                name: "incoming request bytes",
+                depth: incoming.bytes(),
+                limit: REQUEST_BYTES_TOTAL,
+            },
+            Queue {
+                name: "stored broadcast bytes",
+                depth: relay.stored_bytes(),
+                limit: relay.capacity(),
+            },
         ]
     }
 
@@ -206,7 +228,8 @@ impl<'a> Session<'a> {
         self.parts.relay.publish(&mut self.io, body)
     }
 
-    /// Starts a turn: handles expired timers and resumes the streams deferred when the previous turn's budget ran out.
+    /// Starts a turn: handles expired timers and resumes the streams deferred when the previous
+    /// turn's budget ran out.
     pub(crate) fn wake(&mut self) {
         self.parts.outgoing.wake(&mut self.io);
         self.open_ready();
@@ -217,7 +240,8 @@ impl<'a> Session<'a> {
         self.parts.messages.resume_deferred(self.io.events);
     }
 
-    /// Writes pending relay data, so that it shares a packet with the ping that is about to be sent.
+    /// Writes pending relay data, so that it shares a packet with the ping that is about to be
+    /// sent.
     pub(crate) fn on_ping(&mut self, to: MemberId) {
         self.parts.relay.on_ping(to, &mut self.io);
     }
@@ -230,12 +254,14 @@ impl<'a> Session<'a> {
         self.parts.framing = Framing::default();
     }
 
-    /// Opens QUIC streams for pending requests and message streams whose target has a link with stream credit.
+    /// Opens QUIC streams for pending requests and message streams whose target has a link with
+    /// stream credit.
     fn open_ready(&mut self) {
         let Self { parts, io } = self;
         while let Some(to) = io.dials.next_ready() {
             while let Some(link) = io.transport.link_to(&to) {
-                // Once the per-peer limit is reached, further requests wait until an earlier one completes.
+                // Once the per-peer limit is reached, further requests wait until an earlier one
+                // completes.
                 let allows_requests = io.uses.count(link, LinkUse::Request) < REQUESTS_PER_PEER;
                 let is_opened = match io.dials.next(&to, allows_requests) {
                     Some(Waiter::Request(id)) => parts.outgoing.open(id, to, io),
@@ -259,7 +285,8 @@ impl<'a> Session<'a> {
                 self.parts.relay.refresh_neighbours(&self.io);
                 self.parts.relay.flush_to(member, &mut self.io);
             }
-            // A single packet can trigger hundreds of these events, so only service the peer that sent it.
+            // A single packet can trigger hundreds of these events, so only service the peer that
+            // sent it.
             LinkEvent::Available { member } => {
                 if let Some(link) = io.transport.link_to(&member) {
                     parts.messages.credit.send(member, link, io);
@@ -269,7 +296,8 @@ impl<'a> Session<'a> {
                 self.parts.relay.flush_to(member, &mut self.io);
             }
             LinkEvent::Down { member } => {
-                let waiters = io.dials.dial_next(io.now, member, io.transport, io.view).unwrap_or_default();
+                let waiters =
+                    io.dials.dial_next(io.now, member, io.transport, io.view).unwrap_or_default();
                 for id in waiters.requests {
                     parts.outgoing.end(id, Err(RequestError::Unreachable), io);
                 }
@@ -289,7 +317,8 @@ impl<'a> Session<'a> {
             }
             LinkEvent::Opened { stream, from } => {
                 io.streams.insert(stream, Owner::Unidentified(from));
-                // The transport emits no `Readable` event for data that arrives together with a new stream.
+                // The transport emits no `Readable` event for data that arrives together with a new
+                // stream.
                 io.streams.mark_readable(stream);
             }
             LinkEvent::Readable { stream } => io.streams.mark_readable(stream),
@@ -308,8 +337,8 @@ impl<'a> Session<'a> {
         self.open_ready();
     }
 
-    /// Reads up to `budget` bytes from the next readable stream. Returns the work done in bytes, or `None` if no stream
-    /// is readable.
+    /// Reads up to `budget` bytes from the next readable stream. Returns the work done in bytes, or
+    /// `None` if no stream is readable.
     pub(crate) fn read(&mut self, budget: usize) -> Option<usize> {
         let Self { parts, io } = self;
         let key = io.streams.next_readable()?;
@@ -332,7 +361,8 @@ impl<'a> Session<'a> {
         Some(read)
     }
 
-    /// Reads an incoming stream's type and assigns the stream to its owner. Returns the number of bytes read.
+    /// Reads an incoming stream's type and assigns the stream to its owner. Returns the number of
+    /// bytes read.
     fn accept(&mut self, key: StreamKey, from: MemberId) -> usize {
         let Self { parts, io } = self;
         let mut header = Vec::new();

@@ -11,11 +11,14 @@ use ifrit_core::{
 /// The result of verifying a signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Verdict {
-    /// The member's application signed exactly these bytes in this network. The member may have left since.
+    /// The member's application signed exactly these bytes in this network. The member may have
+    /// left since.
     Valid,
-    /// The bytes, the signer or the network do not match, or the signature is not an application signature.
+    /// The bytes, the signer or the network do not match, or the signature is not an application
+    /// signature.
     Invalid,
-    /// The signature cannot be verified because the member's certificate is unknown. The member has not yet been added to the view, or has been removed from it.
+    /// The signature cannot be verified because the member's certificate is unknown. The member has
+    /// not yet been added to the view, or has been removed from it.
     Unknown,
 }
 
@@ -49,12 +52,14 @@ impl AppSigner {
         self.key.clone().sign(body)
     }
 
-    /// Signs `bytes` with a domain separation prefix, so that the signature is never valid for a protocol message.
+    /// Signs `bytes` with a domain separation prefix, so that the signature is never valid for a
+    /// protocol message.
     pub(crate) fn sign(&self, bytes: &[u8]) -> Signature {
         self.key.clone().sign(&records::application_body(&self.network, &self.me, bytes))
     }
 
-    /// Verifies a signature by member `id` against its public `key`. The local member's key is always known.
+    /// Verifies a signature by member `id` against its public `key`. The local member's key is
+    /// always known.
     pub(crate) fn verify(
         &self,
         id: &MemberId,

@@ -1,8 +1,8 @@
 //! Checks that the examples in WIRE.md match this version's encoding byte for byte.
 
 use super::{
-    Failure, Io, Parts, Purpose, Session, broadcast::RelayFrame, requests::encode_response, stream_type,
-    streams::encode_grant,
+    Failure, Io, Parts, Purpose, Session, broadcast::RelayFrame, requests::encode_response,
+    stream_type, streams::encode_grant,
 };
 use crate::{limits::REQUEST_MAX, proto::transport::tests::wire::assert_wire_vector};
 use bytes::Bytes;
@@ -23,7 +23,10 @@ fn stream_encodings_match_wire_md() {
     assert_wire_vector("stream gossip", &tagged(Purpose::Gossip.stream_type(), b"hello"));
     assert_wire_vector("stream echo", &tagged(Purpose::Echo.stream_type(), b"hello"));
     assert_wire_vector("stream messages", &tagged(stream_type::MESSAGES, b"hello"));
-    assert_wire_vector("stream relay", &tagged(stream_type::RELAY, &RelayFrame::Tips(vec![[9; 8]]).encode()));
+    assert_wire_vector(
+        "stream relay",
+        &tagged(stream_type::RELAY, &RelayFrame::Tips(vec![[9; 8]]).encode()),
+    );
     assert_wire_vector("stream credit", &tagged(stream_type::CREDIT, &encode_grant(4, 65_536)));
 
     let response = |response| {

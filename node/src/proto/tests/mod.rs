@@ -72,10 +72,15 @@ impl Host for NodeHost {
         let mut sent = Vec::new();
         loop {
             match self.node.poll(now) {
-                Output::Datagram { to, segment, bytes, .. } => sent.extend(datagrams(to, bytes, segment)),
+                Output::Datagram { to, segment, bytes, .. } => {
+                    sent.extend(datagrams(to, bytes, segment))
+                }
                 Output::Resolve { seed, name } => {
-                    let addrs =
-                        env.names.get(name).cloned().unwrap_or_else(|| name.parse().into_iter().collect());
+                    let addrs = env
+                        .names
+                        .get(name)
+                        .cloned()
+                        .unwrap_or_else(|| name.parse().into_iter().collect());
                     self.node
                         .handle(now, Input::Resolved { seed, addrs: &addrs })
                         .expect("only commands can be rejected");
@@ -105,7 +110,12 @@ impl Host for NodeHost {
 
     fn describe(&self) -> String {
         let latest: Vec<_> = self.events.iter().rev().take(6).collect();
-        format!("{} live, {latest:?}, {:?}, {:?}", self.view().live(), self.node.transport, self.counters())
+        format!(
+            "{} live, {latest:?}, {:?}, {:?}",
+            self.view().live(),
+            self.node.transport,
+            self.counters()
+        )
     }
 }
 
@@ -123,7 +133,8 @@ impl World {
         world
     }
 
-    /// Starts members 1 to `n` with member 1 as the seed, and waits until they all see each other as live.
+    /// Starts members 1 to `n` with member 1 as the seed, and waits until they all see each other
+    /// as live.
     pub(crate) fn joined(n: u8) -> Self {
         let mut world = Self::new();
         for n in 1..=n {
@@ -183,7 +194,9 @@ impl World {
     }
 
     fn send_request(&mut self, from: u8, to: u8, body: &[u8]) -> RequestId {
-        self.call(from, |node, now| node.requests(now).send(id(to), Bytes::copy_from_slice(body), LONG))
+        self.call(from, |node, now| {
+            node.requests(now).send(id(to), Bytes::copy_from_slice(body), LONG)
+        })
     }
 
     fn respond(&mut self, n: u8, token: RequestToken, response: Result<Vec<u8>, Failure>) {
@@ -199,7 +212,9 @@ impl World {
 
     fn reply(&self, n: u8, request: RequestId) -> Option<Result<Vec<u8>, RequestError>> {
         self.ends[&n].events.iter().find_map(|event| match event {
-            NodeEvent::Reply { id, result, .. } if *id == request => Some(result.clone().map(Vec::from)),
+            NodeEvent::Reply { id, result, .. } if *id == request => {
+                Some(result.clone().map(Vec::from))
+            }
             _ => None,
         })
     }
@@ -213,7 +228,11 @@ fn three_nodes_join_through_seed() {
         world.ends.values().all(|node| node.view().digest() == world.ends[&1].view().digest())
     });
     assert_eq!(world.ends[&2].view().member(&id(3)).map(|member| member.tags), Some(vec![3]));
-    let ups = world.ends[&3].history().iter().filter(|t| matches!(t.notice, Notification::Up { .. })).count();
+    let ups = world.ends[&3]
+        .history()
+        .iter()
+        .filter(|t| matches!(t.notice, Notification::Up { .. }))
+        .count();
     assert!(ups >= 2, "history should contain both joins, found {ups}");
     assert!(world.ends.values().all(|node| node.counters().transport.malformed == 0));
 }
@@ -264,7 +283,8 @@ fn different_minor_versions_interoperate() {
     for n in 1..=3 {
         world.crash(n);
         if n == 2 {
-            // One member of each version remains. Both must mark member 2 as down before it restarts.
+            // One member of each version remains. Both must mark member 2 as down before it
+            // restarts.
             world.until(|world| world.all_live(2));
         }
         world.start(n, if n == 1 { &[2] } else { &[1] });
@@ -289,7 +309,11 @@ fn different_minor_versions_interoperate() {
     assert!(!world.ends.values().flat_map(|end| &end.events).any(is_unexpected));
     for node in world.ends.values() {
         let counters = node.protocol().counters();
-        assert!(node.counters().transport.malformed == 0 && counters.misbehaved == 0 && counters.unknown > 0);
+        assert!(
+            node.counters().transport.malformed == 0
+                && counters.misbehaved == 0
+                && counters.unknown > 0
+        );
     }
 }
 
@@ -397,7 +421,9 @@ fn flood_on_any_lane_does_not_lengthen_turn() {
             // Deliver all datagrams queued at the socket, then run one turn.
             let (began, now) = (frames(&world), world.at());
             let victim = world.ends.get_mut(&1).expect("the member is running");
-            while let Some(entry) = world.wire.first_entry().filter(|entry| entry.get().1 == addr(1)) {
+            while let Some(entry) =
+                world.wire.first_entry().filter(|entry| entry.get().1 == addr(1))
+            {
                 let (from, _, bytes) = entry.remove();
                 victim
                     .handle(now, Input::Datagram { from, local: None, ecn: None, bytes: &bytes })
@@ -443,7 +469,8 @@ fn queues_report_configured_limits() {
     let mut config = world.config(identity(&world.authority, 1), 1, &[]);
     config.limits.requests = 7;
     config.limits.broadcast_bytes = 5 << 20;
-    let queues = Node::new(config, world.origin, world.at()).expect("the configuration is valid").queues();
+    let queues =
+        Node::new(config, world.origin, world.at()).expect("the configuration is valid").queues();
     let limit = |name| queues.iter().find(|queue| queue.name == name).map(|queue| queue.limit);
     assert_eq!(limit("outgoing requests"), Some(7));
     assert_eq!(limit("stored broadcast bytes"), Some(5 << 20));

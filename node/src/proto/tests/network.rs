@@ -1,4 +1,5 @@
-//! Simulated network for all tests in this directory: virtual time, latency, reproducible loss and corruption, and test identities. Each kind of test supplies its own [`Host`].
+//! Simulated network for all tests in this directory: virtual time, latency, reproducible loss and
+//! corruption, and test identities. Each kind of test supplies its own [`Host`].
 
 use crate::pki::{Authority, Identity};
 use ifrit_core::{
@@ -40,7 +41,8 @@ pub(crate) fn signer(n: u8) -> P256Signer {
 pub(crate) fn identity_until(authority: &Authority, n: u8, until: Wall) -> Identity {
     let signer = signer(n);
     let certificate = authority.issue(&signer.public_key(), id(n), START, until, u64::from(n) + 2);
-    Identity::new(&authority.root().bundle(), &certificate, signer).expect("certificate matches the key")
+    Identity::new(&authority.root().bundle(), &certificate, signer)
+        .expect("certificate matches the key")
 }
 
 pub(crate) fn addr(n: u8) -> SocketAddr {
@@ -59,13 +61,17 @@ fn actual_addr(hosts: &BTreeMap<u8, u8>, n: u8) -> SocketAddr {
     }
 }
 
-/// Returns `true` for a QUIC Retry packet (long header, type 3). Ignores the fixed bit, which may be greased.
+/// Returns `true` for a QUIC Retry packet (long header, type 3). Ignores the fixed bit, which may
+/// be greased.
 fn is_retry(packet: &[u8]) -> bool {
     packet.first().is_some_and(|first| first & 0xb0 == 0xb0)
 }
 
 /// Returns the origin of virtual time. This is the only use of the real clock.
-#[expect(clippy::disallowed_methods, reason = "quinn requires a std Instant, which has no other constructor")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "quinn requires a std Instant, which has no other constructor"
+)]
 pub(crate) fn origin() -> Instant {
     Instant::now()
 }
@@ -98,7 +104,8 @@ pub(crate) struct Network<H: Host> {
     pub(crate) wire: BTreeMap<(Mono, u64), (SocketAddr, SocketAddr, Vec<u8>)>,
     sent: u64,
     pub(crate) rtt: Duration,
-    /// Maximum random delay added to each datagram, in milliseconds. Datagrams between two hosts are never reordered.
+    /// Maximum random delay added to each datagram, in milliseconds. Datagrams between two hosts
+    /// are never reordered.
     pub(crate) jitter: u8,
     last_arrival: BTreeMap<(u8, SocketAddr), Mono>,
     /// Additional delay for datagrams sent by each host.
@@ -111,7 +118,8 @@ pub(crate) struct Network<H: Host> {
     pub(crate) deaf: BTreeSet<u8>,
     /// Members whose traffic is dropped in both directions.
     pub(crate) blackholed: BTreeSet<u8>,
-    /// Host number of each member that shares a machine. Members on the same machine use different ports.
+    /// Host number of each member that shares a machine. Members on the same machine use different
+    /// ports.
     pub(crate) hosts: BTreeMap<u8, u8>,
     /// Pair of members whose datagrams are forwarded by a relay at the address of member 9.
     pub(crate) relayed_pair: Option<[u8; 2]>,
@@ -200,7 +208,8 @@ impl<H: Host> Network<H> {
                 to = if from == addr(one) { addr(other) } else { addr(one) };
                 from = addr(9);
             }
-            if let Some((n, end)) = self.ends.iter_mut().find(|(n, _)| actual_addr(&self.hosts, **n) == to)
+            if let Some((n, end)) =
+                self.ends.iter_mut().find(|(n, _)| actual_addr(&self.hosts, **n) == to)
                 && (!self.deaf.contains(n) || is_retry(&bytes))
             {
                 end.receive(now, from, &bytes, &mut self.shared);

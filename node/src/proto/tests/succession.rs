@@ -18,7 +18,8 @@ fn next_authority(world: &World) -> Authority {
 
 /// Returns the revocation list with which the CA announces the new root.
 fn succession_list(next: &Authority) -> Revocations {
-    let fields = RevocationFields { sequence: 1, entries: Vec::new(), succession: next.root().bundle() };
+    let fields =
+        RevocationFields { sequence: 1, entries: Vec::new(), succession: next.root().bundle() };
     fields.sign(&next.root().params, &mut next.key().clone()).expect("valid revocation list")
 }
 
@@ -42,7 +43,8 @@ fn trusts(world: &World, n: u8, next: &Authority) -> bool {
 fn has_renewed(world: &World, n: u8, next: &Authority) -> bool {
     let view = world.ends[&n].view();
     let advertised = view.certificate(&id(n)).expect("view contains the local certificate");
-    Certificate::parse(advertised, next.root()).is_ok_and(|certificate| !certificate.is_issued_by_former())
+    Certificate::parse(advertised, next.root())
+        .is_ok_and(|certificate| !certificate.is_issued_by_former())
 }
 
 #[test]
@@ -108,7 +110,8 @@ fn r14_root_not_signed_by_former_root_is_rejected() {
         START + HOUR * 24 * 365,
     );
     let attacker = attacker.expect("valid network parameters");
-    let next = attacker.successor(generate_key(), START, START + HOUR, START + HOUR).expect("valid dates");
+    let next =
+        attacker.successor(generate_key(), START, START + HOUR, START + HOUR).expect("valid dates");
     world.start_as(identity(&next, 3), 3, &[1]);
     world.start_as(identity(&attacker, 4), 4, &[1]);
     world.run(Duration::from_secs(60));
@@ -125,7 +128,9 @@ fn r14_revocations_persist_when_root_arrives_before_list() {
     let root = world.authority.root();
     let entry = RevocationEntry { id: id(9), until: START + HOUR * 9 };
     let fields = RevocationFields { sequence: 1, entries: vec![entry], succession: Vec::new() };
-    let list = fields.sign(&root.params, &mut world.authority.key().clone()).expect("valid revocation list");
+    let list = fields
+        .sign(&root.params, &mut world.authority.key().clone())
+        .expect("valid revocation list");
     world.handle(1, Input::Command(Command::SetRevocations(list.signed().bytes().to_vec())));
     let next = next_authority(&world);
     world.handle(1, Input::Command(Command::SetRoot(next.root().bundle())));
@@ -142,13 +147,23 @@ fn r14_revocations_persist_when_root_arrives_before_list() {
 #[test]
 fn r14_certificate_starting_after_root_expiry_is_rejected() {
     let mut world = World::joined(1);
-    // Shortly before the former root expires, a holder of its key issues a certificate that starts after the expiry.
-    let (key, end) = (generate_key(), Wall(world.at().wall.0 / 1000 * 1000) + Duration::from_secs(30));
-    let next = world.authority.successor(generate_key(), START, START + HOUR, end).expect("valid dates");
+    // Shortly before the former root expires, a holder of its key issues a certificate that starts
+    // after the expiry.
+    let (key, end) =
+        (generate_key(), Wall(world.at().wall.0 / 1000 * 1000) + Duration::from_secs(30));
+    let next =
+        world.authority.successor(generate_key(), START, START + HOUR, end).expect("valid dates");
     announce_root(&mut world, 1, &next);
-    let der = world.authority.issue(&key.public_key(), id(2), end + Duration::from_secs(1), end + HOUR, 77);
+    let der = world.authority.issue(
+        &key.public_key(),
+        id(2),
+        end + Duration::from_secs(1),
+        end + HOUR,
+        77,
+    );
     world.start_as(
-        Identity::new(world.authority.root().der(), &der, key).expect("certificate matches the key"),
+        Identity::new(world.authority.root().der(), &der, key)
+            .expect("certificate matches the key"),
         2,
         &[1],
     );

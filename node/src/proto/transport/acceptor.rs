@@ -43,7 +43,8 @@ pub(crate) struct Acceptor {
     /// Separate budget for each host's first handshakes, which do not count towards `all`.
     first: KeyedRateLimiter<()>,
     first_by_host: KeyedRateLimiter<IpAddr>,
-    /// Separate budget for the addresses that members advertise. Non-members cannot pass address validation for these.
+    /// Separate budget for the addresses that members advertise. Non-members cannot pass address
+    /// validation for these.
     members: KeyedRateLimiter<()>,
     by_member: KeyedRateLimiter<SocketAddr>,
     member_addrs: MemberAddrs,
@@ -63,7 +64,10 @@ impl Default for Acceptor {
                 ACCEPT_REFILL_PER_HOST / ADDRS_PER_SUBNET,
             ),
             first: KeyedRateLimiter::new(FIRST_ACCEPTS_BURST, FIRST_ACCEPT_REFILL),
-            first_by_host: KeyedRateLimiter::new(FIRST_ACCEPTS_PER_HOST, FIRST_ACCEPT_REFILL_PER_HOST),
+            first_by_host: KeyedRateLimiter::new(
+                FIRST_ACCEPTS_PER_HOST,
+                FIRST_ACCEPT_REFILL_PER_HOST,
+            ),
             members: KeyedRateLimiter::new(MEMBER_ACCEPTS_BURST, MEMBER_ACCEPT_REFILL),
             by_member: KeyedRateLimiter::new(ACCEPTS_PER_MEMBER, ACCEPT_REFILL_PER_MEMBER),
             member_addrs: MemberAddrs::default(),
@@ -79,7 +83,8 @@ impl Acceptor {
         self.shedder.on_lag(lag, now);
     }
 
-    /// Sets the addresses in a member's note, which have their own handshake budget. An empty list removes the member.
+    /// Sets the addresses in a member's note, which have their own handshake budget. An empty list
+    /// removes the member.
     pub(crate) fn set_member_addrs(&mut self, member: MemberId, addrs: Vec<SocketAddr>) {
         self.member_addrs.set(member, addrs);
     }
@@ -105,8 +110,8 @@ impl Acceptor {
         }
     }
 
-    /// Records that quinn has accepted a handshake. Its Retry token is consumed only now, because otherwise a
-    /// corrupted copy of the packet would invalidate the token.
+    /// Records that quinn has accepted a handshake. Its Retry token is consumed only now, because
+    /// otherwise a corrupted copy of the packet would invalidate the token.
     pub(super) fn on_started(&mut self, from: SocketAddr, token: Option<ConnectionId>, now: Mono) {
         self.open += 1;
         if let Some(id) = token {
@@ -127,9 +132,14 @@ impl Acceptor {
         self.open >= HALF_OPEN_MAX
     }
 
-    /// Selects a connection to evict for a handshake from `newcomer`. Per-host counts are reliable here, because every address is validated once there are more than [`HALF_OPEN_RETRY`] handshakes. A handshake from a member's address immediately displaces any non-member's handshake.
+    /// Selects a connection to evict for a handshake from `newcomer`. Per-host counts are reliable
+    /// here, because every address is validated once there are more than [`HALF_OPEN_RETRY`]
+    /// handshakes. A handshake from a member's address immediately displaces any non-member's
+    /// handshake.
     ///
-    /// Closed links are evicted first. Quinn retains each for three probe timeouts, which can add up to 49 s because they include delays reported by the peer. A peer that still sends on such a link gets a stateless reset.
+    /// Closed links are evicted first. Quinn retains each for three probe timeouts, which can add
+    /// up to 49 s because they include delays reported by the peer. A peer that still sends on such
+    /// a link gets a stateless reset.
     pub(super) fn select_eviction(
         &self,
         connections: &Connections,
@@ -141,21 +151,29 @@ impl Acceptor {
         if let Some((slot, _)) = connections.iter().find(|(_, link)| is_closed(link)) {
             return Some(Eviction::Closed(slot));
         }
-        let handshakes =
-            || connections.iter().filter(|(_, link)| link.is_incoming() && link.stage() == Stage::Handshake);
+        let handshakes = || {
+            connections
+                .iter()
+                .filter(|(_, link)| link.is_incoming() && link.stage() == Stage::Handshake)
+        };
         let is_outsider = |link: &Link| !self.member_addrs.contains(link.remote_addr());
         let has_priority =
             self.member_addrs.contains(newcomer) && handshakes().any(|(_, link)| is_outsider(link));
-        // One handshake per member address is protected during the grace period, regardless of other handshakes from its host.
+        // One handshake per member address is protected during the grace period, regardless of
+        // other handshakes from its host.
         let mut protected = BTreeSet::new();
         let mut is_protected = |link: &Link| {
-            has_priority || at < link.started() + HALF_OPEN_GRACE && protected.insert(link.remote_addr())
+            has_priority
+                || at < link.started() + HALF_OPEN_GRACE && protected.insert(link.remote_addr())
         };
         // Handshake count and oldest handshake per host.
         let mut by_host: BTreeMap<IpAddr, (usize, Reverse<(Instant, usize)>)> = BTreeMap::new();
-        for (slot, link) in handshakes().filter(|(_, link)| is_outsider(link) || !is_protected(link)) {
+        for (slot, link) in
+            handshakes().filter(|(_, link)| is_outsider(link) || !is_protected(link))
+        {
             let this = Reverse((link.started(), slot));
-            let (count, oldest) = by_host.entry(host_of(link.remote_addr().ip())).or_insert((0, this));
+            let (count, oldest) =
+                by_host.entry(host_of(link.remote_addr().ip())).or_insert((0, this));
             *count += 1;
             *oldest = this.max(*oldest);
         }
@@ -165,7 +183,9 @@ impl Acceptor {
         may_evict.then_some(Eviction::Handshake(slot))
     }
 
-    /// Returns `true` if a non-member's handshake should be dropped; the peer will retransmit it. Existing links take priority for CPU time: a seed that accepted all newcomers concurrently would rebut accusations too late.
+    /// Returns `true` if a non-member's handshake should be dropped; the peer will retransmit it.
+    /// Existing links take priority for CPU time: a seed that accepted all newcomers concurrently
+    /// would rebut accusations too late.
     fn must_shed(&self, from: SocketAddr, now: Mono) -> bool {
         self.is_overloaded_for(from, now) && !self.shedder.admits(from.ip(), now)
     }
@@ -174,7 +194,9 @@ impl Acceptor {
         self.shedder.is_overloaded(now) && !self.member_addrs.contains(from)
     }
 
-    /// Returns `true` if the address must be validated before the handshake; otherwise charges the handshake to the rate limit. Under overload, all non-members are validated so that spoofed addresses cannot fill each batch.
+    /// Returns `true` if the address must be validated before the handshake; otherwise charges the
+    /// handshake to the rate limit. Under overload, all non-members are validated so that spoofed
+    /// addresses cannot fill each batch.
     fn must_validate(&mut self, from: SocketAddr, now: Mono) -> bool {
         let is_required = self.open >= HALF_OPEN_RETRY
             || self.is_overloaded_for(from, now)
@@ -185,7 +207,8 @@ impl Acceptor {
         is_required
     }
 
-    /// Returns `true` if a handshake may start with a peer whose address was validated by the Retry token for `id`. Each token is valid for a single handshake.
+    /// Returns `true` if a handshake may start with a peer whose address was validated by the Retry
+    /// token for `id`. Each token is valid for a single handshake.
     fn admit(&mut self, from: SocketAddr, id: ConnectionId, now: Mono) -> bool {
         !self.tokens.contains(from, id, now)
             && (self.charge_member(from, now) || self.charge_host(from.ip(), now))
@@ -256,7 +279,8 @@ impl LoadShedder {
     }
 }
 
-/// Retry tokens that have been accepted and have not yet expired. The handshake rate limits bound their number to about 8000.
+/// Retry tokens that have been accepted and have not yet expired. The handshake rate limits bound
+/// their number to about 8000.
 #[derive(Default)]
 struct UsedTokens {
     used: BTreeSet<(SocketAddr, ConnectionId)>,
@@ -323,8 +347,9 @@ mod tests {
     #[test]
     fn spoofed_addresses_do_not_consume_host_budget() {
         let mut acceptor = Acceptor::default();
-        let taken =
-            (0..10_000).filter(|_| !acceptor.must_validate("10.9.9.9:7".parse().unwrap(), Mono(0))).count();
+        let taken = (0..10_000)
+            .filter(|_| !acceptor.must_validate("10.9.9.9:7".parse().unwrap(), Mono(0)))
+            .count();
         assert_eq!(taken, UNVALIDATED_BURST as usize, "remaining handshakes should get a Retry");
         assert!(acceptor.charge_host(IpAddr::from([10, 0, 0, 1]), Mono(0)));
     }
@@ -348,7 +373,10 @@ mod tests {
         let next = Mono(0) + OVERLOAD_BATCH_PERIOD;
         assert_eq!([3, 2, 1].map(|host| admitted(host, next)), [half, half, 0]);
         assert!(!acceptor.must_shed(member, next) && !acceptor.must_validate(member, next));
-        assert!(acceptor.must_validate(outsider(4), next), "spoofed address must not occupy a batch slot");
+        assert!(
+            acceptor.must_validate(outsider(4), next),
+            "spoofed address must not occupy a batch slot"
+        );
         assert!(!acceptor.must_shed(outsider(1), Mono(0) + OVERLOAD_COOLDOWN));
     }
 
@@ -371,7 +399,10 @@ mod tests {
         acceptor.member_addrs.set(MemberId([1; 32]), vec!["10.0.0.1:7".parse().unwrap()]);
         flood(&mut acceptor, |_| "[::ffff:10.0.0.1]:8".into());
         flood(&mut acceptor, |n| format!("10.1.{}.{}:7", n / 256, n % 256));
-        assert_eq!(flood(&mut acceptor, |_| "[::ffff:10.0.0.1]:7".into()), ACCEPTS_PER_MEMBER as usize);
+        assert_eq!(
+            flood(&mut acceptor, |_| "[::ffff:10.0.0.1]:7".into()),
+            ACCEPTS_PER_MEMBER as usize
+        );
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! Chooses one of several links to the same member.
 //!
-//! If two members dial each other simultaneously, the dial of the lower id wins; the other member closes its own
-//! dial once it has accepted the winner. A link that arrives while another one is up does not replace it
-//! immediately. It becomes a *spare* while the old link is pinged. The spare takes over if the old link is lost (a
-//! restarted peer responds with a stateless reset within one round trip) or stays silent for [`SPARE_TIMEOUT`].
-//! Otherwise the spare is closed.
+//! If two members dial each other simultaneously, the dial of the lower id wins; the other member
+//! closes its own dial once it has accepted the winner. A link that arrives while another one is up
+//! does not replace it immediately. It becomes a *spare* while the old link is pinged. The spare
+//! takes over if the old link is lost (a restarted peer responds with a stateless reset within one
+//! round trip) or stays silent for [`SPARE_TIMEOUT`]. Otherwise the spare is closed.
 
 use super::{
     Transport,
@@ -22,12 +22,17 @@ impl Transport {
             // The link was closed before quinn reported the completed handshake.
             return;
         }
-        let certificate =
-            self.connections.with(slot, |link| link.peer_certificate()).flatten().unwrap_or_default();
+        let certificate = self
+            .connections
+            .with(slot, |link| link.peer_certificate())
+            .flatten()
+            .unwrap_or_default();
         let id = self.endpoint.id_of(&certificate);
         let Some(link) = self.connections.get_mut(slot) else { return };
-        // The certificate verifier has already checked that the peer is the dialled member and not the local member.
-        let Some(id) = id.filter(|&id| id != self.me && link.target().is_none_or(|target| target == id))
+        // The certificate verifier has already checked that the peer is the dialled member and not
+        // the local member.
+        let Some(id) =
+            id.filter(|&id| id != self.me && link.target().is_none_or(|target| target == id))
         else {
             return self.abort(slot, at, CloseReason::Misbehaviour);
         };
@@ -58,7 +63,8 @@ impl Transport {
         let other = self.peers.dial(&id).filter(|&other| other != slot);
         if let Some(active) = self.active(&id) {
             if !self.connections.get(slot).is_some_and(Link::is_replacement) {
-                // Either this was a dial by address, or the peer's dial completed first. Keep the existing link.
+                // Either this was a dial by address, or the peer's dial completed first. Keep the
+                // existing link.
                 self.resolve_tokens(slot, id);
                 self.peers.set_dial(id, other);
                 return self.close_silently(slot, at, CloseReason::Duplicate);
@@ -68,7 +74,9 @@ impl Transport {
             self.events.push(LinkEvent::Down { member: id });
         }
         match other {
-            Some(other) if self.connections.member(other).is_some() => self.supersede(slot, other, at),
+            Some(other) if self.connections.member(other).is_some() => {
+                self.supersede(slot, other, at)
+            }
             // The other dial may be waiting at a stale address, whereas this dial got a response.
             Some(other) => {
                 self.supersede(other, slot, at);
@@ -81,7 +89,8 @@ impl Transport {
         }
     }
 
-    /// Handles the first byte of a lane on an outgoing link, which confirms that the peer has accepted this link and has no other working link to the local member.
+    /// Handles the first byte of a lane on an outgoing link, which confirms that the peer has
+    /// accepted this link and has no other working link to the local member.
     pub(super) fn on_confirmed(&mut self, slot: usize, id: MemberId, at: Instant) {
         self.finish_dial(slot);
         if let Some(old) = self.peers.active(&id) {
@@ -119,7 +128,8 @@ impl Transport {
         }
     }
 
-    /// Handles the expiry of a spare's standby period. The spare replaces the active link unless the active link has passed its liveness check.
+    /// Handles the expiry of a spare's standby period. The spare replaces the active link unless
+    /// the active link has passed its liveness check.
     pub(super) fn on_spare_timeout(&mut self, slot: usize, at: Instant) {
         let Some(id) = self.connections.member(slot) else { return };
         match self.peers.active(&id) {

@@ -1,4 +1,5 @@
-//! Configuration of quinn-proto. The values are based on measurements, and their rationale is given inline.
+//! Configuration of quinn-proto. The values are based on measurements, and their rationale is given
+//! inline.
 
 use super::{
     congestion::BypassFactory,
@@ -8,8 +9,8 @@ use crate::{limits::*, pki::identity::Identity};
 use ifrit_core::{Rng, RngSeed};
 use p256::{SecretKey, pkcs8::EncodePrivateKey};
 use quinn_proto::{
-    ClientConfig, ConnectionId, ConnectionIdGenerator, EndpointConfig, NoneTokenStore, ServerConfig,
-    TimeSource, TransportConfig, VarInt,
+    ClientConfig, ConnectionId, ConnectionIdGenerator, EndpointConfig, NoneTokenStore,
+    ServerConfig, TimeSource, TransportConfig, VarInt,
 };
 use ring::{hkdf, hmac};
 use rustls::crypto::CryptoProvider;
@@ -19,7 +20,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// Length of a connection id. Must not be 0, or two members that dial each other simultaneously would hang forever.
+/// Length of a connection id. Must not be 0, or two members that dial each other simultaneously
+/// would hang forever.
 const CID_LEN: usize = 4;
 /// Length of the initial destination connection id. The RFC requires at least 8 bytes.
 const INITIAL_CID_LEN: usize = 8;
@@ -32,7 +34,8 @@ pub(super) struct EndpointSetup {
     transport: Arc<TransportConfig>,
     keys: Keys,
     seed: RngSeed,
-    /// Generator of initial connection ids. Kept across certificate changes, because a new generator would repeat ids that peers have already seen.
+    /// Generator of initial connection ids. Kept across certificate changes, because a new
+    /// generator would repeat ids that peers have already seen.
     initial_cids: Arc<Mutex<Rng>>,
 }
 
@@ -105,7 +108,8 @@ fn transport() -> TransportConfig {
         .keep_alive_interval(None)
         .datagram_receive_buffer_size(Some(4096))
         .datagram_send_buffer_size(4096)
-        // This is the RFC's default. With 100 ms, a burst of handshakes causes spurious probes and delays of 5 s.
+        // This is the RFC's default. With 100 ms, a burst of handshakes causes spurious probes and
+        // delays of 5 s.
         .initial_rtt(Duration::from_millis(333))
         .initial_mtu(1200)
         // Disabling MTU discovery saves 11.8 kB per link.
@@ -124,7 +128,8 @@ fn private_key(scalar: &[u8; 32]) -> PrivateKeyDer<'static> {
     PrivatePkcs8KeyDer::from(der.as_bytes().to_vec()).into()
 }
 
-/// Keys derived from the member's private key, so that they survive a restart. They allow a restarted member to notify its former peers within one round trip that their links are gone.
+/// Keys derived from the member's private key, so that they survive a restart. They allow a
+/// restarted member to notify its former peers within one round trip that their links are gone.
 struct Keys(hkdf::Prk);
 
 impl Keys {
@@ -143,7 +148,8 @@ impl Keys {
     fn expand(&self, label: &[u8]) -> [u8; 32] {
         let mut key = [0; 32];
         let info = [label];
-        let okm = self.0.expand(&info, hkdf::HKDF_SHA256).expect("output length equals the hash length");
+        let okm =
+            self.0.expand(&info, hkdf::HKDF_SHA256).expect("output length equals the hash length");
         okm.fill(&mut key).expect("output length equals the hash length");
         key
     }

@@ -1,6 +1,10 @@
-//! Congestion control that exempts pings. The controller also tracks the newest acknowledged packet, which quinn-proto does not otherwise expose.
+//! Congestion control that exempts pings. The controller also tracks the newest acknowledged
+//! packet, which quinn-proto does not otherwise expose.
 //!
-//! Before sending any packet, even a 60-byte ping, quinn-proto checks `in_flight + 1200 < window`. Losses shrink the window to two packets, so a lossy link would block its own pings (44 % of them at a loss rate of 40 %). The check is therefore disabled for the packet that carries a ping, and the window has a lower bound.
+//! Before sending any packet, even a 60-byte ping, quinn-proto checks `in_flight + 1200 < window`.
+//! Losses shrink the window to two packets, so a lossy link would block its own pings (44 % of them
+//! at a loss rate of 40 %). The check is therefore disabled for the packet that carries a ping, and
+//! the window has a lower bound.
 
 use crate::limits::WINDOW_FLOOR;
 use quinn_proto::{
@@ -69,16 +73,35 @@ impl Controller for BypassController {
         self.inner.on_sent(now, bytes, last_packet_number);
     }
 
-    fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
+    fn on_ack(
+        &mut self,
+        now: Instant,
+        sent: Instant,
+        bytes: u64,
+        app_limited: bool,
+        rtt: &RttEstimator,
+    ) {
         self.acked = self.acked.max(Some(sent));
         self.inner.on_ack(now, sent, bytes, app_limited, rtt);
     }
 
-    fn on_end_acks(&mut self, now: Instant, in_flight: u64, app_limited: bool, largest_acked: Option<u64>) {
+    fn on_end_acks(
+        &mut self,
+        now: Instant,
+        in_flight: u64,
+        app_limited: bool,
+        largest_acked: Option<u64>,
+    ) {
         self.inner.on_end_acks(now, in_flight, app_limited, largest_acked);
     }
 
-    fn on_congestion_event(&mut self, now: Instant, sent: Instant, persistent: bool, lost_bytes: u64) {
+    fn on_congestion_event(
+        &mut self,
+        now: Instant,
+        sent: Instant,
+        persistent: bool,
+        lost_bytes: u64,
+    ) {
         self.inner.on_congestion_event(now, sent, persistent, lost_bytes);
     }
 
@@ -94,7 +117,11 @@ impl Controller for BypassController {
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
-        Box::new(Self { inner: self.inner.clone_box(), bypass: self.bypass.clone(), acked: self.acked })
+        Box::new(Self {
+            inner: self.inner.clone_box(),
+            bypass: self.bypass.clone(),
+            acked: self.acked,
+        })
     }
 
     fn initial_window(&self) -> u64 {

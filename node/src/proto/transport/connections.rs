@@ -44,8 +44,14 @@ impl Connections {
         }
         self.generations = self.generations.wrapping_add(1);
         let generation = self.generations;
-        let entry =
-            Slot { link, generation, is_busy: false, is_sender: false, is_poisoned: false, deadline: None };
+        let entry = Slot {
+            link,
+            generation,
+            is_busy: false,
+            is_sender: false,
+            is_poisoned: false,
+            deadline: None,
+        };
         self.slots[slot] = Some(Box::new(entry));
         self.mark_busy(slot);
     }
@@ -91,8 +97,8 @@ impl Connections {
         self.get(slot)?.member()
     }
 
-    /// Runs `f` on a link. Returns `None` if the link is gone or poisoned. A panic in `f` poisons only this link, which
-    /// is then queued as busy, so that the transport discards it.
+    /// Runs `f` on a link. Returns `None` if the link is gone or poisoned. A panic in `f` poisons
+    /// only this link, which is then queued as busy, so that the transport discards it.
     pub(super) fn with<R>(&mut self, slot: usize, f: impl FnOnce(&mut Link) -> R) -> Option<R> {
         let entry = self.entry(slot).filter(|entry| !entry.is_poisoned)?;
         let result = catch_unwind(AssertUnwindSafe(|| f(&mut entry.link)));

@@ -37,11 +37,14 @@ impl Dialer {
 
     /// Returns the next dial, if the limits allow it to start.
     pub(super) fn pop(&mut self) -> Option<(DialTarget, SocketAddr)> {
-        let may_start = self.in_flight < DIALS_MAX && self.open + self.probes.len() < DIALS_PENDING_MAX;
+        let may_start =
+            self.in_flight < DIALS_MAX && self.open + self.probes.len() < DIALS_PENDING_MAX;
         if may_start { self.queue.pop_front() } else { None }
     }
 
-    /// Returns `true` if a dial whose probe got a response can start its handshake now. Otherwise moves the dial to the front of the queue. The limit matters after a network outage, when all responses arrive together.
+    /// Returns `true` if a dial whose probe got a response can start its handshake now. Otherwise
+    /// moves the dial to the front of the queue. The limit matters after a network outage, when all
+    /// responses arrive together.
     pub(super) fn admit_probed(&mut self, target: DialTarget, addr: SocketAddr) -> bool {
         let has_permit = self.in_flight < DIALS_MAX;
         if !has_permit {

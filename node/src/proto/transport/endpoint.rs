@@ -33,7 +33,8 @@ impl Endpoint {
         let certificate = identity.certificate.der();
         let client = setup.client(certificate)?;
         let server = Arc::new(setup.server(certificate)?);
-        let quic = quinn_proto::Endpoint::new(Arc::new(setup.endpoint()), Some(server), false, None);
+        let quic =
+            quinn_proto::Endpoint::new(Arc::new(setup.endpoint()), Some(server), false, None);
         Ok(Self { quic, client, setup, origin })
     }
 
@@ -51,8 +52,8 @@ impl Endpoint {
         self.set_certificate(certificate)
     }
 
-    /// Returns a successor of the trusted root that a peer has presented. The core must receive this root before it
-    /// is notified of that peer's link.
+    /// Returns a successor of the trusted root that a peer has presented. The core must receive
+    /// this root before it is notified of that peer's link.
     pub(crate) fn learned_root(&self) -> Option<Root> {
         self.setup.tls.learned_root()
     }

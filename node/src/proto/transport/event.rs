@@ -26,7 +26,8 @@ pub(crate) enum LinkEvent {
     Malformed { member: MemberId },
     /// A ping or pong was received.
     Datagram { from: MemberId, bytes: Vec<u8> },
-    /// The peer has acknowledged a packet since the last ping. Includes the round-trip time measured by QUIC.
+    /// The peer has acknowledged a packet since the last ping. Includes the round-trip time
+    /// measured by QUIC.
     Acked { member: MemberId, round_trip: Duration },
     /// Frames totalling `bytes` have left the send queue.
     Written { member: MemberId, lane: Lane, bytes: u32 },
@@ -149,7 +150,9 @@ impl CloseReason {
 /// Formats the reason why a connection ended, for logging.
 pub(super) fn describe_close(reason: &ConnectionError) -> String {
     // Other errors may contain text supplied by the peer, which may be unauthenticated.
-    let ConnectionError::ApplicationClosed(closed) = reason else { return escaped(&reason.to_string()) };
+    let ConnectionError::ApplicationClosed(closed) = reason else {
+        return escaped(&reason.to_string());
+    };
     let why = match closed.error_code.into_inner() {
         0 => "link is not needed",
         1 => "protocol violation by this member",

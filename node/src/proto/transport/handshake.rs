@@ -1,4 +1,5 @@
-//! Starts outgoing and incoming handshakes, subject to admission by the [`Dialer`](super::Dialer) and the [`Acceptor`](super::Acceptor).
+//! Starts outgoing and incoming handshakes, subject to admission by the [`Dialer`](super::Dialer)
+//! and the [`Acceptor`](super::Acceptor).
 
 use super::{
     Transport,
@@ -17,11 +18,13 @@ use std::{
 };
 
 impl Transport {
-    /// Dials a member unless a link to it already exists. Emits `Dialing` when the dial starts, then `Up` or `Down`.
+    /// Dials a member unless a link to it already exists. Emits `Dialing` when the dial starts,
+    /// then `Up` or `Down`.
     pub(crate) fn dial(&mut self, now: Now, member: MemberId, addr: SocketAddr) {
         if member == self.me {
             self.events.push(LinkEvent::Down { member });
-        } else if !self.is_up(&member) && !self.dialer.is_queued(member) && !self.join_dial(member) {
+        } else if !self.is_up(&member) && !self.dialer.is_queued(member) && !self.join_dial(member)
+        {
             self.enqueue(now, DialTarget::Member(member), addr);
         }
     }
@@ -31,7 +34,8 @@ impl Transport {
         self.enqueue(now, DialTarget::Any(token), addr);
     }
 
-    /// Moves the link to `member` to a new address. Emits `Down` and `Up` if the member responds there; otherwise the existing link is kept.
+    /// Moves the link to `member` to a new address. Emits `Down` and `Up` if the member responds
+    /// there; otherwise the existing link is kept.
     pub(crate) fn move_link(&mut self, now: Now, member: MemberId, addr: SocketAddr) {
         let at = self.endpoint.tick(now);
         if self.is_up(&member)
@@ -42,7 +46,8 @@ impl Transport {
         }
     }
 
-    /// Reuses an in-progress handshake with this member, such as a dial to a seed. Returns `false` if there is none.
+    /// Reuses an in-progress handshake with this member, such as a dial to a seed. Returns `false`
+    /// if there is none.
     fn join_dial(&mut self, member: MemberId) -> bool {
         let Some(slot) = self.peers.dial(&member) else { return false };
         if let Some(link) = self.connections.get_mut(slot) {
@@ -64,7 +69,8 @@ impl Transport {
                 if self.is_up(&member) || self.join_dial(member) {
                     continue;
                 }
-                // Reported even if the dial fails immediately: an invalid address is the member's fault.
+                // Reported even if the dial fails immediately: an invalid address is the member's
+                // fault.
                 self.events.push(LinkEvent::Dialing { member });
             }
             if self.dialer.probes().start(at, target, addr) {
@@ -77,7 +83,9 @@ impl Transport {
 
     /// Sends the probes that are due, and fails the dials whose probes have timed out.
     pub(super) fn send_probes(&mut self, at: Instant) {
-        for target in self.dialer.probes().poll(at, |to, probe| self.packets.push_raw(to, None, probe)) {
+        for target in
+            self.dialer.probes().poll(at, |to, probe| self.packets.push_raw(to, None, probe))
+        {
             self.fail_dial(target);
         }
     }
@@ -100,7 +108,8 @@ impl Transport {
         }
     }
 
-    /// Starts the handshake of a dial, unless another handshake has reached the member in the meantime.
+    /// Starts the handshake of a dial, unless another handshake has reached the member in the
+    /// meantime.
     fn start_handshake(&mut self, at: Instant, target: DialTarget, addr: SocketAddr) {
         if target.member().is_some_and(|member| self.join_dial(member)) {
             return;
@@ -112,7 +121,12 @@ impl Transport {
         }
     }
 
-    fn connect(&mut self, at: Instant, member: Option<MemberId>, addr: SocketAddr) -> Option<&mut Link> {
+    fn connect(
+        &mut self,
+        at: Instant,
+        member: Option<MemberId>,
+        addr: SocketAddr,
+    ) -> Option<&mut Link> {
         let (handle, conn) = self.endpoint.connect(at, addr, member)?;
         tracing::debug!(%addr, ?member, "dialing");
         self.counters.dials += 1;
@@ -158,7 +172,8 @@ impl Transport {
         }
     }
 
-    /// Returns `true` if there is capacity for a handshake from `newcomer`, evicting a connection if necessary.
+    /// Returns `true` if there is capacity for a handshake from `newcomer`, evicting a connection
+    /// if necessary.
     fn reserve_slot(&mut self, newcomer: SocketAddr, at: Instant) -> bool {
         if !self.acceptor.is_full() && self.endpoint.open_connections() < LINKS_MAX {
             return true;
@@ -173,7 +188,9 @@ impl Transport {
             None => return false,
         };
         let mut buf = Vec::new();
-        while let Some(transmit) = self.connections.with(slot, |link| link.transmit(at, &mut buf)).flatten() {
+        while let Some(transmit) =
+            self.connections.with(slot, |link| link.transmit(at, &mut buf)).flatten()
+        {
             self.packets.push(&transmit, &mut buf);
         }
         self.discard(slot);

@@ -1,6 +1,9 @@
 //! Lanes: one unidirectional stream per lane and direction.
 //!
-//! The first byte of a stream identifies the lane. It also confirms the link: the accepting side opens its Urgent lane once it has verified the dialer's certificate, and this byte signals to the dialer that the link is up. The rest of the stream consists of frames of 1 to [`FRAME_MAX`] bytes, each prefixed with its length (u32, big-endian).
+//! The first byte of a stream identifies the lane. It also confirms the link: the accepting side
+//! opens its Urgent lane once it has verified the dialer's certificate, and this byte signals to
+//! the dialer that the link is up. The rest of the stream consists of frames of 1 to [`FRAME_MAX`]
+//! bytes, each prefixed with its length (u32, big-endian).
 
 use crate::limits::LANE_BYTES_MAX;
 use ifrit_core::{Lane, limits::FRAME_MAX};
@@ -44,7 +47,8 @@ pub(super) struct LaneOut {
 impl LaneOut {
     /// Queues a frame. Fails if the queue is full, which the core must prevent.
     pub(super) fn push(&mut self, frame: &[u8]) -> Result<(), FramingError> {
-        if self.bytes + frame.len() > LANE_BYTES_MAX || frame.len() > FRAME_MAX || frame.is_empty() {
+        if self.bytes + frame.len() > LANE_BYTES_MAX || frame.len() > FRAME_MAX || frame.is_empty()
+        {
             return Err(FramingError);
         }
         let mut entry = Vec::with_capacity(PREFIX + frame.len());
@@ -64,7 +68,8 @@ impl LaneOut {
     /// Returns all bytes that would be sent on a new stream.
     #[cfg(test)]
     pub(super) fn all(&self, lane: Lane) -> Vec<u8> {
-        [vec![opener(lane)], self.queue.iter().flat_map(|(entry, _)| entry.clone()).collect()].concat()
+        [vec![opener(lane)], self.queue.iter().flat_map(|(entry, _)| entry.clone()).collect()]
+            .concat()
     }
 
     #[cfg(any(test, feature = "fault-injection"))]
@@ -88,7 +93,8 @@ impl LaneOut {
         self.stream
     }
 
-    /// Writes as much as flow control allows. Returns the total size of the frames that left the queue.
+    /// Writes as much as flow control allows. Returns the total size of the frames that left the
+    /// queue.
     pub(super) fn flush(&mut self, lane: Lane, conn: &mut Connection) -> Result<u32, FramingError> {
         let Some(stream) = self.open(lane, conn) else { return Ok(0) };
         let mut flushed = 0;
@@ -119,7 +125,8 @@ pub(super) struct LaneIn {
     pub(super) deferred: Option<Vec<u8>>,
     /// Whether the lane is queued for reading.
     pub(super) queued: bool,
-    /// Whether the link has an extra receive window for this lane, because the core is rejecting its frames.
+    /// Whether the link has an extra receive window for this lane, because the core is rejecting
+    /// its frames.
     pub(super) wide: bool,
 }
 
@@ -128,7 +135,8 @@ impl LaneIn {
         Self { stream, partial: Vec::new(), deferred: None, queued: false, wide: false }
     }
 
-    /// Returns the next complete frame, or `None` if it has not arrived yet. Data is copied, because a slice from quinn would keep a whole buffer alive.
+    /// Returns the next complete frame, or `None` if it has not arrived yet. Data is copied,
+    /// because a slice from quinn would keep a whole buffer alive.
     pub(super) fn next(&mut self, conn: &mut Connection) -> Result<Option<Vec<u8>>, FramingError> {
         if let Some(frame) = self.deferred.take() {
             return Ok(Some(frame));
@@ -146,7 +154,8 @@ impl LaneIn {
         Ok(None)
     }
 
-    /// Returns the number of bytes needed to complete the length prefix or, once that is known, the frame.
+    /// Returns the number of bytes needed to complete the length prefix or, once that is known, the
+    /// frame.
     fn missing(&self) -> Result<Option<usize>, FramingError> {
         let Some(prefix) = self.partial.first_chunk::<PREFIX>() else {
             return Ok(Some(PREFIX - self.partial.len()));
@@ -159,7 +168,8 @@ impl LaneIn {
     }
 }
 
-/// Appends up to `max` bytes to `into`. Returns `true` if any bytes were read. Lanes live as long as their link, so a finished or reset stream is an error.
+/// Appends up to `max` bytes to `into`. Returns `true` if any bytes were read. Lanes live as long
+/// as their link, so a finished or reset stream is an error.
 pub(super) fn read(
     conn: &mut Connection,
     stream: StreamId,

@@ -51,13 +51,19 @@ impl Lanes {
         }
     }
 
-    /// Reads `lane` from the next queued link, and moves that link to the back of the queue. Returns `None` if no link is queued.
+    /// Reads `lane` from the next queued link, and moves that link to the back of the queue.
+    /// Returns `None` if no link is queued.
     pub(super) fn read(&mut self, lane: Lane, connections: &mut Connections) -> Option<LaneRead> {
         let key = self.readable[lane as usize].pop_front()?;
         Some(self.read_link(key, lane, connections).unwrap_or(LaneRead::Blocked))
     }
 
-    fn read_link(&mut self, key: LinkKey, lane: Lane, connections: &mut Connections) -> Option<LaneRead> {
+    fn read_link(
+        &mut self,
+        key: LinkKey,
+        lane: Lane,
+        connections: &mut Connections,
+    ) -> Option<LaneRead> {
         let link = connections.by_key(key)?;
         let (stage, from) = (link.stage(), link.member()?);
         let read = connections.with(key.slot, |link| link.next_frame(lane))?;
@@ -85,7 +91,8 @@ impl Lanes {
 
     /// Puts back the frame that was read last, and pauses its lane until [`Lanes::resume`].
     pub(super) fn defer(&mut self, frame: Frame, connections: &mut Connections) {
-        let Some(entry) = connections.by_key(frame.link).and_then(|link| link.lane_in(frame.lane)) else {
+        let Some(entry) = connections.by_key(frame.link).and_then(|link| link.lane_in(frame.lane))
+        else {
             return;
         };
         entry.deferred = Some(frame.bytes);
@@ -113,9 +120,12 @@ impl Lanes {
         }
     }
 
-    /// Adds or removes the extra window that keeps the unread data of a paused lane from blocking the other lanes.
+    /// Adds or removes the extra window that keeps the unread data of a paused lane from blocking
+    /// the other lanes.
     fn set_wide(&mut self, key: LinkKey, lane: Lane, wide: bool, connections: &mut Connections) {
-        let Some(entry) = connections.by_key(key).and_then(|link| link.lane_in(lane)) else { return };
+        let Some(entry) = connections.by_key(key).and_then(|link| link.lane_in(lane)) else {
+            return;
+        };
         if entry.wide == wide || (wide && self.wide >= LANE_EXTRA_WINDOWS_MAX) {
             return;
         }

@@ -12,16 +12,16 @@ use quinn_proto::{ConnectionError, ConnectionHandle, Dir, EndpointEvent, Event, 
 use std::time::Instant;
 
 impl Transport {
-    /// Handles a link's events. Packets are sent later by [`Transport::transmit`], so that a response shares a packet
-    /// with the acknowledgement of its request.
+    /// Handles a link's events. Packets are sent later by [`Transport::transmit`], so that a
+    /// response shares a packet with the acknowledgement of its request.
     pub(super) fn service(&mut self, slot: usize, at: Instant) {
         self.poll_quic(slot, at);
         self.poll_lanes(slot, at);
         self.connections.mark_sender(slot);
     }
 
-    /// Queues a batch of packets for one link. Returns `false` if no link has anything to send. A link with more to
-    /// send moves to the end of the queue.
+    /// Queues a batch of packets for one link. Returns `false` if no link has anything to send. A
+    /// link with more to send moves to the end of the queue.
     pub(crate) fn transmit(&mut self, now: Now) -> bool {
         let at = self.endpoint.tick(now);
         let Some(slot) = self.connections.next_sender() else { return false };
@@ -54,7 +54,8 @@ impl Transport {
             if event.is_drained() {
                 return self.discard(slot);
             }
-            if let Some(response) = self.endpoint.quic().handle_event(ConnectionHandle(slot), event) {
+            if let Some(response) = self.endpoint.quic().handle_event(ConnectionHandle(slot), event)
+            {
                 self.connections.with(slot, |link| link.quic().handle_event(response));
             }
         }
@@ -70,7 +71,8 @@ impl Transport {
     }
 
     fn on_stream_event(&mut self, slot: usize, event: StreamEvent) {
-        let (Some(link), Some(key)) = (self.connections.get(slot), self.connections.key(slot)) else {
+        let (Some(link), Some(key)) = (self.connections.get(slot), self.connections.key(slot))
+        else {
             return;
         };
         let Some(member) = link.active_member() else { return };
@@ -83,10 +85,14 @@ impl Transport {
                 return;
             }
             StreamEvent::Readable { id } => LinkEvent::Readable { stream: stream(id) },
-            StreamEvent::Writable { id } | StreamEvent::Stopped { id, .. } if id.dir() == Dir::Bi => {
+            StreamEvent::Writable { id } | StreamEvent::Stopped { id, .. }
+                if id.dir() == Dir::Bi =>
+            {
                 LinkEvent::Writable { stream: stream(id) }
             }
-            StreamEvent::Finished { id } if id.dir() == Dir::Bi => LinkEvent::Finished { stream: stream(id) },
+            StreamEvent::Finished { id } if id.dir() == Dir::Bi => {
+                LinkEvent::Finished { stream: stream(id) }
+            }
             StreamEvent::Available { dir: Dir::Bi } => LinkEvent::Available { member },
             // `poll_lanes` runs after every event. It also accepts new streams.
             _ => return,
@@ -95,10 +101,13 @@ impl Transport {
 
     /// Accepts new lanes and streams, and writes as much lane data as flow control allows.
     fn poll_lanes(&mut self, slot: usize, at: Instant) {
-        let (Some(link), Some(key)) = (self.connections.get(slot), self.connections.key(slot)) else {
+        let (Some(link), Some(key)) = (self.connections.get(slot), self.connections.key(slot))
+        else {
             return;
         };
-        let (stage @ (Stage::Up | Stage::Unconfirmed), Some(member)) = (link.stage(), link.member()) else {
+        let (stage @ (Stage::Up | Stage::Unconfirmed), Some(member)) =
+            (link.stage(), link.member())
+        else {
             return;
         };
         let lanes = match self.connections.with(slot, Link::accept_lanes) {
@@ -149,7 +158,9 @@ impl Transport {
             Stage::Handshake | Stage::Unconfirmed if at >= link.started() + HANDSHAKE_TIMEOUT => {
                 self.abort(slot, at, CloseReason::Timeout)
             }
-            Stage::Handshake | Stage::Unconfirmed if at >= link.permit_deadline() && link.take_permit() => {
+            Stage::Handshake | Stage::Unconfirmed
+                if at >= link.permit_deadline() && link.take_permit() =>
+            {
                 self.dialer.release_permit()
             }
             Stage::Spare { until } if until <= at => self.on_spare_timeout(slot, at),
@@ -197,7 +208,8 @@ impl Transport {
         self.connections.mark_busy(slot);
     }
 
-    /// Closes a link without a [`LinkEvent::Down`]. Only its streams and address dials are notified.
+    /// Closes a link without a [`LinkEvent::Down`]. Only its streams and address dials are
+    /// notified.
     pub(super) fn close_silently(&mut self, slot: usize, at: Instant, reason: CloseReason) {
         self.connections.with(slot, |link| link.close(at, reason));
         self.detach(slot);
@@ -233,7 +245,8 @@ impl Transport {
         }
     }
 
-    /// Marks a link as closed and releases everything that refers to it. Returns its previous stage.
+    /// Marks a link as closed and releases everything that refers to it. Returns its previous
+    /// stage.
     fn detach(&mut self, slot: usize) -> Stage {
         let Some(key) = self.connections.key(slot) else { return Stage::Closed };
         self.lanes.release(key, &mut self.connections);

@@ -31,9 +31,11 @@ pub(super) enum Direction {
 pub(super) enum Stage {
     /// The TLS handshake is in progress.
     Handshake,
-    /// An outgoing link whose peer is authenticated. The peer's first byte will confirm that it accepts the link.
+    /// An outgoing link whose peer is authenticated. The peer's first byte will confirm that it
+    /// accepts the link.
     Unconfirmed,
-    /// An incoming link on standby, because another link or dial to the peer exists. Nothing is read or written.
+    /// An incoming link on standby, because another link or dial to the peer exists. Nothing is
+    /// read or written.
     Spare {
         /// Time at which to decide which link to keep.
         until: Instant,
@@ -192,8 +194,12 @@ impl Link {
 
     /// Returns the leaf certificate that the peer has presented.
     pub(super) fn peer_certificate(&self) -> Option<Vec<u8>> {
-        let chain =
-            self.conn.crypto_session().peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
+        let chain = self
+            .conn
+            .crypto_session()
+            .peer_identity()?
+            .downcast::<Vec<CertificateDer<'static>>>()
+            .ok()?;
         Some(chain.first()?.to_vec())
     }
 
@@ -247,7 +253,9 @@ impl Link {
         self.is_acked_since(self.checked)
     }
 
-    /// Returns `true` if the peer has acknowledged a packet sent at or after `since`, which proves that it was alive then. The mere arrival of an ACK frame proves nothing, because an on-path attacker may have delayed it.
+    /// Returns `true` if the peer has acknowledged a packet sent at or after `since`, which proves
+    /// that it was alive then. The mere arrival of an ACK frame proves nothing, because an on-path
+    /// attacker may have delayed it.
     fn is_acked_since(&self, since: Instant) -> bool {
         last_acked(&self.conn).is_some_and(|sent| sent >= since)
     }
@@ -258,15 +266,19 @@ impl Link {
         self.conn.poll_timeout().into_iter().chain(own).min()
     }
 
-    /// Returns the time at which a pending dial stops counting towards the limit on concurrent dials.
+    /// Returns the time at which a pending dial stops counting towards the limit on concurrent
+    /// dials.
     pub(super) fn permit_deadline(&self) -> Instant {
-        self.started + if self.tokens.is_empty() { DIAL_SLOT_TIMEOUT } else { SEED_DIAL_SLOT_TIMEOUT }
+        self.started
+            + if self.tokens.is_empty() { DIAL_SLOT_TIMEOUT } else { SEED_DIAL_SLOT_TIMEOUT }
     }
 
     /// Returns the deadline of the current stage.
     fn stage_deadline(&self) -> Option<Instant> {
         match self.stage {
-            Stage::Handshake | Stage::Unconfirmed if self.has_permit => Some(self.permit_deadline()),
+            Stage::Handshake | Stage::Unconfirmed if self.has_permit => {
+                Some(self.permit_deadline())
+            }
             Stage::Handshake | Stage::Unconfirmed => Some(self.started + HANDSHAKE_TIMEOUT),
             Stage::Spare { until } => Some(until),
             Stage::Up => self.keep_alive,
@@ -281,9 +293,14 @@ impl Link {
         self.conn.poll_transmit(now, BATCH_SEGMENTS, buf)
     }
 
-    /// Sends a ping or pong regardless of congestion control. Returns a packet that must be sent, and whether
-    /// it contains the ping.
-    pub(super) fn ping(&mut self, now: Instant, bytes: &[u8], buf: &mut Vec<u8>) -> (Option<Transmit>, bool) {
+    /// Sends a ping or pong regardless of congestion control. Returns a packet that must be sent,
+    /// and whether it contains the ping.
+    pub(super) fn ping(
+        &mut self,
+        now: Instant,
+        bytes: &[u8],
+        buf: &mut Vec<u8>,
+    ) -> (Option<Transmit>, bool) {
         let before = self.conn.stats().frame_tx.datagram;
         let Some(bypass) = PingBypass::of(&self.conn) else { return (None, false) };
         if self.conn.datagrams().send(Bytes::copy_from_slice(bytes), true).is_err() {
@@ -294,9 +311,12 @@ impl Link {
         (packet, self.conn.stats().frame_tx.datagram > before)
     }
 
-    /// Immediately acknowledges a ping or pong to which no reply was sent. Returns `true` if there is a packet to send as a result.
+    /// Immediately acknowledges a ping or pong to which no reply was sent. Returns `true` if there
+    /// is a packet to send as a result.
     ///
-    /// Quinn would wait up to [`ACK_DELAY`] for data on which to piggyback the acknowledgement. No data follows a ping or pong, so the delay would only cause an extra wakeup, and the peer's loss detection timer might fire first.
+    /// Quinn would wait up to [`ACK_DELAY`] for data on which to piggyback the acknowledgement. No
+    /// data follows a ping or pong, so the delay would only cause an extra wakeup, and the peer's
+    /// loss detection timer might fire first.
     pub(super) fn acknowledge(&mut self) -> bool {
         let due = self.last_received + ACK_DELAY;
         // Only the delayed-ACK timer expires at exactly this instant.
@@ -325,7 +345,8 @@ impl Link {
         Some(self.conn.rtt())
     }
 
-    /// Writes as much as flow control allows on all lanes. Higher-priority lanes are written first, and each gets a larger send window than the lanes below it.
+    /// Writes as much as flow control allows on all lanes. Higher-priority lanes are written first,
+    /// and each gets a larger send window than the lanes below it.
     pub(super) fn flush(&mut self, written: impl FnMut(Lane, u32)) -> Result<(), FramingError> {
         let flushed = self.flush_lanes(written);
         self.conn.set_send_window(self.send_window);
@@ -400,9 +421,9 @@ impl Link {
     }
 
     pub(super) fn lane_by_stream(&self, stream: StreamId) -> Option<Lane> {
-        Lane::ALL
-            .into_iter()
-            .find(|&lane| self.lanes_in[lane as usize].as_ref().is_some_and(|lane| lane.stream == stream))
+        Lane::ALL.into_iter().find(|&lane| {
+            self.lanes_in[lane as usize].as_ref().is_some_and(|lane| lane.stream == stream)
+        })
     }
 
     /// Returns the next complete frame of a lane.
@@ -433,7 +454,10 @@ impl Link {
         &mut self.headers
     }
 
-    /// Counts an accepted stream. Doubles the peer's stream credit if half of it is in use, or if it is below [`STREAMS_BUSY`] and the peer has opened many short-lived streams. Credit starts low because it costs memory even when unused, and it doubles because granting streams one at a time would cost extra packets.
+    /// Counts an accepted stream. Doubles the peer's stream credit if half of it is in use, or if
+    /// it is below [`STREAMS_BUSY`] and the peer has opened many short-lived streams. Credit starts
+    /// low because it costs memory even when unused, and it doubles because granting streams one at
+    /// a time would cost extra packets.
     pub(super) fn on_stream_accepted(&mut self) {
         let credit = self.conn.max_concurrent_streams(Dir::Bi);
         let open = self.conn.streams().remote_open_streams(Dir::Bi);

@@ -18,17 +18,20 @@ pub(super) struct LinkLog {
 }
 
 impl LinkLog {
-    /// Logs why a link ended. Failed handshakes are logged at info level, because they are the only symptom of a bad
-    /// certificate or clock.
+    /// Logs why a link ended. Failed handshakes are logged at info level, because they are the only
+    /// symptom of a bad certificate or clock.
     pub(super) fn lost(&mut self, link: &Link, at: Instant, error: &ConnectionError) {
-        // A peer cancels its dial if another link to the local member is established first. That is not a failure and must not count against the throttle.
+        // A peer cancels its dial if another link to the local member is established first. That is
+        // not a failure and must not count against the throttle.
         let is_cancelled = matches!(error, ConnectionError::ConnectionClosed(close) if close.error_code == TransportErrorCode::APPLICATION_ERROR);
         let (addr, reason) = (link.remote_addr(), describe_close(error));
         let (throttle, message) = match (link.stage(), link.is_incoming()) {
             (Stage::Handshake, true) if !is_cancelled => {
                 (&mut self.failed_accepts, "incoming handshake failed")
             }
-            (Stage::Handshake | Stage::Unconfirmed, false) => (&mut self.failed_dials, "dial failed"),
+            (Stage::Handshake | Stage::Unconfirmed, false) => {
+                (&mut self.failed_dials, "dial failed")
+            }
             _ => return tracing::debug!(%addr, member = ?link.member(), %reason, "link lost"),
         };
         match throttle.check(at) {
@@ -37,7 +40,8 @@ impl LinkLog {
         }
     }
 
-    /// Warns if a peer refused a dial as a duplicate although this process has no other link to it, which means that another process is using the local member's key.
+    /// Warns if a peer refused a dial as a duplicate although this process has no other link to it,
+    /// which means that another process is using the local member's key.
     pub(super) fn refused(&mut self, member: MemberId, at: Instant, error: &ConnectionError) {
         if let ConnectionError::ApplicationClosed(close) = error
             && close.error_code == CloseReason::Duplicate.code()

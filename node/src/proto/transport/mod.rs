@@ -1,6 +1,7 @@
 //! Links between members: QUIC with mutual TLS, and at most one active link per member.
 //!
-//! No quinn type is exposed outside this module. Work is proportional to the amount of change: links with pending events are queued, and each link has one deadline in an ordered set.
+//! No quinn type is exposed outside this module. Work is proportional to the amount of change:
+//! links with pending events are queued, and each link has one deadline in an ordered set.
 //!
 //! | component | responsibility |
 //! |---|---|
@@ -12,9 +13,9 @@
 //! | [`Stream`], [`FlowControl`] | borrowed handles for the application layer |
 //! | [`Transport`] | routes datagrams, and moves links through their stages (`handshake`, `choice`, `lifecycle`) |
 //!
-//! **Link establishment.** The accepting side considers a link up once TLS has verified the dialer's certificate,
-//! and then opens its Urgent lane. The dialer waits for the first byte of a lane, because TLS reports success to
-//! the client before the server has verified it.
+//! **Link establishment.** The accepting side considers a link up once TLS has verified the
+//! dialer's certificate, and then opens its Urgent lane. The dialer waits for the first byte of a
+//! lane, because TLS reports success to the client before the server has verified it.
 
 mod acceptor;
 mod choice;
@@ -89,7 +90,10 @@ pub(crate) struct Transport {
 
 impl fmt::Debug for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Transport").field("me", &self.me).field("peers", &self.peers).finish_non_exhaustive()
+        f.debug_struct("Transport")
+            .field("me", &self.me)
+            .field("peers", &self.peers)
+            .finish_non_exhaustive()
     }
 }
 
@@ -101,7 +105,8 @@ impl Transport {
         origin: Instant,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, rustls::Error> {
-        let probes = Probes::new(&identity.root.params.id, &identity.id(), seed.child("knocks").rng());
+        let probes =
+            Probes::new(&identity.root.params.id, &identity.id(), seed.child("knocks").rng());
         Ok(Self {
             me: identity.id(),
             endpoint: Endpoint::new(identity, seed, origin, provider)?,
@@ -148,8 +153,9 @@ impl Transport {
         FlowControl::new(&mut self.connections, &self.endpoint, key)
     }
 
-    /// Opens a stream to a member and sends `stream_type` as its first byte. Returns `None` if there is no link or
-    /// no stream credit: try again after [`LinkEvent::Up`] or [`LinkEvent::Available`].
+    /// Opens a stream to a member and sends `stream_type` as its first byte. Returns `None` if
+    /// there is no link or no stream credit: try again after [`LinkEvent::Up`] or
+    /// [`LinkEvent::Available`].
     pub(crate) fn open_stream(&mut self, to: &MemberId, stream_type: u8) -> Option<StreamKey> {
         let link = self.link_to(to)?;
         let id = self.connections.with(link.slot, |link| link.quic().streams().open(Dir::Bi))??;
@@ -184,7 +190,9 @@ impl Transport {
                 self.connections.with(handle.0, |link| link.on_packet(at, event));
                 self.connections.mark_busy(handle.0);
             }
-            Ok(Some(DatagramEvent::NewConnection(incoming))) => self.on_incoming(at, incoming, &mut response),
+            Ok(Some(DatagramEvent::NewConnection(incoming))) => {
+                self.on_incoming(at, incoming, &mut response)
+            }
             Ok(Some(DatagramEvent::Response(transmit))) => {
                 self.packets.push_response(&transmit, &mut response)
             }
@@ -227,7 +235,8 @@ impl Transport {
         true
     }
 
-    /// Returns the next UDP datagram to send. [`Transport::work`] and [`Transport::transmit`] produce more.
+    /// Returns the next UDP datagram to send. [`Transport::work`] and [`Transport::transmit`]
+    /// produce more.
     pub(crate) fn next_packet(&mut self) -> Option<Packet> {
         self.packets.pop()
     }
@@ -248,19 +257,22 @@ impl Transport {
             }
             is_sent = has_ping;
         }
-        let counter = if is_sent { &mut self.counters.pings_out } else { &mut self.counters.pings_unsent };
+        let counter =
+            if is_sent { &mut self.counters.pings_out } else { &mut self.counters.pings_unsent };
         *counter += 1;
         is_sent
     }
 
-    /// Queues a frame. Returns `false` if there is no link, which is also reported as [`LinkEvent::Down`].
+    /// Queues a frame. Returns `false` if there is no link, which is also reported as
+    /// [`LinkEvent::Down`].
     pub(crate) fn send_frame(&mut self, now: Now, to: MemberId, lane: Lane, bytes: &[u8]) -> bool {
         let at = self.endpoint.tick(now);
         let Some(slot) = self.active(&to) else { return false };
         tracing::trace!(%to, ?lane, len = bytes.len(), "sending frame");
         match self.connections.with(slot, |link| link.lane_out(lane).push(bytes)) {
             Some(Ok(())) => self.counters.frames_out += 1,
-            // The core ignored backpressure. Lanes are reliable, so close the link rather than drop a frame.
+            // The core ignored backpressure. Lanes are reliable, so close the link rather than drop
+            // a frame.
             Some(Err(_)) => self.abort(slot, at, CloseReason::Crowded),
             None => {}
         }
@@ -268,7 +280,8 @@ impl Transport {
         true
     }
 
-    /// Returns `true` if there is a link to the member and the lane's queue is below the core's limit.
+    /// Returns `true` if there is a link to the member and the lane's queue is below the core's
+    /// limit.
     #[cfg(any(test, feature = "fault-injection"))]
     pub(crate) fn has_capacity(&mut self, to: &MemberId, lane: Lane) -> bool {
         let link = self.active(to).and_then(|slot| self.connections.get_mut(slot));
@@ -292,7 +305,8 @@ impl Transport {
         }
     }
 
-    /// Puts back a frame that the core rejected. Its lane is paused until [`Transport::retry_frames`].
+    /// Puts back a frame that the core rejected. Its lane is paused until
+    /// [`Transport::retry_frames`].
     pub(crate) fn defer_frame(&mut self, frame: Frame) {
         self.counters.frames_deferred += 1;
         self.counters.frames_in -= 1;
@@ -323,8 +337,8 @@ impl Transport {
         self.peers = Peers::default();
     }
 
-    /// Handles a change of the local address. QUIC migrates outgoing links. Incoming links would only time out, so
-    /// they are closed and dialled again on demand.
+    /// Handles a change of the local address. QUIC migrates outgoing links. Incoming links would
+    /// only time out, so they are closed and dialled again on demand.
     pub(crate) fn on_local_address_changed(&mut self, now: Now) {
         let at = self.endpoint.tick(now);
         for slot in self.connections.slots() {
@@ -376,7 +390,8 @@ impl Transport {
         }
     }
 
-    /// Returns the counters, so that the node can account for datagrams that it handles or drops itself.
+    /// Returns the counters, so that the node can account for datagrams that it handles or drops
+    /// itself.
     pub(crate) fn counters_mut(&mut self) -> &mut TransportCounters {
         &mut self.counters
     }
@@ -384,11 +399,19 @@ impl Transport {
     pub(crate) fn queues(&self) -> [Queue; 6] {
         [
             Queue { name: "links", depth: self.endpoint.open_connections(), limit: LINKS_MAX },
-            Queue { name: "incoming handshakes", depth: self.acceptor.half_open(), limit: HALF_OPEN_MAX },
+            Queue {
+                name: "incoming handshakes",
+                depth: self.acceptor.half_open(),
+                limit: HALF_OPEN_MAX,
+            },
             Queue { name: "queued dials", depth: self.dialer.queued(), limit: DIALS_WAITING_MAX },
             Queue { name: "dials", depth: self.dialer.open(), limit: DIALS_PENDING_MAX },
             Queue { name: "incoming pings", depth: self.events.pings(), limit: PINGS_WAITING_MAX },
-            Queue { name: "outgoing packets", depth: self.packets.len(), limit: PACKETS_WAITING_MAX },
+            Queue {
+                name: "outgoing packets",
+                depth: self.packets.len(),
+                limit: PACKETS_WAITING_MAX,
+            },
         ]
     }
 

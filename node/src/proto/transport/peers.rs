@@ -10,8 +10,8 @@ pub(super) struct Peers(BTreeMap<MemberId, PeerLinks>);
 struct PeerLinks {
     /// The link that the core uses.
     active: Option<usize>,
-    /// Incoming links on standby, oldest first. There can be two: a restarted peer dials this member both by id and
-    /// as a seed, and then abandons one of the dials.
+    /// Incoming links on standby, oldest first. There can be two: a restarted peer dials this
+    /// member both by id and as a seed, and then abandons one of the dials.
     spares: [Option<usize>; 2],
     /// The outgoing handshake in progress.
     dial: Option<usize>,

@@ -1,13 +1,20 @@
-//! Dial probes: small packets that check whether a member is at an address before a dial that is likely to fail.
+//! Dial probes: small packets that check whether a member is at an address before a dial that is
+//! likely to fail.
 //!
-//! An unanswered dial costs six padded packets (7.4 kB), and members that are down are redialled for a day. Dials to such members, and to addresses whose last dial failed, therefore start with a probe, and the handshake begins only once a response arrives. Only the requested member responds, so a reassigned address costs no handshake either. Responses are not authenticated; that is left to the handshake. They are stateless and smaller than the probe, so probes cannot be used for amplification or memory exhaustion.
+//! An unanswered dial costs six padded packets (7.4 kB), and members that are down are redialled
+//! for a day. Dials to such members, and to addresses whose last dial failed, therefore start with
+//! a probe, and the handshake begins only once a response arrives. Only the requested member
+//! responds, so a reassigned address costs no handshake either. Responses are not authenticated;
+//! that is left to the handshake. They are stateless and smaller than the probe, so probes cannot
+//! be used for amplification or memory exhaustion.
 //!
 //! | packet | content |
 //! |---|---|
 //! | probe | `word(0)`, the prefix of the member's id or zeros for any member, 8 random bytes |
 //! | response | `word(1)`, the same 8 random bytes |
 //!
-//! `word(n)` is an 8-byte magic number derived from the network id. Its first bits are those of a QUIC short header.
+//! `word(n)` is an 8-byte magic number derived from the network id. Its first bits are those of a
+//! QUIC short header.
 
 use super::event::DialTarget;
 use crate::limits::*;
@@ -57,7 +64,8 @@ pub(crate) struct Probes {
     pending: Vec<Probe>,
     /// Addresses to which dials are likely to fail.
     unreachable: BTreeSet<SocketAddr>,
-    /// Time after which the next dial to an unreachable address skips the probe, in case probes are filtered.
+    /// Time after which the next dial to an unreachable address skips the probe, in case probes are
+    /// filtered.
     next_bypass: Option<Instant>,
 }
 
@@ -96,7 +104,8 @@ impl Probes {
         self.cancel(DialTarget::Member(member));
     }
 
-    /// Starts probing if a dial to this address is likely to fail. Returns `true` if probing was started.
+    /// Starts probing if a dial to this address is likely to fail. Returns `true` if probing was
+    /// started.
     pub(super) fn start(&mut self, at: Instant, target: DialTarget, addr: SocketAddr) -> bool {
         if !self.unreachable.contains(&addr) {
             return false;
@@ -112,7 +121,11 @@ impl Probes {
     }
 
     /// Passes the probes that are due to `send`. Returns the dials that have timed out.
-    pub(super) fn poll(&mut self, at: Instant, mut send: impl FnMut(SocketAddr, Vec<u8>)) -> Vec<DialTarget> {
+    pub(super) fn poll(
+        &mut self,
+        at: Instant,
+        mut send: impl FnMut(SocketAddr, Vec<u8>),
+    ) -> Vec<DialTarget> {
         let mut timed_out = Vec::new();
         for probe in self.pending.iter_mut().filter(|probe| probe.due <= at) {
             if probe.sent == DIAL_PROBES {
@@ -142,11 +155,9 @@ impl Probes {
             ([word, cookie], []) if *word == self.words[1] => {
                 let index = self.pending.iter().position(|probe| probe.cookie == *cookie);
                 let probe = index.map(|index| self.pending.swap_remove(index));
-                Some(
-                    probe.map_or(ProbePacket::Ignored, |probe| {
-                        ProbePacket::Response(probe.target, probe.addr)
-                    }),
-                )
+                Some(probe.map_or(ProbePacket::Ignored, |probe| {
+                    ProbePacket::Response(probe.target, probe.addr)
+                }))
             }
             _ => None,
         }

@@ -19,7 +19,8 @@ pub(super) struct PacketQueue {
 impl PacketQueue {
     /// Queues the packet that quinn wrote to `buf`, and clears `buf`.
     pub(super) fn push(&mut self, transmit: &Transmit, buf: &mut Vec<u8>) {
-        // Quinn reserves capacity for a whole batch. For a small packet, a copy is cheaper than a new buffer.
+        // Quinn reserves capacity for a whole batch. For a small packet, a copy is cheaper than a
+        // new buffer.
         let bytes = if transmit.size < buf.capacity() / 2 {
             buf[..transmit.size].to_vec()
         } else {

@@ -69,12 +69,14 @@ impl<'a> Stream<'a> {
         Self { connections, key }
     }
 
-    /// Appends one chunk of up to `max` bytes. The end of the stream is reported only once all data has been read.
+    /// Appends one chunk of up to `max` bytes. The end of the stream is reported only once all data
+    /// has been read.
     pub(crate) fn read(&mut self, max: usize, into: &mut Vec<u8>) -> Read {
         self.read_with(|chunks| read_chunk(chunks, max, into).map_or_else(|end| end, Read::Bytes))
     }
 
-    /// Appends all available data, up to `max` bytes. Returns the number of bytes read and the reason why reading stopped. The end of the stream is reported only once.
+    /// Appends all available data, up to `max` bytes. Returns the number of bytes read and the
+    /// reason why reading stopped. The end of the stream is reported only once.
     pub(crate) fn read_all(&mut self, max: usize, into: &mut Vec<u8>) -> (usize, Read) {
         let mut total = 0;
         let stop = self.read_with(|chunks| {
@@ -115,23 +117,31 @@ impl<'a> Stream<'a> {
             .is_some_and(|link| !link.stream_headers().contains_key(&self.key.id))
     }
 
-    /// Writes as much as flow control allows. Fails if the peer has stopped reading, or the link is gone.
+    /// Writes as much as flow control allows. Fails if the peer has stopped reading, or the link is
+    /// gone.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<usize, Reset> {
         self.write_with(|mut stream| stream.write(bytes))
     }
 
     /// Writes as much of `message[part]` as flow control allows.
     ///
-    /// Only writes that start in the first half of the message avoid a copy. Otherwise a peer that acknowledges all but
-    /// the last byte would pin the whole message in memory, while only that byte counts towards the window.
-    pub(crate) fn write_part(&mut self, message: &Bytes, part: Range<usize>) -> Result<usize, Reset> {
+    /// Only writes that start in the first half of the message avoid a copy. Otherwise a peer that
+    /// acknowledges all but the last byte would pin the whole message in memory, while only that
+    /// byte counts towards the window.
+    pub(crate) fn write_part(
+        &mut self,
+        message: &Bytes,
+        part: Range<usize>,
+    ) -> Result<usize, Reset> {
         let mut at = part.start;
         loop {
             let written = if at > message.len() / 2 {
                 self.write(&message[at..part.end])?
             } else {
                 let mut chunks = [message.slice(at..part.end)];
-                self.write_with(|mut stream| stream.write_chunks(&mut chunks).map(|written| written.bytes))?
+                self.write_with(|mut stream| {
+                    stream.write_chunks(&mut chunks).map(|written| written.bytes)
+                })?
             };
             at += written;
             // Quinn reports a stream as writable only after a write that was blocked.
@@ -166,14 +176,17 @@ impl<'a> Stream<'a> {
     /// Returns the reason if the peer has stopped reading.
     pub(crate) fn stopped(&mut self) -> Option<Reset> {
         self.connections.by_key(self.key.link)?;
-        let stopped =
-            self.connections.with(self.key.link.slot, |link| link.quic().send_stream(self.key.id).stopped());
+        let stopped = self
+            .connections
+            .with(self.key.link.slot, |link| link.quic().send_stream(self.key.id).stopped());
         stopped?.ok().flatten().map(Reset::from_code)
     }
 
-    /// Finishes the sending half after the bytes written so far. Does nothing if that half has already ended.
+    /// Finishes the sending half after the bytes written so far. Does nothing if that half has
+    /// already ended.
     pub(crate) fn finish(&mut self) {
-        self.connections.update(self.key.link, |link| link.quic().send_stream(self.key.id).finish());
+        self.connections
+            .update(self.key.link, |link| link.quic().send_stream(self.key.id).finish());
     }
 
     /// Resets the sending half. Does nothing if that half has already ended.
@@ -205,7 +218,11 @@ pub(crate) struct FlowControl<'a> {
 }
 
 impl<'a> FlowControl<'a> {
-    pub(super) fn new(connections: &'a mut Connections, endpoint: &'a Endpoint, link: LinkKey) -> Self {
+    pub(super) fn new(
+        connections: &'a mut Connections,
+        endpoint: &'a Endpoint,
+        link: LinkKey,
+    ) -> Self {
         Self { connections, endpoint, link }
     }
 
@@ -219,7 +236,8 @@ impl<'a> FlowControl<'a> {
         self.connections.update(self.link, |link| link.set_receive_window(window));
     }
 
-    /// Scales the send window to the number of streams on which the peer has granted more than the initial window.
+    /// Scales the send window to the number of streams on which the peer has granted more than the
+    /// initial window.
     pub(crate) fn scale_send_window(&mut self, streams: u64) {
         if self.connections.by_key(self.link).is_some() {
             let window = SEND_WINDOW + (streams * STREAM_WINDOW_MAX).min(SEND_WINDOW_EXTRA);
@@ -235,7 +253,8 @@ impl<'a> FlowControl<'a> {
     }
 }
 
-/// Appends the next chunk to `into`. The data is copied, because a slice from quinn would keep a whole buffer alive.
+/// Appends the next chunk to `into`. The data is copied, because a slice from quinn would keep a
+/// whole buffer alive.
 fn read_chunk(chunks: &mut Chunks<'_>, max: usize, into: &mut Vec<u8>) -> Result<usize, Read> {
     match chunks.next(max) {
         Ok(Some(chunk)) => {

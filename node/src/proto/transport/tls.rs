@@ -1,6 +1,9 @@
 //! TLS 1.3 with mutual authentication.
 //!
-//! A member normally presents only its own certificate. After a root rotation, members with a certificate issued by the new root also present the cross certificate and the new root. This lets a member that was offline and knows only the old root learn the new root from any such peer, without contacting the CA.
+//! A member normally presents only its own certificate. After a root rotation, members with a
+//! certificate issued by the new root also present the cross certificate and the new root. This
+//! lets a member that was offline and knows only the old root learn the new root from any such
+//! peer, without contacting the CA.
 
 use crate::pki::verifier::RingVerifier;
 use ifrit_core::{
@@ -34,7 +37,8 @@ use webpki::{EndEntityCert, KeyUsage};
 
 /// ALPN protocol identifier that both sides must support.
 const ALPN: &[u8] = b"ifrit/1";
-/// Server name used when any member is acceptable. Member ids are longer, so they cannot collide with it.
+/// Server name used when any member is acceptable. Member ids are longer, so they cannot collide
+/// with it.
 pub(super) const ANY_MEMBER: &str = "seed";
 
 /// The most recent wall-clock time. TLS must use this instead of reading the system clock.
@@ -80,8 +84,12 @@ impl Tls {
 
     /// Replaces the trusted root. Existing configurations keep using the old root.
     pub(super) fn trust(&mut self, root: Root) -> Result<(), Error> {
-        let checker =
-            CertificateChecker::new(root, self.checker.me, self.clock.clone(), self.provider.clone())?;
+        let checker = CertificateChecker::new(
+            root,
+            self.checker.me,
+            self.clock.clone(),
+            self.provider.clone(),
+        )?;
         self.checker = Arc::new(checker);
         Ok(())
     }
@@ -111,7 +119,8 @@ impl Tls {
         chain
     }
 
-    /// Builds the configuration for outgoing connections. SNI is disabled, and so is session resumption, which would skip certificate verification.
+    /// Builds the configuration for outgoing connections. SNI is disabled, and so is session
+    /// resumption, which would skip certificate verification.
     pub(super) fn client(&self, certificate: &[u8]) -> Result<QuicClientConfig, Error> {
         let builder = ClientConfig::builder_with_details(self.provider.clone(), self.clock.clone());
         let mut config = builder
@@ -125,7 +134,8 @@ impl Tls {
         QuicClientConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
     }
 
-    /// Builds the configuration for incoming connections. A client certificate is required; session tickets and early data are disabled.
+    /// Builds the configuration for incoming connections. A client certificate is required; session
+    /// tickets and early data are disabled.
     pub(super) fn server(&self, certificate: &[u8]) -> Result<QuicServerConfig, Error> {
         let builder = ServerConfig::builder_with_details(self.provider.clone(), self.clock.clone());
         let mut config = builder
@@ -144,7 +154,8 @@ fn owned(certificate: &[u8]) -> CertificateDer<'static> {
     CertificateDer::from(certificate.to_vec())
 }
 
-/// Returns a provider with a single cipher suite and key exchange group. All members support both, and an attacker cannot force a downgrade.
+/// Returns a provider with a single cipher suite and key exchange group. All members support both,
+/// and an attacker cannot force a downgrade.
 pub(crate) fn provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![suites::cipher_suite::TLS13_AES_128_GCM_SHA256],
@@ -157,19 +168,22 @@ pub(crate) fn provider() -> CryptoProvider {
 #[derive(Debug)]
 struct TrustedRoots {
     root: Root,
-    /// Anchors for the current root and, temporarily, the former root. A certificate's issuer selects the anchor.
+    /// Anchors for the current root and, temporarily, the former root. A certificate's issuer
+    /// selects the anchor.
     anchors: Vec<TrustAnchor<'static>>,
 }
 
 impl TrustedRoots {
     fn new(root: Root) -> Result<Self, Error> {
         let former = root.former().map(|former| &former.root);
-        let anchors = [Some(&root), former].into_iter().flatten().map(anchor).collect::<Result<_, _>>()?;
+        let anchors =
+            [Some(&root), former].into_iter().flatten().map(anchor).collect::<Result<_, _>>()?;
         Ok(Self { root, anchors })
     }
 }
 
-/// Verifies that a peer's certificate was issued by this network's root, is currently valid and belongs to the expected member.
+/// Verifies that a peer's certificate was issued by this network's root, is currently valid and
+/// belongs to the expected member.
 #[derive(Debug)]
 struct CertificateChecker {
     trusted: TrustedRoots,
@@ -187,10 +201,17 @@ impl CertificateChecker {
         clock: Arc<WallClock>,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, Error> {
-        Ok(Self { trusted: TrustedRoots::new(root)?, learned: Mutex::default(), me, clock, provider })
+        Ok(Self {
+            trusted: TrustedRoots::new(root)?,
+            learned: Mutex::default(),
+            me,
+            clock,
+            provider,
+        })
     }
 
-    /// Verifies a certificate chain and returns the peer's id. Cheap checks run before signature verification.
+    /// Verifies a certificate chain and returns the peer's id. Cheap checks run before signature
+    /// verification.
     fn check(
         &self,
         leaf: &CertificateDer<'_>,
@@ -207,11 +228,13 @@ impl CertificateChecker {
             (Err(ProfileError::UnknownRoot), [cross, root]) => {
                 let current = &self.trusted.root;
                 let next = current.successor(&[root, current.der(), cross].concat(), &RingVerifier);
-                let next = TrustedRoots::new(
-                    next.ok_or_else(|| invalid_certificate(&ProfileError::UnknownRoot.to_string()))?,
-                )?;
+                let next =
+                    TrustedRoots::new(next.ok_or_else(|| {
+                        invalid_certificate(&ProfileError::UnknownRoot.to_string())
+                    })?)?;
                 let certificate = Certificate::parse(leaf, &next.root);
-                let certificate = certificate.map_err(|error| invalid_certificate(&error.to_string()))?;
+                let certificate =
+                    certificate.map_err(|error| invalid_certificate(&error.to_string()))?;
                 let id = self.check_against(&next, leaf, &certificate, usage)?;
                 *self.learned.lock().unwrap_or_else(PoisonError::into_inner) = Some(next.root);
                 Ok(id)
@@ -231,7 +254,8 @@ impl CertificateChecker {
             return Err(invalid_certificate("peer presented this member's own certificate"));
         }
         let time = self.verification_time(certificate)?;
-        let leaf = EndEntityCert::try_from(leaf).map_err(|error| invalid_certificate(&error.to_string()))?;
+        let leaf = EndEntityCert::try_from(leaf)
+            .map_err(|error| invalid_certificate(&error.to_string()))?;
         leaf.verify_for_usage(
             &[webpki::ring::ECDSA_P256_SHA256],
             &trusted.anchors,
@@ -245,12 +269,15 @@ impl CertificateChecker {
         Ok(certificate.id)
     }
 
-    /// Returns the time to pass to webpki. Since webpki does not tolerate clock skew, the current time is clamped to the certificate's validity period, moving it by at most the network's maximum clock skew.
+    /// Returns the time to pass to webpki. Since webpki does not tolerate clock skew, the current
+    /// time is clamped to the certificate's validity period, moving it by at most the network's
+    /// maximum clock skew.
     fn verification_time(&self, certificate: &Certificate) -> Result<UnixTime, Error> {
         let now = self.clock.get();
         if !certificate.is_current(now, max_clock_skew(&self.trusted.root)) {
             let is_expired = now > certificate.not_after;
-            let error = if is_expired { CertificateError::Expired } else { CertificateError::NotValidYet };
+            let error =
+                if is_expired { CertificateError::Expired } else { CertificateError::NotValidYet };
             return Err(Error::InvalidCertificate(error));
         }
         Ok(unix(now.clamp(certificate.not_before, certificate.not_after)))
@@ -262,7 +289,12 @@ impl CertificateChecker {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, leaf, signature, &self.provider.signature_verification_algorithms)
+        verify_tls13_signature(
+            message,
+            leaf,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 }
 
@@ -272,7 +304,8 @@ fn max_clock_skew(root: &Root) -> Duration {
 
 fn anchor(root: &Root) -> Result<TrustAnchor<'static>, Error> {
     let der = owned(root.der());
-    let anchor = webpki::anchor_from_trusted_cert(&der).map_err(|error| Error::General(error.to_string()))?;
+    let anchor = webpki::anchor_from_trusted_cert(&der)
+        .map_err(|error| Error::General(error.to_string()))?;
     Ok(anchor.to_owned())
 }
 
@@ -280,7 +313,7 @@ fn invalid_certificate(reason: &str) -> Error {
     Error::InvalidCertificate(CertificateError::Other(rustls::OtherError(Arc::from(Box::<
         dyn std::error::Error + Send + Sync,
     >::from(
-        reason.to_owned()
+        reason.to_owned(),
     )))))
 }
 
@@ -311,7 +344,12 @@ impl ServerCertVerifier for CertificateChecker {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, leaf, signature, &self.provider.signature_verification_algorithms)
+        verify_tls12_signature(
+            message,
+            leaf,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 
     fn verify_tls13_signature(
@@ -349,7 +387,12 @@ impl ClientCertVerifier for CertificateChecker {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, leaf, signature, &self.provider.signature_verification_algorithms)
+        verify_tls12_signature(
+            message,
+            leaf,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 
     fn verify_tls13_signature(

@@ -16,7 +16,8 @@ fn authority(seed: u8) -> Authority {
 
 fn identity(ca: &Authority, key: &P256Signer) -> Identity {
     let der = ca.issue(&key.public_key(), MemberId([9; 32]), START, START + DAY, 7);
-    Identity::new(ca.root().der(), &der, key.clone()).expect("root, certificate and key should match")
+    Identity::new(ca.root().der(), &der, key.clone())
+        .expect("root, certificate and key should match")
 }
 
 #[test]
@@ -37,7 +38,9 @@ fn files_round_trip_with_private_permissions() {
     #[cfg(unix)]
     {
         use std::os::unix::fs::PermissionsExt;
-        let mode = |path: &Path| fs::metadata(path).expect("path should exist").permissions().mode() & 0o777;
+        let mode = |path: &Path| {
+            fs::metadata(path).expect("path should exist").permissions().mode() & 0o777
+        };
         assert_eq!(mode(&dir), 0o700);
         assert_eq!(mode(&dir.join(KEY_FILE)), 0o600);
     }
@@ -55,7 +58,8 @@ fn missing_and_corrupt_files_are_reported() {
         for len in [0, 1, original.len() / 2, original.len() - 20] {
             fs::write(&path, &original[..len]).expect("failed to write file");
             let error = Identity::load(dir.path()).expect_err("truncated file should not load");
-            let is_expected = matches!(&error, IdentityError::Damaged { path: found, .. } if *found == path);
+            let is_expected =
+                matches!(&error, IdentityError::Damaged { path: found, .. } if *found == path);
             assert!(is_expected, "{name} truncated to {len}: {error}");
         }
         fs::write(&path, original).expect("failed to write file");
@@ -82,8 +86,13 @@ fn validity_check_allows_for_clock_skew() {
     identity.check_dates(START).expect("certificate should be valid");
     identity.check_dates(before(max_clock_skew)).expect("slow clock should be tolerated");
     identity.check_dates(START + DAY + max_clock_skew).expect("fast clock should be tolerated");
-    let early = identity.check_dates(before(max_clock_skew + second)).expect_err("should not be valid yet");
-    assert!(matches!(early, IdentityError::NotYetValid { ahead, .. } if ahead == max_clock_skew + second));
-    let late = identity.check_dates(START + DAY + max_clock_skew + second).expect_err("should have expired");
+    let early =
+        identity.check_dates(before(max_clock_skew + second)).expect_err("should not be valid yet");
+    assert!(
+        matches!(early, IdentityError::NotYetValid { ahead, .. } if ahead == max_clock_skew + second)
+    );
+    let late = identity
+        .check_dates(START + DAY + max_clock_skew + second)
+        .expect_err("should have expired");
     assert!(matches!(late, IdentityError::Expired { ago, .. } if ago == max_clock_skew + second));
 }

@@ -1,6 +1,8 @@
 //! Replays all previously received accusations.
 //!
-//! *Goal*: accuse a member again long after its rebuttal, using a correct member's signature. *Defence*: an accusation applies to a single epoch, and the rebuttal has a higher epoch (R1). Each frame is charged to its sender (R11).
+//! *Goal*: accuse a member again long after its rebuttal, using a correct member's signature.
+//! *Defence*: an accusation applies to a single epoch, and the rebuttal has a higher epoch (R1).
+//! Each frame is charged to its sender (R11).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, record_log::RecordLog},
@@ -11,7 +13,8 @@ use crate::{
 use core::time::Duration;
 use ifrit_core::MemberId;
 
-pub(super) const STRATEGY: Strategy = Strategy { name: "accusation-replayer", params: PARAMS, make };
+pub(super) const STRATEGY: Strategy =
+    Strategy { name: "accusation-replayer", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[("every", "\"200ms\"", "interval between rounds")];
 

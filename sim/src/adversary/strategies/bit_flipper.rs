@@ -1,6 +1,8 @@
 //! Flips one bit in outgoing messages.
 //!
-//! *Goal*: none; this models faulty hardware. It must neither corrupt other members' views nor cause them to blame a third member. *Defence*: signatures, strict decoding, and closing the link to the sender (R10).
+//! *Goal*: none; this models faulty hardware. It must neither corrupt other members' views nor
+//! cause them to blame a third member. *Defence*: signatures, strict decoding, and closing the link
+//! to the sender (R10).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -1,6 +1,8 @@
 //! Forges notes in its victims' names, with the highest epochs and garbage signatures.
 //!
-//! *Goal*: delay the genuine rebuttal past the timeout by exhausting the victim's rate limit or displacing its next note. *Defence*: only notes with a valid signature count against the rate limit, and pending notes are stored per link (R12). An invalid signature closes the link.
+//! *Goal*: delay the genuine rebuttal past the timeout by exhausting the victim's rate limit or
+//! displacing its next note. *Defence*: only notes with a valid signature count against the rate
+//! limit, and pending notes are stored per link (R12). An invalid signature closes the link.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

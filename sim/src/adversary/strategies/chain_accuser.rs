@@ -1,6 +1,8 @@
 //! Accuses every member on every ring, starting with its own successor.
 //!
-//! *Goal*: become the closest predecessor of every member, which would work if accused members were skipped on the rings. *Defence*: only members that are not live are skipped (R1). An invalid accusation costs no signature check.
+//! *Goal*: become the closest predecessor of every member, which would work if accused members were
+//! skipped on the rings. *Defence*: only members that are not live are skipped (R1). An invalid
+//! accusation costs no signature check.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
@@ -52,12 +54,16 @@ impl Interceptor for ChainAccuser {
             return;
         }
         ctx.wake_at(ctx.now.mono + self.every);
-        let map = self.map.get_or_insert_with(|| RingMap::new(core::mem::take(&mut self.ids), ctx.params));
+        let map = self
+            .map
+            .get_or_insert_with(|| RingMap::new(core::mem::take(&mut self.ids), ctx.params));
         for ring in 0..map.k() {
             let mut bundles = Vec::new();
             for accused in map.after(ring, &ctx.id).take(self.reach) {
                 let accusation = ctx.accuse(accused, ring);
-                bundles.extend(accusation.map(|accusation| Bundle::of(accused).accusation(&accusation)));
+                bundles.extend(
+                    accusation.map(|accusation| Bundle::of(accused).accusation(&accusation)),
+                );
             }
             ctx.send_records_to_all(&bundles, &[]);
         }

@@ -1,6 +1,8 @@
 //! Dates its notes in the future and claims that its peers' clocks are wrong.
 //!
-//! *Goal*: make a note outlive its lease and its owner, or stop a member that trusts its neighbours' clocks from renewing its note. *Defence*: a lease never outlasts the certificate, and members never adjust their clocks based on a peer's report (R9).
+//! *Goal*: make a note outlive its lease and its owner, or stop a member that trusts its
+//! neighbours' clocks from renewing its note. *Defence*: a lease never outlasts the certificate,
+//! and members never adjust their clocks based on a peer's report (R9).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -12,8 +14,10 @@ use ifrit_core::Lane;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "clock-liar", params: PARAMS, make };
 
-const PARAMS: &[Param] =
-    &[("every", "\"500ms\"", "interval between rounds"), ("ahead", "\"60m\"", "offset into the future")];
+const PARAMS: &[Param] = &[
+    ("every", "\"500ms\"", "interval between rounds"),
+    ("ahead", "\"60m\"", "offset into the future"),
+];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(ClockLiar {

@@ -1,6 +1,9 @@
-//! Puts a bogus view digest in every ping and pong, replies to every ping, and stalls many of the resulting syncs.
+//! Puts a bogus view digest in every ping and pong, replies to every ping, and stalls many of the
+//! resulting syncs.
 //!
-//! *Goal*: make every ping trigger a full sync, crowding out productive syncs. *Defence*: a sync that yields no updates is charged to the peer. After three such syncs, further syncs back off from 1 s to 60 s, and each has a deadline (R13).
+//! *Goal*: make every ping trigger a full sync, crowding out productive syncs. *Defence*: a sync
+//! that yields no updates is charged to the peer. After three such syncs, further syncs back off
+//! from 1 s to 60 s, and each has a deadline (R13).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -30,7 +33,12 @@ struct DigestLiar {
 }
 
 impl DigestLiar {
-    fn send_bogus_digest(&mut self, ctx: &mut AdversaryCtx<'_>, to: MemberId, bytes: &[u8]) -> bool {
+    fn send_bogus_digest(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        to: MemberId,
+        bytes: &[u8],
+    ) -> bool {
         let mut bytes = bytes.to_vec();
         let Some(digest) = bytes.get_mut(DIGEST_AT) else { return false };
         digest.copy_from_slice(&self.rng.bytes(16));
@@ -48,7 +56,12 @@ impl Interceptor for DigestLiar {
         }
     }
 
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, from: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        from: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         if let Message::Datagram([DATAGRAM_QUIET_PING, rest @ ..]) = message {
             self.send_bogus_digest(ctx, from, &[&[DATAGRAM_PONG], rest].concat());
         }

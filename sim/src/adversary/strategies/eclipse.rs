@@ -1,6 +1,10 @@
-//! Surrounds a victim with colluders that precede it on many rings, accuse it, and drop all records about it or addressed to it.
+//! Surrounds a victim with colluders that precede it on many rings, accuse it, and drop all records
+//! about it or addressed to it.
 //!
-//! *Goal*: remove the victim from every view, or leave only Byzantine members in the victim's view. *Defence*: with at most t colluders, the victim rebuts and disables their rings (R3), and its other neighbours forward its notes (R7, R13). With t+1 colluders around one victim there is no guarantee (R17): the victim has to keep rebutting.
+//! *Goal*: remove the victim from every view, or leave only Byzantine members in the victim's view.
+//! *Defence*: with at most t colluders, the victim rebuts and disables their rings (R3), and its
+//! other neighbours forward its notes (R7, R13). With t+1 colluders around one victim there is no
+//! guarantee (R17): the victim has to keep rebutting.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
@@ -43,8 +47,12 @@ impl Eclipse {
     fn pick_victim(&self, ctx: &AdversaryCtx<'_>) -> Option<MemberId> {
         let map = RingMap::new(self.ids.clone(), ctx.params);
         let follows = |(colluder, ring): (&MemberId, u8)| map.after(ring, colluder).next();
-        let all = self.colluders.iter().flat_map(|colluder| (0..map.k()).map(move |ring| (colluder, ring)));
-        let followers: Vec<_> = all.filter_map(follows).filter(|id| !self.colluders.contains(id)).collect();
+        let all = self
+            .colluders
+            .iter()
+            .flat_map(|colluder| (0..map.k()).map(move |ring| (colluder, ring)));
+        let followers: Vec<_> =
+            all.filter_map(follows).filter(|id| !self.colluders.contains(id)).collect();
         let count = |id: &MemberId| followers.iter().filter(|other| *other == id).count();
         followers.iter().max_by_key(|id| (count(id), core::cmp::Reverse(**id))).copied()
     }

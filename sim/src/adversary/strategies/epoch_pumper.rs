@@ -1,6 +1,8 @@
 //! Signs a stream of notes with increasing epochs, alternately leaving and rejoining.
 //!
-//! *Goal*: make every member verify and forward each note, since all are new and valid, and change the ring neighbours each time. *Defence*: only one note per member is forwarded every Δ/2, namely the pending note with the highest epoch (R12).
+//! *Goal*: make every member verify and forward each note, since all are new and valid, and change
+//! the ring neighbours each time. *Defence*: only one note per member is forwarded every Δ/2,
+//! namely the pending note with the highest epoch (R12).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

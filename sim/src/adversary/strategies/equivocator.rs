@@ -1,6 +1,8 @@
 //! Signs two different notes with the same epoch and sends each to half of its peers.
 //!
-//! *Goal*: make views diverge permanently. *Defence*: of two notes with the same epoch, the one with the lower hash wins in every view. All accusations are then re-evaluated, and the rate limit bounds how often that happens (R12).
+//! *Goal*: make views diverge permanently. *Defence*: of two notes with the same epoch, the one
+//! with the lower hash wins in every view. All accusations are then re-evaluated, and the rate
+//! limit bounds how often that happens (R12).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

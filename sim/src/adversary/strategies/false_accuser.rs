@@ -1,6 +1,10 @@
-//! Accuses live members, both on rings where the attacker is their predecessor and on rings where it is not.
+//! Accuses live members, both on rings where the attacker is their predecessor and on rings where
+//! it is not.
 //!
-//! *Goal*: get a running victim declared down. *Defence*: the victim rebuts and disables the accuser's ring. It may disable t rings, and the probability that it has more than t Byzantine predecessors is only ε (R3). An accusation is only valid if it comes from the closest predecessor (R1).
+//! *Goal*: get a running victim declared down. *Defence*: the victim rebuts and disables the
+//! accuser's ring. It may disable t rings, and the probability that it has more than t Byzantine
+//! predecessors is only ε (R3). An accusation is only valid if it comes from the closest
+//! predecessor (R1).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -43,7 +47,8 @@ impl Interceptor for FalseAccuser {
         ctx.accuse_successors(&self.colluders);
         for _ in 0..self.others {
             let ring = self.rng.below(usize::from(ctx.params.rings)) as u8;
-            let Some(accused) = self.rng.pick(&self.ids).filter(|id| !self.colluders.contains(id)) else {
+            let Some(accused) = self.rng.pick(&self.ids).filter(|id| !self.colluders.contains(id))
+            else {
                 continue;
             };
             if let Some(accusation) = ctx.accuse(*accused, ring) {

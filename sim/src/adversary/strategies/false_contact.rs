@@ -1,6 +1,9 @@
-//! Advertises only Byzantine members to newcomers, plus an occasional new record to avoid being dropped as a contact.
+//! Advertises only Byzantine members to newcomers, plus an occasional new record to avoid being
+//! dropped as a contact.
 //!
-//! *Goal*: prevent a new member that trusts a single contact from discovering the correct members, or from joining at all. *Defence*: a new member requires several contacts that did not introduce each other, and drops any contact that provides no updates (R16).
+//! *Goal*: prevent a new member that trusts a single contact from discovering the correct members,
+//! or from joining at all. *Defence*: a new member requires several contacts that did not introduce
+//! each other, and drops any contact that provides no updates (R16).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

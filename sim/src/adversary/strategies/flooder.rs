@@ -1,6 +1,10 @@
-//! Sends valid but redundant messages: records that every member already has, and requests for all records.
+//! Sends valid but redundant messages: records that every member already has, and requests for all
+//! records.
 //!
-//! *Goal*: keep peers so busy that they only process a rebuttal after the timeout. *Defence*: a known record costs no signature check (R10); each frame is charged to its sender, and reading is paused on a link that exceeds its work budget (R11); each member is served a limited number of bytes (R13); timers are paused during a flood (R4).
+//! *Goal*: keep peers so busy that they only process a rebuttal after the timeout. *Defence*: a
+//! known record costs no signature check (R10); each frame is charged to its sender, and reading is
+//! paused on a link that exceeds its work budget (R11); each member is served a limited number of
+//! bytes (R13); timers are paused during a flood (R4).
 
 use crate::{
     adversary::{BUNDLES_PER_FRAME, Param, Strategy, StrategyInput},
@@ -63,7 +67,8 @@ impl Interceptor for Flooder {
         let mut frames = Vec::new();
         for round in 0..self.frames {
             if round == 0 || !self.same {
-                frames = if self.same { self.identical_frames() } else { self.distinct_frames(ctx) };
+                frames =
+                    if self.same { self.identical_frames() } else { self.distinct_frames(ctx) };
             }
             for to in victims.clone() {
                 for (lane, frame) in &frames {
@@ -77,13 +82,17 @@ impl Interceptor for Flooder {
 impl Flooder {
     /// Samples distinct members, because a frame must not contain the same member twice.
     fn sample_ids(&mut self, count: usize) -> Vec<MemberId> {
-        let sampled: BTreeSet<_> = (0..count).filter_map(|_| self.rng.pick(&self.ids).copied()).collect();
+        let sampled: BTreeSet<_> =
+            (0..count).filter_map(|_| self.rng.pick(&self.ids).copied()).collect();
         sampled.into_iter().collect()
     }
 
     fn distinct_frames(&mut self, ctx: &AdversaryCtx<'_>) -> Vec<(Lane, Vec<u8>)> {
-        let known: Vec<Bundle> =
-            self.sample_ids(self.records.min(100)).iter().filter_map(|id| ctx.records_of(id)).collect();
+        let known: Vec<Bundle> = self
+            .sample_ids(self.records.min(100))
+            .iter()
+            .filter_map(|id| ctx.records_of(id))
+            .collect();
         let pages = known.chunks(BUNDLES_PER_FRAME).map(|page| (Lane::Urgent, records(page)));
         let mut frames: Vec<_> = pages.collect();
         frames.push((Lane::Records, want(&self.sample_ids(self.wants))));
@@ -93,7 +102,8 @@ impl Flooder {
     fn identical_frames(&mut self) -> Vec<(Lane, Vec<u8>)> {
         let id = self.sample_ids(1)[0];
         let (records, wants) = (self.records.min(EMPTY_MAX), self.wants);
-        let empty = (records > 0).then(|| pack_same(&wire::records(&vec![Bundle::of(id); records]), records));
+        let empty = (records > 0)
+            .then(|| pack_same(&wire::records(&vec![Bundle::of(id); records]), records));
         let wanted = (wants > 0).then(|| pack_same(&want(&vec![id; wants]), wants));
         empty.into_iter().chain(wanted).map(|frame| (Lane::Urgent, frame)).collect()
     }

@@ -1,6 +1,9 @@
-//! Accuses members whose clocks are behind, while dating its own notes so far ahead that the victims reject them.
+//! Accuses members whose clocks are behind, while dating its own notes so far ahead that the
+//! victims reject them.
 //!
-//! *Goal*: make the accusation valid in every view except the victim's, where the accuser is unknown and no rebuttal is issued. *Defence*: a known member's note is never rejected because of its date (R9), and an accusation is no older than the newest note it depends on (R4).
+//! *Goal*: make the accusation valid in every view except the victim's, where the accuser is
+//! unknown and no rebuttal is issued. *Defence*: a known member's note is never rejected because of
+//! its date (R9), and an accusation is no older than the newest note it depends on (R4).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -45,7 +48,8 @@ struct FreshFace {
 }
 
 impl FreshFace {
-    /// Returns the attacker's certificate with a note that is rejected only by members whose clocks are behind by more than the margin.
+    /// Returns the attacker's certificate with a note that is rejected only by members whose clocks
+    /// are behind by more than the margin.
     fn postdated_bundle(&mut self, ctx: &mut AdversaryCtx<'_>) -> Option<Bundle> {
         let max_clock_skew = Duration::from_secs(ctx.params.max_clock_skew_s.into());
         let date = ctx.now.wall + max_clock_skew.saturating_sub(self.margin);
@@ -61,7 +65,12 @@ impl Interceptor for FreshFace {
         ctx.send_without_own_note(to, message)
     }
 
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        _: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         !ctx.has_own_note(message)
     }
 

@@ -1,6 +1,8 @@
 //! Replays old records of departed members to members that never knew them.
 //!
-//! *Goal*: make new members treat crashed members as live. Enough of these ghosts would mask the real members. *Defence*: a note is valid for one lease, during which all members store and serve the latest records (R9). A new member queries several contacts (R16).
+//! *Goal*: make new members treat crashed members as live. Enough of these ghosts would mask the
+//! real members. *Defence*: a note is valid for one lease, during which all members store and serve
+//! the latest records (R9). A new member queries several contacts (R16).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -38,7 +40,9 @@ impl Interceptor for GhostReplayer {
         let (mut living, mut ghosts) = (Vec::new(), Vec::new());
         for seen in member.view().members().filter(|seen| !self.colluders.contains(&seen.id)) {
             match seen.state.is_live() {
-                true if !self.alive.contains_key(&seen.id) => living.extend(ctx.records_of(&seen.id)),
+                true if !self.alive.contains_key(&seen.id) => {
+                    living.extend(ctx.records_of(&seen.id))
+                }
                 true => {}
                 false => ghosts.extend(self.alive.get(&seen.id).cloned()),
             }

@@ -1,6 +1,10 @@
-//! Claims in its pings and pongs that either all or none of its own pings fail, and accuses its ring successors.
+//! Claims in its pings and pongs that either all or none of its own pings fail, and accuses its
+//! ring successors.
 //!
-//! *Goal*: make a healthy member declare itself degraded, or stop a degraded member from doing so, which would work if a single neighbour's report were trusted. *Defence*: a member assesses its connectivity from its own pings. Peer reports can only prevent degradation, and only if nearly all of them agree (R8).
+//! *Goal*: make a healthy member declare itself degraded, or stop a degraded member from doing so,
+//! which would work if a single neighbour's report were trusted. *Defence*: a member assesses its
+//! connectivity from its own pings. Peer reports can only prevent degradation, and only if nearly
+//! all of them agree (R8).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -21,7 +25,8 @@ const LATE_PERCENT_AT: usize = 1 + 8 + 16;
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     let (late_percent, every) = (input.number(PARAMS, "strain")?, input.duration(PARAMS, "every")?);
-    let late_percent = u8::try_from(late_percent).map_err(|_| "`strain` must be at most 255".to_owned())?;
+    let late_percent =
+        u8::try_from(late_percent).map_err(|_| "`strain` must be at most 255".to_owned())?;
     Ok(Box::new(HardshipLiar { late_percent, every, colluders: input.colluder_ids() }))
 }
 

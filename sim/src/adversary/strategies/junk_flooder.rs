@@ -1,6 +1,8 @@
 //! Sends random bytes and redials whenever a peer closes the link.
 //!
-//! *Goal*: cause a crash or unbounded work. *Defence*: frames are decoded strictly, limits are checked before any allocation, and the first invalid frame closes the link (R10). The cost of a handshake limits further attempts.
+//! *Goal*: cause a crash or unbounded work. *Defence*: frames are decoded strictly, limits are
+//! checked before any allocation, and the first invalid frame closes the link (R10). The cost of a
+//! handshake limits further attempts.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -12,12 +14,16 @@ use ifrit_core::Lane;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "junk-flooder", params: PARAMS, make };
 
-const PARAMS: &[Param] =
-    &[("every", "\"100ms\"", "interval between rounds"), ("size", "1000", "maximum frame size in bytes")];
+const PARAMS: &[Param] = &[
+    ("every", "\"100ms\"", "interval between rounds"),
+    ("size", "1000", "maximum frame size in bytes"),
+];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    let (every, size) =
-        (input.duration(PARAMS, "every")?, input.number(PARAMS, "size")?.clamp(1, 100_000) as usize);
+    let (every, size) = (
+        input.duration(PARAMS, "every")?,
+        input.number(PARAMS, "size")?.clamp(1, 100_000) as usize,
+    );
     Ok(Box::new(JunkFlooder { every, size, rng: Rng(input.seed) }))
 }
 

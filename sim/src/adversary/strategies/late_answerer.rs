@@ -1,6 +1,10 @@
-//! Goes silent until it is accused, then rebuts at the last moment, after sending other notes to exhaust its own rate limit.
+//! Goes silent until it is accused, then rebuts at the last moment, after sending other notes to
+//! exhaust its own rate limit.
 //!
-//! *Goal*: be repeatedly declared down by only some members, so that their views of the rings diverge. If timers fired while the rebuttal was queued, a member would be removed despite rebutting in time. *Defence*: all queued records about a member are processed before its timer takes effect, even if that means waiting for the rate limit (R4, R12).
+//! *Goal*: be repeatedly declared down by only some members, so that their views of the rings
+//! diverge. If timers fired while the rebuttal was queued, a member would be removed despite
+//! rebutting in time. *Defence*: all queued records about a member are processed before its timer
+//! takes effect, even if that means waiting for the rate limit (R4, R12).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -21,7 +25,14 @@ const PARAMS: &[Param] = &[
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     let (silent, every) = (input.duration(PARAMS, "silent")?, input.duration(PARAMS, "every")?);
     let rng = Rng(input.seed);
-    Ok(Box::new(LateAnswerer { silent, every, rng, next: input.from, phase: Phase::Idle, round: 0 }))
+    Ok(Box::new(LateAnswerer {
+        silent,
+        every,
+        rng,
+        next: input.from,
+        phase: Phase::Idle,
+        round: 0,
+    }))
 }
 
 #[derive(Debug)]
@@ -40,7 +51,8 @@ enum Phase {
     Idle,
     /// Sending nothing until the given time.
     Silent(Mono),
-    /// The note with the given epoch and hash was accused, and the rebuttal is due at the given time.
+    /// The note with the given epoch and hash was accused, and the rebuttal is due at the given
+    /// time.
     Delaying(u64, Hash, Mono),
 }
 
@@ -49,7 +61,12 @@ impl Interceptor for LateAnswerer {
         !matches!(self.phase, Phase::Delaying(..)) || !ctx.has_own_note(message)
     }
 
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        _: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         let accuses = |bundle: &Bundle| bundle.id == ctx.id && !bundle.accusations.is_empty();
         if let Message::Frame(_, frame) = message
             && !matches!(self.phase, Phase::Delaying(..))
@@ -90,8 +107,9 @@ impl Interceptor for LateAnswerer {
                     note.tags = tags;
                 });
                 // A note that superseded the accused note would reset the accusation's age.
-                let another =
-                    another.filter(|note| *note.hash() > hash).map(|note| Bundle::of(ctx.id).note(&note));
+                let another = another
+                    .filter(|note| *note.hash() > hash)
+                    .map(|note| Bundle::of(ctx.id).note(&note));
                 ctx.send_records_to_all(another.as_slice(), &[]);
             }
             _ => {}

@@ -1,6 +1,8 @@
 //! Holds a link to every member, periodically closing and reopening some of them.
 //!
-//! *Goal*: leave no link capacity for new members and monitors. *Defence*: capacity is reserved for ring neighbours, unneeded links are evicted in favour of new ones, and each member is limited to one link (R5).
+//! *Goal*: leave no link capacity for new members and monitors. *Defence*: capacity is reserved for
+//! ring neighbours, unneeded links are evicted in favour of new ones, and each member is limited to
+//! one link (R5).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -23,7 +25,13 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
         every: input.duration(PARAMS, "every")?,
         dials: input.number(PARAMS, "dials")? as usize,
         churn: input.rate(PARAMS, "churn")?,
-        others: input.ids.iter().enumerate().filter(|(n, _)| *n != input.me).map(|(_, id)| *id).collect(),
+        others: input
+            .ids
+            .iter()
+            .enumerate()
+            .filter(|(n, _)| *n != input.me)
+            .map(|(_, id)| *id)
+            .collect(),
         rng: Rng(input.seed),
     }))
 }

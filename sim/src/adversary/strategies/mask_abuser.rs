@@ -1,6 +1,11 @@
-//! Manipulates its ring mask to choose its accusers: it disables the rings of correct monitors, keeps changing the mask, and sends illegal masks. One colluder then crashes, and the others do not accuse it.
+//! Manipulates its ring mask to choose its accusers: it disables the rings of correct monitors,
+//! keeps changing the mask, and sends illegal masks. One colluder then crashes, and the others do
+//! not accuse it.
 //!
-//! *Goal*: keep the crashed member in every view by disabling the rings of all its correct monitors. *Defence*: at most t of k rings may be disabled; disabling more is misbehaviour. One of the remaining t+1 rings has a correct monitor if at most t predecessors are Byzantine. Beyond that, there is no guarantee (R17).
+//! *Goal*: keep the crashed member in every view by disabling the rings of all its correct
+//! monitors. *Defence*: at most t of k rings may be disabled; disabling more is misbehaviour. One
+//! of the remaining t+1 rings has a correct monitor if at most t predecessors are Byzantine. Beyond
+//! that, there is no guarantee (R17).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -47,7 +52,8 @@ struct MaskAbuser {
 }
 
 impl MaskAbuser {
-    /// Returns a mask that disables up to `disabled_max` randomly chosen rings with correct monitors.
+    /// Returns a mask that disables up to `disabled_max` randomly chosen rings with correct
+    /// monitors.
     fn mask(&mut self, ctx: &AdversaryCtx<'_>, disabled_max: usize) -> Mask {
         let mut mask = Mask::all(ctx.params.rings);
         let explained = ctx.member.and_then(|member| member.view().explain(&ctx.id));

@@ -1,4 +1,5 @@
-//! Attack strategies, one per file. Each file's module documentation states the attacker's goal and the rule that defeats the attack.
+//! Attack strategies, one per file. Each file's module documentation states the attacker's goal and
+//! the rule that defeats the attack.
 
 mod accusation_replayer;
 mod bit_flipper;

@@ -1,6 +1,8 @@
 //! Never sends accusations, not even against crashed members.
 //!
-//! *Goal*: keep a crashed member in every view, which works if all its monitors are mute. *Defence*: each of the t+1 or more enabled rings has its own monitor, so at least one monitor is correct (R5).
+//! *Goal*: keep a crashed member in every view, which works if all its monitors are mute.
+//! *Defence*: each of the t+1 or more enabled rings has its own monitor, so at least one monitor is
+//! correct (R5).
 
 use crate::{
     adversary::{Strategy, StrategyInput},
@@ -8,8 +10,11 @@ use crate::{
 };
 use ifrit_core::MemberId;
 
-pub(super) const STRATEGY: Strategy =
-    Strategy { name: "mute-monitor", params: &[], make: |_: StrategyInput<'_>| Ok(Box::new(MuteMonitor)) };
+pub(super) const STRATEGY: Strategy = Strategy {
+    name: "mute-monitor",
+    params: &[],
+    make: |_: StrategyInput<'_>| Ok(Box::new(MuteMonitor)),
+};
 
 #[derive(Debug)]
 struct MuteMonitor;

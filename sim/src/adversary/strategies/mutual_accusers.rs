@@ -1,6 +1,10 @@
-//! Two members accuse each other, withhold their rebuttals for a while, and reverse the order of the accusations for every second peer.
+//! Two members accuse each other, withhold their rebuttals for a while, and reverse the order of
+//! the accusations for every second peer.
 //!
-//! *Goal*: make views depend permanently on arrival order, which would work if the accuser's state mattered or accusations could support each other. *Defence*: the accuser's state is irrelevant, and the set of valid accusations is the least fixpoint (R2). The accused rebuts any accusation that may be valid in some view (R3).
+//! *Goal*: make views depend permanently on arrival order, which would work if the accuser's state
+//! mattered or accusations could support each other. *Defence*: the accuser's state is irrelevant,
+//! and the set of valid accusations is the least fixpoint (R2). The accused rebuts any accusation
+//! that may be valid in some view (R3).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

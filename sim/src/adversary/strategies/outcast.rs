@@ -1,6 +1,9 @@
-//! Ignores its own revocation and keeps running, accusing and redialling. It also sends self-signed revocation lists and replays outdated lists from the CA.
+//! Ignores its own revocation and keeps running, accusing and redialling. It also sends self-signed
+//! revocation lists and replays outdated lists from the CA.
 //!
-//! *Goal*: remain a member, reinstate revoked members, and remove correct members with forged lists. *Defence*: a list must be signed by the root and be newer than the current list. Messages from a revoked member are ignored (R14).
+//! *Goal*: remain a member, reinstate revoked members, and remove correct members with forged
+//! lists. *Defence*: a list must be signed by the root and be newer than the current list. Messages
+//! from a revoked member are ignored (R14).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -56,7 +59,12 @@ impl Outcast {
 }
 
 impl Interceptor for Outcast {
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        _: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         let Message::Frame(_, frame) = message else { return true };
         let Some(list) = read_revocations(frame, ctx.params) else { return true };
         let revokes_me = list.contains(&ctx.id);

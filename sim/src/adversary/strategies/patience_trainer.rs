@@ -1,6 +1,9 @@
-//! Drops a large fraction of its packets to raise its monitors' failure threshold, and then crashes.
+//! Drops a large fraction of its packets to raise its monitors' failure threshold, and then
+//! crashes.
 //!
-//! *Goal*: stay in every view for minutes after crashing, which would work if the failed-ping threshold depended on the loss to the monitored member. *Defence*: the threshold depends on the median loss to all *other* members and never exceeds 16 failed pings (R5).
+//! *Goal*: stay in every view for minutes after crashing, which would work if the failed-ping
+//! threshold depended on the loss to the monitored member. *Defence*: the threshold depends on the
+//! median loss to all *other* members and never exceeds 16 failed pings (R5).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -1,6 +1,9 @@
-//! Sends accusations, drops the rebuttals instead of forwarding them, and hides them from its own core, which therefore declares the accused down.
+//! Sends accusations, drops the rebuttals instead of forwarding them, and hides them from its own
+//! core, which therefore declares the accused down.
 //!
-//! *Goal*: get the accused declared down, which would work if rebuttals had to pass through the attacker. *Defence*: rebuttals are pushed to several neighbours (R7); each ring neighbour is queried every Δ/2 for newer notes from accused members (R13); k rings provide 2k neighbours.
+//! *Goal*: get the accused declared down, which would work if rebuttals had to pass through the
+//! attacker. *Defence*: rebuttals are pushed to several neighbours (R7); each ring neighbour is
+//! queried every Δ/2 for newer notes from accused members (R13); k rings provide 2k neighbours.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -10,12 +13,16 @@ use crate::{
 use core::time::Duration;
 use ifrit_core::{MemberId, params::NetworkParams, records::Note};
 
-pub(super) const STRATEGY: Strategy = Strategy { name: "rebuttal-suppressor", params: PARAMS, make };
+pub(super) const STRATEGY: Strategy =
+    Strategy { name: "rebuttal-suppressor", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[("every", "\"200ms\"", "interval between accusation rounds")];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    Ok(Box::new(Suppressor { every: input.duration(PARAMS, "every")?, colluders: input.colluder_ids() }))
+    Ok(Box::new(Suppressor {
+        every: input.duration(PARAMS, "every")?,
+        colluders: input.colluder_ids(),
+    }))
 }
 
 #[derive(Debug)]
@@ -37,10 +44,16 @@ impl Interceptor for Suppressor {
         ctx.send_filtered(to, message, |bundle| self.is_rebuttal(params, bundle))
     }
 
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        _: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         let Message::Frame(_, frame) = message else { return true };
-        !read_records(frame)
-            .is_some_and(|bundles| bundles.iter().any(|bundle| self.is_rebuttal(ctx.params, bundle)))
+        !read_records(frame).is_some_and(|bundles| {
+            bundles.iter().any(|bundle| self.is_rebuttal(ctx.params, bundle))
+        })
     }
 
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {

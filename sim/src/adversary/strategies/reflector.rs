@@ -1,6 +1,8 @@
 //! Advertises a victim's address as its own.
 //!
-//! *Goal*: make all of the attacker's ring neighbours dial the victim indefinitely. *Defence*: a member is dialled at most once every 5 s, with increasing backoff, regardless of its note. A note has at most four addresses (R12).
+//! *Goal*: make all of the attacker's ring neighbours dial the victim indefinitely. *Defence*: a
+//! member is dialled at most once every 5 s, with increasing backoff, regardless of its note. A
+//! note has at most four addresses (R12).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

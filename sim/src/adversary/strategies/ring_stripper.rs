@@ -1,6 +1,11 @@
-//! Tricks a victim into disabling the rings of its correct monitors, and then conceals the victim's crash. The attacker declares itself degraded and keeps accusing the correct members, so that the victim must rebut accusations that skip them. It never validly accuses the victim, and it signs a note every second to reset the age of all accusations that skip the attacker itself (R4).
+//! Tricks a victim into disabling the rings of its correct monitors, and then conceals the victim's
+//! crash. The attacker declares itself degraded and keeps accusing the correct members, so that the
+//! victim must rebut accusations that skip them. It never validly accuses the victim, and it signs
+//! a note every second to reset the age of all accusations that skip the attacker itself (R4).
 //!
-//! *Goal*: in a small cluster, leave no enabled ring on which a correct member directly precedes the victim. *Defence*: the number of rings a member may disable is limited by the cluster size (R3).
+//! *Goal*: in a small cluster, leave no enabled ring on which a correct member directly precedes
+//! the victim. *Defence*: the number of rings a member may disable is limited by the cluster size
+//! (R3).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
@@ -40,7 +45,12 @@ impl Interceptor for RingStripper {
         ctx.send_without_own_accusations(to, message) && ctx.send_without_own_note(to, message)
     }
 
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        _: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         !ctx.has_own_note(message)
     }
 
@@ -58,14 +68,16 @@ impl Interceptor for RingStripper {
         let Self { victim, ids, colluders, rings, .. } = self;
         let rings = rings.get_or_insert_with(|| {
             let map = RingMap::new(ids.clone(), ctx.params);
-            let is_correct = |ring: &u8| map.before(*ring, victim).is_some_and(|id| !colluders.contains(&id));
+            let is_correct =
+                |ring: &u8| map.before(*ring, victim).is_some_and(|id| !colluders.contains(&id));
             (0..map.k()).filter(is_correct).collect()
         });
-        let others = ctx.neighbours().into_iter().filter(|id| id != victim && !colluders.contains(id));
+        let others =
+            ctx.neighbours().into_iter().filter(|id| id != victim && !colluders.contains(id));
         let mut bundles: Vec<Bundle> = others.filter_map(|id| ctx.accusations_of(id)).collect();
         let accusations = rings.iter().filter_map(|ring| ctx.accuse(*victim, *ring));
-        let of_victim =
-            accusations.fold(Bundle::of(*victim), |bundle, accusation| bundle.accusation(&accusation));
+        let of_victim = accusations
+            .fold(Bundle::of(*victim), |bundle, accusation| bundle.accusation(&accusation));
         bundles.extend(Some(of_victim).filter(|bundle| !bundle.is_empty()));
         ctx.send_records_to_all(&bundles, &[]);
     }

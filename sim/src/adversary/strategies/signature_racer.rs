@@ -1,6 +1,8 @@
 //! Races each rebuttal with a copy that has a garbage signature.
 //!
-//! *Goal*: get the genuine rebuttal ignored and the accused declared down, which would work if a failed signature check blocklisted the body. *Defence*: a failure is cached only for that combination of body and signature, and closes the link to the sender (R10).
+//! *Goal*: get the genuine rebuttal ignored and the accused declared down, which would work if a
+//! failed signature check blocklisted the body. *Defence*: a failure is cached only for that
+//! combination of body and signature, and closes the link to the sender (R10).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -12,10 +14,14 @@ use ifrit_core::MemberId;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "signature-racer", params: PARAMS, make };
 
-const PARAMS: &[Param] = &[("every", "\"500ms\"", "interval between rounds of accusations and dials")];
+const PARAMS: &[Param] =
+    &[("every", "\"500ms\"", "interval between rounds of accusations and dials")];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
-    Ok(Box::new(SignatureRacer { every: input.duration(PARAMS, "every")?, colluders: input.colluder_ids() }))
+    Ok(Box::new(SignatureRacer {
+        every: input.duration(PARAMS, "every")?,
+        colluders: input.colluder_ids(),
+    }))
 }
 
 #[derive(Debug)]
@@ -25,7 +31,12 @@ struct SignatureRacer {
 }
 
 impl Interceptor for SignatureRacer {
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, from: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        from: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         let Message::Frame(_, frame) = message else { return true };
         // Ignore colluders, which would otherwise corrupt and resend each other's copies forever.
         if self.colluders.contains(&from) {

@@ -1,6 +1,8 @@
 //! Replays old notes, preferring those of accused members.
 //!
-//! *Goal*: revive old accusations, addresses and masks by replacing a note with an older one. *Defence*: epochs never decrease (R1, R15). An older note costs no signature check (R10), and each frame is charged to its sender (R11).
+//! *Goal*: revive old accusations, addresses and masks by replacing a note with an older one.
+//! *Defence*: epochs never decrease (R1, R15). An older note costs no signature check (R10), and
+//! each frame is charged to its sender (R11).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, record_log::RecordLog},
@@ -11,7 +13,8 @@ use crate::{
 use core::time::Duration;
 use ifrit_core::MemberId;
 
-pub(super) const STRATEGY: Strategy = Strategy { name: "stale-note-replayer", params: PARAMS, make };
+pub(super) const STRATEGY: Strategy =
+    Strategy { name: "stale-note-replayer", params: PARAMS, make };
 
 const PARAMS: &[Param] = &[("every", "\"200ms\"", "interval between rounds")];
 
@@ -20,7 +23,12 @@ const BATCH_SIZE: usize = 20;
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     let (every, colluders) = (input.duration(PARAMS, "every")?, input.colluder_ids());
-    Ok(Box::new(Replayer { every, colluders, received: RecordLog::default(), rng: Rng(input.seed) }))
+    Ok(Box::new(Replayer {
+        every,
+        colluders,
+        received: RecordLog::default(),
+        rng: Rng(input.seed),
+    }))
 }
 
 #[derive(Debug)]
@@ -32,7 +40,12 @@ struct Replayer {
 }
 
 impl Interceptor for Replayer {
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        _: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         let Message::Frame(_, frame) = message else { return true };
         for bundle in read_records(frame).unwrap_or_default() {
             if bundle.note.is_some() && bundle.id != ctx.id {
@@ -53,7 +66,9 @@ impl Interceptor for Replayer {
         let accused = ctx.accuse_successors(&self.colluders);
         for to in ctx.peers {
             let mut batch = self.received.sample(BATCH_SIZE, &mut self.rng, |_| true);
-            batch.extend(self.received.sample(BATCH_SIZE, &mut self.rng, |old| accused.contains(&old.id)));
+            batch.extend(
+                self.received.sample(BATCH_SIZE, &mut self.rng, |old| accused.contains(&old.id)),
+            );
             ctx.send_records(*to, &batch);
         }
     }

@@ -1,6 +1,8 @@
 //! Announces updates about every member, but never delivers them.
 //!
-//! *Goal*: make peers wait for the update, so that an accused member's newer note arrives too late. *Defence*: rebuttals are pushed in full, and a request is retried with another member after Δ/8 (R7).
+//! *Goal*: make peers wait for the update, so that an accused member's newer note arrives too late.
+//! *Defence*: rebuttals are pushed in full, and a request is retried with another member after Δ/8
+//! (R7).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -55,8 +57,14 @@ impl Interceptor for StallingAnnouncer {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + self.every);
         let from = self.rng.below(self.ids.len());
-        let ids: Vec<_> =
-            self.ids.iter().cycle().skip(from).take(ANNOUNCED_MAX.min(self.ids.len())).copied().collect();
+        let ids: Vec<_> = self
+            .ids
+            .iter()
+            .cycle()
+            .skip(from)
+            .take(ANNOUNCED_MAX.min(self.ids.len()))
+            .copied()
+            .collect();
         let announcement = announce(&ids, self.rng.bits() as u8);
         for to in ctx.peers {
             ctx.send_frame(*to, Lane::Records, announcement.clone());

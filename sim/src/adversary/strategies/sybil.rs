@@ -1,6 +1,8 @@
 //! Introduces identities certified by a different CA that uses the same network id.
 //!
-//! *Goal*: create enough identities to surround a victim on every ring. *Defence*: a certificate must be signed by this network's root. Sending any other certificate is misbehaviour (R10) and closes the link.
+//! *Goal*: create enough identities to surround a victim on every ring. *Defence*: a certificate
+//! must be signed by this network's root. Sending any other certificate is misbehaviour (R10) and
+//! closes the link.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -19,8 +21,10 @@ use ifrit_node::pki::Authority;
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "sybil", params: PARAMS, make };
 
-const PARAMS: &[Param] =
-    &[("count", "10", "number of identities to create"), ("every", "\"500ms\"", "interval between rounds")];
+const PARAMS: &[Param] = &[
+    ("count", "10", "number of identities to create"),
+    ("every", "\"500ms\"", "interval between rounds"),
+];
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     let (count, every) = (input.number(PARAMS, "count")?, input.duration(PARAMS, "every")?);

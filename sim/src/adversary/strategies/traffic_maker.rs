@@ -1,6 +1,10 @@
-//! Provokes as much traffic as the rules allow. It continuously signs large notes, accuses its successors one ring at a time so that each accusation requires a separate rebuttal, and requests all records from every peer.
+//! Provokes as much traffic as the rules allow. It continuously signs large notes, accuses its
+//! successors one ring at a time so that each accusation requires a separate rebuttal, and requests
+//! all records from every peer.
 //!
-//! *Goal*: traffic amplification, where a few bytes from the attacker cause far more traffic at every other member. *Mitigation*: the victim disables the accuser's ring (R3), only one note per member is propagated every Δ/2 (R12), and all data that a peer requests is metered (R13).
+//! *Goal*: traffic amplification, where a few bytes from the attacker cause far more traffic at
+//! every other member. *Mitigation*: the victim disables the accuser's ring (R3), only one note per
+//! member is propagated every Δ/2 (R12), and all data that a peer requests is metered (R13).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},
@@ -82,14 +86,15 @@ impl TrafficMaker {
         let mut bundles = Vec::new();
         for accused in ctx.neighbours() {
             let Some(seen) = ctx.sees(&accused) else { continue };
-            let is_delayed =
-                self.rng.below(self.wait.as_millis() as usize + 1) > self.every.as_millis() as usize;
+            let is_delayed = self.rng.below(self.wait.as_millis() as usize + 1)
+                > self.every.as_millis() as usize;
             if is_delayed || self.accused.insert(accused, seen.epoch) == Some(seen.epoch) {
                 continue;
             }
             let ring = ctx.rings_before(&accused).into_iter().find(|ring| seen.mask.enabled(*ring));
             let accusation = ring.and_then(|ring| ctx.accuse(accused, ring));
-            bundles.extend(accusation.map(|accusation| Bundle::of(accused).accusation(&accusation)));
+            bundles
+                .extend(accusation.map(|accusation| Bundle::of(accused).accusation(&accusation)));
         }
         ctx.send_records_to_others(&bundles);
     }
@@ -113,7 +118,12 @@ impl Interceptor for TrafficMaker {
         !self.notes || ctx.send_without_own_note(to, message)
     }
 
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        _: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         !self.notes || !ctx.has_own_note(message)
     }
 

@@ -1,6 +1,12 @@
-//! Two Byzantine members are consecutive predecessors of a victim. The nearer attacker signs three notes with the same epoch, of which the first (lowest hash) declares it degraded and the other two declare it live. It sends the second note to all members, and later the first to all but the victim. The colluder with the highest id keeps replaying the third note to the victim.
+//! Two Byzantine members are consecutive predecessors of a victim. The nearer attacker signs three
+//! notes with the same epoch, of which the first (lowest hash) declares it degraded and the other
+//! two declare it live. It sends the second note to all members, and later the first to all but the
+//! victim. The colluder with the highest id keeps replaying the third note to the victim.
 //!
-//! *Goal*: keep the victim from processing the first note, since each replay consumes the owner's rate-limit token (R12). The farther attacker then sends an accusation that skips the nearer attacker, which needs no rebuttal in the victim's view (R3). *Defence*: pending notes are processed in order of precedence: by epoch, then by lowest hash.
+//! *Goal*: keep the victim from processing the first note, since each replay consumes the owner's
+//! rate-limit token (R12). The farther attacker then sends an accusation that skips the nearer
+//! attacker, which needs no rebuttal in the victim's view (R3). *Defence*: pending notes are
+//! processed in order of precedence: by epoch, then by lowest hash.
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
@@ -48,25 +54,33 @@ struct TwinJammer {
 }
 
 impl TwinJammer {
-    /// Plans an attack on the victim with the fewest ring neighbours whose id is greater than the jammer's.
+    /// Plans an attack on the victim with the fewest ring neighbours whose id is greater than the
+    /// jammer's.
     fn plan(&self, ctx: &AdversaryCtx<'_>) -> Option<Plan> {
         let map = RingMap::new(self.ids.clone(), ctx.params);
         let jammer = *self.colluders.iter().max()?;
-        let before = |ring, id: &MemberId| map.before(ring, id).filter(|id| self.colluders.contains(id));
+        let before =
+            |ring, id: &MemberId| map.before(ring, id).filter(|id| self.colluders.contains(id));
         let plan = |victim: MemberId, ring| {
             let near = before(ring, &victim)?;
             Some(Plan { victim, ring, near, far: before(ring, &near)?, jammer })
         };
         let above = |plan: &Plan| {
-            let beside =
-                |ring| map.before(ring, &plan.victim).into_iter().chain(map.after(ring, &plan.victim).next());
+            let beside = |ring| {
+                map.before(ring, &plan.victim)
+                    .into_iter()
+                    .chain(map.after(ring, &plan.victim).next())
+            };
             (0..map.k()).flat_map(beside).filter(|id| *id > jammer).count()
         };
         let correct = self.ids.iter().copied().filter(|id| !self.colluders.contains(id));
-        correct.flat_map(|victim| (0..map.k()).filter_map(move |ring| plan(victim, ring))).min_by_key(above)
+        correct
+            .flat_map(|victim| (0..map.k()).filter_map(move |ring| plan(victim, ring)))
+            .min_by_key(above)
     }
 
-    /// Signs three notes with the same epoch and increasing hashes. The first tag byte is the note's index.
+    /// Signs three notes with the same epoch and increasing hashes. The first tag byte is the
+    /// note's index.
     fn sign(ctx: &mut AdversaryCtx<'_>) -> Option<Vec<Bundle>> {
         (0..=255).find_map(|salt| {
             let sign = |index: u8| {
@@ -78,7 +92,8 @@ impl TwinJammer {
             };
             let notes: Vec<Note> = (0..3).map(sign).collect::<Option<_>>()?;
             let is_ascending = notes.windows(2).all(|pair| pair[0].hash() < pair[1].hash());
-            is_ascending.then(|| notes.iter().map(|note| Bundle::of(note.id()).note(note)).collect())
+            is_ascending
+                .then(|| notes.iter().map(|note| Bundle::of(note.id()).note(note)).collect())
         })
     }
 
@@ -105,10 +120,16 @@ impl Interceptor for TwinJammer {
         ctx.send_filtered(to, message, |bundle| bundle.id == plan.near && bundle.note.is_some())
     }
 
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        _: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         if let (None, Message::Frame(_, frame)) = (&self.loser, message) {
             let is_loser = |bundle: &Bundle| {
-                let note = bundle.note.as_ref().and_then(|bytes| Note::parse(bytes, ctx.params).ok());
+                let note =
+                    bundle.note.as_ref().and_then(|bytes| Note::parse(bytes, ctx.params).ok());
                 note.is_some_and(|note| note.tags().first() == Some(&2))
             };
             self.loser = read_records(frame).into_iter().flatten().find(is_loser);
@@ -127,14 +148,19 @@ impl Interceptor for TwinJammer {
             if !ctx.peers.contains(&plan.victim) {
                 ctx.dial(plan.victim);
             } else if let Some(loser) = self.loser.clone() {
-                // Records from an unknown peer are only processed if a current accusation against the receiver depends on them.
+                // Records from an unknown peer are only processed if a current accusation against
+                // the receiver depends on them.
                 let Some(pretext) = ctx.accuse(plan.victim, plan.ring) else { return };
-                ctx.send_records(plan.victim, &[loser, Bundle::of(plan.victim).accusation(&pretext)]);
+                ctx.send_records(
+                    plan.victim,
+                    &[loser, Bundle::of(plan.victim).accusation(&pretext)],
+                );
             }
         }
         if ctx.id == plan.far && self.round > 30 {
             let accusation = ctx.accuse(plan.victim, plan.ring);
-            let bundle = accusation.map(|accusation| Bundle::of(plan.victim).accusation(&accusation));
+            let bundle =
+                accusation.map(|accusation| Bundle::of(plan.victim).accusation(&accusation));
             ctx.send_records_to_others(bundle.as_slice());
         }
         self.round += 1;

@@ -1,6 +1,12 @@
-//! Two Byzantine members are consecutive predecessors of a victim. The nearer attacker appears degraded to every member except the victim, and the farther attacker sends an accusation that skips the nearer attacker.
+//! Two Byzantine members are consecutive predecessors of a victim. The nearer attacker appears
+//! degraded to every member except the victim, and the farther attacker sends an accusation that
+//! skips the nearer attacker.
 //!
-//! *Goal*: make the accusation valid in every view in which the nearer attacker is degraded (R1), while the victim considers that attacker live and does not rebut (R3). The rate limit keeps the two sides from converging: each accepts one note per member every Δ/2, the one with the highest epoch, which always comes directly from the attacker (R12). *Defence*: an accusation is no older than the newest note it depends on (R4).
+//! *Goal*: make the accusation valid in every view in which the nearer attacker is degraded (R1),
+//! while the victim considers that attacker live and does not rebut (R3). The rate limit keeps the
+//! two sides from converging: each accepts one note per member every Δ/2, the one with the highest
+//! epoch, which always comes directly from the attacker (R12). *Defence*: an accusation is no older
+//! than the newest note it depends on (R4).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},
@@ -79,15 +85,19 @@ impl TwoFaced {
             Some((victim, ring, near, before(ring, &near)?))
         };
         let correct = self.ids.iter().copied().filter(|id| !is_colluder(id));
-        let pairs: Vec<_> =
-            correct.flat_map(|victim| (0..map.k()).filter_map(move |ring| pair(victim, ring))).collect();
+        let pairs: Vec<_> = correct
+            .flat_map(|victim| (0..map.k()).filter_map(move |ring| pair(victim, ring)))
+            .collect();
         let victims: BTreeSet<MemberId> = pairs.iter().map(|(victim, ..)| *victim).collect();
         let victims: BTreeSet<MemberId> = victims.into_iter().take(self.victims).collect();
         let mut roles = Roles::default();
-        for (victim, ring, near, far) in pairs.into_iter().filter(|(victim, ..)| victims.contains(victim)) {
+        for (victim, ring, near, far) in
+            pairs.into_iter().filter(|(victim, ..)| victims.contains(victim))
+        {
             let neighbours =
                 |ring| map.before(ring, &victim).into_iter().chain(map.after(ring, &victim).next());
-            let around = (0..map.k()).flat_map(neighbours).filter(|id| self.camp && !is_colluder(id));
+            let around =
+                (0..map.k()).flat_map(neighbours).filter(|id| self.camp && !is_colluder(id));
             if near == ctx.id {
                 roles.fooled.extend(around.chain([victim]));
             } else if far == ctx.id {
@@ -98,7 +108,8 @@ impl TwoFaced {
         roles
     }
 
-    /// Signs and sends a new note for one side: the members to which the attacker must appear live, or all other members.
+    /// Signs and sends a new note for one side: the members to which the attacker must appear live,
+    /// or all other members.
     fn send_note(&mut self, ctx: &mut AdversaryCtx<'_>, roles: &Roles, live: bool) {
         // The first rounds only exhaust the rate limits.
         let is_inactive = !live && (self.round > 2 || !self.ahead.is_zero());
@@ -138,7 +149,8 @@ impl TwoFaced {
                     self.send_note(ctx, roles, false);
                 }
             }
-            // Exhaust both sides' rate limits almost simultaneously, so that they accept subsequent notes in lockstep.
+            // Exhaust both sides' rate limits almost simultaneously, so that they accept subsequent
+            // notes in lockstep.
             1 => {
                 for _ in 0..4 {
                     self.send_note(ctx, roles, false);
@@ -167,7 +179,12 @@ impl Interceptor for TwoFaced {
         !forges_notes || ctx.send_without_own_note(to, message)
     }
 
-    fn on_receive(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {
+    fn on_receive(
+        &mut self,
+        ctx: &mut AdversaryCtx<'_>,
+        _: MemberId,
+        message: Message<'_>,
+    ) -> bool {
         !ctx.has_own_note(message)
     }
 
@@ -184,7 +201,8 @@ impl Interceptor for TwoFaced {
         if self.round > 2 {
             for (victim, ring) in &roles.accused {
                 let accusation = ctx.accuse(*victim, *ring);
-                let bundle = accusation.map(|accusation| Bundle::of(*victim).accusation(&accusation));
+                let bundle =
+                    accusation.map(|accusation| Bundle::of(*victim).accusation(&accusation));
                 ctx.send_records_to_all(bundle.as_slice(), &roles.spared);
             }
         }

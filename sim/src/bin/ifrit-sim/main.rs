@@ -22,7 +22,8 @@ Examples:
 
 Exit codes: 0 if all checks passed, 1 if a check failed, 2 if the input is invalid.";
 
-/// Checks the Ifrit protocol in a simulated network with Byzantine members, packet loss and partitions
+/// Checks the Ifrit protocol in a simulated network with Byzantine members, packet loss and
+/// partitions
 #[derive(Debug, Parser)]
 #[command(version, after_help = EXAMPLES)]
 struct Cli {

@@ -10,7 +10,8 @@ use core::time::Duration;
 use ifrit_core::{Command, Mono, limits::REVOKED_MAX, records::Cause};
 
 impl Runner<'_> {
-    /// Returns the correct, running members that have not been selected yet, and the total number of running members.
+    /// Returns the correct, running members that have not been selected yet, and the total number
+    /// of running members.
     pub(super) fn pool(&self) -> (Vec<usize>, usize) {
         let facts = &self.state.truth.facts;
         let runs = |member: &usize| facts[*member].is_running() && facts[*member].left.is_none();
@@ -40,10 +41,11 @@ impl Runner<'_> {
         let key = format!("at[{}].do.{}", occurrence.entry, entry.action.name());
         let chosen = self.chooser.choose(selector, place, &pool, all);
         let started = |member: &usize| self.state.truth.facts[*member].started.is_some();
-        let chosen = chosen.and_then(|chosen| match chosen.iter().find(|member| !started(member)) {
-            Some(early) => Err(format!("member {early} has not joined yet")),
-            None => Ok(chosen),
-        });
+        let chosen =
+            chosen.and_then(|chosen| match chosen.iter().find(|member| !started(member)) {
+                Some(early) => Err(format!("member {early} has not joined yet")),
+                None => Ok(chosen),
+            });
         chosen.map_err(|reason| self.scenario.error(entry.line, &key, reason))
     }
 
@@ -74,7 +76,8 @@ impl Runner<'_> {
                     self.state.world.pause(*member, *span);
                 }
                 if *span <= self.state.params.patience {
-                    // R4: a pause no longer than the patience is not a disturbance, so these members stay eligible for other actions.
+                    // R4: a pause no longer than the patience is not a disturbance, so these
+                    // members stay eligible for other actions.
                     let until = self.state.world.now() + *span;
                     for member in &members {
                         self.chooser.release(*member);
@@ -88,13 +91,17 @@ impl Runner<'_> {
                 }
             }
             Action::Latency { members, add, span } => {
-                let members =
-                    members.as_ref().map(|members| self.choose(members, occurrence, 0)).transpose()?;
+                let members = members
+                    .as_ref()
+                    .map(|members| self.choose(members, occurrence, 0))
+                    .transpose()?;
                 self.disturb(members, DisturbanceKind::Delay(*add), *span)
             }
             Action::Loss { members, rate, span } => {
-                let members =
-                    members.as_ref().map(|members| self.choose(members, occurrence, 0)).transpose()?;
+                let members = members
+                    .as_ref()
+                    .map(|members| self.choose(members, occurrence, 0))
+                    .transpose()?;
                 self.disturb(members, DisturbanceKind::Loss(*rate), *span)
             }
             Action::Skew { members, by_ms } => {
@@ -102,10 +109,15 @@ impl Runner<'_> {
                 self.skew(members, *by_ms)
             }
             Action::Partition { groups, oneway, span } => {
-                let groups = groups.iter().enumerate().map(|(i, group)| self.choose(group, occurrence, i));
+                let groups =
+                    groups.iter().enumerate().map(|(i, group)| self.choose(group, occurrence, i));
                 let groups = groups.collect::<Result<Vec<_>, _>>()?;
                 let members = groups.concat();
-                self.disturb(Some(members), DisturbanceKind::Partition { groups, oneway: *oneway }, *span)
+                self.disturb(
+                    Some(members),
+                    DisturbanceKind::Partition { groups, oneway: *oneway },
+                    *span,
+                )
             }
             Action::Certificate { members, valid } => {
                 let members = self.choose(members, occurrence, 0)?;
@@ -139,8 +151,9 @@ impl Runner<'_> {
                 let members = self.choose(members, occurrence, 0)?;
                 let value = vec![occurrence.nth as u8; *bytes as usize];
                 let facts = &self.state.truth.facts;
-                let is_active =
-                    |member: &&usize| facts[**member].is_running() && facts[**member].left.is_none();
+                let is_active = |member: &&usize| {
+                    facts[**member].is_running() && facts[**member].left.is_none()
+                };
                 for member in members.iter().filter(is_active) {
                     self.state.world.publish(*member, "value", Some(&value));
                 }
@@ -173,7 +186,8 @@ impl Runner<'_> {
             return;
         }
         truth.facts[member].crashed = Some(now);
-        truth.facts[member].last_epoch = world.running_member(member).map_or(0, |real| real.view().epoch());
+        truth.facts[member].last_epoch =
+            world.running_member(member).map_or(0, |real| real.view().epoch());
         self.stats.on_exit(member, true, truth, views, now);
         views.clear(member, now);
         world.crash(member);
@@ -261,8 +275,9 @@ impl Runner<'_> {
 
     fn heal(&mut self) -> Vec<usize> {
         let now = self.state.world.now();
-        let partitions =
-            self.disturbances.find_active(None, |what| matches!(what, DisturbanceKind::Partition { .. }));
+        let partitions = self
+            .disturbances
+            .find_active(None, |what| matches!(what, DisturbanceKind::Partition { .. }));
         let ended = partitions.into_iter().filter_map(|number| self.disturbances.end(number, now));
         ended.flat_map(|disturbance| disturbance.members.unwrap_or_default()).collect()
     }
@@ -274,7 +289,8 @@ impl Runner<'_> {
         span: Option<Duration>,
     ) -> Vec<usize> {
         let until = span.map_or(Mono::NEVER, |span| self.state.world.now() + span);
-        let number = self.disturbances.begin(Disturbance { members: members.clone(), kind: what, until });
+        let number =
+            self.disturbances.begin(Disturbance { members: members.clone(), kind: what, until });
         if until != Mono::NEVER {
             self.scheduled.push(until, Scheduled::End(number));
         }
@@ -285,8 +301,9 @@ impl Runner<'_> {
         let now = self.state.world.now();
         for member in members.iter().copied() {
             self.state.world.skew(member, by_ms);
-            for number in
-                self.disturbances.find_active(Some(member), |what| matches!(what, DisturbanceKind::Skew(_)))
+            for number in self
+                .disturbances
+                .find_active(Some(member), |what| matches!(what, DisturbanceKind::Skew(_)))
             {
                 self.disturbances.end(number, now);
             }
@@ -308,11 +325,14 @@ impl Runner<'_> {
         self.certificates[member] += 1;
         let nth = self.certificates[member];
         self.scheduled.push(now + valid, Scheduled::Expires(member, nth));
-        self.scheduled
-            .push(now + valid + self.state.params.max_clock_skew * 2, Scheduled::Forgotten(member, nth));
+        self.scheduled.push(
+            now + valid + self.state.params.max_clock_skew * 2,
+            Scheduled::Forgotten(member, nth),
+        );
     }
 
-    /// Signs the next revocation list, adding `members` to it, and delivers it to the members in `to` as an operator would.
+    /// Signs the next revocation list, adding `members` to it, and delivers it to the members in
+    /// `to` as an operator would.
     fn publish_list(&mut self, members: &[usize], to: &[usize]) -> Result<(), String> {
         let RunState { world, truth, views, .. } = &mut self.state;
         self.lists += 1;
@@ -325,7 +345,8 @@ impl Runner<'_> {
                 self.stats.on_exit(member, false, truth, views, now);
             }
         }
-        let revoked = (0..truth.facts.len()).filter(|member| truth.facts[*member].revoked.is_some());
+        let revoked =
+            (0..truth.facts.len()).filter(|member| truth.facts[*member].revoked.is_some());
         let ids: Vec<_> = revoked.map(|member| world.id(member)).collect();
         if ids.len() > REVOKED_MAX {
             return Err(format!("cannot revoke {} members: the limit is {REVOKED_MAX}", ids.len()));
@@ -340,7 +361,8 @@ impl Runner<'_> {
                 return Err(format!("member {member} is not running and cannot receive the list"));
             }
             // A revoked member no longer accepts commands, so it will not propagate the list.
-            let delivered = world.command(member, Command::SetRevocations(list.signed().bytes().to_vec()));
+            let delivered =
+                world.command(member, Command::SetRevocations(list.signed().bytes().to_vec()));
             if delivered.is_ok() {
                 truth.facts[member].list = next;
             }

@@ -34,7 +34,8 @@ use ifrit_core::{Mono, Notification, params::Params};
 const VIOLATIONS_MAX: usize = 20;
 /// Interval at which invariants inspect the whole world.
 const SECOND: Duration = Duration::from_secs(1);
-/// Offset added to a timeline entry's index to key its random decisions. Lower keys belong to adversaries. Each entry may have up to [`GROUPS`] groups.
+/// Offset added to a timeline entry's index to key its random decisions. Lower keys belong to
+/// adversaries. Each entry may have up to [`GROUPS`] groups.
 const AT: usize = 1 << 20;
 const GROUPS: usize = 1 << 10;
 
@@ -49,7 +50,12 @@ pub(super) struct RunState {
 
 impl RunState {
     fn snapshot(&self) -> Snapshot<'_> {
-        Snapshot { world: &self.world, truth: &self.truth, views: &self.views, params: &self.params }
+        Snapshot {
+            world: &self.world,
+            truth: &self.truth,
+            views: &self.views,
+            params: &self.params,
+        }
     }
 }
 
@@ -97,7 +103,11 @@ pub(super) struct Runner<'a> {
 }
 
 impl<'a> Runner<'a> {
-    pub(super) fn new(scenario: &'a Scenario, seed: u64, options: Options<'a>) -> Result<Self, Error> {
+    pub(super) fn new(
+        scenario: &'a Scenario,
+        seed: u64,
+        options: Options<'a>,
+    ) -> Result<Self, Error> {
         let meter = Meter::start();
         let rng = CounterRng::new(seed);
         let occurrences = timeline::occurrences(scenario, rng);
@@ -118,7 +128,12 @@ impl<'a> Runner<'a> {
             origin,
             scheduled,
             chooser: Chooser::new(rng, members),
-            disturbances: Disturbances::new(scenario.links.latency, scenario.links.loss, members, &params),
+            disturbances: Disturbances::new(
+                scenario.links.latency,
+                scenario.links.loss,
+                members,
+                &params,
+            ),
             expected: Expected::new(members),
             stats: Stats::new(members),
             held_out: HeldOutCounter::new(origin),
@@ -165,11 +180,13 @@ impl<'a> Runner<'a> {
     }
 
     fn corrupt(&mut self, entry: &Adversary, table: usize, rng: CounterRng) -> Result<(), Error> {
-        let error =
-            |key: &str, reason| self.scenario.error(entry.line, &format!("adversary[{table}].{key}"), reason);
+        let error = |key: &str, reason| {
+            self.scenario.error(entry.line, &format!("adversary[{table}].{key}"), reason)
+        };
         let strategy = adversary::strategy(&entry.strategy)
             .ok_or_else(|| error("strategy", "unknown strategy".into()))?;
-        if self.scenario.stack == Stack::Node && !quic::SENDING_STRATEGIES.contains(&strategy.name) {
+        if self.scenario.stack == Stack::Node && !quic::SENDING_STRATEGIES.contains(&strategy.name)
+        {
             return Err(error(
                 "strategy",
                 "reads or filters messages, which `stack = \"node\"` does not allow".into(),
@@ -182,7 +199,8 @@ impl<'a> Runner<'a> {
         let started = &ids[..self.scenario.members];
         let around = adversary::members_around(&entry.params, count, started, world.pki().params());
         let members = around.map_err(|reason| error("params", reason))?.map(Selector::Ids);
-        let liars = self.chooser.choose(members.as_ref().unwrap_or(&entry.members), (table, 0), &pool, all);
+        let liars =
+            self.chooser.choose(members.as_ref().unwrap_or(&entry.members), (table, 0), &pool, all);
         let liars = liars.map_err(|reason| error("members", reason))?;
         let world = &mut self.state.world;
         for me in liars.iter().copied() {
@@ -265,12 +283,16 @@ impl<'a> Runner<'a> {
             | Notification::Left { .. }
             | Notification::Expired { .. }
             | Notification::Revoked { .. } => false,
-            Notification::Joined { .. } => return self.stats.on_join(observed.observer, observed.at),
+            Notification::Joined { .. } => {
+                return self.stats.on_join(observed.observer, observed.at);
+            }
             _ => return,
         };
         let (observer, now) = (observed.observer, observed.at);
         let RunState { world, truth, views, .. } = &mut self.state;
-        let Some(subject) = observed.notice.subject().map(|subject| world.index(&subject)) else { return };
+        let Some(subject) = observed.notice.subject().map(|subject| world.index(&subject)) else {
+            return;
+        };
         let changed = views.set(observer, subject, live, now);
         if changed {
             self.expected.changed(observer, subject, live, now);
@@ -289,14 +311,19 @@ impl<'a> Runner<'a> {
     fn every_second(&mut self) {
         self.take_crashed_adversaries();
         self.held_out.sample(&self.state.snapshot());
-        self.check_invariants(|invariant, snapshot, findings| invariant.on_second(snapshot, findings));
+        self.check_invariants(|invariant, snapshot, findings| {
+            invariant.on_second(snapshot, findings)
+        });
         if let Some(listener) = &mut self.options.listener {
             listener.on_second(&self.state.snapshot(), &self.expected);
         }
     }
 
     /// Runs `check` on every invariant and records the findings, up to the limit.
-    fn check_invariants(&mut self, mut check: impl FnMut(&mut dyn Invariant, &Snapshot<'_>, &mut Findings)) {
+    fn check_invariants(
+        &mut self,
+        mut check: impl FnMut(&mut dyn Invariant, &Snapshot<'_>, &mut Findings),
+    ) {
         let snapshot = self.state.snapshot();
         let at_s = round(snapshot.now().since(self.origin).as_secs_f64());
         for active in &mut self.invariants {
@@ -338,7 +365,8 @@ impl<'a> Runner<'a> {
             Scheduled::Expires(..) | Scheduled::Forgotten(..) => {}
         }
         self.refresh();
-        // Process any notifications from members that just started or stopped before the next event.
+        // Process any notifications from members that just started or stopped before the next
+        // event.
         self.take_notices();
         Ok(())
     }
@@ -358,7 +386,8 @@ impl<'a> Runner<'a> {
         let now = world.now();
         let seconds = |at: Mono| round(at.since(self.origin).as_secs_f64());
         for crash in self.stats.end(truth, now) {
-            let (observers, some) = (crash.observers.len(), &crash.observers[..crash.observers.len().min(5)]);
+            let (observers, some) =
+                (crash.observers.len(), &crash.observers[..crash.observers.len().min(5)]);
             self.violations.push(Violation {
                 invariant: UNDETECTED.into(),
                 at_s: seconds(now),
@@ -413,7 +442,8 @@ impl RunState {
     fn adopt_view(&mut self, observer: usize) {
         let view = self.world.member(observer).view();
         if view.live() == self.truth.facts.iter().filter(|fact| fact.is_running()).count() {
-            for member in (0..self.truth.facts.len()).filter(|member| self.truth.facts[*member].is_running())
+            for member in
+                (0..self.truth.facts.len()).filter(|member| self.truth.facts[*member].is_running())
             {
                 self.views.set(observer, member, true, self.world.now());
             }

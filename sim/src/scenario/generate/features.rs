@@ -73,7 +73,8 @@ mod tests {
 
     #[test]
     fn ci_seeds_cover_every_feature_several_times() {
-        let parse = |seed| Scenario::parse("generated", &crate::scenario::generate(seed), None).unwrap();
+        let parse =
+            |seed| Scenario::parse("generated", &crate::scenario::generate(seed), None).unwrap();
         let scenarios: Vec<_> = (0..256).map(parse).collect();
         for (name, has) in FEATURES {
             let count = scenarios.iter().filter(|scenario| has(scenario)).count();

@@ -1,4 +1,5 @@
-//! Random scenario generation. Each seed yields a valid file with 3 to 60 members, disturbances and adversaries.
+//! Random scenario generation. Each seed yields a valid file with 3 to 60 members, disturbances and
+//! adversaries.
 
 mod features;
 mod themes;
@@ -28,12 +29,18 @@ const NAME: &str = "generated:";
 
 /// Generates the text of the scenario for `seed`.
 ///
-/// Half of the seeds mix all kinds of faults in a small cluster. The other half follow a theme, which combines conditions that independent sampling would rarely produce together. [`FEATURES`] classifies the resulting scenarios.
+/// Half of the seeds mix all kinds of faults in a small cluster. The other half follow a theme,
+/// which combines conditions that independent sampling would rarely produce together. [`FEATURES`]
+/// classifies the resulting scenarios.
 ///
-/// Generated scenarios stay within the protocol's guarantees: they have no more Byzantine members than the rings tolerate, and no expectations about removals if packets may take longer than Δ. Every run must therefore pass, and a failing seed indicates a bug in the protocol, the simulator or a check.
+/// Generated scenarios stay within the protocol's guarantees: they have no more Byzantine members
+/// than the rings tolerate, and no expectations about removals if packets may take longer than Δ.
+/// Every run must therefore pass, and a failing seed indicates a bug in the protocol, the simulator
+/// or a check.
 pub fn generate(seed: u64) -> String {
     let mut text = if seed.is_multiple_of(2) { mixed(seed) } else { themes::scenario(seed) };
-    if meets_delta(&Scenario::parse("generated", &text, None).expect("generated scenario is valid")) {
+    if meets_delta(&Scenario::parse("generated", &text, None).expect("generated scenario is valid"))
+    {
         text += "\n[expect]\nfalse_removals = 0\n";
     }
     text
@@ -56,8 +63,10 @@ fn mixed(seed: u64) -> String {
     for _ in 0..entries {
         entry(&mut rng, &mut text, members, &mut gone);
     }
-    // Faults added in later versions use separate random streams, so that most seeds still yield the same scenario.
-    let left = add_extras(&mut ScenarioRng(rng::mix(seed ^ 0x6d6f_7265)), &mut text, adversary_budget);
+    // Faults added in later versions use separate random streams, so that most seeds still yield
+    // the same scenario.
+    let left =
+        add_extras(&mut ScenarioRng(rng::mix(seed ^ 0x6d6f_7265)), &mut text, adversary_budget);
     // Reserve enough members for the maximum number of Byzantine members, plus one.
     let free = members.saturating_sub(gone + max_byzantine(members, rings) + 1);
     let left = add_blind_spots(
@@ -95,13 +104,16 @@ fn links(rng: &mut ScenarioRng, text: &mut String) {
     line(text, format_args!("\n[links]\nlatency = {latency}\nloss = {loss}\nreorder = {reorder}"));
 }
 
-/// Adds adversaries, at most as many as members can counter with rebuttals alone. Returns the remaining adversary budget.
+/// Adds adversaries, at most as many as members can counter with rebuttals alone. Returns the
+/// remaining adversary budget.
 fn add_adversaries(rng: &mut ScenarioRng, text: &mut String, members: u64, rings: u64) -> u64 {
     let most = max_byzantine(members, rings);
     let count = rng.below(most + 2).min(most);
     for _ in 0..count {
-        let names =
-            STRATEGIES.iter().map(|strategy| strategy.name).filter(|name| !NEWER_STRATEGIES.contains(name));
+        let names = STRATEGIES
+            .iter()
+            .map(|strategy| strategy.name)
+            .filter(|name| !NEWER_STRATEGIES.contains(name));
         let strategy = rng.pick(&names.collect::<Vec<_>>());
         let from = rng.below(20);
         line(
@@ -121,18 +133,32 @@ fn max_byzantine(members: u64, rings: u64) -> u64 {
     if rings < 11 || members < 7 { 0 } else { members / 7 }
 }
 
-/// Newer strategies, which [`add_adversaries`] skips so that existing seeds yield the same scenarios.
-const NEWER_STRATEGIES: &[&str] =
-    &["freezer", "fresh-face", "late-answerer", "outcast", "ring-stripper", "twin-jammer", "two-faced"];
+/// Newer strategies, which [`add_adversaries`] skips so that existing seeds yield the same
+/// scenarios.
+const NEWER_STRATEGIES: &[&str] = &[
+    "freezer",
+    "fresh-face",
+    "late-answerer",
+    "outcast",
+    "ring-stripper",
+    "twin-jammer",
+    "two-faced",
+];
 
-/// Adds an extra event to one in four scenarios: a new certificate, a new root, or a clock jump within the maximum clock skew. If the budget allows, also adds a `late-answerer` adversary to half of the scenarios. Returns the remaining adversary budget.
+/// Adds an extra event to one in four scenarios: a new certificate, a new root, or a clock jump
+/// within the maximum clock skew. If the budget allows, also adds a `late-answerer` adversary to
+/// half of the scenarios. Returns the remaining adversary budget.
 fn add_extras(rng: &mut ScenarioRng, text: &mut String, adversary_budget: u64) -> u64 {
     let at = 1 + rng.below(30);
     match rng.below(12) {
         0 => entry_at(text, at, "{ certificate = { members = { count = 1 }, valid = \"24h\" } }"),
         1 => {
             let by = rng.pick(&["-400s", "400s"]);
-            entry_at(text, at, &format!("{{ skew = {{ members = {{ count = 1 }}, by = \"{by}\" }} }}"));
+            entry_at(
+                text,
+                at,
+                &format!("{{ skew = {{ members = {{ count = 1 }}, by = \"{by}\" }} }}"),
+            );
         }
         2 => entry_at(text, at, "{ rotate = { count = 1 } }"),
         _ => {}
@@ -144,11 +170,16 @@ fn add_extras(rng: &mut ScenarioRng, text: &mut String, adversary_budget: u64) -
     adversary_budget - 1
 }
 
-/// Adds cases that random sampling rarely reaches. If enough members are still unused (`free`), one in ten scenarios gets a clock so far ahead that all notes appear expired, one in ten gets a revocation, and one in five bootstrap scenarios gets an early seed crash. Any remaining adversary budget goes to one of a few selected strategies.
+/// Adds cases that random sampling rarely reaches. If enough members are still unused (`free`), one
+/// in ten scenarios gets a clock so far ahead that all notes appear expired, one in ten gets a
+/// revocation, and one in five bootstrap scenarios gets an early seed crash. Any remaining
+/// adversary budget goes to one of a few selected strategies.
 fn add_rare_cases(rng: &mut ScenarioRng, text: &mut String, adversary_budget: u64, free: u64) {
     let at = 1 + rng.below(30);
     match rng.below(10) {
-        0 if free > 2 => entry_at(text, at, "{ skew = { members = { count = 1 }, by = \"90000s\" } }"),
+        0 if free > 2 => {
+            entry_at(text, at, "{ skew = { members = { count = 1 }, by = \"90000s\" } }")
+        }
         1 if free > 3 => entry_at(text, at, "{ revoke = { members = { count = 1 } } }"),
         2 | 3 if free > 2 && text.contains("bootstrap") => {
             line(text, format_args!("\n[[at]]\nt = \"300ms\"\ndo = {{ crash = {{ ids = [0] }} }}"));
@@ -158,7 +189,14 @@ fn add_rare_cases(rng: &mut ScenarioRng, text: &mut String, adversary_budget: u6
     if adversary_budget > 0 {
         add_adversary(
             text,
-            rng.pick(&["chain-accuser", "chain-accuser", "heal-drainer", "outcast", "sybil", "sybil"]),
+            rng.pick(&[
+                "chain-accuser",
+                "chain-accuser",
+                "heal-drainer",
+                "outcast",
+                "sybil",
+                "sybil",
+            ]),
             at,
         );
     }
@@ -182,7 +220,9 @@ fn add_pauses(rng: &mut ScenarioRng, text: &mut String) {
     }
 }
 
-/// Adds a case that earlier checks missed to up to half of the scenarios: slightly skewed clocks, Byzantine newcomers and contacts, or consecutive Byzantine members. Returns the remaining adversary budget.
+/// Adds a case that earlier checks missed to up to half of the scenarios: slightly skewed clocks,
+/// Byzantine newcomers and contacts, or consecutive Byzantine members. Returns the remaining
+/// adversary budget.
 fn add_blind_spots(
     rng: &mut ScenarioRng,
     text: &mut String,
@@ -195,7 +235,11 @@ fn add_blind_spots(
     match rng.below(10) {
         0 | 1 if free * 3 >= members => {
             let by = rng.pick(&["-20s", "3s", "280s"]);
-            entry_at(text, at, &format!("{{ skew = {{ members = {{ fraction = 0.3 }}, by = \"{by}\" }} }}"));
+            entry_at(
+                text,
+                at,
+                &format!("{{ skew = {{ members = {{ fraction = 0.3 }}, by = \"{by}\" }} }}"),
+            );
         }
         2 => entry_at(text, at, "{ join = { count = 2, contacts = \"all\" } }"),
         3 if adversary_budget > 0 => {
@@ -206,7 +250,9 @@ fn add_blind_spots(
             return adversary_budget - 1;
         }
         5 if rings == 23 && members > 9 && adversary_budget > 0 => {
-            let who = format_args!("strategy = \"two-faced\"\nmembers = {{ count = 2 }}\nfrom = \"{at}s\"");
+            let who = format_args!(
+                "strategy = \"two-faced\"\nmembers = {{ count = 2 }}\nfrom = \"{at}s\""
+            );
             line(text, format_args!("\n[[adversary]]\n{who}"));
             return 0;
         }
@@ -216,15 +262,18 @@ fn add_blind_spots(
 }
 
 fn add_adversary(text: &mut String, strategy: &str, from: u64) {
-    let who = format_args!("strategy = \"{strategy}\"\nmembers = {{ count = 1 }}\nfrom = \"{from}s\"");
+    let who =
+        format_args!("strategy = \"{strategy}\"\nmembers = {{ count = 1 }}\nfrom = \"{from}s\"");
     line(text, format_args!("\n[[adversary]]\n{who}"));
 }
 
-/// Adds a timeline entry. `gone` counts the members that have crashed or left. At least two members remain.
+/// Adds a timeline entry. `gone` counts the members that have crashed or left. At least two members
+/// remain.
 fn entry(rng: &mut ScenarioRng, text: &mut String, members: u64, gone: &mut u64) {
     let spare = members.saturating_sub(*gone + 4);
-    let some =
-        |rng: &mut ScenarioRng, most: u64| format!("{{ count = {} }}", 1 + rng.below(most.clamp(1, 4)));
+    let some = |rng: &mut ScenarioRng, most: u64| {
+        format!("{{ count = {} }}", 1 + rng.below(most.clamp(1, 4)))
+    };
     let at = 1 + rng.below(30);
     let span = 1 + rng.below(12);
     let what = match rng.below(10) {
@@ -233,9 +282,16 @@ fn entry(rng: &mut ScenarioRng, text: &mut String, members: u64, gone: &mut u64)
             *gone += count;
             let back = at + 1 + rng.below(15);
             if rng.below(2) == 0 {
-                entry_at(text, back, &format!("{{ restart = {{ count = {} }} }}", 1 + rng.below(count)));
+                entry_at(
+                    text,
+                    back,
+                    &format!("{{ restart = {{ count = {} }} }}", 1 + rng.below(count)),
+                );
             }
-            format!("{{ {} = {{ count = {count} }} }}", rng.pick(&["crash", "crash", "crash", "kill"]))
+            format!(
+                "{{ {} = {{ count = {count} }} }}",
+                rng.pick(&["crash", "crash", "crash", "kill"])
+            )
         }
         2 if spare > 0 => {
             *gone += 1;
@@ -249,13 +305,17 @@ fn entry(rng: &mut ScenarioRng, text: &mut String, members: u64, gone: &mut u64)
         5 if spare > 0 => {
             *gone += 1;
             let rate = rng.pick(&["0.5", "0.8", "1.0"]);
-            format!("{{ loss = {{ members = {{ count = 1 }}, rate = {rate}, for = \"{span}s\" }} }}")
+            format!(
+                "{{ loss = {{ members = {{ count = 1 }}, rate = {rate}, for = \"{span}s\" }} }}"
+            )
         }
         6 | 7 if spare > 1 => {
             let group = some(rng, spare);
             *gone += 4.min(spare);
             let oneway = rng.below(4) == 0;
-            format!("{{ partition = {{ groups = [{group}], oneway = {oneway}, for = \"{span}s\" }} }}")
+            format!(
+                "{{ partition = {{ groups = [{group}], oneway = {oneway}, for = \"{span}s\" }} }}"
+            )
         }
         8 if spare > 0 => {
             *gone += 1;

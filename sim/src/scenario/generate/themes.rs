@@ -7,16 +7,25 @@ use ifrit_core::{
     params::{NetworkParams, NetworkSpec, Params, Preset},
 };
 
-/// Strategies that need several colluders. They are sampled more often, because they only work in a few ring positions.
-const COLLUDING: &[&str] =
-    &["twin-jammer", "twin-jammer", "two-faced", "chain-accuser", "mutual-accusers", "late-answerer"];
+/// Strategies that need several colluders. They are sampled more often, because they only work in a
+/// few ring positions.
+const COLLUDING: &[&str] = &[
+    "twin-jammer",
+    "twin-jammer",
+    "two-faced",
+    "chain-accuser",
+    "mutual-accusers",
+    "late-answerer",
+];
 /// Strategies that hinder crash detection.
 const HIDING: &[&str] = &["ring-stripper", "mute-monitor", "late-answerer", "traffic-maker"];
 
 pub(super) fn scenario(seed: u64) -> String {
     let mut rng = ScenarioRng(rng::mix(seed ^ 0x7468_656d_6573));
-    let themes: [fn(&mut Draft); 12] =
-        [colluders, colluders, colluders, small, small, pauses, pauses, churn, regions, cpu, lifecycle, node];
+    let themes: [fn(&mut Draft); 12] = [
+        colluders, colluders, colluders, small, small, pauses, pauses, churn, regions, cpu,
+        lifecycle, node,
+    ];
     let theme = rng.pick(&themes);
     let preset = rng.pick(&[Preset::Lan, Preset::Lan, Preset::Lan, Preset::Local, Preset::Wan]);
     let mut draft =
@@ -56,7 +65,8 @@ impl Draft {
         NetworkParams::new(NetworkId([0; 32]), &spec).expect("default network spec is valid")
     }
 
-    /// Samples the number of Byzantine members, from `min` up to the number that the cluster tolerates after losing `gone` members.
+    /// Samples the number of Byzantine members, from `min` up to the number that the cluster
+    /// tolerates after losing `gone` members.
     fn attackers(&mut self, min: u64, gone: u64) -> u64 {
         let max = u64::from(self.network().tolerated_byzantine((self.members - gone) as u32));
         max - self.rng.below(max.saturating_sub(min) + 1)
@@ -69,8 +79,9 @@ impl Draft {
     }
 
     fn adversary(&mut self, strategy: &str, count: u64, from_s: u64) {
-        let who =
-            format_args!("strategy = \"{strategy}\"\nmembers = {{ count = {count} }}\nfrom = \"{from_s}s\"");
+        let who = format_args!(
+            "strategy = \"{strategy}\"\nmembers = {{ count = {count} }}\nfrom = \"{from_s}s\""
+        );
         line(&mut self.tables, format_args!("\n[[adversary]]\n{who}"));
     }
 
@@ -93,8 +104,9 @@ impl Draft {
     fn pause(&mut self, at_ms: u64) {
         let span_ms = self.network().patience().as_millis() as u64 - 1 - self.rng.below(100);
         let share = self.rng.pick(&["0.1", "0.3", "0.5"]);
-        let what =
-            format_args!("{{ pause = {{ members = {{ fraction = {share} }}, for = \"{span_ms}ms\" }} }}");
+        let what = format_args!(
+            "{{ pause = {{ members = {{ fraction = {share} }}, for = \"{span_ms}ms\" }} }}"
+        );
         line(&mut self.tables, format_args!("\n[[at]]\nt = \"{at_ms}ms\"\ndo = {what}"));
     }
 }
@@ -130,14 +142,20 @@ fn pauses(draft: &mut Draft) {
     draft.size(5, 30);
     let count = draft.attackers(1, 0);
     draft.adversary("traffic-maker", count, 5);
-    let (notes, every) = (draft.rng.pick(&[false, false, true]), draft.rng.pick(&["20ms", "100ms", "450ms"]));
-    line(&mut draft.tables, format_args!("params = {{ notes = {notes}, ask = false, every = \"{every}\" }}"));
-    let at_ms = 5000 + draft.rng.below(Params::derive(&draft.network()).delta.as_millis() as u64 * 2);
+    let (notes, every) =
+        (draft.rng.pick(&[false, false, true]), draft.rng.pick(&["20ms", "100ms", "450ms"]));
+    line(
+        &mut draft.tables,
+        format_args!("params = {{ notes = {notes}, ask = false, every = \"{every}\" }}"),
+    );
+    let at_ms =
+        5000 + draft.rng.below(Params::derive(&draft.network()).delta.as_millis() as u64 * 2);
     draft.pause(at_ms);
     draft.until_s = 40;
 }
 
-/// Theme: members are replaced until dead members outnumber live ones, then one restarts and more join.
+/// Theme: members are replaced until dead members outnumber live ones, then one restarts and more
+/// join.
 fn churn(draft: &mut Draft) {
     draft.size(4, 8);
     draft.preset = draft.rng.pick(&[Preset::Lan, Preset::Local]);
@@ -159,7 +177,10 @@ fn regions(draft: &mut Draft) {
     draft.size(5, 40);
     draft.preset = draft.rng.pick(&[Preset::Lan, Preset::Wan, Preset::Wan]);
     let (far, add_ms) = (1 + draft.rng.below(draft.members / 2), 20 + draft.rng.below(110));
-    draft.at(0, &format!("{{ latency = {{ members = {{ count = {far} }}, add = \"{add_ms}ms\" }} }}"));
+    draft.at(
+        0,
+        &format!("{{ latency = {{ members = {{ count = {far} }}, add = \"{add_ms}ms\" }} }}"),
+    );
     let at = 5 + draft.rng.below(20);
     draft.crash(at);
 }
@@ -177,9 +198,11 @@ fn cpu(draft: &mut Draft) {
 /// Theme: a root rotation, a revocation, wills and a restart occur in random order.
 fn lifecycle(draft: &mut Draft) {
     draft.size(8, 30);
-    for what in
-        ["{ rotate = { count = 2 } }", "{ revoke = { members = { count = 1 } } }", "{ join = { count = 2 } }"]
-    {
+    for what in [
+        "{ rotate = { count = 2 } }",
+        "{ revoke = { members = { count = 1 } } }",
+        "{ join = { count = 2 } }",
+    ] {
         let at = 1 + draft.rng.below(20);
         draft.at(at, what);
     }

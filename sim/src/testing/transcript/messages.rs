@@ -7,8 +7,8 @@ use crate::{
 };
 use ifrit_core::{
     internals::{
-        DATAGRAM_PING, DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_ANNOUNCE, FRAME_HOLDS, FRAME_REVOCATIONS,
-        FRAME_WALK_ASK, FRAME_WALK_TELL,
+        DATAGRAM_PING, DATAGRAM_PONG, DATAGRAM_QUIET_PING, FRAME_ANNOUNCE, FRAME_HOLDS,
+        FRAME_REVOCATIONS, FRAME_WALK_ASK, FRAME_WALK_TELL,
     },
     records::{Accusation, Note},
 };
@@ -21,12 +21,16 @@ impl Transcript {
             return self.datagram(world, message, tag);
         }
         if let Some(bundles) = read_records(&message.bytes) {
-            let bundles: Vec<String> = bundles.iter().map(|bundle| self.bundle(world, bundle)).collect();
+            let bundles: Vec<String> =
+                bundles.iter().map(|bundle| self.bundle(world, bundle)).collect();
             return Some(bundles.join(", then "));
         }
         if let Some(ids) = read_announced(&message.bytes) {
-            let word =
-                if tag == FRAME_ANNOUNCE { "announces updates for" } else { "has different records for" };
+            let word = if tag == FRAME_ANNOUNCE {
+                "announces updates for"
+            } else {
+                "has different records for"
+            };
             return Some(format!("{word} {}", letters_for_prefixes(world, &ids)));
         }
         if let Some(ids) = read_wanted(&message.bytes) {
@@ -73,17 +77,23 @@ impl Transcript {
         if let Some(note) = bundle.note.as_ref().and_then(|note| Note::parse(note, network).ok()) {
             words.push(self.note(&bundle.id, note.epoch()));
         }
-        let own = if words.is_empty() { None } else { Some(format!("{} of {name}", words.join(" and "))) };
+        let own = if words.is_empty() {
+            None
+        } else {
+            Some(format!("{} of {name}", words.join(" and ")))
+        };
         let accusations =
             bundle.accusations.iter().filter_map(|bytes| Accusation::parse(bytes, network).ok());
         let accusations: Vec<Accusation> = accusations.collect();
-        let accusations = accusations.iter().map(|accusation| self.describe_accusation(world, accusation));
+        let accusations =
+            accusations.iter().map(|accusation| self.describe_accusation(world, accusation));
         own.into_iter().chain(accusations).collect::<Vec<_>>().join(" with ")
     }
 }
 
 /// Returns the letters of the members whose ids start with the given prefixes.
 fn letters_for_prefixes(world: &World, ids: &[[u8; 8]]) -> String {
-    let members = (0..world.len()).filter(|member| ids.iter().any(|id| world.id(*member).0[..8] == id[..]));
+    let members =
+        (0..world.len()).filter(|member| ids.iter().any(|id| world.id(*member).0[..8] == id[..]));
     super::letters(members)
 }

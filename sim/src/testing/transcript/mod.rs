@@ -1,6 +1,10 @@
-//! Transcripts list what the members of a run observed, one line per event, in protocol terms. They are used by golden tests.
+//! Transcripts list what the members of a run observed, one line per event, in protocol terms. They
+//! are used by golden tests.
 //!
-//! Members are named A, B, C and so on, and notes are numbered in epoch order. Identical observations by several members are merged into one line, with the times of the first and last in seconds since the transcript began. Use [`include_messages`](Transcript::include_messages) to also list the messages between members.
+//! Members are named A, B, C and so on, and notes are numbered in epoch order. Identical
+//! observations by several members are merged into one line, with the times of the first and last
+//! in seconds since the transcript began. Use [`include_messages`](Transcript::include_messages) to
+//! also list the messages between members.
 
 mod messages;
 
@@ -21,7 +25,8 @@ pub struct Transcript {
     epochs: BTreeMap<MemberId, BTreeSet<u64>>,
     /// Per member, the certificates seen so far.
     certificates: BTreeMap<MemberId, Vec<Vec<u8>>>,
-    /// Per (sender, receiver) pair, the time of the last ping and the number of missed pings before it.
+    /// Per (sender, receiver) pair, the time of the last ping and the number of missed pings before
+    /// it.
     pings: BTreeMap<(usize, usize), (Mono, u32)>,
     /// Predicate that selects the messages to include.
     message_filter: fn(&SentMessage, &str) -> bool,
@@ -70,9 +75,14 @@ impl Transcript {
         }
         let names = letters(0..world.len());
         let rings = if params.rings == 1 { "ring" } else { "rings" };
-        write!(text, "\nmembers {names}; {} {rings}, {} may be Byzantine", params.rings, params.tolerance)
+        write!(
+            text,
+            "\nmembers {names}; {} {rings}, {} may be Byzantine",
+            params.rings, params.tolerance
+        )
+        .expect("writing to a String cannot fail");
+        writeln!(text, "; Δ = {:.2} s", params.delta.as_secs_f64())
             .expect("writing to a String cannot fail");
-        writeln!(text, "; Δ = {:.2} s", params.delta.as_secs_f64()).expect("writing to a String cannot fail");
         for ring in 0..params.rings {
             writeln!(text, "ring {ring}: {}", letters(world.ring(ring)))
                 .expect("writing to a String cannot fail");
@@ -97,7 +107,11 @@ impl Transcript {
     }
 
     /// Includes subsequent messages between members if `message_filter` accepts them.
-    pub fn include_messages(&mut self, world: &mut World, message_filter: fn(&SentMessage, &str) -> bool) {
+    pub fn include_messages(
+        &mut self,
+        world: &mut World,
+        message_filter: fn(&SentMessage, &str) -> bool,
+    ) {
         self.update(world);
         world.record_messages();
         self.message_filter = message_filter;
@@ -173,10 +187,16 @@ impl Transcript {
             .map(|member| {
                 let name = letter(world.index(&member.id));
                 let disabled = u32::from(world.params().rings) - member.mask.count();
-                let mask = if disabled > 0 { format!(", rings disabled: {disabled}") } else { String::new() };
+                let mask = if disabled > 0 {
+                    format!(", rings disabled: {disabled}")
+                } else {
+                    String::new()
+                };
                 let state = format!("{:?}", member.state).to_lowercase();
-                let number = view.certificate(&member.id).map_or(1, |der| self.certificate(&member.id, der));
-                let renewed = if number > 1 { format!(", certificate {number}") } else { String::new() };
+                let number =
+                    view.certificate(&member.id).map_or(1, |der| self.certificate(&member.id, der));
+                let renewed =
+                    if number > 1 { format!(", certificate {number}") } else { String::new() };
                 format!("{name} {state} ({}{renewed}{mask})", self.note(&member.id, member.epoch))
             })
             .collect();
@@ -223,7 +243,9 @@ impl Transcript {
         let name = |id: &MemberId| letter(world.index(id));
         Some(match &seen.notice {
             Notification::Joined { unconfirmed: false } => "joined".into(),
-            Notification::Joined { unconfirmed: true } => "joined with too few contacts (unconfirmed)".into(),
+            Notification::Joined { unconfirmed: true } => {
+                "joined with too few contacts (unconfirmed)".into()
+            }
             Notification::Up { member, epoch } => {
                 format!("{} is live ({})", name(member), self.note(member, *epoch))
             }
@@ -259,7 +281,9 @@ impl Transcript {
                 format!("{} equivocates ({})", name(member), self.note(member, *epoch))
             }
             Notification::IdentityInUse { .. } => "its key is in use elsewhere".into(),
-            Notification::Misbehaviour { peer, kind } => format!("{} misbehaves: {kind:?}", name(peer)),
+            Notification::Misbehaviour { peer, kind } => {
+                format!("{} misbehaves: {kind:?}", name(peer))
+            }
             _ => return None,
         })
     }

@@ -8,10 +8,12 @@ use std::collections::BTreeSet;
 /// Maximum time for which QUIC may delay an acknowledgement.
 pub(super) const ACK_DELAY: Duration = Duration::from_millis(25);
 
-/// Maximum number of consecutive losses considered. With exponential backoff, more would exceed any Δ.
+/// Maximum number of consecutive losses considered. With exponential backoff, more would exceed any
+/// Δ.
 const LOSSES_MAX: u32 = 16;
 
-/// Maximum queueing delay on a member's uplink. Packets that would wait longer are dropped, as by a router with a full buffer.
+/// Maximum queueing delay on a member's uplink. Packets that would wait longer are dropped, as by a
+/// router with a full buffer.
 const UPLINK_QUEUE: Duration = Duration::from_millis(200);
 
 /// A distribution of one-way packet latency.
@@ -71,14 +73,18 @@ impl Latency {
     /// Returns the minimum latency.
     pub fn minimum(&self) -> Duration {
         match *self {
-            Self::Fixed(least) | Self::Uniform(least, _) | Self::Exponential { min: least, .. } => least,
+            Self::Fixed(least) | Self::Uniform(least, _) | Self::Exponential { min: least, .. } => {
+                least
+            }
         }
     }
 
     /// Returns the maximum latency.
     pub fn maximum(&self) -> Duration {
         match *self {
-            Self::Fixed(most) | Self::Uniform(_, most) | Self::Exponential { max: most, .. } => most,
+            Self::Fixed(most) | Self::Uniform(_, most) | Self::Exponential { max: most, .. } => {
+                most
+            }
         }
     }
 
@@ -87,11 +93,15 @@ impl Latency {
         self.mean() * 3 + ACK_DELAY
     }
 
-    /// Returns `true` if messages arrive within `delta` at the given loss rate. An accusation reaches the accused by two paths, directly and by gossip, and the probability that both are late must not exceed ε = 0.001.
+    /// Returns `true` if messages arrive within `delta` at the given loss rate. An accusation
+    /// reaches the accused by two paths, directly and by gossip, and the probability that both are
+    /// late must not exceed ε = 0.001.
     pub fn delivers_within(&self, delta: Duration, loss: f64) -> bool {
         let late = |losses: &u32| loss.powi(2 * (*losses as i32 + 1));
         let losses = (0..LOSSES_MAX).find(|losses| late(losses) <= 0.001);
-        losses.is_some_and(|losses| self.probe_timeout() * (2u32.pow(losses) - 1) + self.maximum() <= delta)
+        losses.is_some_and(|losses| {
+            self.probe_timeout() * (2u32.pow(losses) - 1) + self.maximum() <= delta
+        })
     }
 }
 
@@ -109,11 +119,13 @@ pub struct Conditions {
     pub loss_ppm: u32,
     /// Per member, the loss rate of its incoming and outgoing packets, in ppm.
     pub member_loss_ppm: Vec<u32>,
-    /// Per member, the fraction of its packets dropped by its adversary, in ppm. Compounds with the other loss rates.
+    /// Per member, the fraction of its packets dropped by its adversary, in ppm. Compounds with the
+    /// other loss rates.
     pub adversary_loss_ppm: Vec<u32>,
     /// Per member, the extra latency of its packets in both directions.
     pub member_delay: Vec<Duration>,
-    /// Packet duplication rate, in ppm. Only full nodes see duplicates: simulated links drop them, as QUIC does.
+    /// Packet duplication rate, in ppm. Only full nodes see duplicates: simulated links drop them,
+    /// as QUIC does.
     pub duplicate_ppm: u32,
     /// Fraction of packets delayed so that later packets overtake them, in ppm.
     pub reorder_ppm: u32,
@@ -132,7 +144,8 @@ pub struct Conditions {
 }
 
 impl Conditions {
-    /// Creates conditions for `members` members, with no faults other than the given latency and loss.
+    /// Creates conditions for `members` members, with no faults other than the given latency and
+    /// loss.
     pub fn new(rng: CounterRng, members: usize, latency: Latency, loss_ppm: u32) -> Self {
         Self {
             rng,
@@ -152,7 +165,8 @@ impl Conditions {
         }
     }
 
-    /// Partitions the network into groups. Unlisted members form an additional group. With `oneway`, packets still pass from earlier groups to later groups.
+    /// Partitions the network into groups. Unlisted members form an additional group. With
+    /// `oneway`, packets still pass from earlier groups to later groups.
     pub fn partition(&mut self, groups: &[Vec<usize>], oneway: bool) {
         self.groups.fill(u32::try_from(groups.len()).unwrap_or(u32::MAX));
         for (number, group) in (0..).zip(groups) {
@@ -197,7 +211,8 @@ impl Conditions {
         let passes = |all, ppm: u32| all * (1_000_000 - u64::from(ppm.min(1_000_000))) / 1_000_000;
         let survives = self.losses(source, destination).into_iter().fold(1_000_000u64, passes);
         let ppm = 1_000_000 - u32::try_from(survives).expect("value is at most 10⁶");
-        !self.passes(source, destination) || self.rng.chance(ppm, Decision::Loss, source, destination, n)
+        !self.passes(source, destination)
+            || self.rng.chance(ppm, Decision::Loss, source, destination, n)
     }
 
     /// Returns `true` if the `n`-th packet from `source` to `destination` is duplicated.
@@ -207,13 +222,16 @@ impl Conditions {
 
     /// Returns the latency of the `n`-th packet from `source` to `destination`.
     pub fn transit_time(&self, source: usize, destination: usize, n: u64) -> Duration {
-        let draw = |n| self.latency.sample(self.rng.bits(Decision::Latency, source, destination, n));
-        let reordered = self.rng.chance(self.reorder_ppm, Decision::Reorder, source, destination, n);
+        let draw =
+            |n| self.latency.sample(self.rng.bits(Decision::Latency, source, destination, n));
+        let reordered =
+            self.rng.chance(self.reorder_ppm, Decision::Reorder, source, destination, n);
         let more = if reordered { draw(!n) + self.latency.mean() * 2 } else { Duration::ZERO };
         draw(n) + more + self.member_delay[source] + self.member_delay[destination]
     }
 
-    /// Queues `bytes` on the uplink of `source`. Returns the time until they have been sent, including queueing delay, or `None` if they are dropped.
+    /// Queues `bytes` on the uplink of `source`. Returns the time until they have been sent,
+    /// including queueing delay, or `None` if they are dropped.
     pub(super) fn uplink(&mut self, source: usize, bytes: u64, now: Mono) -> Option<Duration> {
         let Some(rate) = self.bandwidth else { return Some(Duration::ZERO) };
         let send_time = Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / rate.max(1));
@@ -271,7 +289,8 @@ mod tests {
 
     #[test]
     fn uplink_limits_rate_and_drops_on_queue_overflow() {
-        let mut conditions = Conditions::new(CounterRng::new(1), 1, Latency::Fixed(Duration::ZERO), 0);
+        let mut conditions =
+            Conditions::new(CounterRng::new(1), 1, Latency::Fixed(Duration::ZERO), 0);
         assert_eq!(conditions.uplink(0, 1_000_000, Mono(0)), Some(Duration::ZERO), "no limit");
         conditions.bandwidth = Some(10_000);
         let ms = Duration::from_millis;
@@ -285,9 +304,13 @@ mod tests {
         let ms = Duration::from_millis;
         let mut conditions = Conditions::new(CounterRng::new(1), 2, Latency::Fixed(ms(10)), 0);
         conditions.member_delay[1] = ms(50);
-        assert_eq!((conditions.transit_time(0, 1, 7), conditions.transit_time(1, 0, 7)), (ms(60), ms(60)));
+        assert_eq!(
+            (conditions.transit_time(0, 1, 7), conditions.transit_time(1, 0, 7)),
+            (ms(60), ms(60))
+        );
         conditions.reorder_ppm = 100_000;
-        let reordered = (0..10_000).filter(|n| conditions.transit_time(0, 1, *n) == ms(60 + 30)).count();
+        let reordered =
+            (0..10_000).filter(|n| conditions.transit_time(0, 1, *n) == ms(60 + 30)).count();
         assert!((900..1100).contains(&reordered), "{reordered}");
     }
 
@@ -295,9 +318,10 @@ mod tests {
     fn latency_stays_within_bounds() {
         let ms = Duration::from_millis;
         let rng = CounterRng::new(5);
-        for latency in
-            [Latency::Uniform(ms(1), ms(5)), Latency::Exponential { min: ms(1), mean: ms(3), max: ms(20) }]
-        {
+        for latency in [
+            Latency::Uniform(ms(1), ms(5)),
+            Latency::Exponential { min: ms(1), mean: ms(3), max: ms(20) },
+        ] {
             let drawn: Vec<_> =
                 (0..1000).map(|n| latency.sample(rng.bits(Decision::Latency, 0, 1, n))).collect();
             assert!(drawn.iter().all(|took| (ms(1)..=ms(20)).contains(took)));

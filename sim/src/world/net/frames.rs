@@ -16,13 +16,15 @@ use std::rc::Rc;
 
 /// Delay before a refused frame is redelivered.
 const REDELIVERY: Duration = Duration::from_millis(5);
-/// Maximum number of times that the retransmission timeout doubles. The link times out before further doublings would matter.
+/// Maximum number of times that the retransmission timeout doubles. The link times out before
+/// further doublings would matter.
 const DOUBLINGS: u32 = 9;
 /// Number of losses after which a frame waits for the next acknowledgement.
 const OUTAGE_ATTEMPTS: u32 = 3;
 
 impl Net {
-    /// Returns `true` if the send queue to `peer` has capacity on `lane`. The core also checks this itself.
+    /// Returns `true` if the send queue to `peer` has capacity on `lane`. The core also checks this
+    /// itself.
     pub(in crate::world) fn has_capacity(&self, node: usize, peer: usize, lane: Lane) -> bool {
         self.endpoints[node].links.get(peer).is_some_and(|end| end.in_flight(lane) < LANE_QUEUE_MAX)
     }
@@ -77,9 +79,10 @@ impl Net {
         if attempt > 0 {
             // While nothing is acknowledged, QUIC sends two packets at a time (RFC 9002, 6.2.4).
             let sent = if attempt > OUTAGE_ATTEMPTS { packets.min(2) } else { packets };
-            let share =
-                bytes.len() as u64 * u64::from(sent) / (bytes.len() as u64).div_ceil(PACKET_CAPACITY).max(1);
-            self.endpoints[node].sent += u64::from(sent) * (PACKET_OVERHEAD + FRAME_OVERHEAD) + share;
+            let share = bytes.len() as u64 * u64::from(sent)
+                / (bytes.len() as u64).div_ceil(PACKET_CAPACITY).max(1);
+            self.endpoints[node].sent +=
+                u64::from(sent) * (PACKET_OVERHEAD + FRAME_OVERHEAD) + share;
         }
         let now = schedule.now();
         let lost = (1..packets).filter(|_| self.loses_full_packet(node, link, now)).count() as u32;
@@ -90,12 +93,18 @@ impl Net {
             false => lost.max(1),
         };
         let Some(end) = self.end(node, link) else { return };
-        // If another frame on this link is being lost repeatedly, this frame also waits for an acknowledgement.
+        // If another frame on this link is being lost repeatedly, this frame also waits for an
+        // acknowledgement.
         let is_outage = attempt == 0 && end.lost.iter().any(|(.., lost)| lost.attempt > 1);
         let attempt = if is_outage { OUTAGE_ATTEMPTS } else { attempt } + 1;
         end.lost.insert(lane, sequence, LostFrame { sent: now, bytes, packets: lost, attempt });
         let at = now + self.conditions.probe_timeout() * (1 << (attempt - 1).min(DOUBLINGS));
-        schedule_link_event(schedule, node, at, LinkEvent::Retransmit { link, lane, sequence, attempt });
+        schedule_link_event(
+            schedule,
+            node,
+            at,
+            LinkEvent::Retransmit { link, lane, sequence, attempt },
+        );
     }
 
     fn loses_full_packet(&mut self, node: usize, link: Link, now: Mono) -> bool {
@@ -122,7 +131,8 @@ impl Net {
         }
     }
 
-    /// Handles an acknowledgement of data sent at `acks` by immediately retransmitting earlier frames lost in an outage.
+    /// Handles an acknowledgement of data sent at `acks` by immediately retransmitting earlier
+    /// frames lost in an outage.
     pub(in crate::world) fn end_outage(
         &mut self,
         schedule: &mut Schedule,
@@ -131,14 +141,17 @@ impl Net {
         acks: Mono,
     ) {
         let Some(end) = self.end(node, link) else { return };
-        let due = end.lost.iter().filter(|(.., lost)| lost.attempt > OUTAGE_ATTEMPTS && lost.sent < acks);
-        let due: Vec<_> = due.map(|(lane, sequence, lost)| (lane, sequence, lost.attempt)).collect();
+        let due =
+            end.lost.iter().filter(|(.., lost)| lost.attempt > OUTAGE_ATTEMPTS && lost.sent < acks);
+        let due: Vec<_> =
+            due.map(|(lane, sequence, lost)| (lane, sequence, lost.attempt)).collect();
         for (lane, sequence, attempt) in due {
             self.retransmit(schedule, node, link, lane, sequence, attempt);
         }
     }
 
-    /// Handles an incoming frame. Returns it if it is the next in its lane, and otherwise buffers it for [`Self::next_frame`]. The sender is notified of the read after `read_delay`.
+    /// Handles an incoming frame. Returns it if it is the next in its lane, and otherwise buffers
+    /// it for [`Self::next_frame`]. The sender is notified of the read after `read_delay`.
     pub(in crate::world) fn receive_frame(
         &mut self,
         schedule: &mut Schedule,
@@ -159,14 +172,21 @@ impl Net {
         None
     }
 
-    /// Returns the next frame of a lane if it has arrived and the lane is not blocked. Must be followed by a call to [`Self::frame_handled`].
-    pub(in crate::world) fn next_frame(&mut self, node: usize, link: Link, lane: Lane) -> Option<Rc<[u8]>> {
+    /// Returns the next frame of a lane if it has arrived and the lane is not blocked. Must be
+    /// followed by a call to [`Self::frame_handled`].
+    pub(in crate::world) fn next_frame(
+        &mut self,
+        node: usize,
+        link: Link,
+        lane: Lane,
+    ) -> Option<Rc<[u8]>> {
         let end = self.end(node, link)?;
         let LaneEnd { next_in, is_blocked, .. } = *end.lane(lane);
         if is_blocked { None } else { end.early.remove(lane, next_in) }
     }
 
-    /// Records that the state machine accepted or `refused` a frame. A refusal blocks the lane temporarily.
+    /// Records that the state machine accepted or `refused` a frame. A refusal blocks the lane
+    /// temporarily.
     pub(in crate::world) fn frame_handled(
         &mut self,
         schedule: &mut Schedule,
@@ -192,7 +212,8 @@ impl Net {
         }
     }
 
-    /// Schedules the event that notifies the sender of a read frame. Several frames can share one event.
+    /// Schedules the event that notifies the sender of a read frame. Several frames can share one
+    /// event.
     fn schedule_written(
         &mut self,
         schedule: &mut Schedule,
@@ -215,7 +236,12 @@ impl Net {
     }
 
     /// Returns and resets the number of bytes that the peer has read since the last call.
-    pub(in crate::world) fn take_written(&mut self, node: usize, link: Link, lane: Lane) -> Option<u32> {
+    pub(in crate::world) fn take_written(
+        &mut self,
+        node: usize,
+        link: Link,
+        lane: Lane,
+    ) -> Option<u32> {
         Some(core::mem::take(&mut self.end(node, link)?.lane(lane).written))
     }
 }

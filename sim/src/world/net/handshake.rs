@@ -10,11 +10,13 @@ use core::time::Duration;
 use ifrit_core::{MemberId, Mono};
 use ifrit_node::limits::{DIAL_PROBE_TIMEOUT, DIAL_PROBES};
 
-/// Number of handshake flights: the dialer's hello, the acceptor's hello and the dialer's certificate.
+/// Number of handshake flights: the dialer's hello, the acceptor's hello and the dialer's
+/// certificate.
 const FLIGHTS: u8 = 3;
 /// Time after which an incomplete handshake fails.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Initial retransmission timeout: three times QUIC's initial RTT of 100 ms. Doubles with each attempt.
+/// Initial retransmission timeout: three times QUIC's initial RTT of 100 ms. Doubles with each
+/// attempt.
 const INITIAL_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Sizes of a dial probe and its response, in bytes (see `node/src/proto/transport/probe.rs`).
@@ -29,15 +31,30 @@ const DIALER_BYTES: u64 = 2736;
 const ACCEPTOR_BYTES: u64 = 1541;
 
 impl Dial {
-    /// Returns the key for the dialled address: the member listening there, or the dialer itself if there is none.
+    /// Returns the key for the dialled address: the member listening there, or the dialer itself if
+    /// there is none.
     fn address_key(&self, node: usize) -> usize {
         self.target.unwrap_or(node)
     }
 
     /// Creates a dial that has not started yet.
-    pub(in crate::world) fn new(target: Option<usize>, expect: Option<MemberId>, is_expected: bool) -> Self {
+    pub(in crate::world) fn new(
+        target: Option<usize>,
+        expect: Option<MemberId>,
+        is_expected: bool,
+    ) -> Self {
         let started = Mono(0);
-        Self { target, expect, is_expected, seed: None, started, probes: 0, flights: 0, attempt: 0, count: 0 }
+        Self {
+            target,
+            expect,
+            is_expected,
+            seed: None,
+            started,
+            probes: 0,
+            flights: 0,
+            attempt: 0,
+            count: 0,
+        }
     }
 }
 
@@ -83,7 +100,9 @@ impl Net {
             && dial.is_expected
             && self.is_alive(node, target)
         {
-            let Some((_, at)) = self.endpoints[node].connecting.get(&target) else { return Some(target) };
+            let Some((_, at)) = self.endpoints[node].connecting.get(&target) else {
+                return Some(target);
+            };
             // The target has dialled simultaneously, and that link is about to come up.
             schedule_link_event(schedule, node, (*at).max(now), LinkEvent::Dial(dial.into()));
             return None;
@@ -122,7 +141,8 @@ impl Net {
         None
     }
 
-    /// Marks the dialled address as probably unreachable, so that future dials start with a dial probe.
+    /// Marks the dialled address as probably unreachable, so that future dials start with a dial
+    /// probe.
     pub(in crate::world) fn mark_unreachable(&mut self, node: usize, dial: &Dial) {
         self.endpoints[node].unreachable.insert(dial.address_key(node));
     }
@@ -137,9 +157,11 @@ impl Net {
         let count = dial.count << 8 | u64::from(dial.probes) << 4 | 8;
         let timeout = DIAL_PROBE_TIMEOUT * (1 << dial.probes);
         dial.probes += 1;
-        let listener = dial.target.filter(|target| dial.is_expected && schedule.is_running(*target));
+        let listener =
+            dial.target.filter(|target| dial.is_expected && schedule.is_running(*target));
         let mut at = now + timeout;
-        if let Some(target) = listener.filter(|target| !self.conditions.loses(node, *target, count)) {
+        if let Some(target) = listener.filter(|target| !self.conditions.loses(node, *target, count))
+        {
             self.endpoints[target].sent += PROBE_RESPONSE_BYTES;
             if !self.conditions.loses(target, node, count) {
                 self.endpoints[node].unreachable.remove(&target);
@@ -161,7 +183,8 @@ impl Net {
         let copies = if dial.attempt == 0 { 1 } else { 2 };
         while dial.flights < FLIGHTS {
             let (from, to) = if dial.flights == 1 { (target, node) } else { (node, target) };
-            let base = dial.count << 8 | u64::from(dial.attempt) << 4 | u64::from(dial.flights) << 1;
+            let base =
+                dial.count << 8 | u64::from(dial.attempt) << 4 | u64::from(dial.flights) << 1;
             if (0..copies).all(|copy| self.conditions.loses(from, to, base | copy)) {
                 return;
             }
@@ -169,16 +192,24 @@ impl Net {
         }
     }
 
-    fn finish_handshake(&mut self, schedule: &mut Schedule, node: usize, target: usize, dial: Dial) {
+    fn finish_handshake(
+        &mut self,
+        schedule: &mut Schedule,
+        node: usize,
+        target: usize,
+        dial: Dial,
+    ) {
         self.endpoints[node].sent += DIALER_BYTES - INITIAL;
-        let takes = |from, to, flight| self.conditions.transit_time(from, to, dial.count << 8 | flight);
+        let takes =
+            |from, to, flight| self.conditions.transit_time(from, to, dial.count << 8 | flight);
         let flights = takes(node, target, 1) + takes(target, node, 2) + takes(node, target, 3);
         let at = schedule.now() + flights + schedule.spent();
         let event = EventKind::Link(LinkEvent::Accept { from: node, dial: dial.into() });
         schedule.enqueue_for_any_incarnation(target, at, event);
     }
 
-    /// Handles the final flight at the acceptor `node`. If a new link should be created, returns the time at which it comes up at the dialer.
+    /// Handles the final flight at the acceptor `node`. If a new link should be created, returns
+    /// the time at which it comes up at the dialer.
     pub(in crate::world) fn accept(
         &mut self,
         schedule: &mut Schedule,
@@ -191,22 +222,34 @@ impl Net {
         if schedule.is_stopped(from) || !self.is_wanted(from, &dial) {
             return None;
         }
-        let at =
-            schedule.now() + schedule.spent() + self.conditions.transit_time(node, from, dial.count << 8 | 5);
+        let at = schedule.now()
+            + schedule.spent()
+            + self.conditions.transit_time(node, from, dial.count << 8 | 5);
         if self.is_alive(node, from) {
             let generation = self.endpoints[from].generation(node).expect("the link is alive");
             let link = Link { peer: node, generation };
-            schedule_link_event(schedule, from, at, LinkEvent::Connected { link, dial: dial.into() });
+            schedule_link_event(
+                schedule,
+                from,
+                at,
+                LinkEvent::Connected { link, dial: dial.into() },
+            );
             return None;
         }
         if !self.conditions.passes(node, from) {
-            schedule_link_event(schedule, from, dial.started + DEADLINE, LinkEvent::DialFailed(dial.into()));
+            schedule_link_event(
+                schedule,
+                from,
+                dial.started + DEADLINE,
+                LinkEvent::DialFailed(dial.into()),
+            );
             return None;
         }
         Some(at)
     }
 
-    /// Creates the link between acceptor and dialer, and returns it from the acceptor's perspective. It comes up at the dialer at `at`.
+    /// Creates the link between acceptor and dialer, and returns it from the acceptor's
+    /// perspective. It comes up at the dialer at `at`.
     pub(in crate::world) fn connect(
         &mut self,
         schedule: &mut Schedule,
@@ -231,7 +274,8 @@ impl Net {
     /// Marks a link as up at the dialer. Returns `false` if it was already up or no longer exists.
     pub(in crate::world) fn finish_connecting(&mut self, node: usize, link: Link) -> bool {
         let connecting = &mut self.endpoints[node].connecting;
-        let is_new = connecting.get(&link.peer).is_some_and(|(pending, _)| *pending == link.generation);
+        let is_new =
+            connecting.get(&link.peer).is_some_and(|(pending, _)| *pending == link.generation);
         if is_new {
             connecting.remove(&link.peer);
         }

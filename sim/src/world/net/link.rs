@@ -11,7 +11,8 @@ use std::{
 #[derive(Debug, Default)]
 pub(super) struct Endpoint {
     pub(super) links: LinkEnds,
-    /// Links that are already up at the acceptor, by peer, with their generation and the time at which they come up locally.
+    /// Links that are already up at the acceptor, by peer, with their generation and the time at
+    /// which they come up locally.
     pub(super) connecting: BTreeMap<usize, (u32, Mono)>,
     /// Members that the state machine is currently dialling.
     pub(super) dialing: BTreeSet<MemberId>,
@@ -36,7 +37,8 @@ impl Endpoint {
     }
 }
 
-/// A member's link ends, by peer. They are searched several times per packet, so the peer indices are stored contiguously.
+/// A member's link ends, by peer. They are searched several times per packet, so the peer indices
+/// are stored contiguously.
 #[derive(Debug, Default)]
 pub(super) struct LinkEnds {
     peers: Vec<u32>,
@@ -102,7 +104,8 @@ pub(super) struct LinkEnd {
     pub(super) pinged: Option<Mono>,
     /// Send time of the ping for which QUIC is sending probes.
     pub(super) probing: Option<Mono>,
-    /// Send time of the last frames, and the space left in their last packet. Frames sent at the same instant share packets.
+    /// Send time of the last frames, and the space left in their last packet. Frames sent at the
+    /// same instant share packets.
     pub(super) burst: (Mono, u64),
     lanes: [LaneEnd; Lane::ALL.len()],
     /// Frames that arrived out of order or were refused.
@@ -126,7 +129,8 @@ pub(super) struct LaneEnd {
     pub(super) is_blocked: bool,
 }
 
-/// A map of frames by lane and sequence number. It does not allocate when empty, which is the common case.
+/// A map of frames by lane and sequence number. It does not allocate when empty, which is the
+/// common case.
 #[derive(Debug)]
 pub(super) struct Frames<T>(Vec<((Lane, u32), T)>);
 

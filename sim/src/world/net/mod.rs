@@ -24,7 +24,8 @@ use ifrit_core::{
 };
 use std::collections::BTreeMap;
 
-// Sizes on the wire, measured on quinn-proto with 4-byte connection ids, including UDP and IPv4 headers.
+// Sizes on the wire, measured on quinn-proto with 4-byte connection ids, including UDP and IPv4
+// headers.
 
 /// Size of the UDP and IPv4 headers.
 const UDP_OVERHEAD: u64 = 28;
@@ -51,15 +52,36 @@ const PROBES: u32 = 6;
 /// The links of all members, and the network conditions.
 ///
 /// - **Packets** are delayed and lost independently, so datagrams and frames can be reordered.
-/// - **Datagrams** are sent once. Every packet carries acknowledgements; a member with nothing to send emits an ACK-only packet after 25 ms. [`Event::PeerAlive`](ifrit_core::Event::PeerAlive) fires once per ping, when the ping or any later packet is acknowledged. If a ping or its acknowledgement is lost, QUIC sends two probes after 1.5 RTT + 25 ms, up to six times with exponential backoff.
-/// - **Frames** sent to the same peer at the same instant share packets. A frame arrives once all of its packets have arrived. Lost packets are retransmitted after 1.5 RTT + 25 ms with exponential backoff, or as soon as a later packet is acknowledged, so an acknowledged ping ends the backoff after an outage. While a frame that was lost twice is outstanding, other lost frames on that link wait for such an acknowledgement, or eight times as long. Frames are ordered within a lane, and lanes do not block each other. A frame that the core rejects blocks its lane and is redelivered every 5 ms.
-/// - **A link** goes down when one end closes it (with a single packet, which may be lost), when one end has received nothing for 60 s, or when a packet reaches a process that does not know the link, such as a restarted process, which responds with a reset.
-/// - **Dials** take three flights, are retried after 300 ms with exponential backoff, and time out after 10 s; an identity mismatch fails immediately. After a failure, dials to the same member start with a dial probe. The link comes up at the acceptor half a round trip before the dialer. If both ends dial simultaneously, the first dial to be accepted establishes the link. A dial from a process that has lost its old link replaces that link: `LinkDown`, then `LinkUp`.
-/// - **Bandwidth** limits apply to the sender. Packets queue for its uplink and are dropped if they would wait longer than 200 ms. ACK-only packets, probes and handshakes are exempt.
+/// - **Datagrams** are sent once. Every packet carries acknowledgements; a member with nothing to
+///   send emits an ACK-only packet after 25 ms. [`Event::PeerAlive`](ifrit_core::Event::PeerAlive)
+///   fires once per ping, when the ping or any later packet is acknowledged. If a ping or its
+///   acknowledgement is lost, QUIC sends two probes after 1.5 RTT + 25 ms, up to six times with
+///   exponential backoff.
+/// - **Frames** sent to the same peer at the same instant share packets. A frame arrives once all
+///   of its packets have arrived. Lost packets are retransmitted after 1.5 RTT + 25 ms with
+///   exponential backoff, or as soon as a later packet is acknowledged, so an acknowledged ping
+///   ends the backoff after an outage. While a frame that was lost twice is outstanding, other lost
+///   frames on that link wait for such an acknowledgement, or eight times as long. Frames are
+///   ordered within a lane, and lanes do not block each other. A frame that the core rejects blocks
+///   its lane and is redelivered every 5 ms.
+/// - **A link** goes down when one end closes it (with a single packet, which may be lost), when
+///   one end has received nothing for 60 s, or when a packet reaches a process that does not know
+///   the link, such as a restarted process, which responds with a reset.
+/// - **Dials** take three flights, are retried after 300 ms with exponential backoff, and time out
+///   after 10 s; an identity mismatch fails immediately. After a failure, dials to the same member
+///   start with a dial probe. The link comes up at the acceptor half a round trip before the
+///   dialer. If both ends dial simultaneously, the first dial to be accepted establishes the link.
+///   A dial from a process that has lost its old link replaces that link: `LinkDown`, then
+///   `LinkUp`.
+/// - **Bandwidth** limits apply to the sender. Packets queue for its uplink and are dropped if they
+///   would wait longer than 200 ms. ACK-only packets, probes and handshakes are exempt.
 ///
-/// `tests/full.rs` compares this model with [real nodes](crate::world): idle members send 3 % fewer bytes without loss, and 22 % fewer at 10 % loss. Congestion, flow control across lanes and duplicate packets (which QUIC drops) are not modelled.
+/// `tests/full.rs` compares this model with [real nodes](crate::world): idle members send 3 % fewer
+/// bytes without loss, and 22 % fewer at 10 % loss. Congestion, flow control across lanes and
+/// duplicate packets (which QUIC drops) are not modelled.
 ///
-/// `Net` owns the state of all links. It schedules events but never calls into a member; the world does so, based on the values that `Net` returns.
+/// `Net` owns the state of all links. It schedules events but never calls into a member; the world
+/// does so, based on the values that `Net` returns.
 #[derive(Debug)]
 pub struct Net {
     /// Latency, loss and partitions. May be changed at any time.
@@ -68,7 +90,8 @@ pub struct Net {
     endpoints: Vec<Endpoint>,
     /// Number of links that each pair of members has had.
     generations: BTreeMap<(usize, usize), u32>,
-    /// Number of dials and close packets per (sender, receiver), used as the RNG counter for fault injection.
+    /// Number of dials and close packets per (sender, receiver), used as the RNG counter for fault
+    /// injection.
     dials: BTreeMap<(usize, usize), u64>,
 }
 
@@ -106,7 +129,10 @@ impl Net {
 
     /// Returns `node`'s end of `link`, unless the link has been closed or replaced.
     fn end(&mut self, node: usize, link: Link) -> Option<&mut LinkEnd> {
-        self.endpoints[node].links.get_mut(link.peer).filter(|end| end.generation == link.generation)
+        self.endpoints[node]
+            .links
+            .get_mut(link.peer)
+            .filter(|end| end.generation == link.generation)
     }
 
     fn link_to(&self, node: usize, peer: usize) -> Option<Link> {
@@ -115,7 +141,13 @@ impl Net {
     }
 
     /// Brings up `node`'s end of `link`.
-    pub(super) fn open(&mut self, schedule: &mut Schedule, node: usize, link: Link, peer_id: &MemberId) {
+    pub(super) fn open(
+        &mut self,
+        schedule: &mut Schedule,
+        node: usize,
+        link: Link,
+        peer_id: &MemberId,
+    ) {
         let now = schedule.now();
         self.endpoints[node].links.insert(link.peer, LinkEnd::new(link.generation, now));
         if !core::mem::replace(&mut self.endpoints[node].is_check_scheduled, true) {
@@ -153,7 +185,8 @@ impl Net {
         deliver(schedule, link.peer, at, other_end(node, link), packet);
     }
 
-    /// Returns a peer whose link has hit the idle timeout, if any. Schedules the next check as long as `node` has links.
+    /// Returns a peer whose link has hit the idle timeout, if any. Schedules the next check as long
+    /// as `node` has links.
     pub(super) fn timed_out(&mut self, schedule: &mut Schedule, node: usize) -> Option<usize> {
         let longest_idle = self.endpoints[node].links.longest_idle();
         self.endpoints[node].is_check_scheduled = longest_idle.is_some();
@@ -186,14 +219,21 @@ impl Net {
         true
     }
 
-    /// Accounts for the probes that QUIC sends for any unacknowledged packet. If nothing is waiting for the acknowledgement, only the bytes are counted.
+    /// Accounts for the probes that QUIC sends for any unacknowledged packet. If nothing is waiting
+    /// for the acknowledgement, only the bytes are counted.
     fn count_probe(&mut self, node: usize, peer: usize) {
         self.endpoints[node].sent += 2 * PROBE;
         self.endpoints[peer].sent += ACK_ONLY;
     }
 
     /// Transmits one packet. Returns `true` if it will arrive.
-    fn transmit(&mut self, schedule: &mut Schedule, node: usize, link: Link, payload: Payload) -> bool {
+    fn transmit(
+        &mut self,
+        schedule: &mut Schedule,
+        node: usize,
+        link: Link,
+        payload: Payload,
+    ) -> bool {
         let sent = schedule.now();
         let Some(end) = self.end(node, link) else { return false };
         let (count, acks) = (end.count(), end.acks);
@@ -209,7 +249,8 @@ impl Net {
         true
     }
 
-    /// Handles an incoming packet. Returns `None` if its link is not up at `node` or if delivery is deferred. Also returns the round-trip time if the packet acknowledges a ping.
+    /// Handles an incoming packet. Returns `None` if its link is not up at `node` or if delivery is
+    /// deferred. Also returns the round-trip time if the packet acknowledges a ping.
     pub(super) fn receive(
         &mut self,
         schedule: &mut Schedule,
@@ -239,19 +280,30 @@ impl Net {
         end.last_received = now;
         end.acks = end.acks.max(packet.sent);
         let is_ping_acked = end.pinged.take_if(|pinged| packet.acks >= *pinged).is_some();
-        let ack_delay =
-            if let Payload::Ack { ack_delay } = packet.payload { ack_delay } else { Duration::ZERO };
+        let ack_delay = if let Payload::Ack { ack_delay } = packet.payload {
+            ack_delay
+        } else {
+            Duration::ZERO
+        };
         let round_trip = now.since(packet.acks + ack_delay);
         Some((packet, is_ping_acked.then_some(round_trip)))
     }
 
-    /// Returns the number of packets that `node` has sent on `link`. If handling an incoming packet leaves this count unchanged, `node` sends an ACK-only packet.
+    /// Returns the number of packets that `node` has sent on `link`. If handling an incoming packet
+    /// leaves this count unchanged, `node` sends an ACK-only packet.
     pub(super) fn packets_sent(&mut self, node: usize, link: Link) -> Option<u32> {
         self.end(node, link).map(|end| end.packets)
     }
 
-    /// Sends an ACK-only packet for the packet that the peer sent at `sent`. The bytes are always counted, but the packet is simulated only if the peer is waiting for it.
-    pub(super) fn acknowledge(&mut self, schedule: &mut Schedule, node: usize, link: Link, sent: Mono) {
+    /// Sends an ACK-only packet for the packet that the peer sent at `sent`. The bytes are always
+    /// counted, but the packet is simulated only if the peer is waiting for it.
+    pub(super) fn acknowledge(
+        &mut self,
+        schedule: &mut Schedule,
+        node: usize,
+        link: Link,
+        sent: Mono,
+    ) {
         if self.end(node, link).is_none() {
             return;
         }
@@ -281,7 +333,8 @@ impl Net {
         deliver(schedule, link.peer, at, back, Packet { sent: now, acks: sent, payload });
     }
 
-    /// Handles a packet dropped because `node`'s socket buffer was full. QUIC probes for any pings that it would have acknowledged.
+    /// Handles a packet dropped because `node`'s socket buffer was full. QUIC probes for any pings
+    /// that it would have acknowledged.
     pub(super) fn drop_at_socket(&mut self, schedule: &mut Schedule, node: usize, link: Link) {
         self.schedule_probe(schedule, node, link);
         self.schedule_probe(schedule, link.peer, other_end(node, link));
@@ -324,7 +377,8 @@ impl Net {
             self.endpoints[link.peer].sent += ACK_ONLY;
             if !self.conditions.loses(link.peer, node, ack_count) {
                 let outbound_delay = self.conditions.transit_time(node, link.peer, count);
-                let at = now + outbound_delay + self.conditions.transit_time(link.peer, node, ack_count);
+                let at =
+                    now + outbound_delay + self.conditions.transit_time(link.peer, node, ack_count);
                 let payload = Payload::Ack { ack_delay: Duration::ZERO };
                 let ack = Packet { sent: now, acks: now, payload };
                 return deliver(schedule, node, at, link, ack);
@@ -332,7 +386,12 @@ impl Net {
         }
         if attempt + 1 < PROBES {
             let at = now + self.conditions.probe_timeout() * (1 << (attempt + 1));
-            schedule_link_event(schedule, node, at, LinkEvent::Probe { link, ping, attempt: attempt + 1 });
+            schedule_link_event(
+                schedule,
+                node,
+                at,
+                LinkEvent::Probe { link, ping, attempt: attempt + 1 },
+            );
         }
     }
 
@@ -346,10 +405,17 @@ impl Net {
     ) {
         let UdpPacket { from, to, ecn, bytes } = packet;
         self.endpoints[node].sent += bytes.len() as u64 + UDP_OVERHEAD;
-        let Some(peer) = to.filter(|peer| !self.conditions.loses(node, *peer, count)) else { return };
+        let Some(peer) = to.filter(|peer| !self.conditions.loses(node, *peer, count)) else {
+            return;
+        };
         let mut arrive = |count| {
-            let at = schedule.now() + self.conditions.transit_time(node, peer, count) + schedule.spent();
-            schedule.enqueue_for_any_incarnation(peer, at, EventKind::Udp { from, ecn, bytes: bytes.into() });
+            let at =
+                schedule.now() + self.conditions.transit_time(node, peer, count) + schedule.spent();
+            schedule.enqueue_for_any_incarnation(
+                peer,
+                at,
+                EventKind::Udp { from, ecn, bytes: bytes.into() },
+            );
         };
         arrive(count);
         if self.conditions.duplicates(node, peer, count) {
@@ -374,7 +440,11 @@ fn schedule_link_event(schedule: &mut Schedule, node: usize, at: Mono, event: Li
 /// Schedules delivery of a packet to whichever incarnation of `node` is running at that time.
 fn deliver(schedule: &mut Schedule, node: usize, at: Mono, link: Link, packet: Packet) {
     let at = at + schedule.spent();
-    schedule.enqueue_for_any_incarnation(node, at, EventKind::Link(LinkEvent::Packet { link, packet }));
+    schedule.enqueue_for_any_incarnation(
+        node,
+        at,
+        EventKind::Link(LinkEvent::Packet { link, packet }),
+    );
 }
 
 /// Returns `node`'s link as seen from the peer.

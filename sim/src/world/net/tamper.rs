@@ -1,6 +1,9 @@
-//! An on-path attacker that targets selected members but has no key. It operates on real packets, so it requires `stack = "node"`.
+//! An on-path attacker that targets selected members but has no key. It operates on real packets,
+//! so it requires `stack = "node"`.
 //!
-//! The attacker withholds one in four of a victim's packets and, after the victim crashes, releases one for each packet sent to the victim. It also replays packets in both directions, races them with corrupted copies, and duplicates handshake packets many times.
+//! The attacker withholds one in four of a victim's packets and, after the victim crashes, releases
+//! one for each packet sent to the victim. It also replays packets in both directions, races them
+//! with corrupted copies, and duplicates handshake packets many times.
 
 use crate::rng::{below, mix};
 use core::time::Duration;
@@ -9,7 +12,8 @@ use std::{
     rc::Rc,
 };
 
-/// Maximum number of withheld packets per link. QUIC accepts packets up to 128 packet numbers old, and one in four is withheld.
+/// Maximum number of withheld packets per link. QUIC accepts packets up to 128 packet numbers old,
+/// and one in four is withheld.
 const WITHHELD_MAX: usize = 32;
 /// Maximum delay between a packet and its replay.
 const REPLAY_WITHIN_MS: u64 = 10_000;
@@ -46,7 +50,8 @@ impl Tamperer {
         self.victims.insert(member);
     }
 
-    /// Inspects a packet. Returns whether to forward it, and the packets to inject. `bits` supplies the randomness.
+    /// Inspects a packet. Returns whether to forward it, and the packets to inject. `bits` supplies
+    /// the randomness.
     pub(in crate::world) fn on_packet(
         &mut self,
         (from, to): (usize, usize),
@@ -60,8 +65,10 @@ impl Tamperer {
         let copy = |delay, bytes: &[u8]| Injected { from, to, delay, bytes: bytes.into() };
         let later = |n: u64| Duration::from_millis(20 + below(mix(bits ^ n), REPLAY_WITHIN_MS));
         if !is_receiver_running {
-            let withheld = self.links.get_mut(&(to, from)).and_then(|stash| stash.withheld.pop_front());
-            let response = |bytes| Injected { from: to, to: from, delay: Duration::from_millis(1), bytes };
+            let withheld =
+                self.links.get_mut(&(to, from)).and_then(|stash| stash.withheld.pop_front());
+            let response =
+                |bytes| Injected { from: to, to: from, delay: Duration::from_millis(1), bytes };
             return (true, withheld.map(response).into_iter().collect());
         }
         let forged = || {
@@ -70,11 +77,14 @@ impl Tamperer {
             copy(Duration::ZERO, &forged)
         };
         if bytes[0] & LONG_HEADER != 0 {
-            // Any observer can disrupt a handshake (RFC 9000, section 21.2), so leave most of them intact.
+            // Any observer can disrupt a handshake (RFC 9000, section 21.2), so leave most of them
+            // intact.
             let copies = (1..=HANDSHAKE_COPIES as u64).map(|n| copy(later(n), bytes));
             return (true, copies.chain((below(bits, 8) == 0).then(forged)).collect());
         }
-        if self.victims.contains(&from) && self.links.entry((from, to)).or_default().try_withhold(bytes) {
+        if self.victims.contains(&from)
+            && self.links.entry((from, to)).or_default().try_withhold(bytes)
+        {
             return (false, Vec::new());
         }
         let injected = match below(bits, 8) {

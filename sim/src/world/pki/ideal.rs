@@ -9,7 +9,9 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// The signature scheme of a simulated world. A signature is a hash keyed with a secret known only to this world's signers, so a member can only sign with keys that it owns. CA signatures remain real, and each is verified only once.
+/// The signature scheme of a simulated world. A signature is a hash keyed with a secret known only
+/// to this world's signers, so a member can only sign with keys that it owns. CA signatures remain
+/// real, and each is verified only once.
 #[derive(Clone)]
 pub struct Ideal {
     secret: [u8; 32],
@@ -42,14 +44,16 @@ impl Ideal {
         };
         let mut bytes = [0; 64];
         bytes[..32].copy_from_slice(&half(b"r"));
-        // Duplicating the first half does not make forgery easier. The top bits of s are cleared so that s is low.
+        // Duplicating the first half does not make forgery easier. The top bits of s are cleared so
+        // that s is low.
         bytes.copy_within(..32, 32);
         bytes[32] &= 0x3f;
         Signature(bytes)
     }
 
     fn check_ca(&self, ca: &PublicKey, message: &[u8], signature: &Signature) -> bool {
-        let check = Sha256::new().chain_update(ca.0).chain_update(signature.0).chain_update(message);
+        let check =
+            Sha256::new().chain_update(ca.0).chain_update(signature.0).chain_update(message);
         let mut checked = self.checked.lock().expect("mutex is not poisoned");
         let key = check.finalize().into();
         *checked.entry(key).or_insert_with(|| RingVerifier.verify(ca, message, signature))

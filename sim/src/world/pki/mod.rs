@@ -71,14 +71,17 @@ impl Pki {
     /// # Panics
     /// Panics if the network spec is invalid.
     pub fn new(spec: &NetworkSpec, crypto: Crypto, rng: CounterRng) -> Self {
-        let key = P256Signer::from_scalar(&scalar(rng, CA)).expect("scalar is below the group order");
+        let key =
+            P256Signer::from_scalar(&scalar(rng, CA)).expect("scalar is below the group order");
         let network = NetworkId(rng.bytes(Decision::Identity, CA, 1));
         let before = Wall(WALL_START.0 - 24 * 3600 * 1000);
         let authority = Authority::create(key, network, spec, before, WALL_START + VALIDITY);
         let authority = authority.expect("network spec is valid");
-        let next = P256Signer::from_scalar(&scalar(rng, CA - 1)).expect("scalar is below the group order");
+        let next =
+            P256Signer::from_scalar(&scalar(rng, CA - 1)).expect("scalar is below the group order");
         let cas = [authority.root().key, next.public_key()];
-        let ideal = (crypto == Crypto::Ideal).then(|| Ideal::new(rng.bytes(Decision::Identity, CA, 2), cas));
+        let ideal = (crypto == Crypto::Ideal)
+            .then(|| Ideal::new(rng.bytes(Decision::Identity, CA, 2), cas));
         Self {
             authority,
             next,
@@ -113,7 +116,8 @@ impl Pki {
         Credentials { id, certificate, scalar }
     }
 
-    /// Returns the public key for a scalar. Cached, because deriving it is slower than handling a member event.
+    /// Returns the public key for a scalar. Cached, because deriving it is slower than handling a
+    /// member event.
     fn key(&self, scalar: &[u8; 32]) -> PublicKey {
         let compute = || P256Signer::from_scalar(scalar).expect("scalar is valid").public_key();
         *self.keys.lock().expect("mutex is not poisoned").entry(*scalar).or_insert_with(compute)
@@ -159,13 +163,19 @@ impl Pki {
         self.succeed_by(self.next.clone(), until)
     }
 
-    /// Returns the CA that takes over when a scenario rotates the root. The current root stays valid for longer than any run.
+    /// Returns the CA that takes over when a scenario rotates the root. The current root stays
+    /// valid for longer than any run.
     pub(crate) fn successor(&self) -> &Authority {
         self.successor.get_or_init(|| self.succeed(WALL_START + VALIDITY / 2))
     }
 
     /// Issues a certificate for the same key and id, signed by the [successor](Self::successor).
-    pub(crate) fn renew_by_successor(&self, scalar: &[u8; 32], id: MemberId, from: Wall) -> Vec<u8> {
+    pub(crate) fn renew_by_successor(
+        &self,
+        scalar: &[u8; 32],
+        id: MemberId,
+        from: Wall,
+    ) -> Vec<u8> {
         self.successor().issue(&self.key(scalar), id, from, from + VALIDITY, from.0)
     }
 
@@ -174,14 +184,16 @@ impl Pki {
     /// # Panics
     /// Panics if the patience is invalid or `until` is before the start of the world.
     pub fn succeed_with_patience(&self, patience: Duration, until: Wall) -> Authority {
-        let patience_ms = u32::try_from(patience.as_millis()).expect("patience fits in u32 milliseconds");
+        let patience_ms =
+            u32::try_from(patience.as_millis()).expect("patience fits in u32 milliseconds");
         let params = NetworkParams { patience_ms, ..*self.params() };
         let (from, to) = (self.root().not_before, WALL_START + VALIDITY * 2);
         let next = self.authority.successor_with(&params, self.next.clone(), from, to, until);
         next.expect("validity dates are consistent")
     }
 
-    /// Like [`succeed`](Self::succeed), but with the given key, as an attacker who stole the CA key would do.
+    /// Like [`succeed`](Self::succeed), but with the given key, as an attacker who stole the CA key
+    /// would do.
     ///
     /// # Panics
     /// Panics if `until` is before the start of the world.
@@ -190,7 +202,8 @@ impl Pki {
         self.authority.successor(key, from, to, until).expect("validity dates are consistent")
     }
 
-    /// Signs a revocation list with the given sequence number. Listed members stay revoked until the last certificate expires.
+    /// Signs a revocation list with the given sequence number. Listed members stay revoked until
+    /// the last certificate expires.
     ///
     /// # Panics
     /// Panics if `sequence` is 0 or there are too many members.
@@ -198,7 +211,8 @@ impl Pki {
         sign_list(&self.authority, sequence, revoked, Vec::new())
     }
 
-    /// Like [`revoke`](Self::revoke), but signed by the [successor](Self::successor). The list also announces the new root.
+    /// Like [`revoke`](Self::revoke), but signed by the [successor](Self::successor). The list also
+    /// announces the new root.
     pub(crate) fn revoke_by_successor(&self, sequence: u64, revoked: &[MemberId]) -> Revocations {
         sign_list(self.successor(), sequence, revoked, self.successor().root().bundle())
     }
@@ -225,11 +239,20 @@ impl Pki {
     }
 }
 
-fn sign_list(authority: &Authority, sequence: u64, revoked: &[MemberId], succession: Vec<u8>) -> Revocations {
-    let entries =
-        revoked.iter().map(|id| RevocationEntry { id: *id, until: WALL_START + VALIDITY }).collect();
+fn sign_list(
+    authority: &Authority,
+    sequence: u64,
+    revoked: &[MemberId],
+    succession: Vec<u8>,
+) -> Revocations {
+    let entries = revoked
+        .iter()
+        .map(|id| RevocationEntry { id: *id, until: WALL_START + VALIDITY })
+        .collect();
     let fields = records::RevocationFields { sequence, entries, succession };
-    fields.sign(&authority.root().params, &mut authority.key().clone()).expect("revocation list is valid")
+    fields
+        .sign(&authority.root().params, &mut authority.key().clone())
+        .expect("revocation list is valid")
 }
 
 /// Generates a secret scalar. The top bit is cleared, which keeps it below the group order.

@@ -15,7 +15,11 @@ use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
 /// The protocol stack that the simulated processes run.
 ///
-/// UDP packets are delayed and lost independently. These nodes bypass the [link model](crate::world), so they can be used to validate it. This scales to about 100 members: a handshake costs four signatures, and each link end takes 20 kB. Signatures are real. An adversary's [`Interceptor`](crate::world::Interceptor) can send but not filter, because the node's output is encrypted.
+/// UDP packets are delayed and lost independently. These nodes bypass the [link
+/// model](crate::world), so they can be used to validate it. This scales to about 100 members: a
+/// handshake costs four signatures, and each link end takes 20 kB. Signatures are real. An
+/// adversary's [`Interceptor`](crate::world::Interceptor) can send but not filter, because the
+/// node's output is encrypted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Stack {
@@ -26,7 +30,8 @@ pub enum Stack {
     Node,
 }
 
-/// Adversary strategies that only inject messages. All other strategies filter traffic, which real nodes do not support.
+/// Adversary strategies that only inject messages. All other strategies filter traffic, which real
+/// nodes do not support.
 pub const SENDING_STRATEGIES: &[&str] = &[
     "false-accuser",
     "chain-accuser",
@@ -69,14 +74,22 @@ pub(super) enum Step {
 }
 
 /// Returns the origin of virtual time. This is the only use of the real clock.
-#[expect(clippy::disallowed_methods, reason = "quinn requires a std Instant, which has no other constructor")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "quinn requires a std Instant, which has no other constructor"
+)]
 pub(super) fn origin() -> Instant {
     Instant::now()
 }
 
 impl QuicNode {
     /// Starts a node. Returns `None` if its persisted state shows that the CA has revoked it (R14).
-    pub(super) fn start(config: NodeConfig, origin: Instant, now: Now, mut tls_rng: TlsRng) -> Option<Self> {
+    pub(super) fn start(
+        config: NodeConfig,
+        origin: Instant,
+        now: Now,
+        mut tls_rng: TlsRng,
+    ) -> Option<Self> {
         let provider = Arc::new(tls::provider());
         match tls_rng.scope(|| Node::with_provider(config, origin, now, provider)) {
             Err(NodeError::Config(ConfigError::Revoked(_))) => None,
@@ -138,7 +151,10 @@ impl QuicNode {
                     return Step::Persist { seq, write: DiskWrite::EpochCeiling(ceiling) };
                 }
                 Output::Persist { seq: Some(seq), what: Save::Records(records) } => {
-                    return Step::Persist { seq, write: DiskWrite::Records(Records::Bytes(records)) };
+                    return Step::Persist {
+                        seq,
+                        write: DiskWrite::Records(Records::Bytes(records)),
+                    };
                 }
                 // The world supplies each incarnation with the most recently renewed certificate.
                 Output::Persist { .. } => continue,

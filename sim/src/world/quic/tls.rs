@@ -1,6 +1,7 @@
 //! Deterministic TLS: a seeded RNG, RFC 6979 signatures, and P-256 key exchange.
 //!
-//! Everything else comes from ring, as in production. Never use this on a real network: anyone who knows the seed can decrypt all traffic.
+//! Everything else comes from ring, as in production. Never use this on a real network: anyone who
+//! knows the seed can decrypt all traffic.
 
 use crate::rng::mix;
 use p256::{
@@ -12,8 +13,8 @@ use p256::{
 use rustls::{
     Error, NamedGroup, PeerMisbehaved, SignatureAlgorithm, SignatureScheme,
     crypto::{
-        ActiveKeyExchange, CryptoProvider, GetRandomFailed, KeyProvider, SecureRandom, SharedSecret,
-        SupportedKxGroup, ring as suites,
+        ActiveKeyExchange, CryptoProvider, GetRandomFailed, KeyProvider, SecureRandom,
+        SharedSecret, SupportedKxGroup, ring as suites,
     },
     sign::{Signer, SigningKey},
 };
@@ -21,7 +22,8 @@ use rustls_pki_types::PrivateKeyDer;
 use std::{cell::Cell, sync::Arc};
 
 thread_local! {
-    /// RNG of the currently running node. rustls requires a `'static` source, and each run is single-threaded.
+    /// RNG of the currently running node. rustls requires a `'static` source, and each run is
+    /// single-threaded.
     static CURRENT: Cell<TlsRng> = const { Cell::new(TlsRng(0)) };
 }
 
@@ -85,9 +87,10 @@ impl SupportedKxGroup for Deterministic {
         // Keep the scalar non-zero and below the group order.
         scalar[0] &= 0x7f;
         scalar[31] |= 1;
-        let secret =
-            NonZeroScalar::try_from(&scalar[..]).map_err(|_| Error::General("invalid scalar".into()))?;
-        let public = PublicKey::from_secret_scalar(&secret).to_sec1_point(false).as_bytes().to_vec();
+        let secret = NonZeroScalar::try_from(&scalar[..])
+            .map_err(|_| Error::General("invalid scalar".into()))?;
+        let public =
+            PublicKey::from_secret_scalar(&secret).to_sec1_point(false).as_bytes().to_vec();
         Ok(Box::new(Exchange { secret, public }))
     }
 
@@ -120,8 +123,8 @@ impl ActiveKeyExchange for Exchange {
 
 impl KeyProvider for Deterministic {
     fn load_private_key(&self, key: PrivateKeyDer<'static>) -> Result<Arc<dyn SigningKey>, Error> {
-        let key =
-            P256Key::from_pkcs8_der(key.secret_der()).map_err(|error| Error::General(error.to_string()))?;
+        let key = P256Key::from_pkcs8_der(key.secret_der())
+            .map_err(|error| Error::General(error.to_string()))?;
         Ok(Arc::new(Key(key)))
     }
 }

@@ -1,4 +1,5 @@
-//! The state that invariants, statistics and reports inspect: the world, the ground truth about its members, and their views.
+//! The state that invariants, statistics and reports inspect: the world, the ground truth about its
+//! members, and their views.
 
 mod truth;
 mod views;

@@ -1,4 +1,5 @@
-//! The ground truth about members, independent of any view: which are correct, running, reachable or disturbed.
+//! The ground truth about members, independent of any view: which are correct, running, reachable
+//! or disturbed.
 
 use core::time::Duration;
 use ifrit_core::{Mono, params::Params};
@@ -18,21 +19,28 @@ pub struct MemberFacts {
     pub last_epoch: u64,
     /// Time at which the member's process crashed, or `None` while it is running.
     pub crashed: Option<Mono>,
-    /// Time at which the member left, or by which all views had dropped it after its certificate expired.
+    /// Time at which the member left, or by which all views had dropped it after its certificate
+    /// expired.
     pub left: Option<Mono>,
-    /// End time of the member's last disturbance: packet loss, a pause, added latency, excessive clock skew, or an expired certificate. [`Mono::NEVER`] if no end is scheduled, and `Mono(0)` if there was no disturbance.
+    /// End time of the member's last disturbance: packet loss, a pause, added latency, excessive
+    /// clock skew, or an expired certificate. [`Mono::NEVER`] if no end is scheduled, and `Mono(0)`
+    /// if there was no disturbance.
     pub disturbed_until: Mono,
-    /// End time of the member's last pause within the network's patience. Such a pause is not a disturbance, but the member cannot detect anything until it ends.
+    /// End time of the member's last pause within the network's patience. Such a pause is not a
+    /// disturbance, but the member cannot detect anything until it ends.
     pub paused_until: Mono,
     /// Start time of the member's last pause within the patience.
     pub paused_from: Mono,
-    /// End time of the last partition that includes the member. A partition does not excuse removals within one side.
+    /// End time of the last partition that includes the member. A partition does not excuse
+    /// removals within one side.
     pub partitioned_until: Mono,
     /// The member's side of the current partition, or 0 if there is no partition.
     pub group: u32,
-    /// Sequence number of the first list that revokes the member, if any. From then on, the member counts as having left.
+    /// Sequence number of the first list that revokes the member, if any. From then on, the member
+    /// counts as having left.
     pub revoked: Option<u64>,
-    /// Sequence number of the latest revocation list that the member should already have or will soon receive from its side of the partition, or 0 if there is none.
+    /// Sequence number of the latest revocation list that the member should already have or will
+    /// soon receive from its side of the partition, or 0 if there is none.
     pub list: u64,
 }
 
@@ -42,7 +50,8 @@ impl MemberFacts {
         self.started.is_some() && self.crashed.is_none()
     }
 
-    /// Returns `true` if the member is correct, running and has not left, whether or not it is disturbed.
+    /// Returns `true` if the member is correct, running and has not left, whether or not it is
+    /// disturbed.
     pub fn is_present(&self) -> bool {
         self.correct && self.is_running() && self.left.is_none()
     }
@@ -60,7 +69,9 @@ pub enum Excuse {
     ObserverDisturbed,
     /// A partition or disturbance ended less than the rebuttal timeout + Δ ago.
     Grace,
-    /// A partition began or ended while the member was recently paused. This may have broken every link that could carry the rebuttal, even within one side, and the pause used up the time needed to reconnect.
+    /// A partition began or ended while the member was recently paused. This may have broken every
+    /// link that could carry the rebuttal, even within one side, and the pause used up the time
+    /// needed to reconnect.
     PauseAtPartition,
     /// Messages may take longer than Δ.
     SlowNetwork,
@@ -82,7 +93,8 @@ impl fmt::Display for Excuse {
 /// Classification of a removal, in which one member declares another down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
-    /// The observer or the subject is Byzantine or gone, or the note is from an earlier incarnation.
+    /// The observer or the subject is Byzantine or gone, or the note is from an earlier
+    /// incarnation.
     Legitimate,
     /// Both members are correct and running, but an assumption of the guarantee does not hold.
     Excused(Excuse),
@@ -99,7 +111,8 @@ pub struct GroundTruth {
     pub grace: Duration,
     /// The rebuttal timeout + Δ. A disturbance still excuses a removal for this long after it ends.
     pub removal_grace: Duration,
-    /// Time at which the last timeline disturbance or time-limited adversary ends, or `Mono(0)` if there is none.
+    /// Time at which the last timeline disturbance or time-limited adversary ends, or `Mono(0)` if
+    /// there is none.
     pub last_disturbance: Mono,
     /// Start time of the run, if all views were complete at that point.
     pub converged_start: Option<Mono>,
@@ -107,7 +120,8 @@ pub struct GroundTruth {
     pub oneway: bool,
     /// Past partitions, each with its end time and the side of every member.
     pub past_partitions: Vec<(Mono, Vec<u32>)>,
-    /// Time until which messages may take longer than Δ, so that no guarantee applies even to healthy members.
+    /// Time until which messages may take longer than Δ, so that no guarantee applies even to
+    /// healthy members.
     pub slow_until: Mono,
 }
 
@@ -152,10 +166,12 @@ impl GroundTruth {
     /// Returns `true` if `member` is disturbed, or was disturbed less than the detection bound ago.
     pub fn is_disturbed(&self, member: usize, now: Mono) -> bool {
         let fact = &self.facts[member];
-        self.is_in_effect(fact.disturbed_until, now) || self.is_in_effect(fact.partitioned_until, now)
+        self.is_in_effect(fact.disturbed_until, now)
+            || self.is_in_effect(fact.partitioned_until, now)
     }
 
-    /// Returns `true` if messages may take longer than Δ, or if such a period ended less than the detection bound ago.
+    /// Returns `true` if messages may take longer than Δ, or if such a period ended less than the
+    /// detection bound ago.
     pub fn is_slow(&self, now: Mono) -> bool {
         self.is_in_effect(self.slow_until, now)
     }
@@ -172,7 +188,10 @@ impl GroundTruth {
     /// Classifies the removal of `subject` by `observer`, based on a note with the given epoch.
     pub fn removal(&self, observer: usize, subject: usize, epoch: u64, now: Mono) -> Removal {
         let (observer_facts, subject_facts) = (&self.facts[observer], &self.facts[subject]);
-        if epoch < subject_facts.first_epoch || !observer_facts.is_present() || !subject_facts.is_present() {
+        if epoch < subject_facts.first_epoch
+            || !observer_facts.is_present()
+            || !subject_facts.is_present()
+        {
             return Removal::Legitimate;
         }
         let is_recent = |until: Mono| until != Mono(0) && now.since(until) < self.removal_grace;
@@ -203,22 +222,28 @@ impl GroundTruth {
             .map_or(Removal::False, |(excuse, _)| Removal::Excused(excuse))
     }
 
-    /// Returns `true` if `member` is correct, running and has no disturbance of its own. Partitions do not count, because all guarantees hold within each side.
+    /// Returns `true` if `member` is correct, running and has no disturbance of its own. Partitions
+    /// do not count, because all guarantees hold within each side.
     pub fn is_well(&self, member: usize, now: Mono) -> bool {
         let fact = &self.facts[member];
         fact.is_present() && !self.is_in_effect(fact.disturbed_until, now)
     }
 
-    /// Returns `true` if `observer` can know that `subject` is gone. A revocation is only known through a revocation list.
+    /// Returns `true` if `observer` can know that `subject` is gone. A revocation is only known
+    /// through a revocation list.
     pub fn can_detect_departure(&self, observer: usize, subject: usize) -> bool {
         let fact = &self.facts[subject];
-        fact.crashed.is_some() || fact.revoked.is_none_or(|named| named <= self.facts[observer].list)
+        fact.crashed.is_some()
+            || fact.revoked.is_none_or(|named| named <= self.facts[observer].list)
     }
 
-    /// Propagates the latest revocation list of any correct, running member to all members on the same side of the partition.
+    /// Propagates the latest revocation list of any correct, running member to all members on the
+    /// same side of the partition.
     pub(crate) fn spread_lists(&mut self) {
         let mut latest: BTreeMap<u32, u64> = BTreeMap::new();
-        for fact in self.facts.iter().filter(|fact| fact.list > 0 && fact.correct && fact.is_running()) {
+        for fact in
+            self.facts.iter().filter(|fact| fact.list > 0 && fact.correct && fact.is_running())
+        {
             let list = latest.entry(fact.group).or_default();
             *list = fact.list.max(*list);
         }

@@ -1,4 +1,5 @@
-//! Tracks which members see each other as live, using one bit per pair, updated from application notifications.
+//! Tracks which members see each other as live, using one bit per pair, updated from application
+//! notifications.
 
 use ifrit_core::Mono;
 
@@ -18,10 +19,17 @@ impl Views {
     /// Creates empty views, in which no member is live.
     pub fn new(members: usize) -> Self {
         let words = members * members.div_ceil(64);
-        Self { members, bits: vec![0; words], live: vec![0; members], changed: vec![Mono(0); members] }
+        Self {
+            members,
+            bits: vec![0; words],
+            live: vec![0; members],
+            changed: vec![Mono(0); members],
+        }
     }
 
-    /// Creates views in which all members see each other as live, as in a [converged](crate::world::World::converged) world, which emits no notifications for its initial members.
+    /// Creates views in which all members see each other as live, as in a
+    /// [converged](crate::world::World::converged) world, which emits no notifications for its
+    /// initial members.
     pub fn full(members: usize, now: Mono) -> Self {
         let mut views = Self::new(members);
         for observer in 0..members {

@@ -1,10 +1,11 @@
-//! chitchat, configured as in Quickwit. The attacker gossips inflated heartbeats for the other members, so that their real heartbeats look stale.
+//! chitchat, configured as in Quickwit. The attacker gossips inflated heartbeats for the other
+//! members, so that their real heartbeats look stale.
 
 use crate::member::{Commands, FANOUT, addr, report_value, report_view};
 use anyhow::Result;
 use chitchat::{
-    ChitchatConfig, ChitchatId, FailureDetectorConfig, ProtocolVersion, Serializable, spawn_chitchat,
-    transport::UdpTransport,
+    ChitchatConfig, ChitchatId, FailureDetectorConfig, ProtocolVersion, Serializable,
+    spawn_chitchat, transport::UdpTransport,
 };
 use rand::seq::IndexedRandom;
 use std::{net::UdpSocket, time::Duration};

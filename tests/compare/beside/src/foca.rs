@@ -1,10 +1,11 @@
-//! foca with its LAN settings. Members that are declared down rejoin immediately, as in foca's example. The attacker gossips that all other members are down.
+//! foca with its LAN settings. Members that are declared down rejoin immediately, as in foca's
+//! example. The attacker gossips that all other members are down.
 
 use crate::member::{Commands, FANOUT, addr, report_view};
 use anyhow::{Context, Result};
 use foca::{
-    Codec, Config, Foca, Header, Identity, Member, Message, NoCustomBroadcast, Notification, PostcardCodec,
-    Runtime, Timer,
+    Codec, Config, Foca, Header, Identity, Member, Message, NoCustomBroadcast, Notification,
+    PostcardCodec, Runtime, Timer,
 };
 use rand::{rngs::SmallRng, seq::IndexedRandom};
 use serde::{Deserialize, Serialize};
@@ -98,8 +99,12 @@ pub async fn run(me: usize, count: usize, mut commands: Commands) -> Result<()> 
 fn lie(attacker: &Node, runtime: &mut UdpRuntime) -> Result<()> {
     let others: Vec<Id> = attacker.iter_members().map(|member| *member.id()).collect();
     for to in others.sample(&mut rand::rng(), FANOUT) {
-        let header =
-            Header { src: *attacker.identity(), src_incarnation: 0, dst: *to, message: Message::Gossip };
+        let header = Header {
+            src: *attacker.identity(),
+            src_incarnation: 0,
+            dst: *to,
+            message: Message::Gossip,
+        };
         let mut packet = Vec::new();
         PostcardCodec.encode_header(&header, &mut packet)?;
         packet.extend((others.len() as u16 - 1).to_be_bytes());

@@ -1,11 +1,14 @@
-//! Ifrit with the default settings of `ifrit ca init`. The attacker accuses every member it is entitled to accuse.
+//! Ifrit with the default settings of `ifrit ca init`. The attacker accuses every member it is
+//! entitled to accuse.
 
 use crate::member::{Commands, addr, report_value, report_view};
 use anyhow::{Context, Result};
 use ifrit_tokio::{
     Client, Identity, MemberId, ValueChange, builder,
     ifrit_node::{
-        ifrit_core::{NetworkId, Wall, crypto::Signer, params::NetworkSpec, records::AccusationFields},
+        ifrit_core::{
+            NetworkId, Wall, crypto::Signer, params::NetworkSpec, records::AccusationFields,
+        },
         pki::{Authority, generate_key},
     },
 };
@@ -65,7 +68,9 @@ async fn lie(client: &Client, dir: &Path) -> Result<()> {
             for accused in view.neighbours().copied() {
                 let Some(why) = view.explain(&accused) else { continue };
                 let epoch = why.suspicion.member.epoch;
-                for (ring, accuser) in why.monitors.into_iter().filter(|(_, monitor)| *monitor == view.me()) {
+                for (ring, accuser) in
+                    why.monitors.into_iter().filter(|(_, monitor)| *monitor == view.me())
+                {
                     lies.push(AccusationFields { accused, epoch, ring, accuser });
                 }
             }

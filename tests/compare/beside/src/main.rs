@@ -1,4 +1,6 @@
-//! Runs Ifrit, foca, chitchat and serf networks side by side, with one process per member, and prints a comparison table. Requires Linux. `cargo run --release --manifest-path tests/compare/Cargo.toml --bin beside -- 32`
+//! Runs Ifrit, foca, chitchat and serf networks side by side, with one process per member, and
+//! prints a comparison table. Requires Linux. `cargo run --release --manifest-path
+//! tests/compare/Cargo.toml --bin beside -- 32`
 
 mod chitchat;
 mod foca;
@@ -19,15 +21,19 @@ use std::{
 const CONTENDERS: [&str; 4] = ["ifrit", "foca", "chitchat", "serf"];
 /// Delay between network starts. Starts are staggered because they are CPU-intensive.
 const STAGGER: Duration = Duration::from_secs(15);
-/// Command prefix that gives a program a private loopback interface, so that unrelated traffic is not counted.
-const OWN_LOOPBACK: [&str; 5] = ["unshare", "-rn", "sh", "-c", r#"ip link set lo up && exec "$0" "$@""#];
+/// Command prefix that gives a program a private loopback interface, so that unrelated traffic is
+/// not counted.
+const OWN_LOOPBACK: [&str; 5] =
+    ["unshare", "-rn", "sh", "-c", r#"ip link set lo up && exec "$0" "$@""#];
 
 fn main() -> Result<()> {
     let args: Vec<String> = env::args().skip(1).collect();
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [count] if count.parse().is_ok_and(|count| (9..=250).contains(&count)) => compare(count),
         ["network", kind, count] => network::measure(kind, count.parse()?),
-        ["member", kind, me, count, dir] => member::run(kind, me.parse()?, count.parse()?, dir.as_ref()),
+        ["member", kind, me, count, dir] => {
+            member::run(kind, me.parse()?, count.parse()?, dir.as_ref())
+        }
         _ => bail!("usage: beside MEMBERS (9 to 250)"),
     }
 }
@@ -75,11 +81,14 @@ fn compare(count: &str) -> Result<()> {
     let mut table = Table::new();
     table.load_style(ASCII_MARKDOWN);
     table.set_header(
-        [format!("{count} members")].into_iter().chain(columns.iter().map(|(kind, _)| kind.to_string())),
+        [format!("{count} members")]
+            .into_iter()
+            .chain(columns.iter().map(|(kind, _)| kind.to_string())),
     );
     for (label, _) in columns[0].1.lines().filter_map(|line| line.split_once('\t')) {
         let cell = |(_, column): &(&str, String)| {
-            let found = column.lines().find_map(|line| line.strip_prefix(label)?.strip_prefix('\t'));
+            let found =
+                column.lines().find_map(|line| line.strip_prefix(label)?.strip_prefix('\t'));
             found.unwrap_or("-").to_owned()
         };
         table.add_row([label.to_owned()].into_iter().chain(columns.iter().map(cell)));

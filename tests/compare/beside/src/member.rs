@@ -1,4 +1,5 @@
-//! A single member in its own process. Prints its view on every change, and each value that it receives. Reads commands from stdin and exits when stdin is closed.
+//! A single member in its own process. Prints its view on every change, and each value that it
+//! receives. Reads commands from stdin and exits when stdin is closed.
 
 use crate::{chitchat, foca, ifrit};
 use anyhow::{Result, bail};
@@ -17,7 +18,8 @@ use tokio::{
 /// Commands read from stdin: either `lie`, or a key and a value to publish.
 pub type Commands = UnboundedReceiver<String>;
 
-/// Number of peers that the attacker contacts per round. Matches the gossip fanout of foca and serf.
+/// Number of peers that the attacker contacts per round. Matches the gossip fanout of foca and
+/// serf.
 pub const FANOUT: usize = 3;
 
 pub fn addr(member: usize) -> SocketAddr {

@@ -106,7 +106,10 @@ impl Network {
             "start: CPU, ms",
             format!("{:.0}", (after.cpu - before.cpu).as_secs_f64() * 1e3 / members),
         );
-        self.report("start: sent, kB", format!("{:.0}", (after.bytes - before.bytes) as f64 / 1e3 / members));
+        self.report(
+            "start: sent, kB",
+            format!("{:.0}", (after.bytes - before.bytes) as f64 / 1e3 / members),
+        );
         Ok(())
     }
 
@@ -136,7 +139,9 @@ impl Network {
         let view = &mut self.views[member];
         let number = |word: &str| word.parse::<usize>().ok();
         match line.split_whitespace().collect::<Vec<_>>()[..] {
-            ["sees", ref others @ ..] => *view = others.iter().filter_map(|other| number(other)).collect(),
+            ["sees", ref others @ ..] => {
+                *view = others.iter().filter_map(|other| number(other)).collect()
+            }
             ["has", value] => {
                 if let Some(value) = number(value).and_then(|value| self.values.get_mut(value))
                     && value.from != member
@@ -154,7 +159,8 @@ impl Network {
         view.remove(&member);
     }
 
-    /// Processes output until `is_done` returns `true`, and returns that instant, or `None` if `limit` elapses first.
+    /// Processes output until `is_done` returns `true`, and returns that instant, or `None` if
+    /// `limit` elapses first.
     fn listen(&mut self, limit: Duration, is_done: impl Fn(&Self) -> bool) -> Option<Instant> {
         if is_done(self) {
             return Some(Instant::now());
@@ -196,7 +202,11 @@ impl Network {
         let bytes = loopback
             .and_then(|fields| fields.split_whitespace().nth(8))
             .context("loopback interface not found")?;
-        Ok(Usage { at: Instant::now(), cpu: Duration::from_millis(ticks * 10), bytes: bytes.parse()? })
+        Ok(Usage {
+            at: Instant::now(),
+            cpu: Duration::from_millis(ticks * 10),
+            bytes: bytes.parse()?,
+        })
     }
 
     /// Prints the resource usage since `before`, and returns the bytes sent per member per second.
@@ -215,7 +225,8 @@ impl Network {
         let mut total = 0;
         for process in &self.processes {
             let maps = fs::read_to_string(format!("/proc/{}/smaps_rollup", process.id()))?;
-            let share = maps.lines().find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next());
+            let share =
+                maps.lines().find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next());
             total += share.context("missing Pss field")?.parse::<u64>()?;
         }
         Ok(total / self.count as u64)
@@ -236,15 +247,20 @@ impl Network {
         self.send_line(from, &format!("{key} {value}"))
     }
 
-    /// Waits until every member has every value, and returns the propagation times, in seconds, of the values from index `first` onwards.
+    /// Waits until every member has every value, and returns the propagation times, in seconds, of
+    /// the values from index `first` onwards.
     fn delays(&mut self, first: usize) -> Result<Vec<f64>> {
         self.until("value propagation", |now| {
             now.values.iter().all(|value| value.at.len() + 1 == now.count)
         })?;
-        Ok(self.values[first..].iter().map(|value| (value.last - value.published).as_secs_f64()).collect())
+        Ok(self.values[first..]
+            .iter()
+            .map(|value| (value.last - value.published).as_secs_f64())
+            .collect())
     }
 
-    /// Measures the cost and latency when all members publish values. `idle` is the baseline traffic per member in bytes per second.
+    /// Measures the cost and latency when all members publish values. `idle` is the baseline
+    /// traffic per member in bytes per second.
     fn share(&mut self, idle: f64) -> Result<()> {
         let before = self.usage()?;
         (0..self.count).try_for_each(|member| self.publish(member, "state", 1024))?;
@@ -276,7 +292,8 @@ impl Network {
             let victim = self.alive.remove(self.alive.len() / 2);
             let began = Instant::now();
             self.processes[victim].kill()?;
-            let is_seen = |now: &Self| now.alive.iter().all(|member| !now.views[*member].contains(&victim));
+            let is_seen =
+                |now: &Self| now.alive.iter().all(|member| !now.views[*member].contains(&victim));
             delays.push((self.until("crash detection", is_seen)? - began).as_secs_f64());
             self.run_for(GAP);
         }
@@ -286,7 +303,8 @@ impl Network {
 
     fn attack(&mut self) -> Result<()> {
         let (attacker, others) = self.alive.split_last().context("no members are alive")?;
-        let (attacker, others, before, mut views) = (*attacker, others.to_vec(), self.usage()?, Vec::new());
+        let (attacker, others, before, mut views) =
+            (*attacker, others.to_vec(), self.usage()?, Vec::new());
         for round in 1..=LIES {
             if self.kind == "serf" {
                 serf::lie(attacker, &others, round * 1000)?;

@@ -1,4 +1,5 @@
-//! Ifrit in the simulator. Ten times per second, the attacker accuses every member it is entitled to accuse, plus some others.
+//! Ifrit in the simulator. Ten times per second, the attacker accuses every member it is entitled
+//! to accuse, plus some others.
 
 use crate::{END, Views};
 use anyhow::Result;

@@ -1,4 +1,6 @@
-//! Counts how many of 100 members are seen as live during a one-minute attack by one member, in both SWIM and Ifrit. Writes the README chart and prints the results for five seeds: `cargo run --release --manifest-path tests/compare/Cargo.toml --bin liar`
+//! Counts how many of 100 members are seen as live during a one-minute attack by one member, in
+//! both SWIM and Ifrit. Writes the README chart and prints the results for five seeds: `cargo run
+//! --release --manifest-path tests/compare/Cargo.toml --bin liar`
 
 mod ifrit;
 mod picture;
@@ -14,7 +16,8 @@ const LIE: Range<usize> = 30..90;
 const END: usize = 390;
 const PICTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../.github/liar.svg");
 
-/// Number of live members in each correct member's view (including itself), sampled once per second.
+/// Number of live members in each correct member's view (including itself), sampled once per
+/// second.
 type Views = Vec<Vec<usize>>;
 
 fn main() -> Result<()> {
@@ -39,7 +42,9 @@ fn summary(views: &Views) -> String {
     let healed = match views.iter().rposition(incomplete) {
         None => "always complete".into(),
         Some(last) if last + 1 == END => "incomplete at the end".into(),
-        Some(last) => format!("recovered {} s after the attack", (last + 1).saturating_sub(LIE.end)),
+        Some(last) => {
+            format!("recovered {} s after the attack", (last + 1).saturating_sub(LIE.end))
+        }
     };
     format!("mean view size during the attack {mean:.1}, minimum {smallest}, {healed}")
 }

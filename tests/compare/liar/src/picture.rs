@@ -1,4 +1,5 @@
-//! Renders the chart. It has no background and uses only mid-tone colours, so that it is legible on both light and dark pages. The scale is two pixels per second and per member.
+//! Renders the chart. It has no background and uses only mid-tone colours, so that it is legible on
+//! both light and dark pages. The scale is two pixels per second and per member.
 
 use crate::{MEMBERS, Views};
 
@@ -12,7 +13,8 @@ fn curve(views: &Views, colour: &str) -> String {
         };
         views.iter().enumerate().map(point).collect()
     };
-    let (smallest, mut largest) = (points(|sizes| sizes[0]), points(|sizes| sizes[sizes.len() - 1]));
+    let (smallest, mut largest) =
+        (points(|sizes| sizes[0]), points(|sizes| sizes[sizes.len() - 1]));
     largest.reverse();
     let area = [smallest, largest].concat().join(" ");
     let median = points(|sizes| sizes[sizes.len() / 2]).join(" ");

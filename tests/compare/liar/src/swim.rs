@@ -1,10 +1,12 @@
-//! SWIM in virtual time, using the `foca` crate with its LAN settings. Members that are declared down rejoin immediately under a new identity, as in foca's example. The attacker is an ordinary member that gossips at the normal rate, claiming that all other members are down.
+//! SWIM in virtual time, using the `foca` crate with its LAN settings. Members that are declared
+//! down rejoin immediately under a new identity, as in foca's example. The attacker is an ordinary
+//! member that gossips at the normal rate, claiming that all other members are down.
 
 use crate::{END, LIE, MEMBERS, Views};
 use anyhow::{Result, ensure};
 use foca::{
-    Codec, Config, Foca, Header, Identity, Member, Message, NoCustomBroadcast, Notification, PostcardCodec,
-    Runtime, Timer,
+    Codec, Config, Foca, Header, Identity, Member, Message, NoCustomBroadcast, Notification,
+    PostcardCodec, Runtime, Timer,
 };
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use serde::{Deserialize, Serialize};
@@ -131,8 +133,12 @@ impl Network {
         let attacker = &self.members[ATTACKER];
         let others: Vec<Id> = attacker.iter_members().map(|member| *member.id()).collect();
         for to in others.sample(&mut self.queue.random, GOSSIP.1) {
-            let header =
-                Header { src: *attacker.identity(), src_incarnation: 0, dst: *to, message: Message::Gossip };
+            let header = Header {
+                src: *attacker.identity(),
+                src_incarnation: 0,
+                dst: *to,
+                message: Message::Gossip,
+            };
             let mut packet = Vec::new();
             PostcardCodec.encode_header(&header, &mut packet)?;
             packet.extend((others.len() as u16 - 1).to_be_bytes());
@@ -161,7 +167,10 @@ pub fn idle_traffic(seed: u64) -> Result<usize> {
 pub fn run(seed: u64, lies: bool) -> Result<Views> {
     let mut network = Network::new(seed);
     network.run_until(WARM_UP)?;
-    ensure!(network.views().iter().all(|size| *size == MEMBERS), "network did not converge during warm-up");
+    ensure!(
+        network.views().iter().all(|size| *size == MEMBERS),
+        "network did not converge during warm-up"
+    );
     if lies {
         let second = |second: usize| Duration::from_secs(second as u64);
         let mut at = second(LIE.start);

@@ -1,4 +1,5 @@
-//! Plain quinn, with one bidirectional stream per request. MTU discovery is disabled and the flow control windows match those of Ifrit's links.
+//! Plain quinn, with one bidirectional stream per request. MTU discovery is disabled and the flow
+//! control windows match those of Ifrit's links.
 
 use crate::{Contender, MESSAGE, certs};
 use anyhow::Result;
@@ -52,7 +53,8 @@ pub fn start() -> Result<Bare> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let versions = &[&rustls::version::TLS13];
     let verifier =
-        WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider)).build()?;
+        WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
+            .build()?;
     let server = rustls::ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(versions)?
         .with_client_cert_verifier(verifier)
@@ -104,7 +106,9 @@ async fn respond(mut out: SendStream, mut into: RecvStream) -> Result<()> {
 impl Bare {
     async fn link(&self) -> Result<&Connection> {
         self.link
-            .get_or_try_init(|| async { Ok(self.endpoint.connect(self.server, certs::NAME)?.await?) })
+            .get_or_try_init(|| async {
+                Ok(self.endpoint.connect(self.server, certs::NAME)?.await?)
+            })
             .await
     }
 }

@@ -9,7 +9,9 @@ use tokio_stream::{StreamExt, wrappers::TcpListenerStream};
 use tonic::{
     Request, Response, Status, Streaming,
     codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
-    transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Server, ServerTlsConfig},
+    transport::{
+        Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Server, ServerTlsConfig,
+    },
 };
 
 include!(concat!(env!("OUT_DIR"), "/compare.Peer.rs"));
@@ -87,10 +89,13 @@ pub async fn start() -> Result<Grpc> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let addr = listener.local_addr()?;
     let server = ServerTlsConfig::new().identity(identity.clone()).client_ca_root(root.clone());
-    let server = Server::builder().tls_config(server)?.add_service(peer_server::PeerServer::new(Echo));
+    let server =
+        Server::builder().tls_config(server)?.add_service(peer_server::PeerServer::new(Echo));
     tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
-    let client = ClientTlsConfig::new().identity(identity).ca_certificate(root).domain_name(certs::NAME);
-    let channel = Endpoint::from_shared(format!("https://{addr}"))?.tls_config(client)?.connect().await?;
+    let client =
+        ClientTlsConfig::new().identity(identity).ca_certificate(root).domain_name(certs::NAME);
+    let channel =
+        Endpoint::from_shared(format!("https://{addr}"))?.tls_config(client)?.connect().await?;
     Ok(Grpc(peer_client::PeerClient::new(channel)))
 }
 
@@ -102,7 +107,8 @@ impl Contender for Grpc {
 
     async fn send(&self, total: usize) -> Result<()> {
         let messages = (0..total / MESSAGE).map(|_| Bytes::from(vec![7; MESSAGE]));
-        let got = self.0.clone().send(Request::new(tokio_stream::iter(messages))).await?.into_inner();
+        let got =
+            self.0.clone().send(Request::new(tokio_stream::iter(messages))).await?.into_inner();
         anyhow::ensure!(got[..] == (total as u64).to_be_bytes(), "byte count mismatch");
         Ok(())
     }

@@ -1,4 +1,7 @@
-//! Compares two members on one machine with plain quinn (using the same windows) and with tonic over mutual TLS (the Go library's stack). Rounds are interleaved so that machine noise affects all three equally. Results are medians. `cargo run --release --manifest-path tests/compare/Cargo.toml --bin requests`
+//! Compares two members on one machine with plain quinn (using the same windows) and with tonic
+//! over mutual TLS (the Go library's stack). Rounds are interleaved so that machine noise affects
+//! all three equally. Results are medians. `cargo run --release --manifest-path
+//! tests/compare/Cargo.toml --bin requests`
 
 mod bare;
 mod certs;
@@ -29,7 +32,8 @@ const CONCURRENCY: [usize; 3] = [1, 16, 64];
 trait Contender: Clone + Send + Sync + 'static {
     /// Sends a request of [`BODY`] bytes and returns the length of the response.
     fn request(&self, body: &[u8]) -> impl Future<Output = Result<usize>> + Send;
-    /// Sends `total` bytes in messages of [`MESSAGE`] bytes, and waits for the peer to confirm receipt.
+    /// Sends `total` bytes in messages of [`MESSAGE`] bytes, and waits for the peer to confirm
+    /// receipt.
     fn send(&self, total: usize) -> impl Future<Output = Result<()>> + Send;
 }
 
@@ -42,7 +46,10 @@ async fn requests(contender: &impl Contender, concurrency: usize) -> Result<f64>
         tasks.push(tokio::spawn(async move {
             let (body, mut count) = ([7; BODY], 0_u32);
             while Instant::now() < end {
-                anyhow::ensure!(contender.request(&body).await? == BODY, "unexpected response length");
+                anyhow::ensure!(
+                    contender.request(&body).await? == BODY,
+                    "unexpected response length"
+                );
                 count += 1;
             }
             Ok(count)

@@ -28,17 +28,25 @@ pub struct Ours {
 
 pub async fn start() -> Result<Ours> {
     let begin = Wall(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64);
-    let wish = NetworkSpec { members: 8, rings: Some(3), preset: Preset::Lan, ..NetworkSpec::default() };
+    let wish =
+        NetworkSpec { members: 8, rings: Some(3), preset: Preset::Lan, ..NetworkSpec::default() };
     let network = NetworkId(generate_key().scalar());
     let ca = Authority::create(generate_key(), network, &wish, begin, begin + HOUR)?;
     let identity = |serial| {
         let key = generate_key();
-        let certificate =
-            ca.issue(&key.public_key(), MemberId(generate_key().scalar()), begin, begin + HOUR, serial);
+        let certificate = ca.issue(
+            &key.public_key(),
+            MemberId(generate_key().scalar()),
+            begin,
+            begin + HOUR,
+            serial,
+        );
         Identity::new(ca.root().der(), &certificate, key)
     };
-    let server =
-        builder().identity(identity(2)?).on_request(|_, body| async { Ok(body) }).on_stream(count_bytes);
+    let server = builder()
+        .identity(identity(2)?)
+        .on_request(|_, body| async { Ok(body) })
+        .on_stream(count_bytes);
     let server = server.start().await?;
     let client = builder().identity(identity(3)?).seed_addr(server.local_addr()).start().await?;
     client.wait_for(|view| view.joined() && view.live() == 2).await?;

@@ -10,7 +10,8 @@ use std::{
 
 const NOW: Wall = Wall(1_767_225_600_000);
 
-/// A simulated disk. A crash preserves synced data and loses a random subset of the unsynced writes.
+/// A simulated disk. A crash preserves synced data and loses a random subset of the unsynced
+/// writes.
 #[derive(Clone, Debug)]
 struct Disk(Arc<Mutex<Image>>);
 
@@ -32,7 +33,8 @@ impl Disk {
     /// Counts a mutating operation. Returns an error once the power has failed.
     fn change(&self) -> io::Result<MutexGuard<'_, Image>> {
         let mut image = self.image();
-        image.remaining = image.remaining.checked_sub(1).ok_or_else(|| io::Error::other("power failure"))?;
+        image.remaining =
+            image.remaining.checked_sub(1).ok_or_else(|| io::Error::other("power failure"))?;
         Ok(image)
     }
 
@@ -121,7 +123,10 @@ fn committed_invites_survive_crash_during_recovery() {
         disk.restart(&mut rng, usize::MAX);
         let ca = open(&disk, dir.path()).unwrap_or_else(|error| panic!("round {round}: {error}"));
         for invite in committed {
-            assert!(ca.has_invite(&secret_hash(&invite.secret)).expect("read succeeds"), "round {round}");
+            assert!(
+                ca.has_invite(&secret_hash(&invite.secret)).expect("read succeeds"),
+                "round {round}"
+            );
         }
     }
     assert!(during_recovery > 50, "{during_recovery}");

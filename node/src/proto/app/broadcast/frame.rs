@@ -1,6 +1,8 @@
-//! Relay stream framing. The stream's initiator sends announcements and broadcasts; the acceptor sends requests.
+//! Relay stream framing. The stream's initiator sends announcements and broadcasts; the acceptor
+//! sends requests.
 //!
-//! A frame consists of a tag (u8), a length (u32) and a payload. Unknown tags are skipped for forward compatibility.
+//! A frame consists of a tag (u8), a length (u32) and a payload. Unknown tags are skipped for
+//! forward compatibility.
 
 use ifrit_core::{
     MemberId,
@@ -19,7 +21,8 @@ const HEADER_LEN: usize = 5;
 /// A frame on a relay stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RelayFrame {
-    /// Announces that the sender has delivered broadcasts `first..next` of a run and no longer stores any before `first`.
+    /// Announces that the sender has delivered broadcasts `first..next` of a run and no longer
+    /// stores any before `first`.
     Range { run_id: RunId, first: u64, next: u64, tip: Tip },
     /// A single broadcast, as signed by its author.
     Body(Vec<u8>),
@@ -27,7 +30,8 @@ pub(crate) enum RelayFrame {
     Pull { run_id: RunId, from: u64, count: u32 },
     /// Requests that all announcements be resent, because some were dropped for lack of capacity.
     Again,
-    /// Tips of up to [`TIPS_MAX`] runs, identifying broadcasts that the neighbour probably already has.
+    /// Tips of up to [`TIPS_MAX`] runs, identifying broadcasts that the neighbour probably already
+    /// has.
     Tips(Vec<Tip>),
     /// Requests announcements for the runs whose tips the sender does not recognise.
     Unknown(Vec<Tip>),
@@ -36,7 +40,8 @@ pub(crate) enum RelayFrame {
 /// Maximum number of tips per frame, chosen so that the frame fits in the same packet as a ping.
 pub(super) const TIPS_MAX: usize = 128;
 
-/// Hash prefix of the last broadcast in a range, or all zeros if the range is empty. Two different tips for the same sequence number indicate equivocation.
+/// Hash prefix of the last broadcast in a range, or all zeros if the range is empty. Two different
+/// tips for the same sequence number indicate equivocation.
 pub(crate) type Tip = [u8; 8];
 
 /// Error returned for bytes that cannot be the start of a valid frame.
@@ -94,11 +99,14 @@ impl FrameReader {
         &mut self.bytes
     }
 
-    /// Returns the next frame, or `None` if it is incomplete. Frames longer than the largest broadcast are rejected without waiting for their payload.
+    /// Returns the next frame, or `None` if it is incomplete. Frames longer than the largest
+    /// broadcast are rejected without waiting for their payload.
     pub(crate) fn next(&mut self) -> Result<Option<RelayFrame>, Malformed> {
         loop {
             let unread = &self.bytes[self.consumed..];
-            let Some((head, rest)) = unread.split_first_chunk::<HEADER_LEN>() else { return Ok(None) };
+            let Some((head, rest)) = unread.split_first_chunk::<HEADER_LEN>() else {
+                return Ok(None);
+            };
             let [tag, len @ ..] = *head;
             let len = u32::from_be_bytes(len) as usize;
             if len > BroadcastMessage::MAX {
@@ -188,7 +196,8 @@ mod tests {
 
     #[test]
     fn malformed_frames_are_rejected_early() {
-        let too_long = [&[TAG_BODY][..], &(BroadcastMessage::MAX as u32 + 1).to_be_bytes()].concat();
+        let too_long =
+            [&[TAG_BODY][..], &(BroadcastMessage::MAX as u32 + 1).to_be_bytes()].concat();
         let run_id = RunId { author: MemberId([7; 32]), run: 9 };
         let backwards = RelayFrame::Range { run_id, first: 5, next: 4, tip: [0; 8] }.encode();
         let mut short = RelayFrame::Pull { run_id, from: 4, count: 32 }.encode();

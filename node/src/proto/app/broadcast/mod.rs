@@ -1,16 +1,36 @@
-//! Reliable broadcast: every correct member delivers each author's broadcasts exactly once and in order.
+//! Reliable broadcast: every correct member delivers each author's broadcasts exactly once and in
+//! order.
 //!
-//! The author signs each broadcast and relays forward it unchanged, so a relay can withhold a broadcast but not alter it. Each member announces the sequence numbers it stores for each run to some of its ring neighbours ([`RelayFrame::Range`]), which request the ones they are missing. Each member therefore receives each body about once. Catching up after a partition, restart or late join uses the same mechanism: all runs are announced to a new neighbour. Delivery requires one path of correct members from author to receiver, which the rings provide.
+//! The author signs each broadcast and relays forward it unchanged, so a relay can withhold a
+//! broadcast but not alter it. Each member announces the sequence numbers it stores for each run to
+//! some of its ring neighbours ([`RelayFrame::Range`]), which request the ones they are missing.
+//! Each member therefore receives each body about once. Catching up after a partition, restart or
+//! late join uses the same mechanism: all runs are announced to a new neighbour. Delivery requires
+//! one path of correct members from author to receiver, which the rings provide.
 //!
-//! **Fan-out.** The hash of a broadcast selects the rings, so all members use the same ones. A member immediately notifies its successors on [`EAGER_FANOUT`] rings, which makes fan-in equal to fan-out. If 10 % of members are Byzantine, about one member in 1000 has only Byzantine or silent predecessors on those rings. As a fallback, predecessors on [`LAZY_FANOUT`] further rings piggyback the broadcast's 8-byte tip ([`RelayFrame::Tips`]) on their next ping. A member that already has the broadcast does not respond.
+//! **Fan-out.** The hash of a broadcast selects the rings, so all members use the same ones. A
+//! member immediately notifies its successors on [`EAGER_FANOUT`] rings, which makes fan-in equal
+//! to fan-out. If 10 % of members are Byzantine, about one member in 1000 has only Byzantine or
+//! silent predecessors on those rings. As a fallback, predecessors on [`LAZY_FANOUT`] further rings
+//! piggyback the broadcast's 8-byte tip ([`RelayFrame::Tips`]) on their next ping. A member that
+//! already has the broadcast does not respond.
 //!
-//! If a relay does not respond within Δ/8, the request is sent to another relay. A relay that sends invalid data is temporarily ignored. Neither fault can block a broadcast, because only verified broadcasts count (R10). Broadcasts that are no longer stored anywhere are reported as missed. This happens when later broadcasts of the run have arrived and the gap is not filled within Δ, or within 4Δ if a trusted neighbour still offers the missing ones. If an author crashes before any member has fetched its last broadcasts, their loss is undetectable.
+//! If a relay does not respond within Δ/8, the request is sent to another relay. A relay that sends
+//! invalid data is temporarily ignored. Neither fault can block a broadcast, because only verified
+//! broadcasts count (R10). Broadcasts that are no longer stored anywhere are reported as missed.
+//! This happens when later broadcasts of the run have arrived and the gap is not filled within Δ,
+//! or within 4Δ if a trusted neighbour still offers the missing ones. If an author crashes before
+//! any member has fetched its last broadcasts, their loss is undetectable.
 //!
-//! Each receiver independently rate-limits each author with a token bucket. Broadcasts over the limit are fetched later and do not delay other authors.
+//! Each receiver independently rate-limits each author with a token bucket. Broadcasts over the
+//! limit are fetched later and do not delay other authors.
 //!
-//! **Not guaranteed:** if an author equivocates by signing two bodies with the same sequence number, members may disagree on which one they deliver. Each member delivers only one, and reports the equivocation if it sees both.
+//! **Not guaranteed:** if an author equivocates by signing two bodies with the same sequence
+//! number, members may disagree on which one they deliver. Each member delivers only one, and
+//! reports the equivocation if it sees both.
 //!
-//! Broadcasts older than the retention time are never delivered, even if a neighbour still stores them. This prevents replays to members that are new or have lost their delivery state.
+//! Broadcasts older than the retention time are never delivered, even if a neighbour still stores
+//! them. This prevents replays to members that are new or have lost their delivery state.
 //!
 //! This module is a sans-IO state machine that consumes and produces [`RelayFrame`]s.
 
@@ -49,15 +69,19 @@ use std::{
 /// Rate limit on bytes accepted from each author.
 const AUTHOR_LIMIT: RateLimit = RateLimit::per_second(BROADCAST_BURST, BROADCAST_RATE);
 /// Rate limit on bytes sent to each neighbour.
-const UPLOAD_LIMIT: RateLimit = RateLimit::per_second(BROADCAST_UPLOAD_BURST, BROADCAST_UPLOAD_RATE);
+const UPLOAD_LIMIT: RateLimit =
+    RateLimit::per_second(BROADCAST_UPLOAD_BURST, BROADCAST_UPLOAD_RATE);
 
 /// Interval between sweeps for expired broadcasts.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Number of neighbours notified of a broadcast immediately. With a fan-out of two, 1 % of members would have to wait for a ping when 10 % are Byzantine. Each additional neighbour costs an eighth as much traffic as a 1 KiB body.
+/// Number of neighbours notified of a broadcast immediately. With a fan-out of two, 1 % of members
+/// would have to wait for a ping when 10 % are Byzantine. Each additional neighbour costs an eighth
+/// as much traffic as a 1 KiB body.
 const EAGER_FANOUT: usize = 3;
 
-/// Number of additional neighbours notified with the next ping. With 1000 members, only one broadcast in 10⁶ leaves some member with Byzantine predecessors on all selected rings.
+/// Number of additional neighbours notified with the next ping. With 1000 members, only one
+/// broadcast in 10⁶ leaves some member with Byzantine predecessors on all selected rings.
 const LAZY_FANOUT: usize = 6;
 
 /// Membership queries and message validation needed by the state machine.
@@ -72,7 +96,8 @@ pub(crate) trait Validator {
     fn successor(&self, ring: u8) -> Option<MemberId>;
 }
 
-/// Returns `true` if a message is older than the retention time or its timestamp is too far in the future.
+/// Returns `true` if a message is older than the retention time or its timestamp is too far in the
+/// future.
 pub(crate) fn untimely(network: &NetworkParams, now: Wall, message: &BroadcastMessage) -> bool {
     let max_clock_skew = Duration::from_secs(network.max_clock_skew_s.into());
     message.at() > now + max_clock_skew || message.at() + BROADCAST_RETENTION + max_clock_skew < now
@@ -119,7 +144,8 @@ pub(crate) struct BroadcastState {
     in_flight: usize,
     /// Total size of the broadcasts buffered out of order.
     buffered_bytes: usize,
-    /// Upload quotas of disconnected neighbours, retained so that reconnecting does not refill a quota.
+    /// Upload quotas of disconnected neighbours, retained so that reconnecting does not refill a
+    /// quota.
     saved_quotas: BTreeMap<MemberId, TokenBucket>,
     prune_at: Mono,
 }
@@ -155,7 +181,8 @@ impl BroadcastState {
         self.store.bytes()
     }
 
-    /// Broadcasts `bytes` and returns its sequence number or, if rate-limited, the time at which to retry. `run` is an epoch from the current run; it is ignored after the first call.
+    /// Broadcasts `bytes` and returns its sequence number or, if rate-limited, the time at which to
+    /// retry. `run` is an epoch from the current run; it is ignored after the first call.
     pub(crate) fn publish(
         &mut self,
         Now { mono: now, wall }: Now,
@@ -173,12 +200,14 @@ impl BroadcastState {
         // Opening the run may end an earlier local run, but no broadcasts are lost.
         self.open(now, run_id);
         let sequence = self.store.range(run_id).0.end;
-        self.store.append(now, BroadcastMessage::new(&self.network, run_id, sequence, wall, bytes, sign));
+        self.store
+            .append(now, BroadcastMessage::new(&self.network, run_id, sequence, wall, bytes, sign));
         self.announce(run_id, &Fetch::default(), validator);
         Ok(sequence)
     }
 
-    /// Re-announces all runs to a member that has become a neighbour again and may have missed announcements.
+    /// Re-announces all runs to a member that has become a neighbour again and may have missed
+    /// announcements.
     pub(crate) fn on_neighbour_returned(&mut self, id: &MemberId) {
         if let Some(peer) = self.peers.get_mut(id) {
             for run_id in self.store.runs() {
@@ -234,7 +263,9 @@ impl BroadcastState {
     ) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         match frame {
-            RelayFrame::Pull { run_id, from: first, count } => self.on_pull(from, run_id, first, count),
+            RelayFrame::Pull { run_id, from: first, count } => {
+                self.on_pull(from, run_id, first, count)
+            }
             RelayFrame::Again => {
                 peer.is_resend_pending = true;
                 let at = peer.resend_at.max(now);
@@ -291,7 +322,8 @@ impl BroadcastState {
         self.events.pop_front()
     }
 
-    /// Returns a neighbour that may have frames to send. The caller must drain them, either now or once the neighbour can accept more.
+    /// Returns a neighbour that may have frames to send. The caller must drain them, either now or
+    /// once the neighbour can accept more.
     pub(crate) fn next_active(&mut self) -> Option<MemberId> {
         self.active.pop_first()
     }
@@ -321,14 +353,24 @@ impl BroadcastState {
                     continue;
                 }
                 peer.uploaded.take(RelayFrame::RANGE_BYTES as u64, UPLOAD_LIMIT, now);
-                return Some(RelayFrame::Range { run_id, first: range.start, next: range.end, tip });
+                return Some(RelayFrame::Range {
+                    run_id,
+                    first: range.start,
+                    next: range.end,
+                    tip,
+                });
             }
             let (run_id, sequence) = match peer.uploads.pop_front()? {
                 Upload::Body(run_id, sequence) => (run_id, sequence),
                 Upload::Range(run_id) => {
                     let (range, tip) = self.store.range(run_id);
                     peer.uploaded.take(BROADCAST_OVERHEAD as u64, UPLOAD_LIMIT, now);
-                    return Some(RelayFrame::Range { run_id, first: range.start, next: range.end, tip });
+                    return Some(RelayFrame::Range {
+                        run_id,
+                        first: range.start,
+                        next: range.end,
+                        tip,
+                    });
                 }
             };
             match self.store.get(run_id, sequence) {
@@ -337,7 +379,8 @@ impl BroadcastState {
                     return Some(RelayFrame::Body(message.signed().bytes().to_vec()));
                 }
                 None => {
-                    // Answer all requests for unavailable broadcasts of this run with a single announcement of the available range.
+                    // Answer all requests for unavailable broadcasts of this run with a single
+                    // announcement of the available range.
                     let store = &self.store;
                     let is_unavailable = |upload: &Upload| matches!(upload, Upload::Body(run, number) if *run == run_id && store.get(run_id, *number).is_none());
                     peer.uploads.retain(|upload| !is_unavailable(upload));
@@ -370,8 +413,9 @@ impl BroadcastState {
         let capacity = BROADCAST_PULLS_PER_PEER.saturating_sub(peer.uploads.len());
         // Drop requests over the limit; the neighbour will request those broadcasts again.
         let count = u64::from(count).min(capacity as u64);
-        peer.uploads
-            .extend((first..first.saturating_add(count)).map(|sequence| Upload::Body(run_id, sequence)));
+        peer.uploads.extend(
+            (first..first.saturating_add(count)).map(|sequence| Upload::Body(run_id, sequence)),
+        );
         self.active.insert(from);
     }
 
@@ -420,15 +464,23 @@ impl BroadcastState {
     fn on_body(&mut self, now: Mono, from: MemberId, bytes: &[u8], validator: &impl Validator) {
         let message = match BroadcastMessage::parse(bytes, &self.network) {
             Ok(message) => message,
-            Err(BroadcastMessageError::NewerVersion | BroadcastMessageError::OtherNetwork) => return,
-            Err(BroadcastMessageError::Malformed) => return self.on_invalid_data(now, from, validator),
+            Err(BroadcastMessageError::NewerVersion | BroadcastMessageError::OtherNetwork) => {
+                return;
+            }
+            Err(BroadcastMessageError::Malformed) => {
+                return self.on_invalid_data(now, from, validator);
+            }
         };
         let (run_id, sequence) = (message.run_id(), message.sequence());
-        let request = self.fetches.get_mut(&run_id).and_then(|fetch| fetch.remove_request(sequence, &from));
-        let Some(request) = request else { return self.check_equivocation(now, from, &message, validator) };
+        let request =
+            self.fetches.get_mut(&run_id).and_then(|fetch| fetch.remove_request(sequence, &from));
+        let Some(request) = request else {
+            return self.check_equivocation(now, from, &message, validator);
+        };
         self.release([request]);
         if !validator.knows(&run_id.author) {
-            // The author left the view after the request was sent, which is not the relay's fault (R10).
+            // The author left the view after the request was sent, which is not the relay's fault
+            // (R10).
             return self.plan(now, run_id, validator);
         }
         if validator.is_untimely(&message) {
@@ -458,7 +510,8 @@ impl BroadcastState {
         self.plan(now, run_id, validator);
     }
 
-    /// Checks a broadcast that has no outstanding request. It is either a late duplicate or may conflict with the copy already received.
+    /// Checks a broadcast that has no outstanding request. It is either a late duplicate or may
+    /// conflict with the copy already received.
     fn check_equivocation(
         &mut self,
         now: Mono,
@@ -469,7 +522,9 @@ impl BroadcastState {
         let (run_id, sequence) = (message.run_id(), message.sequence());
         let fetch = self.fetches.get(&run_id);
         let buffered = fetch.and_then(|fetch| fetch.buffered.get(&sequence));
-        let Some(ours) = self.store.get(run_id, sequence).or(buffered).map(BroadcastMessage::signed) else {
+        let Some(ours) =
+            self.store.get(run_id, sequence).or(buffered).map(BroadcastMessage::signed)
+        else {
             return;
         };
         if ours.body() == message.signed().body()
@@ -478,8 +533,11 @@ impl BroadcastState {
         {
             return;
         }
-        let event =
-            BroadcastEvent::Equivocation { run_id, ours: ours.clone(), theirs: message.signed().clone() };
+        let event = BroadcastEvent::Equivocation {
+            run_id,
+            ours: ours.clone(),
+            theirs: message.signed().clone(),
+        };
         if !validator.verifies(message) {
             self.on_invalid_data(now, from, validator);
         } else if self.store.mark_equivocated(run_id) {
@@ -487,7 +545,8 @@ impl BroadcastState {
         }
     }
 
-    /// Requests a neighbour's last broadcast if its tip differs from the local tip, to obtain proof of equivocation.
+    /// Requests a neighbour's last broadcast if its tip differs from the local tip, to obtain proof
+    /// of equivocation.
     fn check_tip(&mut self, from: MemberId, run_id: RunId, last: Option<u64>, tip: frame::Tip) {
         let Some(last) = last else { return };
         let differs = self.store.get(run_id, last).is_some_and(|ours| store::tip(ours) != tip);
@@ -528,7 +587,8 @@ impl BroadcastState {
         self.active.insert(id);
     }
 
-    /// Announces a run to the successors on the selected rings, skipping those that are already up to date.
+    /// Announces a run to the successors on the selected rings, skipping those that are already up
+    /// to date.
     fn announce(&mut self, run_id: RunId, fetch: &Fetch, validator: &impl Validator) {
         let (range, tip) = self.store.range(run_id);
         let rings = self.network.rings;
@@ -540,7 +600,8 @@ impl BroadcastState {
                 continue;
             }
             let Some(peer) = self.peers.get_mut(&id) else { continue };
-            let is_up_to_date = fetch.offers.get(&id).is_some_and(|offer| offer.range.end >= range.end);
+            let is_up_to_date =
+                fetch.offers.get(&id).is_some_and(|offer| offer.range.end >= range.end);
             match notified.len() {
                 _ if is_up_to_date => {}
                 0..EAGER_FANOUT => {
@@ -553,20 +614,27 @@ impl BroadcastState {
         }
     }
 
-    /// Starts tracking a run. If this evicts an older run, reports that run's undelivered broadcasts as missed.
+    /// Starts tracking a run. If this evicts an older run, reports that run's undelivered
+    /// broadcasts as missed.
     fn open(&mut self, now: Mono, run_id: RunId) {
         let Some((ended, next)) = self.store.open(now, run_id) else { return };
         let Some(fetch) = self.fetches.get(&ended) else { return };
         if let Some((last, _)) = fetch.buffered.last_key_value() {
-            self.events.push_back(BroadcastEvent::Missed { run_id: ended, numbers: next..last + 1 });
+            self.events
+                .push_back(BroadcastEvent::Missed { run_id: ended, numbers: next..last + 1 });
         }
     }
 
-    /// Withdraws all of a neighbour's offers and all requests sent to it. Returns the affected runs.
+    /// Withdraws all of a neighbour's offers and all requests sent to it. Returns the affected
+    /// runs.
     fn withdraw_all(&mut self, id: &MemberId) -> Vec<RunId> {
         let has_offer = |fetch: &Fetch| fetch.offers.contains_key(id);
-        let runs: Vec<_> =
-            self.fetches.iter().filter(|(_, fetch)| has_offer(fetch)).map(|(run_id, _)| *run_id).collect();
+        let runs: Vec<_> = self
+            .fetches
+            .iter()
+            .filter(|(_, fetch)| has_offer(fetch))
+            .map(|(run_id, _)| *run_id)
+            .collect();
         runs.into_iter().filter(|run_id| self.withdraw(id, *run_id, &(0..0))).collect()
     }
 
@@ -590,7 +658,8 @@ impl BroadcastState {
         }
     }
 
-    /// Withdraws a neighbour's offer for a run, along with any requests to that neighbour outside `range`, which must contain no new broadcasts. Returns `true` if there was an offer.
+    /// Withdraws a neighbour's offer for a run, along with any requests to that neighbour outside
+    /// `range`, which must contain no new broadcasts. Returns `true` if there was an offer.
     fn withdraw(&mut self, id: &MemberId, run_id: RunId, range: &Range<u64>) -> bool {
         let Some(fetch) = self.fetches.get_mut(&run_id) else { return false };
         let lost = fetch.remove_requests(id, range);
@@ -602,7 +671,8 @@ impl BroadcastState {
         offered
     }
 
-    /// Returns the total number of entries in all collections and the number of bytes stored or buffered.
+    /// Returns the total number of entries in all collections and the number of bytes stored or
+    /// buffered.
     #[cfg(test)]
     fn load(&self) -> (usize, usize) {
         let peers: usize = self.peers.values().map(PeerState::entries).sum();

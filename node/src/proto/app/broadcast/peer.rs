@@ -127,7 +127,8 @@ impl PeerState {
         self.pending_ranges.pop()
     }
 
-    /// Records that a ping is about to be sent. Returns `true` if there are tips to piggyback on it.
+    /// Records that a ping is about to be sent. Returns `true` if there are tips to piggyback on
+    /// it.
     pub(super) fn on_ping(&mut self) -> bool {
         self.should_send_tips = !self.pending_tips.is_empty();
         self.should_send_tips
@@ -144,12 +145,14 @@ impl PeerState {
         self.should_send_tips || !self.pending_ranges.is_empty() || !self.uploads.is_empty()
     }
 
-    /// Returns `true` if another request can be sent without exceeding `limit`. Requests still queued because the peer is not reading also count towards the limit.
+    /// Returns `true` if another request can be sent without exceeding `limit`. Requests still
+    /// queued because the peer is not reading also count towards the limit.
     pub(super) fn can_accept_request(&self, limit: usize) -> bool {
         self.ignored_until.is_none() && self.in_flight.max(self.pulls.len()) < limit
     }
 
-    /// Returns `true` if the peer is not being ignored and has had no timeouts since its last response.
+    /// Returns `true` if the peer is not being ignored and has had no timeouts since its last
+    /// response.
     pub(super) fn is_trusted(&self) -> bool {
         self.ignored_until.is_none() && self.faults == 0
     }
@@ -161,7 +164,8 @@ impl PeerState {
         self.ignore_backoff = BROADCAST_PENALTY;
     }
 
-    /// Starts ignoring the peer after it sent invalid data. Returns the time at which the penalty expires.
+    /// Starts ignoring the peer after it sent invalid data. Returns the time at which the penalty
+    /// expires.
     pub(super) fn ignore(&mut self, now: Mono) -> Mono {
         let until = now + self.ignore_backoff;
         self.ignored_until = Some(until);
@@ -173,6 +177,10 @@ impl PeerState {
     #[cfg(test)]
     pub(super) fn entries(&self) -> usize {
         let runs = self.pending_ranges.order.len() + self.pending_tips.order.len();
-        runs + self.unknown.len() + self.uploads.len() + self.pulls.len() + self.offers + self.in_flight
+        runs + self.unknown.len()
+            + self.uploads.len()
+            + self.pulls.len()
+            + self.offers
+            + self.in_flight
     }
 }

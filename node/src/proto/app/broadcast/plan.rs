@@ -1,6 +1,8 @@
 //! Advances a run: delivers broadcasts in order, skips unavailable ones and requests the rest.
 
-use super::{AUTHOR_LIMIT, BroadcastEvent, BroadcastState, Timer, Validator, fetch::Fetch, peer::PeerState};
+use super::{
+    AUTHOR_LIMIT, BroadcastEvent, BroadcastState, Timer, Validator, fetch::Fetch, peer::PeerState,
+};
 use crate::limits::*;
 use ifrit_core::{MemberId, Mono, records::RunId};
 use std::time::Duration;
@@ -8,7 +10,8 @@ use std::time::Duration;
 /// Timeout for a gap that a trusted neighbour offers to fill, in multiples of Δ.
 const OFFERED_GAP_TIMEOUT: u32 = 4;
 
-/// Maximum number of partial skips within one gap. A correct neighbour offers a single contiguous range, whereas an attacker could stall a run by offering one sequence number at a time.
+/// Maximum number of partial skips within one gap. A correct neighbour offers a single contiguous
+/// range, whereas an attacker could stall a run by offering one sequence number at a time.
 const PARTIAL_SKIPS_MAX: u8 = 4;
 
 /// The action to take on a gap in a run.
@@ -41,7 +44,8 @@ impl BroadcastState {
         }
     }
 
-    /// Makes as much progress as possible. Returns the time at which to resume, or `None` if the run is up to date or has ended.
+    /// Makes as much progress as possible. Returns the time at which to resume, or `None` if the
+    /// run is up to date or has ended.
     fn advance(
         &mut self,
         now: Mono,
@@ -58,9 +62,14 @@ impl BroadcastState {
             if fetch.offers.is_empty() && fetch.buffered.is_empty() {
                 return None;
             }
-            // An unknown author may become known later. Poll infrequently, since anyone can fabricate author ids.
+            // An unknown author may become known later. Poll infrequently, since anyone can
+            // fabricate author ids.
             let known = validator.knows(&run_id.author);
-            let at = if known { self.request_missing(now, run_id, fetch, next) } else { now + self.delta };
+            let at = if known {
+                self.request_missing(now, run_id, fetch, next)
+            } else {
+                now + self.delta
+            };
             match self.check_gap(now, run_id, fetch, next) {
                 Gap::WaitUntil(deadline) => return Some(at.min(deadline)),
                 Gap::SkipTo(to) => {
@@ -72,7 +81,8 @@ impl BroadcastState {
         }
     }
 
-    /// Delivers consecutive buffered broadcasts starting at `next`. Returns `true` if any were delivered.
+    /// Delivers consecutive buffered broadcasts starting at `next`. Returns `true` if any were
+    /// delivered.
     fn deliver(
         &mut self,
         now: Mono,
@@ -129,7 +139,9 @@ impl BroadcastState {
             && self.store.quota(now, run_id.author).has(1, AUTHOR_LIMIT, now);
         let trusted = |peer: &MemberId| self.peers.get(peer).is_some_and(PeerState::is_trusted);
         let offers = |peer: &MemberId| fetch.offers[peer].range.contains(&next) && trusted(peer);
-        if !can_request && fetch.offers.keys().any(|peer| offers(peer) && !fetch.was_requested(next, peer)) {
+        if !can_request
+            && fetch.offers.keys().any(|peer| offers(peer) && !fetch.was_requested(next, peer))
+        {
             fetch.blocked_since = None;
             return Gap::WaitUntil(now + self.request_timeout());
         }
@@ -155,7 +167,8 @@ impl BroadcastState {
         let (mut from, mut is_next) = (next, true);
         for _ in 0..BROADCAST_WINDOW {
             // No author ever reaches `u64::MAX`, but an attacker can offer it.
-            let offered = fetch.next_offered(from, |_| true).filter(|sequence| *sequence < u64::MAX);
+            let offered =
+                fetch.next_offered(from, |_| true).filter(|sequence| *sequence < u64::MAX);
             let Some(sequence) = offered else { break };
             from = sequence + 1;
             if fetch.buffered.contains_key(&sequence) {
@@ -188,25 +201,31 @@ impl BroadcastState {
         resume_at
     }
 
-    /// Returns `true` if another request may be sent. Retries and requests for the next broadcast are exempt from the per-run limit.
+    /// Returns `true` if another request may be sent. Retries and requests for the next broadcast
+    /// are exempt from the per-run limit.
     fn has_capacity(&self, fetch: &Fetch, is_next: bool) -> bool {
         let is_full = fetch.buffered.len() + fetch.requests.len() >= BROADCAST_WINDOW
             || self.buffered_bytes >= BROADCAST_WAITING_BYTES;
         self.in_flight < BROADCAST_PULLS_MAX && (is_next || !is_full)
     }
 
-    /// Selects a neighbour that offers `sequence` and has not been asked for it, preferring the fewest faults, then the fewest outstanding requests, then the oldest offer.
+    /// Selects a neighbour that offers `sequence` and has not been asked for it, preferring the
+    /// fewest faults, then the fewest outstanding requests, then the oldest offer.
     ///
-    /// Part of each neighbour's quota is reserved for next-in-order broadcasts, so that they do not queue behind long runs. Part of the global quota always remains free, no matter how many requests attackers leave unanswered.
+    /// Part of each neighbour's quota is reserved for next-in-order broadcasts, so that they do not
+    /// queue behind long runs. Part of the global quota always remains free, no matter how many
+    /// requests attackers leave unanswered.
     fn select_peer(&self, fetch: &Fetch, sequence: u64, is_next: bool) -> Option<MemberId> {
-        let (per_peer, parts) =
-            if is_next { (BROADCAST_PULLS_PER_PEER, 4) } else { (BROADCAST_PULLS_PER_PEER * 3 / 4, 8) };
+        let (per_peer, parts) = if is_next {
+            (BROADCAST_PULLS_PER_PEER, 4)
+        } else {
+            (BROADCAST_PULLS_PER_PEER * 3 / 4, 8)
+        };
         let limit = fair_share(per_peer, BROADCAST_PULLS_MAX.saturating_sub(self.in_flight), parts);
 
-        let offers = fetch
-            .offers
-            .iter()
-            .filter(|(id, offer)| offer.range.contains(&sequence) && !fetch.was_requested(sequence, id));
+        let offers = fetch.offers.iter().filter(|(id, offer)| {
+            offer.range.contains(&sequence) && !fetch.was_requested(sequence, id)
+        });
         let free = offers.filter_map(|(id, offer)| {
             let peer = self.peers.get(id).filter(|peer| peer.can_accept_request(limit))?;
             Some(((peer.faults, peer.in_flight, offer.order), *id))
@@ -214,7 +233,14 @@ impl BroadcastState {
         free.min().map(|(_, id)| id)
     }
 
-    fn send_request(&mut self, now: Mono, run_id: RunId, fetch: &mut Fetch, sequence: u64, id: MemberId) {
+    fn send_request(
+        &mut self,
+        now: Mono,
+        run_id: RunId,
+        fetch: &mut Fetch,
+        sequence: u64,
+        id: MemberId,
+    ) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.in_flight += 1;
         peer.pulls.push_back((run_id, sequence));

@@ -1,6 +1,8 @@
 //! Relays broadcasts between ring neighbours over streams.
 //!
-//! Each side opens a stream when it has something to announce. The initiator sends announcements and broadcasts on that stream, and the acceptor sends requests. A link therefore has at most two relay streams, and none until there is something to announce.
+//! Each side opens a stream when it has something to announce. The initiator sends announcements
+//! and broadcasts on that stream, and the acceptor sends requests. A link therefore has at most two
+//! relay streams, and none until there is something to announce.
 
 use super::{BroadcastEvent, BroadcastState, FrameReader, RelayFrame, Validator, untimely};
 use crate::{
@@ -128,8 +130,13 @@ impl Relay {
         // The epoch of the next note identifies the run: no earlier or later run uses it (R15).
         let sign = |body: &[u8]| self.signer.sign_raw(body);
         let validator = self.validator(io);
-        let published =
-            self.broadcasts.publish(io.now, io.view.epoch().saturating_add(1), bytes, sign, &validator);
+        let published = self.broadcasts.publish(
+            io.now,
+            io.view.epoch().saturating_add(1),
+            bytes,
+            sign,
+            &validator,
+        );
         self.flush(io);
         published.map_err(|until| BroadcastError::Busy { wait: until.since(io.now.mono) })
     }
@@ -173,17 +180,25 @@ impl Relay {
         if self.neighbours.contains_key(&id) || self.backoff.contains_key(&id) {
             return;
         }
-        let neighbour = Neighbour { link, local: RelayStream::default(), remote: RelayStream::default() };
+        let neighbour =
+            Neighbour { link, local: RelayStream::default(), remote: RelayStream::default() };
         self.neighbours.insert(id, neighbour);
         self.broadcasts.add_peer(id);
     }
 
     /// Accepts a neighbour's stream, replacing any previous one. Returns `None` to refuse it.
-    pub(crate) fn accept(&mut self, key: StreamKey, from: MemberId, io: &mut Io<'_>) -> Option<Owner> {
-        if !io.view.admits(&from) || !io.view.is_neighbour(&from) || self.banned.contains_key(&from) {
+    pub(crate) fn accept(
+        &mut self,
+        key: StreamKey,
+        from: MemberId,
+        io: &mut Io<'_>,
+    ) -> Option<Owner> {
+        if !io.view.admits(&from) || !io.view.is_neighbour(&from) || self.banned.contains_key(&from)
+        {
             return None;
         }
-        // Every new stream triggers a full set of announcements, so a neighbour must wait for half of the local backoff before reopening a stream.
+        // Every new stream triggers a full set of announcements, so a neighbour must wait for half
+        // of the local backoff before reopening a stream.
         let remaining_backoff = self.backoff.get(&from).map(|until| until.since(io.now.mono));
         if remaining_backoff.is_some_and(|left| left > self.delta / 2) {
             return None;
@@ -199,14 +214,21 @@ impl Relay {
             // Treat a second stream as a failure of the first.
             self.backoff.insert(from, io.now.mono + self.delta);
         }
-        let neighbour = self.neighbours.get_mut(&from).filter(|current| current.link == key.link)?;
+        let neighbour =
+            self.neighbours.get_mut(&from).filter(|current| current.link == key.link)?;
         neighbour.remote.stream = Some(key);
         io.streams.mark_readable(key);
         Some(Owner::Relay(from))
     }
 
     /// Reads and handles incoming frames. Returns the work done, in bytes.
-    pub(crate) fn read(&mut self, from: MemberId, key: StreamKey, budget: usize, io: &mut Io<'_>) -> usize {
+    pub(crate) fn read(
+        &mut self,
+        from: MemberId,
+        key: StreamKey,
+        budget: usize,
+        io: &mut Io<'_>,
+    ) -> usize {
         let Some(stream) = self.stream(&from, key) else { return 0 };
         let read = match io.transport.stream(key).read(budget, stream.reader.fill()) {
             Read::Bytes(read) => read,
@@ -242,12 +264,15 @@ impl Relay {
     /// Writes pending frames to a neighbour, as far as flow control allows.
     pub(crate) fn flush_to(&mut self, to: MemberId, io: &mut Io<'_>) {
         let Self { broadcasts, neighbours, .. } = self;
-        let Some(Neighbour { local: own, remote: theirs, .. }) = neighbours.get_mut(&to) else { return };
+        let Some(Neighbour { local: own, remote: theirs, .. }) = neighbours.get_mut(&to) else {
+            return;
+        };
         let now = io.now.mono;
         let content = || broadcasts.next_content(now, &to);
         let content_result =
             write(own, io, content, |io| io.open_stream(to, stream_type::RELAY, Owner::Relay(to)));
-        // Requests refer to announcements on the neighbour's stream, so there are none until that stream exists.
+        // Requests refer to announcements on the neighbour's stream, so there are none until that
+        // stream exists.
         let request_result = write(theirs, io, || broadcasts.next_pull(&to), |_| None);
         if content_result.and(request_result).is_err() {
             self.disconnect(to, io);
@@ -264,7 +289,8 @@ impl Relay {
         }
     }
 
-    /// Closes both streams to a neighbour after either has ended, and backs off before opening a new one.
+    /// Closes both streams to a neighbour after either has ended, and backs off before opening a
+    /// new one.
     fn disconnect(&mut self, id: MemberId, io: &mut Io<'_>) {
         self.remove_neighbour(id, io);
         self.backoff.insert(id, io.now.mono + self.delta);
@@ -317,7 +343,12 @@ fn emit_event(event: BroadcastEvent, io: &mut Io<'_>) {
         }
         BroadcastEvent::Missed { run_id, numbers } => {
             let (from, to) = (numbers.start, numbers.end);
-            NodeEvent::Broadcast(Broadcast::Missed { author: run_id.author, run: run_id.run, from, to })
+            NodeEvent::Broadcast(Broadcast::Missed {
+                author: run_id.author,
+                run: run_id.run,
+                from,
+                to,
+            })
         }
         BroadcastEvent::Equivocation { run_id, ours, theirs } => {
             let [one, other] = [ours, theirs].map(|signed| Bytes::copy_from_slice(signed.bytes()));

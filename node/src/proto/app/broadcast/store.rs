@@ -1,4 +1,5 @@
-//! Storage for delivered broadcasts: the position in each run, and the bodies retained for relaying.
+//! Storage for delivered broadcasts: the position in each run, and the bodies retained for
+//! relaying.
 
 use super::{Validator, frame::Tip};
 use crate::limits::*;
@@ -38,7 +39,8 @@ struct Author {
     /// Number of bytes stored, including overhead.
     bytes: usize,
     quota: TokenBucket,
-    /// Time at which the author's last broadcast was stored, or this entry's creation time if there is none.
+    /// Time at which the author's last broadcast was stored, or this entry's creation time if there
+    /// is none.
     last_seen: Mono,
 }
 
@@ -61,7 +63,13 @@ fn size(message: &BroadcastMessage) -> usize {
 
 impl MessageStore {
     pub(super) fn new(capacity: usize) -> Self {
-        Self { capacity, authors: BTreeMap::new(), sizes: BTreeSet::new(), tips: BTreeMap::new(), bytes: 0 }
+        Self {
+            capacity,
+            authors: BTreeMap::new(),
+            sizes: BTreeSet::new(),
+            tips: BTreeMap::new(),
+            bytes: 0,
+        }
     }
 
     pub(super) fn capacity(&self) -> usize {
@@ -127,7 +135,8 @@ impl MessageStore {
         &mut self.author(now, author).quota
     }
 
-    /// Starts tracking a run whose first message has been verified. If the author then has too many runs, ends the oldest and returns it with its next sequence number.
+    /// Starts tracking a run whose first message has been verified. If the author then has too many
+    /// runs, ends the oldest and returns it with its next sequence number.
     pub(super) fn open(&mut self, now: Mono, run_id: RunId) -> Option<(RunId, u64)> {
         let author = self.author(now, run_id.author);
         author.runs.entry(run_id.run).or_default();
@@ -159,7 +168,8 @@ impl MessageStore {
         self.evict(run_id);
     }
 
-    /// Skips ahead to `next`, giving up on earlier sequence numbers. Drops the run's stored messages, because the stored range must be contiguous.
+    /// Skips ahead to `next`, giving up on earlier sequence numbers. Drops the run's stored
+    /// messages, because the stored range must be contiguous.
     pub(super) fn skip(&mut self, now: Mono, run_id: RunId, next: u64) {
         while self.drop_first(run_id) {}
         self.author(now, run_id.author).runs.entry(run_id.run).or_default().next = next;
@@ -171,17 +181,22 @@ impl MessageStore {
 
     /// Records an equivocation in the run. Returns `true` if it is the first.
     pub(super) fn mark_equivocated(&mut self, run_id: RunId) -> bool {
-        let run = self.authors.get_mut(&run_id.author).and_then(|author| author.runs.get_mut(&run_id.run));
+        let run = self
+            .authors
+            .get_mut(&run_id.author)
+            .and_then(|author| author.runs.get_mut(&run_id.run));
         run.is_some_and(|run| !std::mem::replace(&mut run.equivocated, true))
     }
 
-    /// Drops expired messages, and unknown authors that have been silent for `author_ttl`. If such an author returns, its earlier messages are too old to be redelivered.
+    /// Drops expired messages, and unknown authors that have been silent for `author_ttl`. If such
+    /// an author returns, its earlier messages are too old to be redelivered.
     pub(super) fn prune(&mut self, now: Mono, author_ttl: Duration, validator: &impl Validator) {
         let is_old = |since: Mono, message: &BroadcastMessage| {
             now.since(since) >= BROADCAST_RETENTION || validator.is_untimely(message)
         };
-        let old =
-            |run: &Run| run.stored.iter().take_while(|(since, message)| is_old(*since, message)).count();
+        let old = |run: &Run| {
+            run.stored.iter().take_while(|(since, message)| is_old(*since, message)).count()
+        };
         let runs: Vec<_> = self.runs().collect();
         for run_id in runs {
             let count = self.run(run_id).map_or(0, old);
@@ -190,10 +205,12 @@ impl MessageStore {
             }
         }
         let is_recent = |author: &Author| now.since(author.last_seen) < author_ttl;
-        self.authors.retain(|id, author| author.bytes > 0 || is_recent(author) || validator.knows(id));
+        self.authors
+            .retain(|id, author| author.bytes > 0 || is_recent(author) || validator.knows(id));
     }
 
-    /// Enforces the per-author limit, then the total limit by evicting from the author with the most bytes stored.
+    /// Enforces the per-author limit, then the total limit by evicting from the author with the
+    /// most bytes stored.
     fn evict(&mut self, newest: RunId) {
         while self.authors[&newest.author].bytes > BROADCAST_STORED_PER_AUTHOR {
             self.drop_oldest_of(newest.author);
@@ -214,7 +231,10 @@ impl MessageStore {
     }
 
     fn drop_first(&mut self, run_id: RunId) -> bool {
-        let run = self.authors.get_mut(&run_id.author).and_then(|author| author.runs.get_mut(&run_id.run));
+        let run = self
+            .authors
+            .get_mut(&run_id.author)
+            .and_then(|author| author.runs.get_mut(&run_id.run));
         let Some((_, message)) = run.and_then(|run| run.stored.pop_front()) else { return false };
         self.tips.remove(&tip(&message));
         self.resize(run_id.author, -(size(&message) as isize));

@@ -1,4 +1,5 @@
-//! Multi-member state machine tests. Broadcasts must be delivered exactly once and in order, and every gap must be reported, regardless of how relays, authors and links behave.
+//! Multi-member state machine tests. Broadcasts must be delivered exactly once and in order, and
+//! every gap must be reported, regardless of how relays, authors and links behave.
 
 mod liars;
 mod net;
@@ -84,7 +85,11 @@ fn evicted_broadcasts_are_reported_as_missed() {
     net.run(LONG);
     let received = net.received(2, 0);
     let Err(missed) = &received[0] else { panic!("the gap should be reported first") };
-    assert_eq!(missed.end + received.len() as u64 - 1, 200, "all remaining broadcasts should be delivered");
+    assert_eq!(
+        missed.end + received.len() as u64 - 1,
+        200,
+        "all remaining broadcasts should be delivered"
+    );
     assert!(missed.end > 50);
     net.check();
 }
@@ -182,9 +187,14 @@ fn flooding_author_is_throttled_without_delaying_others() {
     }
     let got: usize = net.bodies(1, 0).iter().map(Vec::len).sum();
     let limit = BROADCAST_BURST + 3 * BROADCAST_RATE;
-    assert!(got as u64 <= limit, "received {got} bytes in 2 s, with {published} messages published");
+    assert!(
+        got as u64 <= limit,
+        "received {got} bytes in 2 s, with {published} messages published"
+    );
     let (_, bytes) = net.ends[&1].state.load();
-    assert!(bytes <= BROADCAST_STORED_PER_AUTHOR + BROADCAST_WINDOW * BroadcastMessage::MAX + 100_000);
+    assert!(
+        bytes <= BROADCAST_STORED_PER_AUTHOR + BROADCAST_WINDOW * BroadcastMessage::MAX + 100_000
+    );
     net.run(LONG * 2);
     assert_eq!(net.bodies(2, 1).len(), 40);
     net.check();
@@ -208,8 +218,9 @@ fn broadcasts_are_fetched_once_author_becomes_known() {
 fn equivocation_is_reported_once() {
     let mut net = Net::new(3);
     let run_id = RunId { author: id(7), run: 1 };
-    let signed_message =
-        |text: &[u8]| BroadcastMessage::new(&network(), run_id, 0, Wall(0), text, |body| sign(id(7), body));
+    let signed_message = |text: &[u8]| {
+        BroadcastMessage::new(&network(), run_id, 0, Wall(0), text, |body| sign(id(7), body))
+    };
     // The author sends different bodies to the two ends of the line.
     for (n, text) in [(0, b"one"), (2, b"two")] {
         let end = net.ends.get_mut(&n).expect("member should exist");
@@ -244,9 +255,10 @@ fn store_respects_configured_capacity() {
             state.open(Mono(0), run_id);
             for n in 0..4 {
                 let body = |body: &[u8]| sign(id(author), body);
-                state
-                    .store
-                    .append(Mono(0), BroadcastMessage::new(&network(), run_id, n, Wall(0), &[7; 1000], body));
+                state.store.append(
+                    Mono(0),
+                    BroadcastMessage::new(&network(), run_id, n, Wall(0), &[7; 1000], body),
+                );
             }
         }
         let store = state.store.bytes();
@@ -263,16 +275,20 @@ fn offer_overflow_triggers_resync() {
         for run in 1..=BROADCAST_RUNS_MAX as u64 {
             let run_id = RunId { author: id(author), run };
             state.open(net.now, run_id);
-            let message =
-                BroadcastMessage::new(&network(), run_id, 0, Wall(0), b"x", |body| sign(id(author), body));
+            let message = BroadcastMessage::new(&network(), run_id, 0, Wall(0), b"x", |body| {
+                sign(id(author), body)
+            });
             state.store.append(net.now, message);
         }
     }
     net.ends.get_mut(&0).expect("member should exist").state = state;
     net.link(0, 1);
     net.run(LONG);
-    let got =
-        net.ends[&1].events.iter().filter(|event| matches!(event, BroadcastEvent::Delivered(_))).count();
+    let got = net.ends[&1]
+        .events
+        .iter()
+        .filter(|event| matches!(event, BroadcastEvent::Delivered(_)))
+        .count();
     assert_eq!(got, 600);
     const { assert!(600 > BROADCAST_OFFERS_PER_PEER) };
     net.check();
@@ -282,14 +298,16 @@ fn offer_overflow_triggers_resync() {
 fn hostile() -> impl Strategy<Value = RelayFrame> {
     let run_id = (0..40u8, 0..200u64).prop_map(|(n, run)| RunId { author: id(n), run });
     let number = prop_oneof![0..100u64, Just(u64::MAX), Just(u64::MAX - 1), any::<u64>()];
-    let range = (run_id.clone(), number.clone(), number.clone(), any::<[u8; 8]>())
-        .prop_map(|(run_id, a, b, tip)| RelayFrame::Range { run_id, first: a.min(b), next: a.max(b), tip });
+    let range = (run_id.clone(), number.clone(), number.clone(), any::<[u8; 8]>()).prop_map(
+        |(run_id, a, b, tip)| RelayFrame::Range { run_id, first: a.min(b), next: a.max(b), tip },
+    );
     let pull = (run_id.clone(), number.clone(), any::<u32>())
         .prop_map(|(run_id, from, count)| RelayFrame::Pull { run_id, from, count });
     let body = (run_id, 0..100u64, any::<bool>()).prop_map(|(run_id, sequence, is_valid)| {
-        let message = BroadcastMessage::new(&network(), run_id, sequence, Wall(0), b"text", |body| {
-            if is_valid { sign(run_id.author, body) } else { Signature([0; 64]) }
-        });
+        let message =
+            BroadcastMessage::new(&network(), run_id, sequence, Wall(0), b"text", |body| {
+                if is_valid { sign(run_id.author, body) } else { Signature([0; 64]) }
+            });
         RelayFrame::Body(message.signed().bytes().to_vec())
     });
     prop_oneof![range, pull, body, Just(RelayFrame::Again), Just(RelayFrame::Body(vec![1, 2, 3]))]
@@ -329,7 +347,8 @@ proptest! {
         attacker in proptest::option::of(0..3u8),
     ) {
         let mut net = Net::new(members);
-        // A ring of correct members with some chords. The attacker, if any, is linked to all of them.
+        // A ring of correct members with some chords. The attacker, if any, is linked to all of
+        // them.
         for n in 0..members {
     net.link(n, (n + 1) % members);
         }

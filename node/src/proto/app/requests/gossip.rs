@@ -1,6 +1,7 @@
 //! Application gossip: periodically sends a payload to two neighbours and collects their replies.
 //!
-//! Each exchange is a request with a dedicated stream type and counts towards the request quotas. An exchange is dropped if no reply arrives within one period.
+//! Each exchange is a request with a dedicated stream type and counts towards the request quotas.
+//! An exchange is dropped if no reply arrives within one period.
 
 use super::outgoing::OutgoingRequests;
 use crate::{limits::GOSSIP_MAX, proto::app::io::Io};
@@ -11,7 +12,9 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct Gossip {
     content: Option<Bytes>,
-    /// Interval between rounds. Equal to Δ, the time a note update takes to propagate. A shorter period would cost more than the membership protocol itself; a longer one would slow down applications that rely on gossip.
+    /// Interval between rounds. Equal to Δ, the time a note update takes to propagate. A shorter
+    /// period would cost more than the membership protocol itself; a longer one would slow down
+    /// applications that rely on gossip.
     period: Duration,
     due: Mono,
     /// Ring to use in the next round.
@@ -38,7 +41,8 @@ impl Gossip {
         self.content.as_ref().map(|_| self.due)
     }
 
-    /// If a round is due, sends the content to the nearest live member in each direction on the next ring. Neighbours without a link are skipped.
+    /// If a round is due, sends the content to the nearest live member in each direction on the
+    /// next ring. Neighbours without a link are skipped.
     pub(crate) fn wake(&mut self, outgoing: &mut OutgoingRequests, io: &mut Io<'_>) {
         let Some(content) = &self.content else { return };
         if self.due > io.now.mono {

@@ -33,7 +33,8 @@ struct IncomingRequest {
     purpose: Purpose,
     stream: StreamKey,
     state: State,
-    /// Request bytes charged to the peer. Once a response is queued, the peer is charged `response_bytes` instead.
+    /// Request bytes charged to the peer. Once a response is queued, the peer is charged
+    /// `response_bytes` instead.
     bytes: usize,
     response_bytes: usize,
 }
@@ -52,7 +53,8 @@ pub(crate) struct IncomingRequests {
     requests: BTreeMap<RequestToken, IncomingRequest>,
     usage: BTreeMap<MemberId, PeerUsage>,
     bytes: usize,
-    /// Bytes of partially received requests, which may be evicted to free memory. Requests already passed to the application cannot be evicted.
+    /// Bytes of partially received requests, which may be evicted to free memory. Requests already
+    /// passed to the application cannot be evicted.
     receiving: Ledger<RequestToken>,
     /// Bytes of responses being sent.
     responses: Ledger<RequestToken>,
@@ -83,18 +85,22 @@ impl IncomingRequests {
         self.usage.entry(request.from).or_default().bytes += additional;
     }
 
-    /// Marks a request as fully received and no longer evictable. Its bytes remain charged until the response is queued.
+    /// Marks a request as fully received and no longer evictable. Its bytes remain charged until
+    /// the response is queued.
     fn mark_received(&mut self, token: RequestToken) {
         if let Some(request) = self.requests.get(&token) {
             self.receiving.set(request.from, token, request.bytes, 0);
         }
     }
 
-    /// Releases the request's bytes and charges the peer for the response instead. Returns `false` if the peer has too much unread response data.
+    /// Releases the request's bytes and charges the peer for the response instead. Returns `false`
+    /// if the peer has too much unread response data.
     fn charge_response(&mut self, token: RequestToken, bytes: usize) -> bool {
         let Some(request) = self.requests.get_mut(&token) else { return false };
-        let (peer_bytes, total_bytes) = (self.responses.usage(&request.from), self.responses.total());
-        if peer_bytes + bytes > RESPONSE_BYTES_PER_PEER || total_bytes + bytes > REQUEST_BYTES_TOTAL {
+        let (peer_bytes, total_bytes) =
+            (self.responses.usage(&request.from), self.responses.total());
+        if peer_bytes + bytes > RESPONSE_BYTES_PER_PEER || total_bytes + bytes > REQUEST_BYTES_TOTAL
+        {
             return false;
         }
         let released = std::mem::take(&mut request.bytes);
@@ -178,7 +184,9 @@ impl IncomingRequests {
                 self.mark_received(token);
                 tracing::trace!(?token, %from, ?purpose, len = body.len(), "received request");
                 match purpose {
-                    Purpose::Request => io.events.push_back(NodeEvent::Request { token, from, body }),
+                    Purpose::Request => {
+                        io.events.push_back(NodeEvent::Request { token, from, body })
+                    }
                     Purpose::Gossip => {
                         io.events.push_back(NodeEvent::Gossip { token, from, content: body });
                     }
@@ -196,15 +204,26 @@ impl IncomingRequests {
         0
     }
 
-    /// Sends the response to a request. Does nothing if the requester is gone or a response has already been sent.
-    pub(crate) fn respond(&mut self, token: RequestToken, response: Result<Bytes, Failure>, io: &mut Io<'_>) {
+    /// Sends the response to a request. Does nothing if the requester is gone or a response has
+    /// already been sent.
+    pub(crate) fn respond(
+        &mut self,
+        token: RequestToken,
+        response: Result<Bytes, Failure>,
+        io: &mut Io<'_>,
+    ) {
         let Some(request) = self.requests.get(&token) else { return };
         if !matches!(request.state, State::Handling) {
             return;
         }
         let (from, (first, rest)) = (request.from, encode(response));
         let bytes = 1 + rest.len();
-        self.evict_to_fit(&from, |incoming| (incoming.responses.total(), &incoming.responses), bytes, io);
+        self.evict_to_fit(
+            &from,
+            |incoming| (incoming.responses.total(), &incoming.responses),
+            bytes,
+            io,
+        );
         if !self.charge_response(token, bytes) {
             return self.refuse(token, io);
         }
@@ -215,7 +234,9 @@ impl IncomingRequests {
         self.flush(token, io);
     }
 
-    /// If memory is exhausted, evicts the largest request or response of the peer with the most buffered data. This prevents a few peers that never finish a request or never read a response from locking out all other peers.
+    /// If memory is exhausted, evicts the largest request or response of the peer with the most
+    /// buffered data. This prevents a few peers that never finish a request or never read a
+    /// response from locking out all other peers.
     fn evict_to_fit(
         &mut self,
         from: &MemberId,
@@ -225,9 +246,11 @@ impl IncomingRequests {
     ) {
         loop {
             let (used, ledger) = usage(self);
-            let largest =
-                ledger.largest().filter(|(peer, _)| peer != from && used + bytes > REQUEST_BYTES_TOTAL);
-            let Some((_, token)) = largest.filter(|(_, token)| self.requests.contains_key(token)) else {
+            let largest = ledger
+                .largest()
+                .filter(|(peer, _)| peer != from && used + bytes > REQUEST_BYTES_TOTAL);
+            let Some((_, token)) = largest.filter(|(_, token)| self.requests.contains_key(token))
+            else {
                 return;
             };
             self.refuse(token, io);
@@ -244,12 +267,14 @@ impl IncomingRequests {
         self.responses.total()
     }
 
-    /// Writes as much of a response as flow control allows. Removes the request if the requester has stopped reading.
+    /// Writes as much of a response as flow control allows. Removes the request if the requester
+    /// has stopped reading.
     pub(crate) fn flush(&mut self, token: RequestToken, io: &mut Io<'_>) {
         let Some(request) = self.requests.get_mut(&token) else { return };
         let stream = request.stream;
         let State::Responding { rest, written } = &mut request.state else {
-            // There is no response yet, but an empty write detects whether the requester has cancelled.
+            // There is no response yet, but an empty write detects whether the requester has
+            // cancelled.
             if io.transport.stream(stream).write(&[]).is_err() {
                 self.abandon(token, Reset::Dropped, io);
             }

@@ -3,7 +3,8 @@
 use ifrit_core::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Byte counts per member and key. No operation scans all entries, since a peer could otherwise trigger a scan with every byte it sends.
+/// Byte counts per member and key. No operation scans all entries, since a peer could otherwise
+/// trigger a scan with every byte it sends.
 #[derive(Debug)]
 pub(super) struct Ledger<K> {
     accounts: BTreeMap<MemberId, Account<K>>,
@@ -39,8 +40,10 @@ impl<K: Ord + Copy> Ledger<K> {
         if old == new {
             return;
         }
-        let account =
-            self.accounts.entry(member).or_insert_with(|| Account { bytes: 0, entries: BTreeSet::new() });
+        let account = self
+            .accounts
+            .entry(member)
+            .or_insert_with(|| Account { bytes: 0, entries: BTreeSet::new() });
         self.sizes.remove(&(account.bytes, member));
         account.entries.remove(&(old, key));
         if new > 0 {

@@ -1,15 +1,18 @@
 //! Requests. Each request uses one QUIC stream, has a timeout and produces exactly one result.
 //!
-//! The requester sends the body. The responder sends a status byte, followed by a body or a failure. The end of each
-//! half delimits its body. The link's certificate authenticates the requester. Either side resets the stream to cancel
-//! or refuse the request. Pings and application gossip are requests with other stream types.
+//! The requester sends the body. The responder sends a status byte, followed by a body or a
+//! failure. The end of each half delimits its body. The link's certificate authenticates the
+//! requester. Either side resets the stream to cancel or refuse the request. Pings and application
+//! gossip are requests with other stream types.
 //!
 //! An outgoing request crosses four layers:
 //!
 //! 1. **Client.** `Client::request` queues a call for the driver and awaits the response.
 //! 2. **Driver.** `Driver::on_call` passes it to [`Requests::send`].
-//! 3. **Application layer.** `OutgoingRequests::enqueue` waits in `Dials` for a link with stream credit. `Session::open_ready` then opens a stream and writes the body.
-//! 4. **Transport.** quinn buffers the bytes until `Node::poll` calls `Transport::transmit`, which returns the datagrams that the driver sends.
+//! 3. **Application layer.** `OutgoingRequests::enqueue` waits in `Dials` for a link with stream
+//!    credit. `Session::open_ready` then opens a stream and writes the body.
+//! 4. **Transport.** quinn buffers the bytes until `Node::poll` calls `Transport::transmit`, which
+//!    returns the datagrams that the driver sends.
 
 mod gossip;
 mod incoming;

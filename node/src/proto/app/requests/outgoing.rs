@@ -29,9 +29,11 @@ use std::{
 pub enum Target {
     /// The application running on the given member.
     Member(MemberId),
-    /// The application of whichever member listens on this address. [`NodeEvent::Reply`] identifies that member.
+    /// The application of whichever member listens on this address. [`NodeEvent::Reply`] identifies
+    /// that member.
     Addr(SocketAddr),
-    /// The given member's node, which echoes the body without involving its application. Use it as a ping.
+    /// The given member's node, which echoes the body without involving its application. Use it as
+    /// a ping.
     Echo(MemberId),
 }
 
@@ -62,14 +64,16 @@ impl From<SocketAddr> for Target {
 pub struct Requests<'a>(pub(crate) Session<'a>);
 
 impl Requests<'_> {
-    /// Sends a request, and dials the recipient if there is no link to it. Exactly one [`NodeEvent::Reply`] follows,
-    /// within `timeout`.
+    /// Sends a request, and dials the recipient if there is no link to it. Exactly one
+    /// [`NodeEvent::Reply`] follows, within `timeout`.
     ///
     /// `body` is limited to [`REQUEST_MAX`] bytes, or to [`ECHO_MAX`] for [`Target::Echo`].
     pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
         let Session { parts, io } = &mut self.0;
         let to = match to.into() {
-            Target::Addr(addr) => io.transport.member_at(addr).map_or(Target::Addr(addr), Target::Member),
+            Target::Addr(addr) => {
+                io.transport.member_at(addr).map_or(Target::Addr(addr), Target::Member)
+            }
             to => to,
         };
         let purpose = if matches!(to, Target::Echo(_)) { Purpose::Echo } else { Purpose::Request };
@@ -94,7 +98,8 @@ impl Requests<'_> {
         self.0.open_ready();
     }
 
-    /// Responds to a request or to gossip. Does nothing if the requester is gone or a response was already sent.
+    /// Responds to a request or to gossip. Does nothing if the requester is gone or a response was
+    /// already sent.
     pub fn respond(&mut self, token: RequestToken, response: Result<Bytes, Failure>) {
         self.0.parts.incoming.respond(token, response, &mut self.0.io);
     }
@@ -187,9 +192,11 @@ impl OutgoingRequests {
         match to {
             Target::Member(member) | Target::Echo(member) => {
                 let addrs =
-                    io.dials.admit(io.now, member, io.transport, io.view).map_err(|error| match error {
-                        AddressError::Unknown => RequestError::UnknownMember,
-                        AddressError::Unreachable => RequestError::Unreachable,
+                    io.dials.admit(io.now, member, io.transport, io.view).map_err(|error| {
+                        match error {
+                            AddressError::Unknown => RequestError::UnknownMember,
+                            AddressError::Unreachable => RequestError::Unreachable,
+                        }
                     })?;
                 io.dials.wait_for_stream(io.now, member, Waiter::Request(id), addrs, io.transport);
             }
@@ -216,14 +223,23 @@ impl OutgoingRequests {
     }
 
     /// Sends gossip to a connected neighbour and waits up to `timeout` for the response.
-    pub(crate) fn gossip(&mut self, to: MemberId, content: Bytes, timeout: Duration, io: &mut Io<'_>) {
+    pub(crate) fn gossip(
+        &mut self,
+        to: MemberId,
+        content: Bytes,
+        timeout: Duration,
+        io: &mut Io<'_>,
+    ) {
         let id = self.next_id();
-        if let Err(error) = self.enqueue(id, Target::Member(to), Purpose::Gossip, content, timeout, io) {
+        if let Err(error) =
+            self.enqueue(id, Target::Member(to), Purpose::Gossip, content, timeout, io)
+        {
             tracing::debug!(%to, %error, "skipping gossip");
         }
     }
 
-    /// Sets the recipient of a request sent by address, once the member at that address is known and connected. The recipient may be the local member.
+    /// Sets the recipient of a request sent by address, once the member at that address is known
+    /// and connected. The recipient may be the local member.
     pub(crate) fn set_owner(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) {
         if let Some(request) = self.requests.get_mut(&id) {
             request.to = Target::Member(to);
@@ -239,7 +255,9 @@ impl OutgoingRequests {
     /// Opens a stream for a request. Returns `true` on success.
     pub(crate) fn open(&mut self, id: RequestId, to: MemberId, io: &mut Io<'_>) -> bool {
         let purpose = self.requests.get(&id).map_or(Purpose::Request, |request| request.purpose);
-        let Some(stream) = io.open_stream(to, purpose.stream_type(), Owner::Out(id)) else { return false };
+        let Some(stream) = io.open_stream(to, purpose.stream_type(), Owner::Out(id)) else {
+            return false;
+        };
         io.dials.remove_waiter(&to, Waiter::Request(id));
         io.uses.begin(io.now, stream.link, LinkUse::Request, io.transport);
         if let Some(request) = self.requests.get_mut(&id) {
@@ -255,7 +273,8 @@ impl OutgoingRequests {
         let Some(request) = self.requests.get_mut(&id) else { return };
         let Some(stream) = request.stream else { return };
         if request.finished {
-            // Only the response is outstanding. If the peer refuses the stream, the next read reports it.
+            // Only the response is outstanding. If the peer refuses the stream, the next read
+            // reports it.
             return io.streams.mark_readable(stream);
         }
         match io.transport.stream(stream).write_part(&request.body, request.remaining()) {
@@ -286,7 +305,13 @@ impl OutgoingRequests {
     }
 
     /// Reads up to `budget` bytes of the response and returns the number of bytes read.
-    pub(crate) fn read(&mut self, id: RequestId, stream: StreamKey, budget: usize, io: &mut Io<'_>) -> usize {
+    pub(crate) fn read(
+        &mut self,
+        id: RequestId,
+        stream: StreamKey,
+        budget: usize,
+        io: &mut Io<'_>,
+    ) -> usize {
         let Some(request) = self.requests.get_mut(&id) else { return 0 };
         match io.transport.stream(stream).read(budget, &mut request.response) {
             Read::Bytes(read) if request.response.len() <= request.response_max() => {
@@ -306,7 +331,9 @@ impl OutgoingRequests {
         0
     }
 
-    /// Charges the buffered response bytes to the responder. Exceeding the per-peer limit drops this response; exceeding the global limit drops the largest responses. Otherwise a peer that receives many requests could exhaust memory with responses that it never completes.
+    /// Charges the buffered response bytes to the responder. Exceeding the per-peer limit drops
+    /// this response; exceeding the global limit drops the largest responses. Otherwise a peer that
+    /// receives many requests could exhaust memory with responses that it never completes.
     fn charge_response(&mut self, id: RequestId, io: &mut Io<'_>) {
         let Some(request) = self.requests.get_mut(&id) else { return };
         // The request has a stream, so its peer is known.
@@ -335,8 +362,14 @@ impl OutgoingRequests {
         }
     }
 
-    /// Completes a request and reports the result. Does nothing if the request has already completed.
-    pub(crate) fn end(&mut self, id: RequestId, result: Result<Bytes, RequestError>, io: &mut Io<'_>) {
+    /// Completes a request and reports the result. Does nothing if the request has already
+    /// completed.
+    pub(crate) fn end(
+        &mut self,
+        id: RequestId,
+        result: Result<Bytes, RequestError>,
+        io: &mut Io<'_>,
+    ) {
         let Some(request) = self.requests.remove(&id) else { return };
         self.deadlines.remove(&(request.deadline, id));
         self.bytes -= request.body.len();
@@ -348,13 +381,16 @@ impl OutgoingRequests {
         match (request.stream, request.to) {
             (Some(stream), _) => {
                 io.streams.remove(stream);
-                // The response may arrive before the request is fully sent, which would leave the sending half open.
+                // The response may arrive before the request is fully sent, which would leave the
+                // sending half open.
                 if result.is_err() || !request.finished {
                     io.transport.stream(stream).abandon(Reset::Dropped);
                 }
                 io.uses.end(io.now, stream.link, LinkUse::Request, io.transport);
             }
-            (None, Target::Member(to) | Target::Echo(to)) => io.dials.remove_waiter(&to, Waiter::Request(id)),
+            (None, Target::Member(to) | Target::Echo(to)) => {
+                io.dials.remove_waiter(&to, Waiter::Request(id))
+            }
             (None, Target::Addr(addr)) => io.dials.remove_addr_waiter(addr, id),
         }
         match (request.purpose, from, result) {

@@ -33,7 +33,9 @@ fn received(world: &mut World, n: u8) -> Vec<(RequestToken, MemberId, Vec<u8>)> 
 /// Returns all results reported for a request. There should be at most one.
 fn results(world: &mut World, n: u8, request: RequestId) -> Vec<Result<Vec<u8>, RequestError>> {
     let reply = |event: &NodeEvent| match event {
-        NodeEvent::Reply { id, result, .. } if *id == request => Some(result.clone().map(Vec::from)),
+        NodeEvent::Reply { id, result, .. } if *id == request => {
+            Some(result.clone().map(Vec::from))
+        }
         _ => None,
     };
     world.end(n).app_events.iter().filter_map(reply).collect()
@@ -44,7 +46,8 @@ fn wait_for_request(world: &mut World, n: u8) -> RequestToken {
     received(world, n)[0].0
 }
 
-/// Waits for the result of a request, then runs for another minute to check that no second result follows.
+/// Waits for the result of a request, then runs for another minute to check that no second result
+/// follows.
 fn wait_for_result(world: &mut World, n: u8, request: RequestId) -> Result<Vec<u8>, RequestError> {
     world.until(|world| !results(world, n, request).is_empty());
     world.run(Duration::from_secs(60));
@@ -74,11 +77,13 @@ fn request_dials_peer_and_receives_response() {
 fn request_and_response_take_two_packets() {
     const TURNS: usize = 100;
     let mut world = World::pair();
-    let sent =
-        |world: &World| world.ends.values().map(|end| end.transport.counters().datagrams_out).sum::<u64>();
+    let sent = |world: &World| {
+        world.ends.values().map(|end| end.transport.counters().datagrams_out).sum::<u64>()
+    };
     let (mut before, mut turns) = (0, 0);
     while turns < 2 * TURNS {
-        // Start counting after a warm-up, once the link's stream credit has grown to `STREAMS_BUSY`.
+        // Start counting after a warm-up, once the link's stream credit has grown to
+        // `STREAMS_BUSY`.
         if turns == TURNS {
             before = sent(&world);
         }
@@ -90,7 +95,8 @@ fn request_and_response_take_two_packets() {
         turns += 1;
     }
     let packets = sent(&world) - before;
-    // Stream credit is replenished in steps of one eighth of the limit, each in a packet that must be acknowledged.
+    // Stream credit is replenished in steps of one eighth of the limit, each in a packet that must
+    // be acknowledged.
     let credit = TURNS as u64 / (STREAMS_BUSY / 8);
     assert!(packets <= 2 * TURNS as u64 + 3 * credit, "{packets}");
 }
@@ -112,7 +118,8 @@ fn empty_and_max_size_bodies_round_trip() {
 fn requests_survive_loss() {
     let mut world = World::new(2);
     world.loss = 20;
-    let requests: Vec<_> = (0..20).map(|n| send_request(&mut world, 1, 2, &[n; 5000], LONG * 10)).collect();
+    let requests: Vec<_> =
+        (0..20).map(|n| send_request(&mut world, 1, 2, &[n; 5000], LONG * 10)).collect();
     world.until(|world| received(world, 2).len() == 20);
     for (token, _, body) in received(&mut world, 2) {
         respond(&mut world, 2, token, Ok(body));
@@ -198,7 +205,8 @@ fn request_to_unknown_member_fails_immediately() {
 #[test]
 fn requests_to_unreachable_member_fail() {
     let mut world = World::new(1);
-    let requests = [send_request(&mut world, 1, 9, b"1", LONG), send_request(&mut world, 1, 9, b"2", LONG)];
+    let requests =
+        [send_request(&mut world, 1, 9, b"1", LONG), send_request(&mut world, 1, 9, b"2", LONG)];
     for request in requests {
         world.until(|world| !results(world, 1, request).is_empty());
         assert_eq!(results(&mut world, 1, request), [Err(RequestError::Unreachable)]);
@@ -244,11 +252,15 @@ fn lost_link_fails_pending_requests() {
 fn requests_beyond_stream_credit_are_queued() {
     let mut world = World::new(2);
     let total = REQUESTS_PER_PEER * 2;
-    let requests: Vec<_> = (0..total).map(|_| send_request(&mut world, 1, 2, b"?", LONG * 10)).collect();
+    let requests: Vec<_> =
+        (0..total).map(|_| send_request(&mut world, 1, 2, b"?", LONG * 10)).collect();
     let mut answered = 0;
     while answered < total {
         world.until(|world| received(world, 2).len() > answered);
-        assert!(received(&mut world, 2).len() - answered <= REQUESTS_PER_PEER, "stream credit exceeded");
+        assert!(
+            received(&mut world, 2).len() - answered <= REQUESTS_PER_PEER,
+            "stream credit exceeded"
+        );
         for (token, ..) in received(&mut world, 2).split_off(answered) {
             respond(&mut world, 2, token, Ok(vec![1]));
             answered += 1;
@@ -263,14 +275,17 @@ fn requests_beyond_stream_credit_are_queued() {
 #[test]
 fn single_peer_cannot_exhaust_memory() {
     let mut world = World::pair();
-    let requests: Vec<_> =
-        (0..8).map(|_| send_request(&mut world, 1, 2, &vec![0; REQUEST_MAX - 1], LONG * 10)).collect();
+    let requests: Vec<_> = (0..8)
+        .map(|_| send_request(&mut world, 1, 2, &vec![0; REQUEST_MAX - 1], LONG * 10))
+        .collect();
     for request in &requests[4..] {
         world.until(|world| !results(world, 1, *request).is_empty());
     }
     let accepted = received(&mut world, 2).len();
-    let refused =
-        requests.iter().filter(|r| results(&mut world, 1, **r) == [Err(RequestError::Refused)]).count();
+    let refused = requests
+        .iter()
+        .filter(|r| results(&mut world, 1, **r) == [Err(RequestError::Refused)])
+        .count();
     assert!(
         accepted <= REQUEST_BYTES_PER_PEER / REQUEST_MAX && accepted + refused == 8,
         "{accepted} {refused}"
@@ -297,7 +312,9 @@ fn stalled_requests_do_not_block_lanes() {
     // The peer opens as many streams as it is allowed and sends a partial request on each.
     let mut open = 0;
     while let Some(stream) = world.end(1).transport.open_raw(id(2)) {
-        assert!(world.end(1).transport.stream(stream).write(&[stream_type::REQUEST; 40_000]).is_ok());
+        assert!(
+            world.end(1).transport.stream(stream).write(&[stream_type::REQUEST; 40_000]).is_ok()
+        );
         open += 1;
     }
     assert_eq!(open, STREAMS_IDLE);
@@ -309,7 +326,11 @@ fn stalled_requests_do_not_block_lanes() {
     let now = world.at();
     world.end(1).transport.close(now, id(2), ifrit_core::DisconnectReason::Idle);
     world.until(|world| world.end(2).app.streams.len() == 0);
-    assert_eq!(world.end(2).app.parts.incoming.usage().count(), 0, "lost link should leave no state");
+    assert_eq!(
+        world.end(2).app.parts.incoming.usage().count(),
+        0,
+        "lost link should leave no state"
+    );
 }
 
 #[test]
@@ -323,7 +344,8 @@ fn unsent_requests_survive_link_loss() {
     let now = world.at();
     world.end(2).transport.close(now, id(1), ifrit_core::DisconnectReason::Idle);
     world.until(|world| received(world, 2).len() >= total - 8);
-    let lost = requests.iter().filter(|request| !results(&mut world, 1, **request).is_empty()).count();
+    let lost =
+        requests.iter().filter(|request| !results(&mut world, 1, **request).is_empty()).count();
     assert!(lost > 0 && lost < total, "{lost} of {total} requests were in flight");
 }
 
@@ -345,7 +367,8 @@ fn urgent_frames_overtake_requests() {
     assert!(received(&mut world, 2).len() < 8, "bulk data should still be in flight");
 }
 
-/// Makes members `first` to `last` send 20 requests each to member 2, then blackholes them so that the responses are never read.
+/// Makes members `first` to `last` send 20 requests each to member 2, then blackholes them so that
+/// the responses are never read.
 fn fill_with_unread_responses(world: &mut World, first: u8, last: u8) {
     for n in first..=last {
         for _ in 0..20 {
@@ -367,7 +390,10 @@ fn unread_responses_are_bounded_per_peer() {
     let mut world = World::new(3);
     fill_with_unread_responses(&mut world, 3, 3);
     let (_, responses) = world.end(2).app.buffered_bytes();
-    assert!(responses <= RESPONSE_BYTES_PER_PEER && responses > RESPONSE_BYTES_PER_PEER / 2, "{responses}");
+    assert!(
+        responses <= RESPONSE_BYTES_PER_PEER && responses > RESPONSE_BYTES_PER_PEER / 2,
+        "{responses}"
+    );
 }
 
 #[test]
@@ -399,7 +425,8 @@ fn incomplete_requests_do_not_starve_other_peers() {
     // Members 3 to 22 each send four requests without the last byte and keep their links open.
     for n in 3..=22 {
         for _ in 0..4 {
-            let request = send_request(&mut world, n, 2, &vec![7; REQUEST_MAX], Duration::from_secs(600));
+            let request =
+                send_request(&mut world, n, 2, &vec![7; REQUEST_MAX], Duration::from_secs(600));
             world.end(n).app.parts.outgoing.withhold_last_byte(request);
         }
     }
@@ -415,7 +442,8 @@ fn incomplete_requests_do_not_starve_other_peers() {
 fn incomplete_responses_are_bounded() {
     let mut world = World::new(3);
     let count = RESPONSE_BYTES_FROM_PEER / REQUEST_MAX + 4;
-    let requests: Vec<_> = (0..count).map(|_| send_request(&mut world, 1, 2, b"?", LONG * 10)).collect();
+    let requests: Vec<_> =
+        (0..count).map(|_| send_request(&mut world, 1, 2, b"?", LONG * 10)).collect();
     world.until(|world| received(world, 2).len() == count);
     let streams = world.end(2).app.parts.incoming.streams();
     let mut left: Vec<_> = streams.into_iter().map(|stream| (stream, REQUEST_MAX)).collect();
@@ -430,8 +458,9 @@ fn incomplete_responses_are_bounded() {
         assert!(world.end(1).app.parts.outgoing.response_bytes() <= RESPONSE_BYTES_FROM_PEER);
     }
     world.run(Duration::from_secs(1));
-    let ended =
-        requests.iter().filter(|request| results(&mut world, 1, **request) == [Err(RequestError::Busy)]);
+    let ended = requests
+        .iter()
+        .filter(|request| results(&mut world, 1, **request) == [Err(RequestError::Busy)]);
     assert!(ended.count() >= 3);
     let request = send_request(&mut world, 1, 3, b"one", LONG);
     let token = wait_for_request(&mut world, 3);
@@ -487,7 +516,10 @@ fn request_by_address_identifies_responder() {
         send_to_addr(&mut world, from, addr(to));
         wait_for_request(&mut world, to);
     }
-    assert_eq!((world.end(1).transport.counters().dials, world.end(2).transport.counters().dials), (1, 0));
+    assert_eq!(
+        (world.end(1).transport.counters().dials, world.end(2).transport.counters().dials),
+        (1, 0)
+    );
 }
 
 #[test]

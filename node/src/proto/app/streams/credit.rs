@@ -1,8 +1,14 @@
 //! Flow control for message streams. Each window starts small and grows as the application reads.
 //!
-//! QUIC uses one window size for all streams of a link, fixed when the link is established. It must be as large as any single stream may need ([`STREAM_WINDOW`]). An unread stream must buffer less than that, or a few such streams would block the link. The reader therefore grants credit, and the writer stays within it.
+//! QUIC uses one window size for all streams of a link, fixed when the link is established. It must
+//! be as large as any single stream may need ([`STREAM_WINDOW`]). An unread stream must buffer less
+//! than that, or a few such streams would block the link. The reader therefore grants credit, and
+//! the writer stays within it.
 //!
-//! One stream per link and direction carries the grants. A grant is 16 bytes long: the QUIC stream id (u64, big-endian) and the total number of bytes that may be written to that stream (u64, big-endian). A peer that exceeds its credit blocks only its own link and uses no additional memory, because the link's window is the sum of all grants.
+//! One stream per link and direction carries the grants. A grant is 16 bytes long: the QUIC stream
+//! id (u64, big-endian) and the total number of bytes that may be written to that stream (u64,
+//! big-endian). A peer that exceeds its credit blocks only its own link and uses no additional
+//! memory, because the link's window is the sum of all grants.
 
 use crate::{
     limits::*,
@@ -35,7 +41,8 @@ pub(crate) struct Window {
     /// Total bytes granted to the peer.
     granted: u64,
     read: u64,
-    /// Size of the receive window: the number of bytes by which the peer may be ahead of the reader.
+    /// Size of the receive window: the number of bytes by which the peer may be ahead of the
+    /// reader.
     size: u64,
 }
 
@@ -61,7 +68,8 @@ impl Window {
         self.written += bytes as u64;
     }
 
-    /// Returns the growth of the receive window beyond its initial size, and whether the peer has granted more than the initial window.
+    /// Returns the growth of the receive window beyond its initial size, and whether the peer has
+    /// granted more than the initial window.
     fn usage(&self) -> (u64, bool) {
         (self.size - STREAM_INITIAL_WINDOW, self.limit > STREAM_INITIAL_WINDOW)
     }
@@ -107,7 +115,8 @@ impl Credit {
         }
     }
 
-    /// Records that the application has read `read` bytes. Once half of the window is consumed, grows the window and grants the peer more credit.
+    /// Records that the application has read `read` bytes. Once half of the window is consumed,
+    /// grows the window and grants the peer more credit.
     pub(crate) fn grant(
         &mut self,
         to: MemberId,
@@ -144,7 +153,8 @@ impl Credit {
         io.uses.set_extra_window(io.now, key.link, share.extra, io.transport);
     }
 
-    /// Sends as many of a link's pending grants as flow control allows. Discards them if the peer refuses the credit stream.
+    /// Sends as many of a link's pending grants as flow control allows. Discards them if the peer
+    /// refuses the credit stream.
     pub(crate) fn send(&mut self, to: MemberId, link: LinkKey, io: &mut Io<'_>) {
         let Some(share) = self.links.get_mut(&link) else { return };
         loop {
@@ -174,7 +184,8 @@ impl Credit {
         Some(Owner::Credit(from))
     }
 
-    /// Reads grants from the peer. Returns the number of bytes read and the new send limit of each affected stream.
+    /// Reads grants from the peer. Returns the number of bytes read and the new send limit of each
+    /// affected stream.
     pub(crate) fn read(
         &mut self,
         key: StreamKey,
@@ -197,9 +208,12 @@ impl Credit {
         };
         let complete_len = share.recv_buf.len() / GRANT_LEN * GRANT_LEN;
         let mut grants = Vec::new();
-        for grant in share.recv_buf.drain(..complete_len).collect::<Vec<_>>().chunks_exact(GRANT_LEN) {
-            let word =
-                |at: usize| u64::from_be_bytes(grant[at..at + 8].try_into().expect("slice is 8 bytes long"));
+        for grant in
+            share.recv_buf.drain(..complete_len).collect::<Vec<_>>().chunks_exact(GRANT_LEN)
+        {
+            let word = |at: usize| {
+                u64::from_be_bytes(grant[at..at + 8].try_into().expect("slice is 8 bytes long"))
+            };
             let stream = key.on_same_link(word(0)).and_then(|stream| io.streams.owner(stream));
             if let Some(Owner::Messages(id)) = stream {
                 grants.push((id, word(8)));
@@ -208,8 +222,15 @@ impl Credit {
         (read, grants)
     }
 
-    /// Raises a stream's total send limit to `limit` bytes, as granted by the peer. Returns `true` if the limit increased.
-    pub(crate) fn extend(&mut self, link: LinkKey, window: &mut Window, limit: u64, io: &mut Io<'_>) -> bool {
+    /// Raises a stream's total send limit to `limit` bytes, as granted by the peer. Returns `true`
+    /// if the limit increased.
+    pub(crate) fn extend(
+        &mut self,
+        link: LinkKey,
+        window: &mut Window,
+        limit: u64,
+        io: &mut Io<'_>,
+    ) -> bool {
         if limit <= window.limit {
             return false;
         }

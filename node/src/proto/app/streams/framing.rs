@@ -1,7 +1,8 @@
 //! Splits the bytes of a stream into messages.
 //!
-//! A message is its length (u32, big-endian) followed by its bytes. The body is read only after memory for all of it has
-//! been reserved. Otherwise a few peers that never complete a message could exhaust the memory.
+//! A message is its length (u32, big-endian) followed by its bytes. The body is read only after
+//! memory for all of it has been reserved. Otherwise a few peers that never complete a message
+//! could exhaust the memory.
 
 #[cfg(test)]
 mod tests;
@@ -28,8 +29,8 @@ const PREFIX: usize = 4;
 pub enum Sent {
     /// The transport has accepted the whole message.
     Complete,
-    /// The rest of the message is blocked by flow control. Call [`Stream::flush`](crate::Stream::flush) after
-    /// [`StreamEvent::Writable`].
+    /// The rest of the message is blocked by flow control. Call
+    /// [`Stream::flush`](crate::Stream::flush) after [`StreamEvent::Writable`].
     Pending,
 }
 
@@ -96,7 +97,11 @@ impl Framing {
     }
 
     #[cfg(any(test, feature = "fault-injection"))]
-    pub(super) fn enqueue_unframed(&mut self, id: StreamId, body: Bytes) -> Result<(), StreamError> {
+    pub(super) fn enqueue_unframed(
+        &mut self,
+        id: StreamId,
+        body: Bytes,
+    ) -> Result<(), StreamError> {
         self.insert_outgoing(id, Outgoing { prefix: Bytes::new(), body, written: PREFIX })
     }
 
@@ -198,7 +203,8 @@ impl Framing {
         }
     }
 
-    /// Reserves memory for a body. Returns `false` and queues the stream if its peer's quota is exhausted.
+    /// Reserves memory for a body. Returns `false` and queues the stream if its peer's quota is
+    /// exhausted.
     fn reserve(
         &mut self,
         id: StreamId,
@@ -236,10 +242,13 @@ impl Framing {
         fits
     }
 
-    /// Evicts the largest partial message of the peer with the most reserved memory. Otherwise a few peers that never
-    /// complete a message could starve all others. Returns `false` if there is nothing to evict.
+    /// Evicts the largest partial message of the peer with the most reserved memory. Otherwise a
+    /// few peers that never complete a message could starve all others. Returns `false` if there is
+    /// nothing to evict.
     fn evict(&mut self, streams: &mut Messages, io: &mut Io<'_>) -> bool {
-        let Some((&peer, _)) = self.reserved.iter().max_by_key(|(_, bytes)| **bytes) else { return false };
+        let Some((&peer, _)) = self.reserved.iter().max_by_key(|(_, bytes)| **bytes) else {
+            return false;
+        };
         let peer_messages = self.incoming.iter().filter(|(_, message)| message.peer == peer);
         let Some((&id, _)) = peer_messages.max_by_key(|(_, message)| message.reserved()) else {
             return false;
@@ -253,8 +262,8 @@ impl Framing {
 
     /// Returns a waiting stream to report as readable after its peer's memory was released.
     ///
-    /// Memory is reserved only when the application reads the stream. An unread stream therefore yields its place to the
-    /// next one, and a stream that still does not fit stops the wake-ups.
+    /// Memory is reserved only when the application reads the stream. An unread stream therefore
+    /// yields its place to the next one, and a stream that still does not fit stops the wake-ups.
     pub(crate) fn wake_next(&mut self) -> Option<StreamId> {
         self.woken = None;
         while let Some(&peer) = self.released.first() {

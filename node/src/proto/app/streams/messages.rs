@@ -1,6 +1,8 @@
-//! State of the application's message streams. Each stream is bidirectional, and its two halves close independently.
+//! State of the application's message streams. Each stream is bidirectional, and its two halves
+//! close independently.
 //!
-//! The application reads at its own pace. Unread bytes stay in the stream's QUIC window and block only that stream.
+//! The application reads at its own pace. Unread bytes stay in the stream's QUIC window and block
+//! only that stream.
 
 #[cfg(test)]
 mod tests;
@@ -39,7 +41,8 @@ pub(crate) enum StreamRead {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HalfState {
     Open,
-    /// All bytes have been written, or the end of the stream has been received but not yet reported.
+    /// All bytes have been written, or the end of the stream has been received but not yet
+    /// reported.
     Finishing,
     Closed,
 }
@@ -152,7 +155,8 @@ impl Messages {
         let admitted = match io.dials.admit(io.now, to, io.transport, io.view) {
             _ if is_closed => Err(StreamError::Stopped),
             _ if self.is_full(&to, LinkUse::LocalStream) => Err(StreamError::Busy),
-            // A link to a crashed member can take a minute to time out, and the stream's own timeout no longer applies once the stream is open.
+            // A link to a crashed member can take a minute to time out, and the stream's own
+            // timeout no longer applies once the stream is open.
             Ok(_) if !io.view.admits(&to) => Err(StreamError::Unreachable),
             Ok(addrs) => Ok(addrs),
             Err(AddressError::Unknown) => Err(StreamError::UnknownMember),
@@ -170,13 +174,17 @@ impl Messages {
             Err(error) => {
                 let id = StreamId(self.next);
                 self.next += 1;
-                io.events.push_back(NodeEvent::Stream(StreamEvent::Connected { id, result: Err(error) }));
+                io.events.push_back(NodeEvent::Stream(StreamEvent::Connected {
+                    id,
+                    result: Err(error),
+                }));
                 id
             }
         }
     }
 
-    /// Opens the QUIC stream for an outgoing stream once a link is available. Returns `false` if there is no stream credit.
+    /// Opens the QUIC stream for an outgoing stream once a link is available. Returns `false` if
+    /// there is no stream credit.
     pub(crate) fn connect(&mut self, id: StreamId, to: MemberId, io: &mut Io<'_>) -> bool {
         let owner = Owner::Messages(id);
         let Some(key) = io.open_stream(to, stream_type::MESSAGES, owner) else { return false };
@@ -198,12 +206,18 @@ impl Messages {
     pub(crate) fn fail(&mut self, id: StreamId, error: StreamError, io: &mut Io<'_>) {
         if let Some(stream) = self.remove(id) {
             io.dials.remove_waiter(&stream.peer, Waiter::Stream(id));
-            io.events.push_back(NodeEvent::Stream(StreamEvent::Connected { id, result: Err(error) }));
+            io.events
+                .push_back(NodeEvent::Stream(StreamEvent::Connected { id, result: Err(error) }));
         }
     }
 
     /// Accepts an incoming stream. Returns `None` to refuse it.
-    pub(crate) fn accept(&mut self, key: StreamKey, from: MemberId, io: &mut Io<'_>) -> Option<Owner> {
+    pub(crate) fn accept(
+        &mut self,
+        key: StreamKey,
+        from: MemberId,
+        io: &mut Io<'_>,
+    ) -> Option<Owner> {
         if self.is_full(&from, LinkUse::RemoteStream) || !io.view.admits(&from) {
             return None;
         }
@@ -274,7 +288,8 @@ impl Messages {
     /// Reports streams that ran out of budget in the previous turn as readable.
     pub(crate) fn resume_deferred(&mut self, events: &mut VecDeque<NodeEvent>) {
         let deferred = std::mem::take(&mut self.deferred);
-        events.extend(deferred.into_iter().map(|id| NodeEvent::Stream(StreamEvent::Readable { id })));
+        events
+            .extend(deferred.into_iter().map(|id| NodeEvent::Stream(StreamEvent::Readable { id })));
     }
 
     /// Writes as much of `message` as flow control allows, starting at offset `from`.
@@ -317,7 +332,8 @@ impl Messages {
         self.remove_if_closed(id, io);
     }
 
-    /// Finishes the sending half. A `Delivered` event reports whether the peer has received all data.
+    /// Finishes the sending half. A `Delivered` event reports whether the peer has received all
+    /// data.
     pub(crate) fn finish(&mut self, id: StreamId, io: &mut Io<'_>) -> Result<(), StreamError> {
         let stream = self.streams.get_mut(&id).ok_or_else(|| close_reason(id, io))?;
         let key = stream.key.ok_or(StreamError::Closed)?;
@@ -328,7 +344,8 @@ impl Messages {
             self.on_stopped(id, io);
             return Err(cause.into());
         }
-        // The peer cannot dispatch the stream without its type byte, so send that byte before finishing.
+        // The peer cannot dispatch the stream without its type byte, so send that byte before
+        // finishing.
         stream.is_finish_pending = !io.transport.stream(key).is_header_sent();
         if !stream.is_finish_pending {
             stream.sending = HalfState::Finishing;
@@ -375,8 +392,10 @@ impl Messages {
         }
         if let Some(cause) = io.transport.stream(key).stopped() {
             if stream.sending == HalfState::Finishing || stream.is_finish_pending {
-                io.events
-                    .push_back(NodeEvent::Stream(StreamEvent::Delivered { id, result: Err(cause.into()) }));
+                io.events.push_back(NodeEvent::Stream(StreamEvent::Delivered {
+                    id,
+                    result: Err(cause.into()),
+                }));
                 self.on_stopped(id, io);
             } else if std::mem::take(&mut stream.blocked) {
                 // The next write returns the error.
@@ -419,8 +438,9 @@ impl Messages {
     }
 
     fn remove_if_closed(&mut self, id: StreamId, io: &mut Io<'_>) {
-        let is_closed =
-            |stream: &AppStream| (stream.sending, stream.receiving) == (HalfState::Closed, HalfState::Closed);
+        let is_closed = |stream: &AppStream| {
+            (stream.sending, stream.receiving) == (HalfState::Closed, HalfState::Closed)
+        };
         if !self.streams.get(&id).is_some_and(is_closed) {
             return;
         }
@@ -432,7 +452,8 @@ impl Messages {
         }
     }
 
-    /// Handles the loss of a stream's link. The QUIC stream has already been removed from the stream table.
+    /// Handles the loss of a stream's link. The QUIC stream has already been removed from the
+    /// stream table.
     pub(crate) fn on_lost(&mut self, id: StreamId, cause: StreamError, io: &mut Io<'_>) {
         if self.remove(id).is_some() {
             io.events.push_back(NodeEvent::Stream(StreamEvent::Ended { id, reason: cause }));
@@ -472,11 +493,16 @@ impl Messages {
     }
 }
 
-/// Returns the error for a stream that no longer exists. The cause may be in an event that the application has not polled yet.
+/// Returns the error for a stream that no longer exists. The cause may be in an event that the
+/// application has not polled yet.
 fn close_reason(id: StreamId, io: &Io<'_>) -> StreamError {
     let end = |event: &NodeEvent| match event {
-        NodeEvent::Stream(StreamEvent::Ended { id: ended, reason: cause }) if *ended == id => Some(*cause),
-        NodeEvent::Stream(StreamEvent::Evicted { id: evicted }) if *evicted == id => Some(StreamError::Busy),
+        NodeEvent::Stream(StreamEvent::Ended { id: ended, reason: cause }) if *ended == id => {
+            Some(*cause)
+        }
+        NodeEvent::Stream(StreamEvent::Evicted { id: evicted }) if *evicted == id => {
+            Some(StreamError::Busy)
+        }
         _ => None,
     };
     io.events.iter().find_map(end).unwrap_or(StreamError::Closed)

@@ -1,8 +1,10 @@
-//! Message streams: bidirectional, ordered sequences of messages. Each direction is closed independently.
+//! Message streams: bidirectional, ordered sequences of messages. Each direction is closed
+//! independently.
 //!
-//! `framing` splits the bytes of a stream into messages, `messages` tracks both halves of each stream, and `credit` gives
-//! each stream its own window. The window starts small and grows while the application reads, so an unread stream blocks
-//! nothing else and a busy stream can saturate a high-latency link.
+//! `framing` splits the bytes of a stream into messages, `messages` tracks both halves of each
+//! stream, and `credit` gives each stream its own window. The window starts small and grows while
+//! the application reads, so an unread stream blocks nothing else and a busy stream can saturate a
+//! high-latency link.
 
 mod credit;
 mod framing;
@@ -21,9 +23,9 @@ use bytes::Bytes;
 
 /// A handle to a message stream. Created by [`Node::stream`](crate::Node::stream).
 ///
-/// The sending half ends with [`finish`](Self::finish) or [`reset`](Self::reset). The receiving half ends when the peer
-/// finishes, or with [`stop`](Self::stop). The node drops the stream once both halves have ended. An open stream keeps its
-/// link alive, and ends if the link is lost.
+/// The sending half ends with [`finish`](Self::finish) or [`reset`](Self::reset). The receiving
+/// half ends when the peer finishes, or with [`stop`](Self::stop). The node drops the stream once
+/// both halves have ended. An open stream keeps its link alive, and ends if the link is lost.
 #[derive(Debug)]
 pub struct Stream<'a> {
     pub(super) session: Session<'a>,
@@ -36,7 +38,9 @@ impl Stream<'_> {
     /// Sends a message of up to [`STREAM_MESSAGE_MAX`](crate::limits::STREAM_MESSAGE_MAX) bytes.
     ///
     /// # Errors
-    /// Returns [`StreamError::TooLarge`] if the message exceeds the limit, or [`StreamError::Busy`] while the previous message is [pending](Sent::Pending). In both cases the stream remains usable. Any other error means that the sending half has ended.
+    /// Returns [`StreamError::TooLarge`] if the message exceeds the limit, or [`StreamError::Busy`]
+    /// while the previous message is [pending](Sent::Pending). In both cases the stream remains
+    /// usable. Any other error means that the sending half has ended.
     pub fn send(&mut self, message: Bytes) -> Result<Sent, StreamError> {
         self.session.parts.framing.enqueue(self.id, message)?;
         self.flush()
@@ -61,20 +65,23 @@ impl Stream<'_> {
         parts.framing.flush(self.id, &mut parts.messages, io)
     }
 
-    /// Receives the next message. Reads no more than the remaining [`TURN_WORK`](crate::limits::TURN_WORK) budget of this turn.
+    /// Receives the next message. Reads no more than the remaining
+    /// [`TURN_WORK`](crate::limits::TURN_WORK) budget of this turn.
     ///
     /// # Errors
-    /// Fails if the peer has reset the stream, finished it in the middle of a message or exceeded the message size limit, or if the receiving half has ended.
+    /// Fails if the peer has reset the stream, finished it in the middle of a message or exceeded
+    /// the message size limit, or if the receiving half has ended.
     pub fn recv(&mut self) -> Result<Received, StreamError> {
         let Session { parts, io } = &mut self.session;
         parts.framing.recv(self.id, self.budget, &mut parts.messages, io)
     }
 
-    /// Ends the sending half. [`StreamEvent::Delivered`](crate::StreamEvent::Delivered) reports whether the peer has
-    /// received all messages.
+    /// Ends the sending half. [`StreamEvent::Delivered`](crate::StreamEvent::Delivered) reports
+    /// whether the peer has received all messages.
     ///
     /// # Errors
-    /// Returns [`StreamError::Busy`] while a message is [pending](Sent::Pending). Also fails if the peer has stopped reading or the sending half has ended.
+    /// Returns [`StreamError::Busy`] while a message is [pending](Sent::Pending). Also fails if the
+    /// peer has stopped reading or the sending half has ended.
     pub fn finish(&mut self) -> Result<(), StreamError> {
         let Session { parts, io } = &mut self.session;
         if parts.framing.is_sending(self.id) {
@@ -83,7 +90,8 @@ impl Stream<'_> {
         parts.messages.finish(self.id, io)
     }
 
-    /// Aborts the sending half with an error code for the peer. Messages that the peer has not read are lost.
+    /// Aborts the sending half with an error code for the peer. Messages that the peer has not read
+    /// are lost.
     pub fn reset(&mut self, code: u32) {
         let Session { parts, io } = &mut self.session;
         parts.framing.drop_outgoing(self.id);

@@ -17,7 +17,10 @@ fn dialer_rejects_wrong_id() {
     let now = world.at();
     world.end(1).transport.dial(now, id(9), addr(2));
     world.until(|world| world.end(1).link_states(id(9)) == [false]);
-    assert!(world.now.since(ifrit_core::Mono(0)) < Duration::from_secs(1), "dial should fail immediately");
+    assert!(
+        world.now.since(ifrit_core::Mono(0)) < Duration::from_secs(1),
+        "dial should fail immediately"
+    );
     world.run(Duration::from_secs(1));
     assert!(world.end(2).events.is_empty(), "{:?}", world.end(2).events);
 }
@@ -91,7 +94,9 @@ fn bit_flips_are_equivalent_to_packet_loss() {
         world.frame(1, 2, Lane::Records, &[n; 1000]);
     }
     world.until(|world| world.end(2).frames.len() == 100);
-    assert!(world.end(2).frames.iter().enumerate().all(|(n, frame)| frame.bytes == [n as u8; 1000]));
+    assert!(
+        world.end(2).frames.iter().enumerate().all(|(n, frame)| frame.bytes == [n as u8; 1000])
+    );
     assert_eq!(world.end(2).transport.counters().panics, 0);
 }
 
@@ -106,7 +111,9 @@ fn black_holes_do_not_starve_other_dials() {
     world.until(|world| world.linked(1, 2));
     // The 31 dials run four at a time, and each unanswered dial holds its permit for one second.
     assert!(world.now.since(before) <= Duration::from_secs(8), "{:?}", world.now.since(before));
-    world.until(|world| (10..40).all(|black_hole| world.end(1).link_states(id(black_hole)) == [false]));
+    world.until(|world| {
+        (10..40).all(|black_hole| world.end(1).link_states(id(black_hole)) == [false])
+    });
 }
 
 #[test]
@@ -116,7 +123,13 @@ fn connection_panic_affects_only_its_link() {
     world.dial(1, 3);
     world.until(|world| world.linked(1, 2) && world.linked(1, 3));
     let slot = world.end(1).transport.active(&id(2)).expect("link should be up");
-    world.end(1).transport.connections.get_mut(slot).expect("link should exist").panic_on_next_transmit();
+    world
+        .end(1)
+        .transport
+        .connections
+        .get_mut(slot)
+        .expect("link should exist")
+        .panic_on_next_transmit();
     world.frame(1, 2, Lane::Records, b"lost");
     world.frame(1, 3, Lane::Records, b"not lost");
     world.until(|world| world.end(1).link_states(id(2)) == [true, false]);
@@ -134,9 +147,9 @@ fn invalid_framing_closes_link() {
         world.until(|world| world.end(2).frames.len() == 1);
         let transport = &mut world.end(1).transport;
         let slot = transport.active(&id(2)).expect("link should be up");
-        transport
-            .connections
-            .with(slot, |link| link.lane_out(Lane::Records).push_raw(length.to_be_bytes().to_vec()));
+        transport.connections.with(slot, |link| {
+            link.lane_out(Lane::Records).push_raw(length.to_be_bytes().to_vec())
+        });
         transport.connections.mark_busy(slot);
         world.until(|world| world.end(1).link_states(id(2)) == [true, false]);
         assert_eq!(world.end(2).transport.counters().malformed, 1);
@@ -147,7 +160,8 @@ fn invalid_framing_closes_link() {
 #[test]
 fn handshake_flood_triggers_retry_without_failing_dials() {
     let mut world = World::new(40);
-    // 39 members dial member 1 concurrently. Address validation is required once more than 16 handshakes are in progress.
+    // 39 members dial member 1 concurrently. Address validation is required once more than 16
+    // handshakes are in progress.
     for n in 2..=40 {
         world.dial(n, 1);
     }
@@ -172,7 +186,10 @@ fn overload_forces_retry_with_single_use_token() {
     assert_eq!(world.end(1).transport.counters().retries, 1);
     world.ends.remove(&2);
     world.until(|world| world.end(1).transport.acceptor.half_open() == 0);
-    assert!(world.now.since(ifrit_core::Mono(0)) + RTT < RETRY_TOKEN_LIFETIME, "token should still be valid");
+    assert!(
+        world.now.since(ifrit_core::Mono(0)) + RTT < RETRY_TOKEN_LIFETIME,
+        "token should still be valid"
+    );
     world.inject(2, 1, initial.expect("Initial with token should have been captured"));
     world.run(RTT);
     assert_eq!(
@@ -200,11 +217,16 @@ fn backpressured_lane_does_not_block_other_lanes() {
     world.end(2).blocked_lanes.clear();
     world.end(2).transport.retry_frames();
     world.until(|world| world.end(2).frames.len() == 42);
-    assert_eq!(world.end(2).transport.lanes.wide(), 0, "lane's enlarged window should be reclaimed");
+    assert_eq!(
+        world.end(2).transport.lanes.wide(),
+        0,
+        "lane's enlarged window should be reclaimed"
+    );
     assert!(!world.end(1).saw(&LinkEvent::Down { member: id(2) }));
 }
 
-/// Returns a world in which peers without a valid certificate occupy all half-open slots with stalled handshakes.
+/// Returns a world in which peers without a valid certificate occupy all half-open slots with
+/// stalled handshakes.
 fn with_stalled_handshakes(hosts: impl Fn(u8) -> u8) -> World {
     let mut world = World::new(2);
     let attacker = identity(&authority(1), 40);
@@ -249,7 +271,8 @@ fn stalled_handshakes_from_many_hosts_are_evicted_after_timeout() {
     assert_eq!(world.end(2).link_states(id(1)), [true]);
 }
 
-/// Quinn retains a failed handshake for a period that depends on the peer's round-trip time and delays.
+/// Quinn retains a failed handshake for a period that depends on the peer's round-trip time and
+/// delays.
 #[test]
 fn failed_handshakes_count_as_half_open_until_drained() {
     let mut world = World::new(2);
@@ -286,7 +309,8 @@ fn spoofed_packets_do_not_lock_out_spoofed_host() {
     assert!(world.now.since(before) < Duration::from_millis(50), "link should come up immediately");
 }
 
-/// Members with a valid certificate can also flood a peer with dials. A handshake is far more expensive in CPU time than in bandwidth.
+/// Members with a valid certificate can also flood a peer with dials. A handshake is far more
+/// expensive in CPU time than in bandwidth.
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn dial_flood_is_rate_limited_without_blocking_other_peers() {
@@ -297,9 +321,12 @@ fn dial_flood_is_rate_limited_without_blocking_other_peers() {
         world.dial(3, 1);
         world.run(Duration::from_millis(10));
     }
-    let refills = |every: Duration| (Duration::from_secs(10).as_millis() / every.as_millis()) as u32;
-    let limit =
-        ACCEPTS_PER_HOST + refills(ACCEPT_REFILL_PER_HOST) + UNVALIDATED_BURST + refills(UNVALIDATED_REFILL);
+    let refills =
+        |every: Duration| (Duration::from_secs(10).as_millis() / every.as_millis()) as u32;
+    let limit = ACCEPTS_PER_HOST
+        + refills(ACCEPT_REFILL_PER_HOST)
+        + UNVALIDATED_BURST
+        + refills(UNVALIDATED_REFILL);
     let accepted = world.end(1).transport.connections.generations();
     assert!(accepted <= limit + 1 && accepted > limit / 2, "{accepted} of 1,000");
     let before = world.now;

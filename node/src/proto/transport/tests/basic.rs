@@ -17,7 +17,10 @@ fn link_comes_up_at_both_ends() {
     assert!(world.end(1).saw(&LinkEvent::Up { member: id(2), certificate }));
     let up = |event: &LinkEvent| matches!(event, LinkEvent::Up { .. });
     let (dialer, acceptor) = (world.end(1).time_of(up), world.end(2).time_of(up));
-    assert!(dialer > acceptor, "dialer should wait for the acceptor's confirmation: {dialer:?} {acceptor:?}");
+    assert!(
+        dialer > acceptor,
+        "dialer should wait for the acceptor's confirmation: {dialer:?} {acceptor:?}"
+    );
 }
 
 #[test]
@@ -45,7 +48,9 @@ fn written_bytes_are_reported_exactly_once() {
     }
     world.until(|world| world.end(2).frames.len() == 20);
     let written = |event: &LinkEvent| match event {
-        LinkEvent::Written { member, lane: Lane::Records, bytes } if *member == id(2) => u64::from(*bytes),
+        LinkEvent::Written { member, lane: Lane::Records, bytes } if *member == id(2) => {
+            u64::from(*bytes)
+        }
         _ => 0,
     };
     assert_eq!(world.end(1).events.iter().map(|(_, event)| written(event)).sum::<u64>(), 200_000);
@@ -68,11 +73,16 @@ fn unanswered_ping_is_acked_immediately_and_leaves_no_timer() {
     world.run(Duration::from_secs(1));
     let before = world.now;
     assert!(world.ping(1, 2, b"ping"));
-    world.until(|world| world.end(1).time_of(|event| matches!(event, LinkEvent::Acked { .. })).is_some());
+    world.until(|world| {
+        world.end(1).time_of(|event| matches!(event, LinkEvent::Acked { .. })).is_some()
+    });
     assert_eq!(world.now.since(before), RTT);
     for n in [1, 2] {
         let next = world.end(n).transport.deadline().expect("idle timer should be set");
-        assert!(next > world.now + Duration::from_secs(30), "spurious wake-up scheduled for member {n}");
+        assert!(
+            next > world.now + Duration::from_secs(30),
+            "spurious wake-up scheduled for member {n}"
+        );
     }
 }
 
@@ -118,7 +128,11 @@ fn simultaneous_dials_keep_lower_id_link_without_flapping() {
             for n in [1, 2] {
                 let transport = &world.end(n).transport;
                 assert_eq!(transport.counters().links, 1);
-                assert_eq!(transport.endpoint.open_connections(), 1, "skew {skew_ms} ms, {first} first");
+                assert_eq!(
+                    transport.endpoint.open_connections(),
+                    1,
+                    "skew {skew_ms} ms, {first} first"
+                );
             }
         }
     }
@@ -319,7 +333,9 @@ fn stalled_handshakes_do_not_block_dial_queue() {
         world.dial(1, staller);
     }
     world.dial(1, last);
-    world.until(|world| (2..last).all(|staller| world.end(staller).transport.counters().retries == 1));
+    world.until(|world| {
+        (2..last).all(|staller| world.end(staller).transport.counters().retries == 1)
+    });
     world.deaf.extend(2..last);
     world.until(|world| world.linked(1, last));
     assert!(world.now.since(ifrit_core::Mono(0)) <= crate::limits::DIAL_SLOT_TIMEOUT + RTT * 4);
@@ -330,7 +346,10 @@ fn idle_link_times_out() {
     let mut world = World::pair();
     world.blackholed.insert(2);
     world.until(|world| world.end(1).link_states(id(2)) == [true, false]);
-    assert!(world.now.since(ifrit_core::Mono(0)) <= crate::limits::IDLE_TIMEOUT + Duration::from_secs(1));
+    assert!(
+        world.now.since(ifrit_core::Mono(0))
+            <= crate::limits::IDLE_TIMEOUT + Duration::from_secs(1)
+    );
 }
 
 #[test]

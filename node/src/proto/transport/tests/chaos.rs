@@ -1,4 +1,5 @@
-//! Randomised test in which members dial, disconnect, crash and restart under packet loss. All counters must be consistent afterwards.
+//! Randomised test in which members dial, disconnect, crash and restart under packet loss. All
+//! counters must be consistent afterwards.
 
 use super::world::*;
 use crate::proto::transport::{DialToken, LinkEvent};
@@ -68,7 +69,8 @@ fn counters_are_consistent_after_chaos() {
         world.loss = [0, 10, 30][usize::from(round % 3)];
         for _ in 0..150 {
             random_step(&mut world, &mut rng);
-            // Discard the events: a member that disconnects or restarts does not report its links as down.
+            // Discard the events: a member that disconnects or restarts does not report its links
+            // as down.
             if rng.below(10) == 0 {
                 for end in world.ends.values_mut() {
                     end.events.clear();
@@ -77,7 +79,8 @@ fn counters_are_consistent_after_chaos() {
         }
         world.loss = 0;
         world.blackholed.clear();
-        // Wait long enough for links that only one end considers open to time out, even if their probe timeouts have doubled many times.
+        // Wait long enough for links that only one end considers open to time out, even if their
+        // probe timeouts have doubled many times.
         world.run(Duration::from_secs(300));
         assert_consistent(&mut world, "after idling");
         assert!(world.ends.values().all(|end| end.transport.counters().links == 0));
@@ -93,7 +96,8 @@ fn counters_are_consistent_after_chaos() {
         world.run(Duration::from_secs(15));
         assert_consistent(&mut world, "fully connected");
         assert_no_duplicate_links(&mut world);
-        let downs = |end: &End| end.events.iter().any(|(_, event)| matches!(event, LinkEvent::Down { .. }));
+        let downs =
+            |end: &End| end.events.iter().any(|(_, event)| matches!(event, LinkEvent::Down { .. }));
         assert!(!world.ends.values().any(downs), "simultaneous dials should not cause flapping");
     }
 }
@@ -104,8 +108,9 @@ fn handshake_and_ping_traffic_stays_within_budget() {
     world.run(Duration::from_secs(1));
     let sent = |world: &mut World| -> (u64, u64) {
         let counters = world.ends.values().map(|end| end.transport.counters());
-        counters
-            .fold((0, 0), |(n, bytes), c| (n + c.datagrams_out, bytes + c.bytes_out + 28 * c.datagrams_out))
+        counters.fold((0, 0), |(n, bytes), c| {
+            (n + c.datagrams_out, bytes + c.bytes_out + 28 * c.datagrams_out)
+        })
     };
     let (packets, bytes) = sent(&mut world);
     assert!(bytes < 4600, "handshake took {packets} packets, {bytes} bytes");

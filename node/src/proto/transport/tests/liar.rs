@@ -1,4 +1,5 @@
-//! Tests with a Byzantine peer that has a valid certificate and speaks QUIC correctly, but violates the lane protocol.
+//! Tests with a Byzantine peer that has a valid certificate and speaks QUIC correctly, but violates
+//! the lane protocol.
 
 use super::world::*;
 use crate::{limits::*, proto::transport::Link};
@@ -58,8 +59,8 @@ fn opening_lane_twice_closes_link() {
 fn finishing_or_resetting_lane_closes_link() {
     for reset in [true, false] {
         let mut world = three_members();
-        let stream =
-            open(&mut world, Dir::Uni, &[Lane::Records as u8]).expect("stream credit should be available");
+        let stream = open(&mut world, Dir::Uni, &[Lane::Records as u8])
+            .expect("stream credit should be available");
         world.run(Duration::from_millis(50));
         with_attacker_link(&mut world, |link| {
             let mut stream = link.quic().send_stream(stream);
@@ -124,8 +125,8 @@ fn abandoned_requests_leave_no_state() {
 fn slow_or_incomplete_frame_blocks_only_its_lane() {
     let mut world = three_members();
     let length = 60_000_u32.to_be_bytes();
-    let stream =
-        open(&mut world, Dir::Uni, &[Lane::Records as u8]).expect("stream credit should be available");
+    let stream = open(&mut world, Dir::Uni, &[Lane::Records as u8])
+        .expect("stream credit should be available");
     with_attacker_link(&mut world, |link| link.quic().send_stream(stream).write(&length).is_ok());
     for _ in 0..2000 {
         with_attacker_link(&mut world, |link| link.quic().send_stream(stream).write(&[7]).is_ok());

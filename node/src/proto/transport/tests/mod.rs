@@ -1,4 +1,5 @@
-//! Transport tests that run a few members in virtual time, with latency, deterministic loss and unresponsive addresses.
+//! Transport tests that run a few members in virtual time, with latency, deterministic loss and
+//! unresponsive addresses.
 
 mod attack;
 mod basic;

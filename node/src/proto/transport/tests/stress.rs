@@ -38,7 +38,8 @@ fn pings_are_sent_under_congestion() {
         sent += 1;
         world.run(Duration::from_millis(200));
     }
-    let pings = world.end(2).events.iter().filter(|(_, event)| matches!(event, LinkEvent::Datagram { .. }));
+    let pings =
+        world.end(2).events.iter().filter(|(_, event)| matches!(event, LinkEvent::Datagram { .. }));
     let arrived = pings.count();
     assert!((130..=230).contains(&arrived), "{arrived} of {sent} at 40 % loss");
 }

@@ -71,7 +71,9 @@ impl Directory for FakeView {
     }
 
     fn successor(&self, ring: u8) -> Option<MemberId> {
-        self.ring_neighbours.get(usize::from(ring) % self.ring_neighbours.len().max(1)).map(|n| id(*n))
+        self.ring_neighbours
+            .get(usize::from(ring) % self.ring_neighbours.len().max(1))
+            .map(|n| id(*n))
     }
 }
 
@@ -180,7 +182,12 @@ impl World {
             frames: Vec::new(),
             app: App::new(AppSigner::new(identity), &Limits::default()),
             app_events: Vec::new(),
-            view: FakeView { limit: 50, admits: true, stale: Vec::new(), ring_neighbours: Vec::new() },
+            view: FakeView {
+                limit: 50,
+                admits: true,
+                stale: Vec::new(),
+                ring_neighbours: Vec::new(),
+            },
             blocked_lanes: BTreeSet::new(),
         };
         self.ends.insert(n, end);

@@ -15,12 +15,14 @@ pub(crate) struct Args {
     before: PathBuf,
     /// JSON lines from after the change
     after: PathBuf,
-    /// Allowed increase in times, traffic, CPU time and memory, in percent. Counts must not increase at all
+    /// Allowed increase in times, traffic, CPU time and memory, in percent. Counts must not
+    /// increase at all
     #[arg(long, default_value_t = 10.0)]
     tolerance: f64,
 }
 
-/// A metric for which higher is worse. If `exact` is set, any increase is a regression; otherwise, increases below `slack` are ignored.
+/// A metric for which higher is worse. If `exact` is set, any increase is a regression; otherwise,
+/// increases below `slack` are ignored.
 struct Metric {
     name: &'static str,
     value: fn(&Outcome) -> Option<f64>,
@@ -29,7 +31,12 @@ struct Metric {
 }
 
 const METRICS: &[Metric] = &[
-    Metric { name: "failed", value: |o| Some(f64::from(u8::from(!o.passed()))), exact: true, slack: 0.0 },
+    Metric {
+        name: "failed",
+        value: |o| Some(f64::from(u8::from(!o.passed()))),
+        exact: true,
+        slack: 0.0,
+    },
     Metric {
         name: "view missing",
         value: |o| Some(o.view.expected as f64 - o.view.min as f64),
@@ -68,7 +75,12 @@ const METRICS: &[Metric] = &[
         exact: false,
         slack: 200.0,
     },
-    Metric { name: "cpu us/member/s", value: |o| o.cpu_us_per_member_per_s, exact: false, slack: 20.0 },
+    Metric {
+        name: "cpu us/member/s",
+        value: |o| o.cpu_us_per_member_per_s,
+        exact: false,
+        slack: 20.0,
+    },
     Metric {
         name: "peak MiB",
         value: |o| o.peak_rss_bytes.map(|bytes| bytes as f64 / 1048576.0),
@@ -107,11 +119,12 @@ fn name((scenario, members, seed): &Key) -> String {
 
 /// Reads the runs from a `--json` output file.
 pub(super) fn read(file: &Path) -> Result<BTreeMap<Key, Outcome>, String> {
-    let text = std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
+    let text =
+        std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
     let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
     let outcome = |(i, line)| {
-        let outcome: Outcome =
-            serde_json::from_str(line).map_err(|error| format!("{}:{}: {error}", file.display(), i + 1))?;
+        let outcome: Outcome = serde_json::from_str(line)
+            .map_err(|error| format!("{}:{}: {error}", file.display(), i + 1))?;
         Ok(((outcome.scenario.clone(), outcome.members, outcome.seed), outcome))
     };
     lines.map(outcome).collect()
@@ -134,9 +147,11 @@ fn compare(name: &str, old: &Outcome, new: &Outcome, tolerance: f64) -> usize {
         return 0;
     }
     println!("{name}");
-    let display = |value: Option<f64>| value.map_or_else(|| "none".into(), |value| format!("{value:.3}"));
+    let display =
+        |value: Option<f64>| value.map_or_else(|| "none".into(), |value| format!("{value:.3}"));
     for (metric, old_value, new_value, bad) in lines {
-        let style = if bad { Style::new().fg_color(Some(AnsiColor::Red.into())) } else { Style::new() };
+        let style =
+            if bad { Style::new().fg_color(Some(AnsiColor::Red.into())) } else { Style::new() };
         let label = if bad { "worse" } else { "" };
         println!(
             "  {style}{metric:<18} {:>14} -> {:>14}  {label}{style:#}",
@@ -152,9 +167,11 @@ impl Metric {
         match (old_value, new_value) {
             (Some(old_value), Some(new_value)) if self.exact => new_value > old_value,
             (Some(old_value), Some(new_value)) => {
-                new_value > old_value * (1.0 + tolerance / 100.0) && new_value - old_value > self.slack
+                new_value > old_value * (1.0 + tolerance / 100.0)
+                    && new_value - old_value > self.slack
             }
-            // The event, such as convergence, no longer happens at all. CPU and memory are exempt, because some platforms do not report them.
+            // The event, such as convergence, no longer happens at all. CPU and memory are exempt,
+            // because some platforms do not report them.
             (Some(_), None) => !self.name.contains("cpu") && !self.name.contains("MiB"),
             (None, _) => false,
         }
@@ -167,13 +184,18 @@ mod tests {
 
     #[test]
     fn tolerance_applies_to_times_but_not_counts() {
-        let metric = |name| METRICS.iter().find(|metric| metric.name == name).expect("metric exists");
+        let metric =
+            |name| METRICS.iter().find(|metric| metric.name == name).expect("metric exists");
         let removals = metric("false removals");
         assert!(
-            removals.is_worse(Some(0.0), Some(1.0), 10.0) && !removals.is_worse(Some(1.0), Some(0.0), 10.0)
+            removals.is_worse(Some(0.0), Some(1.0), 10.0)
+                && !removals.is_worse(Some(1.0), Some(0.0), 10.0)
         );
         let time = metric("converged s");
-        assert!(!time.is_worse(Some(10.0), Some(11.0), 10.0) && time.is_worse(Some(10.0), Some(11.1), 10.0));
+        assert!(
+            !time.is_worse(Some(10.0), Some(11.0), 10.0)
+                && time.is_worse(Some(10.0), Some(11.1), 10.0)
+        );
         assert!(!time.is_worse(Some(1.0), Some(1.4), 10.0), "increase is within the slack");
         assert!(time.is_worse(Some(10.0), None, 10.0) && !time.is_worse(None, Some(10.0), 10.0));
     }

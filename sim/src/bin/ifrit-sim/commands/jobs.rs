@@ -53,12 +53,17 @@ impl Job {
         let text = text.trim_start_matches("error: ").trim_end();
         match output.status.code() {
             Some(2) => text.into(),
-            _ => format!("{} with seed {} terminated abnormally: {text}", self.file.display(), self.seed),
+            _ => format!(
+                "{} with seed {} terminated abnormally: {text}",
+                self.file.display(),
+                self.seed
+            ),
         }
     }
 }
 
-/// Executes all jobs with `run`, at most `concurrency` at a time, and calls `report` for each result in order.
+/// Executes all jobs with `run`, at most `concurrency` at a time, and calls `report` for each
+/// result in order.
 ///
 /// # Errors
 /// Returns the error of the first job that fails.

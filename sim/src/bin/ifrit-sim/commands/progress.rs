@@ -9,12 +9,14 @@ pub(super) fn bar(runs: Option<usize>) -> ProgressBar {
         return ProgressBar::hidden();
     }
     let (bar, template) = match runs {
-        Some(runs) => {
-            (ProgressBar::new(runs as u64), "{bar:40} {pos}/{len} runs, {elapsed} elapsed, {eta} remaining")
-        }
+        Some(runs) => (
+            ProgressBar::new(runs as u64),
+            "{bar:40} {pos}/{len} runs, {elapsed} elapsed, {eta} remaining",
+        ),
         None => (ProgressBar::no_length(), "{spinner} {pos} runs, {elapsed} elapsed"),
     };
-    let bar = bar.with_style(ProgressStyle::with_template(template).expect("the template is valid"));
+    let bar =
+        bar.with_style(ProgressStyle::with_template(template).expect("the template is valid"));
     bar.enable_steady_tick(Duration::from_millis(500));
     bar
 }

@@ -30,8 +30,12 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     Ok(print_simulation_result(args, &trace, &repeated))
 }
 
-/// Prints the result of replaying a real member's trace. Fails only if the file is not a valid member trace.
-fn print_member_result(args: &Args, replayed: Result<Replayed, ReplayError>) -> Result<bool, String> {
+/// Prints the result of replaying a real member's trace. Fails only if the file is not a valid
+/// member trace.
+fn print_member_result(
+    args: &Args,
+    replayed: Result<Replayed, ReplayError>,
+) -> Result<bool, String> {
     let (equal, message) = match &replayed {
         Ok(replayed) => (true, describe(replayed)),
         Err(differs @ ReplayError::Differs(_)) => (false, format!("differs: {differs}")),
@@ -65,7 +69,8 @@ fn describe(replayed: &Replayed) -> String {
             Ended::Complete => "the run ended normally",
             Ended::Gap => "the recorder ran out of space at that point and dropped the rest",
             Ended::Truncated { mid_record: false } => "the trace is truncated at a record boundary",
-            Ended::Truncated { mid_record: true } => "the trace is truncated in the middle of a record",
+            Ended::Truncated { mid_record: true } =>
+                "the trace is truncated in the middle of a record",
         }
     )
 }
@@ -82,8 +87,7 @@ fn print_simulation_result(args: &Args, trace: &Trace, repeated: &ReplayResult) 
     let equal = repeated.differs.is_none();
     if args.json {
         let detail = repeated.differs.as_ref().map(ToString::to_string);
-        let line =
-            serde_json::json!({ "format": 1, "equal": equal, "moments": repeated.equal, "detail": detail });
+        let line = serde_json::json!({ "format": 1, "equal": equal, "moments": repeated.equal, "detail": detail });
         anstream::println!("{line}");
         return equal;
     }

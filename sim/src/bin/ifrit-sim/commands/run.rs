@@ -45,8 +45,8 @@ pub(crate) fn run(args: &Args) -> CommandResult {
 
 fn run_in_process(args: &Args, scenario: &Scenario, seed: u64) -> CommandResult {
     if args.json && args.trace.is_none() && args.report.is_none() {
-        let outcome =
-            ifrit_sim::run(scenario, seed, Options::default()).map_err(|error| error.to_string())?;
+        let outcome = ifrit_sim::run(scenario, seed, Options::default())
+            .map_err(|error| error.to_string())?;
         anstream::println!("{}", outcome.line());
         return Ok(outcome.passed());
     }

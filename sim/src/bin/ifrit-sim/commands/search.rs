@@ -1,4 +1,5 @@
-//! `search`: searches for attacks that remove a correct member. `search --show PLAN` replays a counterexample.
+//! `search`: searches for attacks that remove a correct member. `search --show PLAN` replays a
+//! counterexample.
 
 use super::{CommandResult, progress};
 use anstream::println;
@@ -31,7 +32,8 @@ pub(crate) struct Args {
     /// Stop after this many counterexamples
     #[arg(long, default_value_t = 1)]
     finds: usize,
-    /// Exclude `clocks` (clock skew, false timestamps) or `faults` (packet loss, crashes, joins, severed links)
+    /// Exclude `clocks` (clock skew, false timestamps) or `faults` (packet loss, crashes, joins,
+    /// severed links)
     #[arg(long, value_delimiter = ',')]
     without: Vec<Exclusion>,
     /// Run a plan found by an earlier search and print each member's observations
@@ -72,7 +74,8 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         println!("{story}");
         return Ok(harm.is_none());
     }
-    let jobs = args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get)).max(1);
+    let jobs =
+        args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get)).max(1);
     let without = Exclude {
         clocks: args.without.contains(&Exclusion::Clocks),
         faults: args.without.contains(&Exclusion::Faults),
@@ -93,8 +96,13 @@ pub(crate) fn run(args: &Args) -> CommandResult {
                     let seconds = now().duration_since(started).as_secs_f64();
                     let plan = search.shrink(plan);
                     let story = search::show(&plan, false).0;
-                    let counterexample =
-                        Counterexample { seed, runs: search.runs(), seconds, plan: plan.to_string(), story };
+                    let counterexample = Counterexample {
+                        seed,
+                        runs: search.runs(),
+                        seconds,
+                        plan: plan.to_string(),
+                        story,
+                    };
                     if tx.send(counterexample).is_err() {
                         return;
                     }
@@ -122,11 +130,15 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         drop(rx);
     });
     bar.finish_and_clear();
-    let summary = Summary { runs: runs.load(Relaxed), seconds: started.elapsed().as_secs_f64(), finds };
+    let summary =
+        Summary { runs: runs.load(Relaxed), seconds: started.elapsed().as_secs_f64(), finds };
     match args.json {
         true => println!("{}", line(&summary)),
         false => {
-            println!("{} runs in {:.0} s: {} attacks found", summary.runs, summary.seconds, summary.finds)
+            println!(
+                "{} runs in {:.0} s: {} attacks found",
+                summary.runs, summary.seconds, summary.finds
+            )
         }
     }
     Ok(finds == 0)

@@ -29,13 +29,18 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
-    let mut scenario = Scenario::read(&args.file, args.members).map_err(|error| error.to_string())?;
+    let mut scenario =
+        Scenario::read(&args.file, args.members).map_err(|error| error.to_string())?;
     scenario.seeds = vec![args.seed];
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
     let file = dir.path().join("candidate.toml");
     let failures = failures(&file, &scenario, args.seed)?;
     if failures.is_empty() {
-        return Err(format!("{} passes with seed {}: nothing to shrink", args.file.display(), args.seed));
+        return Err(format!(
+            "{} passes with seed {}: nothing to shrink",
+            args.file.display(),
+            args.seed
+        ));
     }
     anstream::eprintln!("failures: {}", join_names(&failures));
     let bar = progress::bar(None);
@@ -50,8 +55,10 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     };
     let shrunk = shrink(scenario, &failures, args.runs, fails, report);
     bar.finish_and_clear();
-    let out =
-        args.out.clone().unwrap_or_else(|| format!("{}-{}.toml", shrunk.scenario.name, args.seed).into());
+    let out = args
+        .out
+        .clone()
+        .unwrap_or_else(|| format!("{}-{}.toml", shrunk.scenario.name, args.seed).into());
     std::fs::write(&out, text(args, &shrunk, &failures))
         .map_err(|error| format!("{}: {error}", out.display()))?;
     anstream::println!(
@@ -70,9 +77,11 @@ pub(crate) fn run(args: &Args) -> CommandResult {
 
 /// Runs a scenario and returns its failures, or an error if it cannot be run.
 fn failures(file: &Path, scenario: &Scenario, seed: u64) -> Result<Failures, String> {
-    std::fs::write(file, scenario.to_toml()).map_err(|error| format!("{}: {error}", file.display()))?;
-    let named =
-        |outcome: Outcome| outcome.violations.into_iter().map(|violation| violation.invariant).collect();
+    std::fs::write(file, scenario.to_toml())
+        .map_err(|error| format!("{}: {error}", file.display()))?;
+    let named = |outcome: Outcome| {
+        outcome.violations.into_iter().map(|violation| violation.invariant).collect()
+    };
     match (Job { file: file.to_owned(), seed, members: None }).outcome() {
         Ok(outcome) => Ok(named(outcome)),
         Err(error) if error.contains("terminated abnormally") => Ok([PANICS.to_owned()].into()),

@@ -47,17 +47,21 @@ struct Shard {
 }
 
 fn shard(text: &str) -> Result<Shard, String> {
-    let parts = text.split_once('/').and_then(|(index, of)| Some((index.parse().ok()?, of.parse().ok()?)));
+    let parts =
+        text.split_once('/').and_then(|(index, of)| Some((index.parse().ok()?, of.parse().ok()?)));
     let shard = parts.map(|(index, of)| Shard { index, of }).filter(|shard| shard.index < shard.of);
-    shard.ok_or_else(|| format!("invalid shard `{text}`: expected I/N, such as 0/4 to 3/4 for 4 shards"))
+    shard.ok_or_else(|| {
+        format!("invalid shard `{text}`: expected I/N, such as 0/4 to 3/4 for 4 shards")
+    })
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Seeds(std::ops::Range<u64>);
 
 fn seeds(text: &str) -> Result<Seeds, String> {
-    let parse =
-        |text: &str| text.parse::<u64>().map_err(|_| format!("`{text}` is not a non-negative integer"));
+    let parse = |text: &str| {
+        text.parse::<u64>().map_err(|_| format!("`{text}` is not a non-negative integer"))
+    };
     let seeds = match text.split_once("..") {
         Some((from, to)) => parse(from)?..parse(to)?,
         None => 0..parse(text)?,
@@ -70,12 +74,17 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     for file in &args.files {
         let scenario = Scenario::read(file, args.members).map_err(|error| error.to_string())?;
         let seeds = args.seeds.as_ref().map_or(scenario.seeds, |seeds| seeds.0.clone().collect());
-        all.extend(seeds.into_iter().map(|seed| Job { file: file.clone(), seed, members: args.members }));
+        all.extend(seeds.into_iter().map(|seed| Job {
+            file: file.clone(),
+            seed,
+            members: args.members,
+        }));
     }
     if args.generated
         && let Some(Seeds(seeds)) = &args.seeds
     {
-        let job = |seed| Job { file: scenario::generated_name(seed).into(), seed, members: args.members };
+        let job =
+            |seed| Job { file: scenario::generated_name(seed).into(), seed, members: args.members };
         all.extend(seeds.clone().map(job));
     }
     if let Some(Shard { index, of }) = args.shard {
@@ -86,7 +95,8 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         known.extend(compare::read(file)?);
     }
     let outcome = |job: &Job| known.get(&key(job)?).cloned().map_or_else(|| job.outcome(), Ok);
-    let concurrency = args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get));
+    let concurrency =
+        args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get));
     let mut runs = Vec::new();
     jobs::run(&all, concurrency, outcome, |job, outcome| {
         if args.json {
@@ -115,7 +125,11 @@ const METRICS: &[Metric] = &[
     ("slowest convergence", |outcome| outcome.converged_at_s, "s"),
     ("slowest detection", |outcome| outcome.detection.all_s, "s"),
     ("most false removals, in pairs", |outcome| Some(outcome.false_removals.pairs as f64), ""),
-    ("most state changes among healthy members", |outcome| Some(outcome.transitions.healthy as f64), ""),
+    (
+        "most state changes among healthy members",
+        |outcome| Some(outcome.transitions.healthy as f64),
+        "",
+    ),
     (
         "most state changes of a disturbed member",
         |outcome| Some(outcome.transitions.disturbed_max as f64),
@@ -126,8 +140,9 @@ const METRICS: &[Metric] = &[
 
 /// Prints the number of runs that used each feature.
 fn distribution(runs: &[(Job, Outcome)]) -> Result<(), String> {
-    let read =
-        |(job, _): &(Job, _)| Scenario::read(&job.file, job.members).map_err(|error| error.to_string());
+    let read = |(job, _): &(Job, _)| {
+        Scenario::read(&job.file, job.members).map_err(|error| error.to_string())
+    };
     let scenarios = runs.iter().map(read).collect::<Result<Vec<_>, _>>()?;
     println!("runs with");
     for (name, has) in scenario::FEATURES {
@@ -156,11 +171,13 @@ fn summary(runs: &[(Job, Outcome)]) {
         println!("  {line}");
     }
     for (job, outcome) in failed {
-        let reason = outcome
-            .violations
-            .first()
-            .map_or(String::new(), |violation| format!("{}: {}", violation.invariant, violation.detail));
-        println!("failed: {}   # {reason}", run_command(&job.file.to_string_lossy(), job.seed, job.members));
+        let reason = outcome.violations.first().map_or(String::new(), |violation| {
+            format!("{}: {}", violation.invariant, violation.detail)
+        });
+        println!(
+            "failed: {}   # {reason}",
+            run_command(&job.file.to_string_lossy(), job.seed, job.members)
+        );
     }
 }
 

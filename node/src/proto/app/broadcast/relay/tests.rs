@@ -30,10 +30,13 @@ fn publish(world: &mut World, n: u8, bytes: &[u8]) -> u64 {
     world.session(n).broadcast(bytes).expect("broadcast should be within the rate limit")
 }
 
-/// Returns the sequence numbers and bodies of the broadcasts that member `n` has received from an author.
+/// Returns the sequence numbers and bodies of the broadcasts that member `n` has received from an
+/// author.
 fn received(world: &mut World, n: u8, sender: u8) -> Vec<(u64, Vec<u8>)> {
     let broadcast = |event: &NodeEvent| match event {
-        NodeEvent::Broadcast(Broadcast::Message { author, sequence, body, .. }) if *author == id(sender) => {
+        NodeEvent::Broadcast(Broadcast::Message { author, sequence, body, .. })
+            if *author == id(sender) =>
+        {
             Some((*sequence, body.to_vec()))
         }
         _ => None,
@@ -121,7 +124,10 @@ fn malformed_frames_do_not_disrupt_link_or_delivery() {
     let key = end.app.parts.relay.neighbours[&id(1)].local.stream;
     let key = key.or_else(|| open_relay(end));
     let junk = [&[2][..], &[0xff; 300]].concat();
-    end.transport.stream(key.expect("stream should be open")).write(&junk).expect("write should succeed");
+    end.transport
+        .stream(key.expect("stream should be open"))
+        .write(&junk)
+        .expect("write should succeed");
     world.settle();
     world.until(|world| world.end(1).app.counters().broadcast_garbage == 1);
     assert!(world.linked(1, 2), "link should stay up");
@@ -212,7 +218,8 @@ fn pull_of_unavailable_broadcasts_gets_single_response() {
     assert!(responses.len() == 2 && responses.iter().all(is_range), "{responses:?}");
 }
 
-/// The neighbour never drops a stream itself, and opens a new one as soon as member 1 closes an earlier one.
+/// The neighbour never drops a stream itself, and opens a new one as soon as member 1 closes an
+/// earlier one.
 #[test]
 fn extra_streams_trigger_at_most_two_resyncs_per_delta() {
     let mut world = ring(2);
@@ -248,6 +255,7 @@ fn stream_credit_does_not_trigger_neighbour_refresh() {
     let now = world.at();
     let end = world.end(1);
     end.app.parts.relay.refresh_at = Mono::NEVER;
-    end.session(now).on_link_event(&crate::proto::transport::LinkEvent::Available { member: id(2) });
+    end.session(now)
+        .on_link_event(&crate::proto::transport::LinkEvent::Available { member: id(2) });
     assert_eq!(end.app.parts.relay.refresh_at, Mono::NEVER);
 }

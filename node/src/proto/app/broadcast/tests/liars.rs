@@ -1,4 +1,5 @@
-//! Tests with Byzantine neighbours that withhold offered broadcasts, send unsolicited ones or never read.
+//! Tests with Byzantine neighbours that withhold offered broadcasts, send unsolicited ones or never
+//! read.
 
 use super::{net::*, *};
 use std::cell::Cell;
@@ -12,7 +13,9 @@ fn range(run_id: RunId, numbers: Range<u64>) -> RelayFrame {
 }
 
 fn signed_message(run_id: RunId, sequence: u64, text: &[u8]) -> BroadcastMessage {
-    BroadcastMessage::new(&network(), run_id, sequence, Wall(0), text, |body| sign(run_id.author, body))
+    BroadcastMessage::new(&network(), run_id, sequence, Wall(0), text, |body| {
+        sign(run_id.author, body)
+    })
 }
 
 fn body(message: &BroadcastMessage) -> RelayFrame {
@@ -61,7 +64,12 @@ fn attackers_cannot_exhaust_request_capacity() {
     let mut state = with_neighbours(1..30);
     for attacker in 1..20 {
         for run in 1..=3 {
-            state.receive(Mono(MS), id(attacker), range(run_of(attacker, run), 0..1000), &Known(u8::MAX));
+            state.receive(
+                Mono(MS),
+                id(attacker),
+                range(run_of(attacker, run), 0..1000),
+                &Known(u8::MAX),
+            );
         }
     }
     for correct in 20..30 {
@@ -93,7 +101,10 @@ fn gap_is_skipped_despite_false_offers() {
         let before = net.now;
         let mut attacker_sequence = 0;
         while net.bodies(1, 7).len() < 10 {
-            assert!(net.now.since(before) < Duration::from_secs(60), "timed out waiting for delivery");
+            assert!(
+                net.now.since(before) < Duration::from_secs(60),
+                "timed out waiting for delivery"
+            );
             let known = net.shared.known;
             let state = &mut net.ends.get_mut(&1).expect("member should exist").state;
             let next = state.store.next(run_id).expect("run should not have ended");
@@ -130,11 +141,19 @@ fn reconnecting_does_not_reset_upload_quota() {
     for _ in 0..100 {
         state.remove_peer(Mono(MS), &id(1), &Known(u8::MAX));
         state.add_peer(id(1));
-        state.receive(Mono(MS), id(1), RelayFrame::Pull { run_id, from: 0, count: 60 }, &Known(u8::MAX));
+        state.receive(
+            Mono(MS),
+            id(1),
+            RelayFrame::Pull { run_id, from: 0, count: 60 },
+            &Known(u8::MAX),
+        );
         let content = std::iter::from_fn(|| state.next_content(Mono(MS), &id(1)));
         uploaded += content.map(|frame| frame.encode().len() as u64).sum::<u64>();
     }
-    assert!(uploaded <= BROADCAST_UPLOAD_BURST + 2 * BroadcastMessage::MAX as u64, "{uploaded} bytes");
+    assert!(
+        uploaded <= BROADCAST_UPLOAD_BURST + 2 * BroadcastMessage::MAX as u64,
+        "{uploaded} bytes"
+    );
     assert!(uploaded >= BROADCAST_UPLOAD_BURST, "{uploaded} bytes");
 }
 
@@ -210,7 +229,8 @@ impl Validator for ClockedValidator {
     }
 }
 
-/// An attacker replays old broadcasts, either after the receiver has evicted a long-absent author that then returns, or after the receiver has restarted.
+/// An attacker replays old broadcasts, either after the receiver has evicted a long-absent author
+/// that then returns, or after the receiver has restarted.
 #[test]
 fn expired_broadcasts_cannot_be_replayed() {
     let (run_id, mut now) = (run_of(9, 1), Mono(MS));
@@ -263,7 +283,8 @@ fn delivery_succeeds_with_ten_percent_byzantine_members() {
     for author in (0..120).filter(|n| is_correct(*n)).step_by(3) {
         let since = net.now;
         net.publish(author, b"0");
-        let lacks = |net: &Net, n: u8| n != author && is_correct(n) && net.bodies(n, author).is_empty();
+        let lacks =
+            |net: &Net, n: u8| n != author && is_correct(n) && net.bodies(n, author).is_empty();
         net.run(Duration::from_millis(300));
         late += (0..120).filter(|n| lacks(&net, *n)).count();
         while (0..120).any(|n| lacks(&net, n)) {
@@ -276,7 +297,10 @@ fn delivery_succeeds_with_ten_percent_byzantine_members() {
         max_latency = max_latency.max(net.now.since(since));
     }
     // Eager announcements miss about one member in a thousand.
-    assert!(late <= 36 * 108 / 200, "{late} deliveries waited for a ping; the slowest took {max_latency:?}");
+    assert!(
+        late <= 36 * 108 / 200,
+        "{late} deliveries waited for a ping; the slowest took {max_latency:?}"
+    );
     net.check();
 }
 

@@ -1,4 +1,5 @@
-//! Test harness that connects state machines over simulated links, with delays, link failures and Byzantine relays.
+//! Test harness that connects state machines over simulated links, with delays, link failures and
+//! Byzantine relays.
 
 use super::*;
 pub(super) use crate::proto::tests::network::id;
@@ -177,7 +178,8 @@ impl Host for End {
     fn poll(&mut self, now: Now, topology: &mut Topology) -> Vec<(SocketAddr, Vec<u8>)> {
         let mut sent = Vec::new();
         while let Some(to) = self.state.next_active() {
-            let mut frames: Vec<_> = std::iter::from_fn(|| self.state.next_content(now.mono, &to)).collect();
+            let mut frames: Vec<_> =
+                std::iter::from_fn(|| self.state.next_content(now.mono, &to)).collect();
             frames.extend(std::iter::from_fn(|| self.state.next_pull(&to)));
             let to = to.0[0];
             if !topology.links.contains(&(self.n.min(to), self.n.max(to))) {
@@ -252,7 +254,9 @@ impl Net {
         for _ in 0..rings {
             let mut order: Vec<u8> = (0..count).collect();
             for at in (1..order.len()).rev() {
-                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+                state = state
+                    .wrapping_mul(6_364_136_223_846_793_005)
+                    .wrapping_add(1_442_695_040_888_963_407);
                 order.swap(at, (state >> 33) as usize % (at + 1));
             }
             for (a, b) in order.iter().zip(order.iter().cycle().skip(1)) {
@@ -271,19 +275,29 @@ impl Net {
         self.delays.remove(&n);
         self.ends.insert(
             n,
-            End { n, state, behaviour: Behaviour::Correct, events: Vec::new(), run, ping_at: self.now },
+            End {
+                n,
+                state,
+                behaviour: Behaviour::Correct,
+                events: Vec::new(),
+                run,
+                ping_at: self.now,
+            },
         );
     }
 
     pub(super) fn set_behaviour(&mut self, n: u8, behaviour: Behaviour) {
         self.end(n).behaviour = behaviour;
-        self.delays
-            .insert(n, Duration::from_millis(if let Behaviour::Slow(ms) = behaviour { ms } else { 0 }));
+        self.delays.insert(
+            n,
+            Duration::from_millis(if let Behaviour::Slow(ms) = behaviour { ms } else { 0 }),
+        );
     }
 
     /// Restarts a member with empty state and re-establishes its links.
     pub(super) fn restart(&mut self, n: u8) {
-        let peers: Vec<_> = self.shared.links.iter().filter_map(|link| other_end(*link, n)).collect();
+        let peers: Vec<_> =
+            self.shared.links.iter().filter_map(|link| other_end(*link, n)).collect();
         for peer in &peers {
             self.unlink(n, *peer);
         }
@@ -312,8 +326,9 @@ impl Net {
     }
 
     fn drop_in_flight(&mut self, a: u8, b: u8) {
-        self.wire
-            .retain(|_, (from, to, _)| ![(addr(a), addr(b)), (addr(b), addr(a))].contains(&(*from, *to)));
+        self.wire.retain(|_, (from, to, _)| {
+            ![(addr(a), addr(b)), (addr(b), addr(a))].contains(&(*from, *to))
+        });
     }
 
     pub(super) fn publish(&mut self, n: u8, bytes: &[u8]) -> u64 {
@@ -342,7 +357,8 @@ impl Net {
         self.received(n, author).into_iter().filter_map(Result::ok).collect()
     }
 
-    /// Asserts that every member delivered every run in order, without duplicates or unreported gaps.
+    /// Asserts that every member delivered every run in order, without duplicates or unreported
+    /// gaps.
     pub(super) fn check(&self) {
         for (n, end) in &self.ends {
             let mut next: BTreeMap<RunId, u64> = BTreeMap::new();
@@ -350,7 +366,12 @@ impl Net {
                 match event {
                     BroadcastEvent::Delivered(message) => {
                         let expected = next.entry(message.run_id()).or_default();
-                        assert_eq!(message.sequence(), *expected, "member {n}: {:?}", message.run_id());
+                        assert_eq!(
+                            message.sequence(),
+                            *expected,
+                            "member {n}: {:?}",
+                            message.run_id()
+                        );
                         *expected += 1;
                     }
                     BroadcastEvent::Missed { run_id, numbers } => {

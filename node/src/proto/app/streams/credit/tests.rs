@@ -10,7 +10,8 @@ use std::time::Duration;
 
 const LONG: Duration = Duration::from_secs(30);
 
-/// Opens a stream from member 1 to member 2, waits until it is accepted, and returns the id on each side.
+/// Opens a stream from member 1 to member 2, waits until it is accepted, and returns the id on each
+/// side.
 fn open_and_accept(world: &mut World) -> (StreamId, StreamId) {
     let incoming = |world: &mut World| -> Vec<StreamId> {
         let opened = |event: &NodeEvent| match event {
@@ -37,11 +38,9 @@ fn write(world: &mut World, stream: StreamId, bytes: &[u8]) -> usize {
 fn read(world: &mut World, stream: StreamId) -> usize {
     let (now, mut received) = (world.at(), Vec::new());
     let end = world.end(2);
-    while let Ok(StreamRead::Bytes(_)) = end
-        .session(now)
-        .with(|parts, io| parts.messages.read(stream, &mut { usize::MAX }, usize::MAX, &mut received, io))
-    {
-    }
+    while let Ok(StreamRead::Bytes(_)) = end.session(now).with(|parts, io| {
+        parts.messages.read(stream, &mut { usize::MAX }, usize::MAX, &mut received, io)
+    }) {}
     received.len()
 }
 
@@ -64,13 +63,18 @@ fn transfer(world: &mut World, (local, remote): (StreamId, StreamId), bytes: usi
     bytes as f64 / world.now.since(before).as_secs_f64()
 }
 
-/// Returns the credit granted in excess of the initial windows. Asserts that the totals match the per-stream values.
+/// Returns the credit granted in excess of the initial windows. Asserts that the totals match the
+/// per-stream values.
 fn extra_credit(app: &mut App) -> u64 {
     let ids: Vec<_> = (0..10_000).map(StreamId).collect();
-    let windows = ids.iter().filter_map(|id| app.parts.messages.window(*id).map(|window| window.usage().0));
+    let windows =
+        ids.iter().filter_map(|id| app.parts.messages.window(*id).map(|window| window.usage().0));
     let total = windows.sum();
     assert_eq!(total, app.parts.messages.credit.extra);
-    assert_eq!(total, app.parts.messages.credit.links.values().map(|share| share.extra).sum::<u64>());
+    assert_eq!(
+        total,
+        app.parts.messages.credit.links.values().map(|share| share.extra).sum::<u64>()
+    );
     total
 }
 
@@ -173,7 +177,8 @@ fn closed_link_leaves_no_credit_state() {
     world.end(1).transport.close(now, peer, ifrit_core::DisconnectReason::Idle);
     world.until(|world| world.end(1).app.parts.messages.credit.links.is_empty());
     let end = world.end(1);
-    let read = |parts: &mut Parts, io: &mut Io<'_>| parts.messages.read_grants(credit_stream, 100, io);
+    let read =
+        |parts: &mut Parts, io: &mut Io<'_>| parts.messages.read_grants(credit_stream, 100, io);
     assert_eq!(end.session(now).with(read), 0);
     let credit = &end.app.parts.messages.credit;
     assert!(credit.links.is_empty() && credit.extra == 0);
@@ -184,8 +189,13 @@ fn partial_and_unknown_stream_grants_are_ignored() {
     let mut world = World::pair();
     let stream = open_and_accept(&mut world);
     let key = world.end(2).transport.open_raw(id(1)).expect("stream credit is available");
-    let grants =
-        [[stream_type::CREDIT].as_slice(), &u64::MAX.to_be_bytes(), &[255; 8], &7_u64.to_be_bytes(), &[1; 3]];
+    let grants = [
+        [stream_type::CREDIT].as_slice(),
+        &u64::MAX.to_be_bytes(),
+        &[255; 8],
+        &7_u64.to_be_bytes(),
+        &[1; 3],
+    ];
     let grants = grants.concat();
     assert_eq!(world.end(2).transport.stream(key).write(&grants), Ok(grants.len()));
     world.run(LONG / 100);

@@ -26,14 +26,17 @@ impl Reader {
                     self.peers.insert(id, from);
                     id
                 }
-                NodeEvent::Stream(StreamEvent::Readable { id }) if !self.ignored.contains(&id) => id,
+                NodeEvent::Stream(StreamEvent::Readable { id }) if !self.ignored.contains(&id) => {
+                    id
+                }
                 NodeEvent::Stream(StreamEvent::Evicted { id }) => {
                     self.evicted.push(id);
                     continue;
                 }
                 _ => continue,
             };
-            while let Ok(Received::Message(message)) = world.call(1, |node, now| node.stream(now, id).recv())
+            while let Ok(Received::Message(message)) =
+                world.call(1, |node, now| node.stream(now, id).recv())
             {
                 self.received.push((self.peers[&id], message.len()));
             }
@@ -41,8 +44,16 @@ impl Reader {
         let framing = framing(world);
         assert!(framing.reserved_total <= STREAM_BYTES_TOTAL);
         assert!(framing.reserved.values().all(|bytes| *bytes <= STREAM_BYTES_PER_PEER));
-        assert_eq!(framing.incoming.values().map(Incoming::reserved).sum::<usize>(), framing.reserved_total);
-        assert!(framing.incoming.values().all(|message| message.buf.len() <= message.reserved().max(PREFIX)));
+        assert_eq!(
+            framing.incoming.values().map(Incoming::reserved).sum::<usize>(),
+            framing.reserved_total
+        );
+        assert!(
+            framing
+                .incoming
+                .values()
+                .all(|message| message.buf.len() <= message.reserved().max(PREFIX))
+        );
     }
 
     fn until(&mut self, world: &mut World, done: impl Fn(&Self, &Framing) -> bool) {
@@ -63,7 +74,12 @@ fn framing(world: &World) -> &Framing {
 
 /// Returns the streams of member 1 that have reserved memory.
 fn reserving(world: &World) -> Vec<StreamId> {
-    framing(world).incoming.iter().filter(|(_, message)| message.reserved() > 0).map(|(id, _)| *id).collect()
+    framing(world)
+        .incoming
+        .iter()
+        .filter(|(_, message)| message.reserved() > 0)
+        .map(|(id, _)| *id)
+        .collect()
 }
 
 fn waiting(framing: &Framing) -> Vec<StreamId> {
@@ -74,9 +90,11 @@ fn stop(world: &mut World, id: StreamId) {
     world.call(1, |node, now| node.stream(now, id).stop(0));
 }
 
-/// Opens `count` streams to member 1. On each, announces a message of `len` bytes and sends its first 1000 bytes.
+/// Opens `count` streams to member 1. On each, announces a message of `len` bytes and sends its
+/// first 1000 bytes.
 fn start_messages(world: &mut World, from: u8, count: usize, len: usize) {
-    let open = |_| world.call(from, |node, now| node.open_stream(now, id(1), Duration::from_secs(30)));
+    let open =
+        |_| world.call(from, |node, now| node.open_stream(now, id(1), Duration::from_secs(30)));
     let streams: Vec<_> = (0..count).map(open).collect();
     world.run(Duration::from_secs(1));
     for stream in streams {
@@ -196,7 +214,8 @@ fn reading_stopped_stream_without_budget_leaves_no_state() {
     let stream = reserving(&world)[0];
     stop(&mut world, stream);
     let result = world.call(1, |node, now| {
-        node.session(now).with(|parts, io| parts.framing.recv(stream, &mut 0, &mut parts.messages, io))
+        node.session(now)
+            .with(|parts, io| parts.framing.recv(stream, &mut 0, &mut parts.messages, io))
     });
     assert_eq!(result, Err(StreamError::Closed));
     assert!(!framing(&world).incoming.contains_key(&stream));

@@ -40,11 +40,20 @@ fn connect_result(world: &mut World, n: u8, stream: StreamId) -> Option<Result<(
 }
 
 fn write(world: &mut World, n: u8, stream: StreamId, bytes: &[u8]) -> Result<usize, StreamError> {
-    world.session(n).with(|parts, io| parts.messages.write(stream, &Bytes::copy_from_slice(bytes), 0, io))
+    world
+        .session(n)
+        .with(|parts, io| parts.messages.write(stream, &Bytes::copy_from_slice(bytes), 0, io))
 }
 
-fn read(world: &mut World, n: u8, stream: StreamId, into: &mut Vec<u8>) -> Result<StreamRead, StreamError> {
-    world.session(n).with(|parts, io| parts.messages.read(stream, &mut { usize::MAX }, usize::MAX, into, io))
+fn read(
+    world: &mut World,
+    n: u8,
+    stream: StreamId,
+    into: &mut Vec<u8>,
+) -> Result<StreamRead, StreamError> {
+    world
+        .session(n)
+        .with(|parts, io| parts.messages.read(stream, &mut { usize::MAX }, usize::MAX, into, io))
 }
 
 fn finish(world: &mut World, n: u8, stream: StreamId) -> Result<(), StreamError> {
@@ -74,8 +83,10 @@ fn transfer(
     world.end(from).app_events.push(NodeEvent::Stream(StreamEvent::Writable { id: out }));
     world.end(to).app_events.push(NodeEvent::Stream(StreamEvent::Readable { id: into }));
     world.until(|world| {
-        let writable = |event: &NodeEvent| *event == NodeEvent::Stream(StreamEvent::Writable { id: out });
-        let readable = |event: &NodeEvent| *event == NodeEvent::Stream(StreamEvent::Readable { id: into });
+        let writable =
+            |event: &NodeEvent| *event == NodeEvent::Stream(StreamEvent::Writable { id: out });
+        let readable =
+            |event: &NodeEvent| *event == NodeEvent::Stream(StreamEvent::Readable { id: into });
         if world.end(from).app_events.extract_if(.., |event| writable(event)).count() > 0
             && written < bytes.len()
         {
@@ -93,7 +104,9 @@ fn transfer(
 fn assert_no_streams(world: &World) {
     for end in world.ends.values() {
         assert_eq!((end.app.parts.messages.count(), end.app.streams.len()), ([0; 2], 0));
-        assert!(end.app.parts.messages.deadline().is_none() && !end.app.parts.messages.has_deferred());
+        assert!(
+            end.app.parts.messages.deadline().is_none() && !end.app.parts.messages.has_deferred()
+        );
     }
 }
 
@@ -102,11 +115,14 @@ fn write_blocked_by_shared_send_window_resumes() {
     let mut world = World::new(2);
     let streams: Vec<_> = (0..5).map(|_| open_and_accept(&mut world, 1, 2).0).collect();
     // Together the writes exceed the link's send window, but none exceeds its stream's window.
-    let written: Vec<_> = streams.iter().map(|stream| write(&mut world, 1, *stream, &[7; 60_000])).collect();
+    let written: Vec<_> =
+        streams.iter().map(|stream| write(&mut world, 1, *stream, &[7; 60_000])).collect();
     assert!(written[..4].iter().all(|written| *written == Ok(60_000)), "{written:?}");
     assert!(written[4].is_ok_and(|written| 0 < written && written < 60_000), "{written:?}");
     // The streams are never read, so the writer must be woken without a grant.
-    world.until(|world| has_event(world, 1, &NodeEvent::Stream(StreamEvent::Writable { id: streams[4] })));
+    world.until(|world| {
+        has_event(world, 1, &NodeEvent::Stream(StreamEvent::Writable { id: streams[4] }))
+    });
 }
 
 #[test]
@@ -141,7 +157,11 @@ fn stream_is_bidirectional_and_halves_close_independently() {
     finish(&mut world, 1, local).expect("stream is open");
     assert_eq!(write(&mut world, 1, local, b"more"), Err(StreamError::Closed));
     world.until(|world| {
-        has_event(world, 1, &NodeEvent::Stream(StreamEvent::Delivered { id: local, result: Ok(()) }))
+        has_event(
+            world,
+            1,
+            &NodeEvent::Stream(StreamEvent::Delivered { id: local, result: Ok(()) }),
+        )
     });
     let mut rest = Vec::new();
     assert_eq!(read(&mut world, 2, remote, &mut rest), Ok(StreamRead::Finished));
@@ -151,7 +171,11 @@ fn stream_is_bidirectional_and_halves_close_independently() {
     finish(&mut world, 2, remote).expect("stream is open");
     world.until(|world| read(world, 1, local, &mut rest) == Ok(StreamRead::Finished));
     world.until(|world| {
-        has_event(world, 2, &NodeEvent::Stream(StreamEvent::Delivered { id: remote, result: Ok(()) }))
+        has_event(
+            world,
+            2,
+            &NodeEvent::Stream(StreamEvent::Delivered { id: remote, result: Ok(()) }),
+        )
     });
     assert!(rest.is_empty());
     assert_no_streams(&world);
@@ -217,11 +241,14 @@ fn reset_and_stop_deliver_error_code() {
     write(&mut world, 1, local, b"lost with it").expect("stream is open");
     reset(&mut world, 1, local, 7);
     let mut received = Vec::new();
-    world.until(|world| read(world, 2, remote, &mut received) == Err(StreamError::Reset { code: 7 }));
+    world.until(|world| {
+        read(world, 2, remote, &mut received) == Err(StreamError::Reset { code: 7 })
+    });
     // The other direction stays open until its reader stops it.
     assert_eq!(transfer(&mut world, (2, remote), (1, local), b"why"), b"why");
     stop(&mut world, 1, local, u32::MAX);
-    world.until(|world| write(world, 2, remote, b"?") == Err(StreamError::Reset { code: u32::MAX }));
+    world
+        .until(|world| write(world, 2, remote, b"?") == Err(StreamError::Reset { code: u32::MAX }));
     assert_no_streams(&world);
 }
 
@@ -233,7 +260,9 @@ fn stop_is_reported_to_blocked_and_finished_writers() {
         world.run(RTT);
     }
     stop(&mut world, 2, unread, 3);
-    world.until(|world| has_event(world, 1, &NodeEvent::Stream(StreamEvent::Writable { id: blocked })));
+    world.until(|world| {
+        has_event(world, 1, &NodeEvent::Stream(StreamEvent::Writable { id: blocked }))
+    });
     assert_eq!(write(&mut world, 1, blocked, b"?"), Err(StreamError::Reset { code: 3 }));
     let (local, remote) = open_and_accept(&mut world, 1, 2);
     world.blackholed.insert(2);
@@ -244,7 +273,11 @@ fn stop_is_reported_to_blocked_and_finished_writers() {
     let result = Err(StreamError::Reset { code: 4 });
     world.until(|world| {
         has_event(world, 1, &NodeEvent::Stream(StreamEvent::Delivered { id: local, result }))
-            || has_event(world, 1, &NodeEvent::Stream(StreamEvent::Delivered { id: local, result: Ok(()) }))
+            || has_event(
+                world,
+                1,
+                &NodeEvent::Stream(StreamEvent::Delivered { id: local, result: Ok(()) }),
+            )
     });
     // If the peer has already stopped the stream, `finish` fails immediately.
     let (local, remote) = open_and_accept(&mut world, 1, 2);
@@ -302,7 +335,8 @@ fn failure_to_open_is_reported_once() {
     let short = Duration::from_secs(2);
     let silent = end.session(now).open_stream(id(3), short);
     world.until(|world| {
-        connect_result(world, 1, unreachable).is_some() && connect_result(world, 1, silent).is_some()
+        connect_result(world, 1, unreachable).is_some()
+            && connect_result(world, 1, silent).is_some()
     });
     assert_eq!(connect_result(&mut world, 1, unknown), Some(Err(StreamError::UnknownMember)));
     assert_eq!(connect_result(&mut world, 1, unreachable), Some(Err(StreamError::Unreachable)));
@@ -345,7 +379,11 @@ fn lost_link_ends_its_streams() {
     world.blackholed.insert(2);
     for (n, id) in [(1, local), (2, remote)] {
         world.until(|world| {
-            has_event(world, n, &NodeEvent::Stream(StreamEvent::Ended { id, reason: StreamError::Lost }))
+            has_event(
+                world,
+                n,
+                &NodeEvent::Stream(StreamEvent::Ended { id, reason: StreamError::Lost }),
+            )
         });
         assert_eq!(write(&mut world, n, id, b"?"), Err(StreamError::Closed));
     }
