@@ -9,12 +9,10 @@ use std::{
     fs::File,
     io::Read,
     net::{Ipv4Addr, TcpListener, UdpSocket},
+    ops::Range,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::{
-        OnceLock,
-        atomic::{AtomicU16, Ordering},
-    },
+    sync::Mutex,
     time::{Duration, Instant},
 };
 use tempfile::TempDir;
@@ -381,29 +379,38 @@ pub(crate) fn wait_with_context<T>(
 }
 
 /// Port range below the ephemeral range, so that a free port stays free until a test binds it.
-const PORTS: std::ops::Range<u16> = 20_000..32_000;
-/// Number of ports per test process. Each process listens on the first port to reserve its block.
+const PORTS: Range<u16> = 20_000..32_000;
+/// Number of ports in a block. A test process reserves a block by listening on its first port.
 const BLOCK: u16 = 100;
 
 /// Returns a port that is free for both TCP and UDP and is reserved for the calling test.
+///
+/// No port is returned twice, because a test may leave its port unbound for a long time.
 pub(crate) fn free_port() -> u16 {
-    static RESERVATION: OnceLock<TcpListener> = OnceLock::new();
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let reservation = RESERVATION.get_or_init(|| {
-        let mut firsts = PORTS.step_by(BLOCK.into());
-        firsts
-            .find_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok())
-            .expect("no free port block")
-    });
-    let first = reservation.local_addr().unwrap().port();
+    static BLOCKS: Mutex<(Vec<TcpListener>, Range<u16>)> = Mutex::new((Vec::new(), 0..0));
+    let (reservations, unused) = &mut *BLOCKS.lock().unwrap();
     let is_free = |port: &u16| {
         let addr = (Ipv4Addr::LOCALHOST, *port);
         TcpListener::bind(addr).is_ok() && UdpSocket::bind(addr).is_ok()
     };
-    // Cycle through the block, because a test may use hundreds of ports in sequence.
-    let mut ports =
-        (1..BLOCK).map(|_| first + 1 + NEXT.fetch_add(1, Ordering::Relaxed) % (BLOCK - 1));
-    ports.find(is_free).expect("all ports in the block are in use")
+    loop {
+        if let Some(port) = unused.find(is_free) {
+            return port;
+        }
+        let reservation = PORTS
+            .step_by(BLOCK.into())
+            .find_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok())
+            .expect("no free port block");
+        let first = reservation.local_addr().unwrap().port();
+        *unused = first + 1..first + BLOCK;
+        reservations.push(reservation);
+    }
+}
+
+#[test]
+fn free_ports_are_not_reused() {
+    let ports: std::collections::BTreeSet<_> = (0..2 * BLOCK).map(|_| free_port()).collect();
+    assert_eq!(ports.len(), usize::from(2 * BLOCK));
 }
 
 #[expect(
