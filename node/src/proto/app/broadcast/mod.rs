@@ -478,9 +478,9 @@ impl BroadcastState {
             return self.check_equivocation(now, from, &message, validator);
         };
         self.release([request]);
-        if !validator.knows(&run_id.author) {
-            // The author left the view after the request was sent, which is not the relay's fault
-            // (R10).
+        if !validator.knows(&run_id.author) || self.store.next(run_id).is_none() {
+            // The author left the view or the run ended after the request was sent, which is not
+            // the relay's fault (R10).
             return self.plan(now, run_id, validator);
         }
         if validator.is_untimely(&message) {

@@ -320,3 +320,18 @@ fn unknown_tip_is_answered_with_announcement() {
     assert_eq!(state.next_pull(&id(1)), Some(RelayFrame::Unknown(vec![[9; 8]])));
     assert_eq!(state.next_pull(&id(1)), None);
 }
+
+#[test]
+fn late_body_does_not_reopen_evicted_run() {
+    let mut state = with_neighbours(1..2);
+    let mut receive = |frame| state.receive(Mono(MS), id(1), frame, &Known(u8::MAX));
+    // The relay withholds the second broadcast of run 1 until later runs have evicted that run.
+    for run in 1..=BROADCAST_RUNS_MAX as u64 + 1 {
+        receive(range(run_of(9, run), 0..if run == 1 { 2 } else { 1 }));
+        receive(body(&signed_message(run_of(9, run), 0, b"first")));
+    }
+    receive(body(&signed_message(run_of(9, 1), 1, b"late")));
+    let events: Vec<_> = std::iter::from_fn(|| state.next_event()).collect();
+    assert_eq!(events.len(), BROADCAST_RUNS_MAX + 1, "{:?}", events.last());
+    assert!(events.iter().all(|event| matches!(event, BroadcastEvent::Delivered(_))));
+}
