@@ -175,15 +175,16 @@ fn find_cycle(edges: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>>
     (!remaining.is_empty()).then(|| remaining.into_keys().collect())
 }
 
-/// The source directories of all crates.
-const SOURCES: [&str; 7] = [
-    "core/src",
-    "node/src",
-    "driver-tokio/src",
-    "driver-smol/src",
-    "cli/src",
-    "sim/src",
-    "sim/src/bin/ifrit-sim",
+/// The source directory of each crate, and the minimum number of its top-level modules that import
+/// a sibling. The minimum detects a parser that silently finds nothing.
+const SOURCES: [(&str, usize); 7] = [
+    ("core/src", 16),
+    ("node/src", 8),
+    ("driver-tokio/src", 0),
+    ("driver-smol/src", 0),
+    ("cli/src", 3),
+    ("sim/src", 8),
+    ("sim/src/bin/ifrit-sim", 0),
 ];
 
 /// Returns the module path of a file, given relative to its crate's source directory.
@@ -239,7 +240,7 @@ fn import_graph(source: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>> {
 #[test]
 fn no_crate_has_import_cycles() {
     let mut cycles = Vec::new();
-    for source in SOURCES {
+    for (source, importers_min) in SOURCES {
         // Build one graph per set of sibling modules. Imports from a parent module do not count as
         // edges.
         let mut levels: BTreeMap<String, BTreeMap<String, BTreeSet<String>>> = BTreeMap::new();
@@ -256,10 +257,8 @@ fn no_crate_has_import_cycles() {
                 }
             }
         }
-        assert!(
-            source.starts_with("driver") || levels.len() > 1 || source.contains("bin"),
-            "no imports found in {source}"
-        );
+        let importers = levels.get("").map_or(0, BTreeMap::len);
+        assert!(importers >= importers_min, "found only {importers} importing modules in {source}");
         for (level, mut edges) in levels {
             if let Some(cycle) = find_cycle(&edges) {
                 edges.retain(|module, _| cycle.contains(module));

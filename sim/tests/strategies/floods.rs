@@ -2,6 +2,7 @@
 
 use super::{assert_crash_detected, count_notifications, run_attack, s, stats, sum};
 use ifrit_core::Notification;
+use ifrit_core::view::Load;
 
 #[test]
 fn flooder() {
@@ -35,17 +36,16 @@ fn junk_flooder() {
 fn slow_acker() {
     let mut world = run_attack("slow-acker", "", s(15));
     assert!(stats(&world).sent > 20, "attacker should request everything");
-    for node in world.correct() {
-        let (_, buffered, limit) = world
-            .member(node)
-            .view()
-            .load()
-            .each()
-            .into_iter()
-            .find(|(name, ..)| *name == "lane bytes")
-            .unwrap();
-        assert!(buffered <= limit, "member {node} buffers {buffered} bytes on a lane");
+    // Run until the lanes overflow, so that the bound is exercised.
+    for _ in 0..105 {
+        world.run_for(s(1));
+        for node in world.correct() {
+            let buffered = world.member(node).view().load().lane;
+            assert!(buffered <= Load::MAX.lane, "member {node} buffers {buffered} bytes on a lane");
+        }
     }
+    let dropped = |node| world.member(node).counters().dropped;
+    assert!(world.correct().into_iter().any(|node| dropped(node) > 0), "no lane overflowed");
     assert_crash_detected(&mut world, 2);
 }
 

@@ -279,6 +279,7 @@ impl Transport {
         if self.connections.get_mut(slot).is_some_and(Link::take_permit) {
             self.dialer.release_permit();
         }
+        debug_assert!(self.connections.stage(slot).is_some_and(|stage| stage != Stage::Up));
         self.dialer.on_finished();
     }
 
