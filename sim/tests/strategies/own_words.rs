@@ -93,11 +93,10 @@ fn late_answerer() {
         count_notifications(&world, |notice| matches!(notice, Notification::Equivocation { .. }))
             > 100
     );
-    assert!(
-        count_notifications(&world, |notice| matches!(notice, Notification::Down { .. }))
-            < rebutted,
-        "most rebuttals should arrive in time"
-    );
+    // The attackers often miss the deadline. Their rebuttals must still be accepted afterwards.
+    let downs = count_notifications(&world, |notice| matches!(notice, Notification::Down { .. }));
+    let ups = count_notifications(&world, |notice| matches!(notice, Notification::Up { .. }));
+    assert!(downs <= ups + ATTACKERS.len() * world.correct().len(), "{downs} down, {ups} up");
 }
 
 #[test]
